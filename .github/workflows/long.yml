@@ -30,6 +30,19 @@ jobs:
       - run: cargo update
       - run: cargo xtask test setup clippy deny unit
 
+  # Each driver compiles without the others.
+  features:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    strategy:
+      matrix:
+        driver: [container, none, qemu, ssh, virtualbox]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: cargo clippy --locked -p skep-machine --no-default-features --features ${{ matrix.driver }} -- -D warnings
+
   # New random histories of simulated clusters. Optimized, one takes 20 ms.
   histories:
     runs-on: ubuntu-24.04

@@ -30,8 +30,8 @@ pub async fn choose(home: &Home, request: &Request, cancel: &CancellationToken) 
         let usual = || DriverOptions::from(kind);
         let asked = Some(&request.options).filter(|asked| asked.kind() == kind).cloned();
         let request = Request { options: asked.unwrap_or_else(usual), ..request.clone() };
-        let driver = home.driver(request.options.clone());
-        (kind, driver.preflight(&request, cancel).await)
+        let driver = home.provider(request.options.clone());
+        (kind, driver.preflight(&request, Context::new(&Events::none(), cancel)).await)
     });
     decide(join_all(looks).await)
 }

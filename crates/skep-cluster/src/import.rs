@@ -177,7 +177,7 @@ async fn take_over(
             return Err(ImportError::Exists { cluster: name.clone(), entry: entry.into() }.into());
         }
         let id = MachineId { cluster: name.clone(), machine: taken.name.clone() };
-        let resource = home.driver(machine.options.kind()).resource(&id);
+        let resource = home.provider(machine.options.kind()).resource(&id);
         if source.dry_run
             || Journal::made_in(&home.layout().cluster(name).journal())?.contains(&resource)
         {
@@ -327,7 +327,7 @@ async fn look(
         options: taken.record.options.clone(),
     };
     let kind = taken.record.options.kind();
-    let checks = home.driver(kind).preflight(&request, context.cancel).await;
+    let checks = home.provider(kind).preflight(&request, context).await;
     passed(kind, checks, context.cancel).map(drop)
 }
 
@@ -375,7 +375,7 @@ async fn write(
     drop(lock);
     let cluster = Cluster::new(home, record);
     let step = context.events.step(&own.name, "importing");
-    let (driver, id) = (home.driver(taken.record.options.kind()), cluster.id(&own));
+    let (driver, id) = (home.provider(taken.record.options.kind()), cluster.id(&own));
     let work = async {
         let journal = Journal::open(&home.layout().cluster(name).journal())?;
         if let Some(Keys { private, public }) = &taken.keys {
@@ -404,7 +404,7 @@ async fn undo(
     kind: DriverKind,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let driver = home.driver(kind);
+    let driver = home.provider(kind);
     {
         let journal = Journal::open(&home.layout().cluster(&id.cluster).journal())?;
         let work = Work { journal: &journal, context };

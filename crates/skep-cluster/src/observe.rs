@@ -77,7 +77,7 @@ pub(crate) async fn observe(
     let is_new = record.is_none();
     let cluster = record.map(|record| Cluster::new(home, record));
     let mut states = match &cluster {
-        Some(cluster) => home.driver(cluster.record().driver).states(name).await,
+        Some(cluster) => home.provider(cluster.record().driver).states(name).await,
         None => Ok(BTreeMap::new()),
     };
     if let (Some(cluster), Ok(states)) = (&cluster, &mut states) {
@@ -138,7 +138,7 @@ pub(crate) async fn target(
     found.update(&mut before);
     let mut made = match before.machines[..] {
         [] => BTreeSet::new(),
-        _ => existing::made(home, home.driver(before.driver).as_ref(), &before).await?,
+        _ => existing::made(home, home.provider(before.driver).as_ref(), &before).await?,
     };
     if let Nodes::Exactly(nodes) = &spec.nodes {
         // A machine that was deleted outside of skep is not created again only to be removed.
@@ -148,7 +148,7 @@ pub(crate) async fn target(
         };
         if made.iter().any(is_gone) {
             // With its disk it still has data, which only a step of the plan may delete.
-            let disks = home.driver(before.driver).disks(name).await?;
+            let disks = home.provider(before.driver).disks(name).await?;
             made.retain(|name| !is_gone(name) || disks.contains(name));
         }
     }
@@ -182,8 +182,8 @@ async fn preflight(
         request.options = spec.driver_options(DriverKind::Qemu);
         choose_as_step(home, &request, context).await?
     } else {
-        let driver = home.driver(request.options.clone());
-        (target.driver, driver.preflight(&request, context.cancel).await)
+        let driver = home.provider(request.options.clone());
+        (target.driver, driver.preflight(&request, context).await)
     };
     if target.swarm.is_none() {
         let root = &home.settings().host_root;

@@ -247,9 +247,9 @@ async fn write(
         .filter(|machine| running.contains(&machine.name))
         .map(|machine| cluster.id(machine))
         .collect();
-    let driver = home.driver(cluster_record.driver);
+    let driver = home.provider(cluster_record.driver);
     let written = async {
-        driver.hold(&on, context.cancel).await?;
+        driver.hold(&on, context).await?;
         let from = home.layout().cluster(&cluster_record.name).directory().to_owned();
         let copied = copy(&from, &part.join(CLUSTER), context.cancel).await;
         if copied.is_err() {
@@ -309,9 +309,9 @@ pub async fn restore(
         if !was_running.is_empty() && !running_too {
             return Err(SnapshotError::Runs { cluster: cluster.clone() }.into());
         }
-        let driver = home.driver(before.record().driver);
+        let driver = home.provider(before.record().driver);
         let from = files(home, cluster, name)?;
-        driver.can_resume(cluster, from.directory(), context.cancel).await?;
+        driver.can_resume(cluster, from.directory(), context).await?;
         held.push(locks::cluster(home, cluster, context).await?);
         let machines = before.record().machines.iter().map(|one| &one.name);
         held.extend(locks::machines(home, cluster, machines)?);
@@ -408,7 +408,7 @@ fn note_machines(
 ) -> Result<(), ClusterError> {
     let name = &back.record().name;
     let journal = Journal::open(&home.layout().cluster(name).journal())?;
-    let driver = home.driver(back.record().driver);
+    let driver = home.provider(back.record().driver);
     let id = |machine: &MachineName| MachineId { cluster: name.clone(), machine: machine.clone() };
     for machine in &snapshot.machines {
         journal.made(&driver.resource(&id(machine)))?;

@@ -31,7 +31,7 @@ impl Bench {
         let home = Home::open(Settings::of_test(directory.path())).unwrap();
         Self {
             _directory: directory,
-            home: home.with_driver(driver.clone()),
+            home: home.with_provider(driver.clone()),
             driver,
             name: "demo".parse().unwrap(),
             events: Events::none(),

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use skep_machine::{Driver, Request, container::ContainerDriver};
+use skep_context::Context;
+use skep_machine::{Request, container::ContainerDriver, roles::Lifecycle as _};
+use skep_model::Events;
 use skep_model::Size;
 use skep_os::{Builder, Source};
 use tokio_util::sync::CancellationToken;
@@ -23,7 +25,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         mounts: Vec::new(),
         options: skep_machine::DriverOptions::Container,
     };
-    for check in driver.preflight(&request, &CancellationToken::new()).await {
+    for check in
+        driver.preflight(&request, Context::new(&Events::none(), &CancellationToken::new())).await
+    {
         println!("{:?} {}: {} {:?}", check.verdict, check.what, check.found, check.fix);
     }
     Ok(())

@@ -10,7 +10,9 @@ use std::{error::Error, path::Path, time::Duration};
 use skep_context::Context;
 use skep_guest::{Command, Guest};
 use skep_machine::{
-    Driver, DriverKind, Login, MachineId, MachinePlan, Waiter, Work, qemu::QemuDriver,
+    DriverKind, Login, MachineId, MachinePlan, Readiness, Work,
+    qemu::QemuDriver,
+    roles::{Discovery as _, Lifecycle as _, Networking as _, PowerControl as _},
     subnet::machine_address,
 };
 use skep_model::Events;
@@ -44,7 +46,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     driver.start(&id, context).await?;
 
     let used = async {
-        let waiter = Waiter { driver: &driver, id: id.clone(), context };
+        let waiter = Readiness::new(&driver, id.clone(), context);
         let guest = waiter.ready(&access).await?;
         let version = Command::new("docker").args(["version", "--format", "{{.Server.Version}}"]);
         Ok::<_, Box<dyn Error>>(guest.run(&version, &cancel).await?.text().trim().to_owned())

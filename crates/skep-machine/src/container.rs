@@ -57,8 +57,9 @@ pub use self::{
     options::{IPVS, Socket},
 };
 use crate::{
-    Driver, GuestSystems, Inventory, MachineError, MachineId, MachinePlan, Request, Work,
+    GuestSystems, Inventory, MachineError, MachineId, MachinePlan, Request, Work,
     host::HostRoot,
+    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
 };
 
 /// Timeout for a connection to the host's engine.
@@ -264,9 +265,9 @@ impl ContainerDriver {
 }
 
 #[async_trait]
-impl Driver for ContainerDriver {
-    async fn preflight(&self, request: &Request, cancel: &CancellationToken) -> Vec<Check> {
-        let looked = cancel.run_until_cancelled(async {
+impl Lifecycle for ContainerDriver {
+    async fn preflight(&self, request: &Request, context: Context<'_>) -> Vec<Check> {
+        let looked = context.cancel.run_until_cancelled(async {
             let mut checks = Box::pin(preflight::look(self, request)).await;
             if request.new_network {
                 checks.extend(self.namesake(&request.cluster).await);
@@ -289,27 +290,22 @@ impl Driver for ContainerDriver {
         Box::pin(self.prepare_network(cluster, wanted, work)).await.map(Some)
     }
 
-    fn resource(&self, id: &MachineId) -> Resource {
-        objects::container(id)
-    }
-
-    /// Changes nothing: all ports of a machine are reachable at its address.
-    async fn publish(
-        &self,
-        id: &MachineId,
-        _: &[Port],
-        cancel: &CancellationToken,
-    ) -> Result<(), MachineError> {
-        cancellable(cancel, self.must_find(id, "publish ports of")).await.map(drop)
+    async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
+        let made = cancellable(work.context.cancel, Box::pin(self.make(plan, work))).await;
+        if let Err(MachineError::Foreign { resource, .. }) = &made {
+            // The existing resource has another owner, so nothing was created.
+            work.journal.gone(resource)?;
+        }
+        made
     }
 
     async fn resize(
         &self,
         id: &MachineId,
         size: Size,
-        cancel: &CancellationToken,
+        context: Context<'_>,
     ) -> Result<bool, MachineError> {
-        cancellable(cancel, async {
+        cancellable(context.cancel, async {
             let container = self.must_find(id, "resize").await?;
             let docker = self.docker(id, "resize").await?;
             let memory = size.memory.and_then(|bytes| i64::try_from(bytes).ok());
@@ -328,24 +324,38 @@ impl Driver for ContainerDriver {
         .await
     }
 
-    async fn lead_localhost(
+    async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
+        let (container, volume) = (objects::container(id), objects::volume(id));
+        cancellable(work.context.cancel, async {
+            let refuse = |source| refused(id, "remove", source);
+            let found = self.list(&id.cluster).await.map_err(refuse)?;
+            let own = |resource: &Resource| *resource == container || *resource == volume;
+            self.remove_labelled(own, found, work.journal).await
+        })
+        .await?;
+        work.journal.gone(&container)?;
+        Ok(work.journal.gone(&volume)?)
+    }
+
+    async fn remove_resource(
         &self,
-        id: &MachineId,
-        port: Option<u16>,
+        cluster: &ClusterName,
+        resource: &Resource,
         work: Work<'_>,
     ) -> Result<(), MachineError> {
-        cancellable(work.context.cancel, Box::pin(self.lead(id, port, work.journal))).await
+        let shared = |source| MachineError::Shared { action: format!("remove {resource}"), source };
+        cancellable(work.context.cancel, async {
+            // Resources without this store's labels remain.
+            let found = self.list(cluster).await.map_err(shared)?;
+            self.remove_labelled(|other| other == resource, found, work.journal).await
+        })
+        .await?;
+        Ok(work.journal.gone(resource)?)
     }
+}
 
-    async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
-        let made = cancellable(work.context.cancel, Box::pin(self.make(plan, work))).await;
-        if let Err(MachineError::Foreign { resource, .. }) = &made {
-            // The existing resource has another owner, so nothing was created.
-            work.journal.gone(resource)?;
-        }
-        made
-    }
-
+#[async_trait]
+impl PowerControl for ContainerDriver {
     async fn start(
         &self,
         id: &MachineId,
@@ -377,8 +387,8 @@ impl Driver for ContainerDriver {
         cancellable(cancel, start).await
     }
 
-    async fn stop(&self, id: &MachineId, cancel: &CancellationToken) -> Result<(), MachineError> {
-        cancellable(cancel, async {
+    async fn stop(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
+        cancellable(context.cancel, async {
             let container = self.must_find(id, "stop").await?;
             let docker = self.docker(id, "stop").await?;
             let options = StopContainerOptions { t: Some(GRACE_SECONDS), ..Default::default() };
@@ -388,8 +398,8 @@ impl Driver for ContainerDriver {
         .await
     }
 
-    async fn kill(&self, id: &MachineId, cancel: &CancellationToken) -> Result<(), MachineError> {
-        cancellable(cancel, async {
+    async fn kill(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
+        cancellable(context.cancel, async {
             let container = self.must_find(id, "kill").await?;
             let docker = self.docker(id, "kill").await?;
             match docker.kill_container(&container, None::<KillContainerOptions>).await {
@@ -408,11 +418,56 @@ impl Driver for ContainerDriver {
         Box::pin(self.look_at_states(cluster)).await
     }
 
-    async fn inventory(&self, cluster: &ClusterName) -> Result<Option<Inventory>, MachineError> {
-        self.look_through(cluster).await.map_err(|source| MachineError::Shared {
-            action: format!("inspect the machines of cluster {cluster}"),
+    async fn console(&self, id: &MachineId) -> Result<String, MachineError> {
+        let container = self.must_find(id, "read the console of").await?;
+        let docker = self.docker(id, "read the console of").await?;
+        let options =
+            LogsOptions { stdout: true, stderr: true, tail: "40".into(), ..Default::default() };
+        let mut text = String::new();
+        let mut logs = std::pin::pin!(docker.logs(&container, Some(options)));
+        while let Some(chunk) = logs.next().await {
+            let chunk =
+                chunk.map_err(|error| refused(id, "read the console of", api("logs")(error)))?;
+            text.push_str(&chunk.to_string());
+        }
+        Ok(text)
+    }
+}
+
+#[async_trait]
+impl Networking for ContainerDriver {
+    /// Changes nothing: all ports of a machine are reachable at its address.
+    async fn publish(
+        &self,
+        id: &MachineId,
+        _: &[Port],
+        context: Context<'_>,
+    ) -> Result<(), MachineError> {
+        cancellable(context.cancel, self.must_find(id, "publish ports of")).await.map(drop)
+    }
+
+    async fn forward_localhost(
+        &self,
+        id: &MachineId,
+        port: Option<u16>,
+        work: Work<'_>,
+    ) -> Result<(), MachineError> {
+        cancellable(work.context.cancel, Box::pin(self.lead(id, port, work.journal))).await
+    }
+}
+
+#[async_trait]
+impl Discovery for ContainerDriver {
+    fn resource(&self, id: &MachineId) -> Resource {
+        objects::container(id)
+    }
+
+    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
+        let found = self.list(cluster).await.map_err(|source| MachineError::Shared {
+            action: format!("list what cluster {cluster} has"),
             source,
-        })
+        })?;
+        Ok(found.into_iter().map(|found| found.resource).collect())
     }
 
     /// Returns the machines that have a volume, with which a lost container is recreated.
@@ -429,58 +484,15 @@ impl Driver for ContainerDriver {
         Ok(volumes.iter().filter_map(|volume| machine(&volume.labels)).collect())
     }
 
-    async fn console(&self, id: &MachineId) -> Result<String, MachineError> {
-        let container = self.must_find(id, "read the console of").await?;
-        let docker = self.docker(id, "read the console of").await?;
-        let options =
-            LogsOptions { stdout: true, stderr: true, tail: "40".into(), ..Default::default() };
-        let mut text = String::new();
-        let mut logs = std::pin::pin!(docker.logs(&container, Some(options)));
-        while let Some(chunk) = logs.next().await {
-            let chunk =
-                chunk.map_err(|error| refused(id, "read the console of", api("logs")(error)))?;
-            text.push_str(&chunk.to_string());
-        }
-        Ok(text)
-    }
-
-    async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
-        let (container, volume) = (objects::container(id), objects::volume(id));
-        cancellable(work.context.cancel, async {
-            let refuse = |source| refused(id, "remove", source);
-            let found = self.list(&id.cluster).await.map_err(refuse)?;
-            let own = |resource: &Resource| *resource == container || *resource == volume;
-            self.remove_labelled(own, found, work.journal).await
-        })
-        .await?;
-        work.journal.gone(&container)?;
-        Ok(work.journal.gone(&volume)?)
-    }
-
-    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
-        let found = self.list(cluster).await.map_err(|source| MachineError::Shared {
-            action: format!("list what cluster {cluster} has"),
+    async fn inventory(&self, cluster: &ClusterName) -> Result<Option<Inventory>, MachineError> {
+        self.look_through(cluster).await.map_err(|source| MachineError::Shared {
+            action: format!("inspect the machines of cluster {cluster}"),
             source,
-        })?;
-        Ok(found.into_iter().map(|found| found.resource).collect())
-    }
-
-    async fn remove_resource(
-        &self,
-        cluster: &ClusterName,
-        resource: &Resource,
-        work: Work<'_>,
-    ) -> Result<(), MachineError> {
-        let shared = |source| MachineError::Shared { action: format!("remove {resource}"), source };
-        cancellable(work.context.cancel, async {
-            // Resources without this store's labels remain.
-            let found = self.list(cluster).await.map_err(shared)?;
-            self.remove_labelled(|other| other == resource, found, work.journal).await
         })
-        .await?;
-        Ok(work.journal.gone(resource)?)
     }
 }
+
+impl Suspension for ContainerDriver {}
 
 impl ContainerDriver {
     async fn docker(&self, id: &MachineId, action: &'static str) -> Result<&Docker, MachineError> {

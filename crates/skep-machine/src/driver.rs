@@ -1,21 +1,21 @@
-//! The [`Driver`] trait, and the arguments and results of its methods.
+//! The arguments and results of drivers' [`roles`](crate::roles).
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fmt,
     net::{IpAddr, Ipv4Addr},
-    path::{Path, PathBuf},
+    path::PathBuf,
     time::SystemTime,
 };
 
-use async_trait::async_trait;
 use ipnet::Ipv4Net;
 use skep_context::{Context, cancellable};
-use skep_model::{Check, ClusterName, MachineName, MachineState, Mount, Port, Reason, Size};
+use skep_model::{ClusterName, MachineName, Mount, Port, Reason, Size};
 use skep_os::{Builder, OsError, Seed};
 use skep_store::{Journal, Resource};
-use tokio_util::sync::CancellationToken;
 
+#[expect(deprecated, reason = "programs for earlier versions use it")]
+pub use crate::compat::Driver;
 use crate::{DriverOptions, MachineError};
 
 /// Creates the builder of guest systems. Drivers call it only when they need one, because a host
@@ -49,7 +49,7 @@ impl fmt::Display for MachineId {
     }
 }
 
-/// Requirements that [`Driver::preflight`] checks.
+/// Requirements that [`preflight`](crate::roles::Lifecycle::preflight) checks.
 #[derive(Debug, Clone)]
 pub struct Request {
     pub cluster: ClusterName,
@@ -200,205 +200,4 @@ impl Work<'_> {
         removed.await?;
         Ok(self.journal.gone(resource)?)
     }
-}
-
-/// A driver, which creates machines or adopts existing hosts.
-///
-/// Operations are idempotent: one whose result exists already succeeds. Operations on different
-/// machines can run in parallel. After a cancelled operation, the journal lists all that it left.
-///
-/// A driver needs the ten methods without a default. The others are for features that some drivers
-/// have: networks, ports, suspension, resizing and recovery. Programs implement this trait, so no
-/// method is removed, and new ones have a default.
-#[async_trait]
-pub trait Driver: fmt::Debug + Send + Sync {
-    /// Checks the requirements of `request` without changing anything.
-    async fn preflight(&self, request: &Request, cancel: &CancellationToken) -> Vec<Check>;
-
-    /// Creates the resources that the machines of a cluster share: the guest's image and a network.
-    /// Returns the network's subnet, which is `wanted` or a free one, or `None` if the machines
-    /// share no network.
-    async fn prepare(
-        &self,
-        _cluster: &ClusterName,
-        _wanted: Option<Ipv4Net>,
-        _work: Work<'_>,
-    ) -> Result<Option<Ipv4Net>, MachineError> {
-        Ok(None)
-    }
-
-    /// Prepares a cluster whose machines will be copies of another cluster's, whose directory is or
-    /// was `of`. Copies keep their addresses on the nodes' network. That network is isolated, so
-    /// the addresses cannot clash. Only for drivers with
-    /// [`Features::suspends`](crate::Features::suspends).
-    async fn prepare_copy(
-        &self,
-        _cluster: &ClusterName,
-        _of: &Path,
-        _work: Work<'_>,
-    ) -> Result<(), MachineError> {
-        Ok(())
-    }
-
-    /// Returns where this host reaches a machine of a prepared cluster, whether the machine runs or
-    /// not. Queries no other program. The default is a machine that is reached directly.
-    fn reach(
-        &self,
-        _id: &MachineId,
-        address: Ipv4Addr,
-        _options: &DriverOptions,
-    ) -> Result<Reach, MachineError> {
-        Ok(Reach::direct(address))
-    }
-
-    /// Returns the main resource of a machine, which represents it in the journal.
-    fn resource(&self, id: &MachineId) -> Resource;
-
-    /// Publishes `ports` of a machine at its host address, now and after each start. Succeeds if
-    /// they are published already, or if this host reaches all ports directly.
-    async fn publish(
-        &self,
-        _id: &MachineId,
-        _ports: &[Port],
-        _cancel: &CancellationToken,
-    ) -> Result<(), MachineError> {
-        Ok(())
-    }
-
-    /// Forwards a TCP port of this host's 127.0.0.1 to the same port of a machine, now and after
-    /// each start. Replaces the previous forwarding; `None` only removes it.
-    ///
-    /// # Errors
-    /// [`MachineError::Localhost`] if the port is unavailable; [`MachineError::Driver`] if the
-    /// driver does not support it.
-    async fn lead_localhost(
-        &self,
-        id: &MachineId,
-        port: Option<u16>,
-        _work: Work<'_>,
-    ) -> Result<(), MachineError> {
-        match port {
-            None => Ok(()),
-            Some(_) => Err(id.refuse("lead to", "its driver does not forward ports of 127.0.0.1")),
-        }
-    }
-
-    /// Changes the memory and processors of a machine; omitted values remain unchanged. Returns
-    /// whether the machine must be restarted for that.
-    ///
-    /// # Errors
-    /// [`MachineError::Driver`] if the driver does not support it.
-    async fn resize(
-        &self,
-        id: &MachineId,
-        _size: Size,
-        _cancel: &CancellationToken,
-    ) -> Result<bool, MachineError> {
-        Err(id.refuse("resize", "its driver cannot resize machines"))
-    }
-
-    /// Creates a machine without starting it. An existing machine remains unchanged, unless it was
-    /// never started: it is recreated, because its seed may be missing.
-    async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError>;
-
-    /// Starts a machine, reconnected to its cluster's network if necessary. Does not wait for its guest.
-    async fn start(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError>;
-
-    /// Shuts the guest down, and powers the machine off if that takes longer than half a minute. A
-    /// suspended machine remains suspended.
-    async fn stop(&self, id: &MachineId, cancel: &CancellationToken) -> Result<(), MachineError>;
-
-    /// Powers a machine off immediately. A suspended machine loses its saved memory.
-    async fn kill(&self, id: &MachineId, cancel: &CancellationToken) -> Result<(), MachineError>;
-
-    /// Suspends machines, all at the same moment: stops them and saves their memory, so that
-    /// `start` resumes them. Machines that do not run remain unchanged. If one machine cannot be
-    /// suspended, all continue to run. Only for drivers with
-    /// [`Features::suspends`](crate::Features::suspends).
-    async fn suspend(
-        &self,
-        _ids: &[MachineId],
-        _cancel: &CancellationToken,
-    ) -> Result<(), MachineError> {
-        Ok(())
-    }
-
-    /// Suspends machines briefly: their saved state can be copied until `start` resumes them.
-    async fn hold(
-        &self,
-        ids: &[MachineId],
-        cancel: &CancellationToken,
-    ) -> Result<(), MachineError> {
-        self.suspend(ids, cancel).await
-    }
-
-    /// Checks whether this host can resume the machines of a cluster whose directory is `of`, for
-    /// example in a snapshot.
-    ///
-    /// # Errors
-    /// [`MachineError::Driver`] for the first machine that it cannot resume.
-    async fn can_resume(
-        &self,
-        _cluster: &ClusterName,
-        _of: &Path,
-        _cancel: &CancellationToken,
-    ) -> Result<(), MachineError> {
-        Ok(())
-    }
-
-    /// Returns whether this host's processors can run all machines of a cluster in addition to the
-    /// running machines of others.
-    async fn carries(&self, _cluster: &ClusterName, _cancel: &CancellationToken) -> bool {
-        true
-    }
-
-    /// Returns the states of a cluster's machines, by name, without machines that are being removed.
-    async fn states(
-        &self,
-        cluster: &ClusterName,
-    ) -> Result<BTreeMap<MachineName, MachineState>, MachineError>;
-
-    /// Returns the machines of a cluster as they were created, for a store that has lost its record
-    /// of them. `None` if there are none, or if their configuration is not known completely.
-    async fn inventory(&self, _cluster: &ClusterName) -> Result<Option<Inventory>, MachineError> {
-        Ok(None)
-    }
-
-    /// Returns the options of a cluster's machines from the driver's own records. Empty for a
-    /// driver that creates its machines, which has an [`inventory`](Driver::inventory) instead.
-    ///
-    /// # Errors
-    /// [`MachineError::Store`] if a record cannot be read.
-    fn configured(
-        &self,
-        _cluster: &ClusterName,
-    ) -> Result<BTreeMap<MachineName, DriverOptions>, MachineError> {
-        Ok(BTreeMap::new())
-    }
-
-    /// Returns the machines of a cluster whose disk exists, and with it their swarm state, even if
-    /// nothing else of them exists.
-    async fn disks(&self, cluster: &ClusterName) -> Result<BTreeSet<MachineName>, MachineError> {
-        Ok(self.states(cluster).await?.into_keys().collect())
-    }
-
-    /// Returns the end of a machine's console output, for error messages; empty without a console.
-    async fn console(&self, _id: &MachineId) -> Result<String, MachineError> {
-        Ok(String::new())
-    }
-
-    /// Removes a machine with all resources that only it uses.
-    async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError>;
-
-    /// Returns all existing resources of a cluster, machines before the resources that they use.
-    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError>;
-
-    /// Removes a resource of a cluster of this store. Succeeds without effect if the resource does
-    /// not exist or belongs to another store.
-    async fn remove_resource(
-        &self,
-        cluster: &ClusterName,
-        resource: &Resource,
-        work: Work<'_>,
-    ) -> Result<(), MachineError>;
 }

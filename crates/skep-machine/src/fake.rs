@@ -19,8 +19,9 @@ use skep_store::Resource;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Driver, DriverOptions, MachineError, MachineId, MachinePlan, Reach, Request, Work, shelf,
-    subnet,
+    DriverOptions, MachineError, MachineId, MachinePlan, Reach, Request, Work,
+    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
+    shelf, subnet,
 };
 
 /// A driver whose machines exist only in memory.
@@ -88,7 +89,7 @@ impl FakeDriver {
         self.lock().refuses_clusters = true;
     }
 
-    /// Makes [`Driver::can_resume`] fail from now on, as after a change of the QEMU version.
+    /// Makes [`Suspension::can_resume`] fail from now on, as after a change of the QEMU version.
     pub fn refuse_to_resume(&self) {
         self.lock().refuses_saved = true;
     }
@@ -177,20 +178,8 @@ fn resource(id: &MachineId) -> Resource {
 }
 
 #[async_trait]
-impl Driver for FakeDriver {
-    async fn can_resume(
-        &self,
-        cluster: &ClusterName,
-        _of: &Path,
-        _cancel: &CancellationToken,
-    ) -> Result<(), MachineError> {
-        let inner = self.lock();
-        let refused =
-            inner.machines.keys().find(|id| inner.refuses_saved && id.cluster == *cluster);
-        refused.map_or(Ok(()), |id| Err(id.refuse("resume", "the fake driver was told to refuse")))
-    }
-
-    async fn preflight(&self, _: &Request, _: &CancellationToken) -> Vec<Check> {
+impl Lifecycle for FakeDriver {
+    async fn preflight(&self, _: &Request, _: Context<'_>) -> Vec<Check> {
         vec![Check::pass("memory", "this process's own")]
     }
 
@@ -230,33 +219,6 @@ impl Driver for FakeDriver {
         Ok(Some(chosen))
     }
 
-    fn reach(
-        &self,
-        _: &MachineId,
-        address: Ipv4Addr,
-        _: &DriverOptions,
-    ) -> Result<Reach, MachineError> {
-        let direct = Reach::direct(address);
-        Ok(Reach { engine: self.lock().engine_port.unwrap_or(direct.engine), ..direct })
-    }
-
-    fn resource(&self, id: &MachineId) -> Resource {
-        resource(id)
-    }
-
-    async fn publish(
-        &self,
-        id: &MachineId,
-        _: &[Port],
-        cancel: &CancellationToken,
-    ) -> Result<(), MachineError> {
-        Self::check(cancel)?;
-        match self.lock().machines.get(id) {
-            Some(_) => Ok(()),
-            None => Err(id.missing()),
-        }
-    }
-
     async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
         let resource = resource(&plan.id);
         work.journal.intent(&resource)?;
@@ -272,66 +234,6 @@ impl Driver for FakeDriver {
         Ok(work.journal.made(&resource)?)
     }
 
-    async fn start(
-        &self,
-        id: &MachineId,
-        Context { cancel, .. }: Context<'_>,
-    ) -> Result<(), MachineError> {
-        Self::check(cancel)?;
-        self.pause().await;
-        self.apply(id, Transition::Start)?;
-        self.pause().await;
-        Ok(())
-    }
-
-    async fn stop(&self, id: &MachineId, cancel: &CancellationToken) -> Result<(), MachineError> {
-        Self::check(cancel)?;
-        self.pause().await;
-        self.apply(id, Transition::Stop)?;
-        self.pause().await;
-        Ok(())
-    }
-
-    async fn kill(&self, id: &MachineId, cancel: &CancellationToken) -> Result<(), MachineError> {
-        Self::check(cancel)?;
-        self.pause().await;
-        self.apply(id, Transition::Kill)?;
-        self.pause().await;
-        Ok(())
-    }
-
-    async fn suspend(
-        &self,
-        ids: &[MachineId],
-        cancel: &CancellationToken,
-    ) -> Result<(), MachineError> {
-        Self::check(cancel)?;
-        ids.iter().try_for_each(|id| self.lock().check_refusal(id, Transition::Suspend))?;
-        ids.iter().try_for_each(|id| self.apply(id, Transition::Suspend))
-    }
-
-    async fn states(
-        &self,
-        cluster: &ClusterName,
-    ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
-        let inner = self.lock();
-        let of_cluster = inner.machines.iter().filter(|(id, _)| id.cluster == *cluster);
-        Ok(of_cluster.map(|(id, &state)| (id.machine.clone(), state)).collect())
-    }
-
-    async fn disks(&self, cluster: &ClusterName) -> Result<BTreeSet<MachineName>, MachineError> {
-        let inner = self.lock();
-        let of_cluster = inner.disks.keys().filter(|id| id.cluster == *cluster);
-        Ok(of_cluster.map(|id| id.machine.clone()).collect())
-    }
-
-    async fn console(&self, id: &MachineId) -> Result<String, MachineError> {
-        match self.lock().machines.get(id) {
-            Some(_) => Ok("a fake machine says nothing".into()),
-            None => Err(id.missing()),
-        }
-    }
-
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
         Self::check(work.context.cancel)?;
         work.journal.going(&resource(id))?;
@@ -339,13 +241,6 @@ impl Driver for FakeDriver {
         self.apply(id, Transition::Remove)?;
         self.pause().await;
         Ok(work.journal.gone(&resource(id))?)
-    }
-
-    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
-        let inner = self.lock();
-        let machines = inner.disks.keys().filter(|id| id.cluster == *cluster).map(resource);
-        let networks = inner.networks.keys().filter(|name| *name == cluster);
-        Ok(machines.chain(networks.map(|name| Resource::new("network", name.as_str()))).collect())
     }
 
     async fn remove_resource(
@@ -366,5 +261,119 @@ impl Driver for FakeDriver {
             inner.networks.retain(|name, _| found.kind != "network" || name.as_str() != found.name);
         }
         Ok(work.journal.gone(found)?)
+    }
+}
+
+#[async_trait]
+impl PowerControl for FakeDriver {
+    async fn start(
+        &self,
+        id: &MachineId,
+        Context { cancel, .. }: Context<'_>,
+    ) -> Result<(), MachineError> {
+        Self::check(cancel)?;
+        self.pause().await;
+        self.apply(id, Transition::Start)?;
+        self.pause().await;
+        Ok(())
+    }
+
+    async fn stop(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
+        Self::check(context.cancel)?;
+        self.pause().await;
+        self.apply(id, Transition::Stop)?;
+        self.pause().await;
+        Ok(())
+    }
+
+    async fn kill(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
+        Self::check(context.cancel)?;
+        self.pause().await;
+        self.apply(id, Transition::Kill)?;
+        self.pause().await;
+        Ok(())
+    }
+
+    async fn states(
+        &self,
+        cluster: &ClusterName,
+    ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
+        let inner = self.lock();
+        let of_cluster = inner.machines.iter().filter(|(id, _)| id.cluster == *cluster);
+        Ok(of_cluster.map(|(id, &state)| (id.machine.clone(), state)).collect())
+    }
+
+    async fn console(&self, id: &MachineId) -> Result<String, MachineError> {
+        match self.lock().machines.get(id) {
+            Some(_) => Ok("a fake machine says nothing".into()),
+            None => Err(id.missing()),
+        }
+    }
+}
+
+#[async_trait]
+impl Networking for FakeDriver {
+    fn reach(
+        &self,
+        _: &MachineId,
+        address: Ipv4Addr,
+        _: &DriverOptions,
+    ) -> Result<Reach, MachineError> {
+        let direct = Reach::direct(address);
+        Ok(Reach { engine: self.lock().engine_port.unwrap_or(direct.engine), ..direct })
+    }
+
+    async fn publish(
+        &self,
+        id: &MachineId,
+        _: &[Port],
+        context: Context<'_>,
+    ) -> Result<(), MachineError> {
+        Self::check(context.cancel)?;
+        match self.lock().machines.get(id) {
+            Some(_) => Ok(()),
+            None => Err(id.missing()),
+        }
+    }
+}
+
+#[async_trait]
+impl Discovery for FakeDriver {
+    fn resource(&self, id: &MachineId) -> Resource {
+        resource(id)
+    }
+
+    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
+        let inner = self.lock();
+        let machines = inner.disks.keys().filter(|id| id.cluster == *cluster).map(resource);
+        let networks = inner.networks.keys().filter(|name| *name == cluster);
+        Ok(machines.chain(networks.map(|name| Resource::new("network", name.as_str()))).collect())
+    }
+
+    async fn disks(&self, cluster: &ClusterName) -> Result<BTreeSet<MachineName>, MachineError> {
+        let inner = self.lock();
+        let of_cluster = inner.disks.keys().filter(|id| id.cluster == *cluster);
+        Ok(of_cluster.map(|id| id.machine.clone()).collect())
+    }
+}
+
+#[async_trait]
+impl Suspension for FakeDriver {
+    async fn suspend(&self, ids: &[MachineId], context: Context<'_>) -> Result<(), MachineError> {
+        Self::check(context.cancel)?;
+        ids.iter().try_for_each(|id| self.lock().check_refusal(id, Transition::Suspend))?;
+        ids.iter().try_for_each(|id| self.apply(id, Transition::Suspend))
+    }
+
+    async fn can_resume(
+        &self,
+        cluster: &ClusterName,
+        _of: &Path,
+        _context: Context<'_>,
+    ) -> Result<(), MachineError> {
+        let inner = self.lock();
+        let refused =
+            inner.machines.keys().find(|id| inner.refuses_saved && id.cluster == *cluster);
+        refused.map_or(Ok(()), |id| Err(id.refuse("resume", "the fake driver was told to refuse")))
     }
 }

@@ -2,15 +2,16 @@
 //!
 //! ```
 //! use skep_context::Context;
-//! use skep_machine::{Driver, MachineError, MachineId, fake::FakeDriver};
+//! use skep_machine::{MachineError, MachineId, Provider, fake::FakeDriver};
 //! use skep_model::Events;
 //! use tokio_util::sync::CancellationToken;
 //!
 //! /// Switches a machine off and on again, whichever driver it has.
-//! async fn restart(driver: &dyn Driver, id: &MachineId) -> Result<(), MachineError> {
+//! async fn restart(driver: &dyn Provider, id: &MachineId) -> Result<(), MachineError> {
 //!     let (events, cancel) = (Events::none(), CancellationToken::new());
-//!     driver.stop(id, &cancel).await?;
-//!     driver.start(id, Context::new(&events, &cancel)).await
+//!     let context = Context::new(&events, &cancel);
+//!     driver.stop(id, context).await?;
+//!     driver.start(id, context).await
 //! }
 //!
 //! # #[tokio::main(flavor = "current_thread")]
@@ -22,24 +23,31 @@
 //! # }
 //! ```
 //!
-//! [`Driver`] is the interface of all drivers. Its default methods are for machines that lack a
-//! feature. Each driver is a separate module, and imports no other driver.
+//! Every driver is a [`Provider`]: it implements five small [`roles`], whose default methods are for machines that lack
+//! a feature. Each driver is a separate module and Cargo feature, and imports no other driver.
 //!
 //! | for | start at |
 //! |---|---|
 //! | machines that skep creates | [`container`], [`qemu`], [`virtualbox`] |
 //! | existing hosts and engines | [`ssh`], [`none`](mod@none) |
 //! | logging in to a machine | [`Login`], and [`first_sight`] if it has its own host key |
-//! | waiting until a machine is ready | [`Waiter`] |
+//! | waiting until a machine is ready | [`Readiness`] |
 //! | a cluster's addresses | [`subnet`] |
 //! | tests without machines | [`fake`], which passes the same contract tests as the other drivers |
 //!
 //! **Never here:** the inside of a machine that is ready (see `skep-guest`), swarm membership, output, environment
 //! variables.
 //!
-//! **Start reading** at [`Driver`].
+//! **Start reading** at [`roles`].
+
+#![cfg_attr(
+    not(all(feature = "none", feature = "qemu", feature = "ssh", feature = "virtualbox")),
+    expect(dead_code, reason = "the drivers share modules, and each uses a part of them")
+)]
 
 mod cards;
+#[doc(hidden)]
+pub mod compat;
 mod console;
 #[cfg(feature = "container")]
 pub mod container;
@@ -62,22 +70,59 @@ mod localhost;
 mod login;
 #[cfg(not(feature = "container"))]
 pub mod missing;
+#[cfg(feature = "none")]
 pub mod none;
+#[cfg(not(feature = "none"))]
+pub mod none {
+    //! The options of the driver `none`, which this build does not have.
+    pub(crate) mod options;
+
+    pub use self::options::*;
+}
 mod options;
+#[cfg(feature = "qemu")]
 pub mod qemu;
+#[cfg(not(feature = "qemu"))]
+pub mod qemu {
+    //! The options of the driver `qemu`, which this build does not have.
+    pub(crate) mod options;
+
+    pub use self::options::*;
+}
 mod ready;
 mod record;
+pub mod roles;
 mod shelf;
+#[cfg(feature = "ssh")]
 pub mod ssh;
+#[cfg(not(feature = "ssh"))]
+pub mod ssh {
+    //! The options of the driver `ssh`, which this build does not have.
+    pub(crate) mod options;
+
+    pub use self::options::*;
+}
 pub mod subnet;
 mod vbox_error;
+#[cfg(feature = "virtualbox")]
 pub mod virtualbox;
+#[cfg(not(feature = "virtualbox"))]
+pub mod virtualbox {
+    //! The options of the driver `virtualbox`, which this build does not have.
+    pub(crate) mod options;
 
+    pub use self::options::*;
+    pub use crate::vbox_error::{Refusal, VBoxError};
+}
+
+#[expect(deprecated, reason = "programs for earlier versions use them")]
+pub use compat::{Driver, Waiter};
 pub use driver::{
-    Built, Driver, GuestSystems, Inventory, MachineId, MachinePlan, Original, Reach, Request, Work,
+    Built, GuestSystems, Inventory, MachineId, MachinePlan, Original, Reach, Request, Work,
 };
 pub use error::{Leftover, MachineError};
 pub use features::{Features, System};
 pub use login::{Login, USER};
 pub use options::{DriverKind, DriverOptions};
-pub use ready::Waiter;
+pub use ready::Readiness;
+pub use roles::Provider;

@@ -15,12 +15,13 @@ use serde::{Deserialize, Serialize};
 use skep_context::Context;
 use skep_model::{Advice, Check, ClusterName, MachineName, MachineState};
 use skep_store::{Layout, Resource};
-use tokio_util::sync::CancellationToken;
 
 pub use self::options::{Authority, EngineUrl, UrlError};
 use crate::{
-    Driver, DriverOptions, MachineError, MachineId, MachinePlan, Reach, Request, Work,
-    record::Record, shelf::Shelf,
+    DriverOptions, MachineError, MachineId, MachinePlan, Reach, Request, Work,
+    record::Record,
+    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
+    shelf::Shelf,
 };
 
 /// The `none` driver.
@@ -54,8 +55,8 @@ fn resource(id: &MachineId) -> Resource {
 }
 
 #[async_trait]
-impl Driver for NoneDriver {
-    async fn preflight(&self, request: &Request, _: &CancellationToken) -> Vec<Check> {
+impl Lifecycle for NoneDriver {
+    async fn preflight(&self, request: &Request, _: Context<'_>) -> Vec<Check> {
         let check = match &request.options {
             DriverOptions::None(Some(url)) => match url.authority() {
                 Ok(_) => Check::pass("engine's URL", url.0.clone()),
@@ -70,27 +71,6 @@ impl Driver for NoneDriver {
         vec![check]
     }
 
-    fn reach(
-        &self,
-        id: &MachineId,
-        _: Ipv4Addr,
-        options: &DriverOptions,
-    ) -> Result<Reach, MachineError> {
-        let cannot = |reason: &dyn ToString| id.refuse("reach", reason.to_string());
-        let DriverOptions::None(Some(url)) = options else {
-            return Err(cannot(&"its engine's URL is unknown"));
-        };
-        let authority = url.authority().map_err(|error| cannot(&error))?;
-        let host: IpAddr = authority.host.parse().map_err(|_| {
-            cannot(&format!("`{}` is a host name, not an IP address", authority.host))
-        })?;
-        Ok(Reach { host, ssh: 22, engine: authority.port })
-    }
-
-    fn resource(&self, id: &MachineId) -> Resource {
-        resource(id)
-    }
-
     async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
         let DriverOptions::None(Some(url)) = &plan.options else {
             return Err(plan.id.refuse("create", "its engine's URL is unknown"));
@@ -99,43 +79,8 @@ impl Driver for NoneDriver {
         self.shelf.adopt(&plan.id, &resource(&plan.id), &known, work)
     }
 
-    async fn start(&self, id: &MachineId, _: Context<'_>) -> Result<(), MachineError> {
-        self.shelf.load::<Known>(id).map(drop)
-    }
-
-    async fn stop(&self, id: &MachineId, _: &CancellationToken) -> Result<(), MachineError> {
-        Err(Self::refused(id, "stop", "stopped"))
-    }
-
-    async fn kill(&self, id: &MachineId, _: &CancellationToken) -> Result<(), MachineError> {
-        Err(Self::refused(id, "kill", "killed"))
-    }
-
-    async fn states(
-        &self,
-        cluster: &ClusterName,
-    ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
-        let machines = self.shelf.recorded(cluster)?.into_iter();
-        Ok(machines.map(|id| (id.machine, MachineState::Running)).collect())
-    }
-
-    fn configured(
-        &self,
-        cluster: &ClusterName,
-    ) -> Result<BTreeMap<MachineName, DriverOptions>, MachineError> {
-        let engine = |id: MachineId| {
-            let Known { url } = self.shelf.load(&id)?;
-            Ok((id.machine, DriverOptions::None(Some(url))))
-        };
-        self.shelf.recorded(cluster)?.into_iter().map(engine).collect()
-    }
-
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
         self.shelf.forget(id, &resource(id), work)
-    }
-
-    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
-        Ok(self.shelf.recorded(cluster)?.iter().map(resource).collect())
     }
 
     async fn remove_resource(
@@ -154,3 +99,69 @@ impl Driver for NoneDriver {
         }
     }
 }
+
+#[async_trait]
+impl PowerControl for NoneDriver {
+    async fn start(&self, id: &MachineId, _: Context<'_>) -> Result<(), MachineError> {
+        self.shelf.load::<Known>(id).map(drop)
+    }
+
+    async fn stop(&self, id: &MachineId, _: Context<'_>) -> Result<(), MachineError> {
+        Err(Self::refused(id, "stop", "stopped"))
+    }
+
+    async fn kill(&self, id: &MachineId, _: Context<'_>) -> Result<(), MachineError> {
+        Err(Self::refused(id, "kill", "killed"))
+    }
+
+    async fn states(
+        &self,
+        cluster: &ClusterName,
+    ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
+        let machines = self.shelf.recorded(cluster)?.into_iter();
+        Ok(machines.map(|id| (id.machine, MachineState::Running)).collect())
+    }
+}
+
+impl Networking for NoneDriver {
+    fn reach(
+        &self,
+        id: &MachineId,
+        _: Ipv4Addr,
+        options: &DriverOptions,
+    ) -> Result<Reach, MachineError> {
+        let cannot = |reason: &dyn ToString| id.refuse("reach", reason.to_string());
+        let DriverOptions::None(Some(url)) = options else {
+            return Err(cannot(&"its engine's URL is unknown"));
+        };
+        let authority = url.authority().map_err(|error| cannot(&error))?;
+        let host: IpAddr = authority.host.parse().map_err(|_| {
+            cannot(&format!("`{}` is a host name, not an IP address", authority.host))
+        })?;
+        Ok(Reach { host, ssh: 22, engine: authority.port })
+    }
+}
+
+#[async_trait]
+impl Discovery for NoneDriver {
+    fn resource(&self, id: &MachineId) -> Resource {
+        resource(id)
+    }
+
+    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
+        Ok(self.shelf.recorded(cluster)?.iter().map(resource).collect())
+    }
+
+    fn configured(
+        &self,
+        cluster: &ClusterName,
+    ) -> Result<BTreeMap<MachineName, DriverOptions>, MachineError> {
+        let engine = |id: MachineId| {
+            let Known { url } = self.shelf.load(&id)?;
+            Ok((id.machine, DriverOptions::None(Some(url))))
+        };
+        self.shelf.recorded(cluster)?.into_iter().map(engine).collect()
+    }
+}
+
+impl Suspension for NoneDriver {}

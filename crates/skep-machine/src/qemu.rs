@@ -75,10 +75,11 @@ pub use self::{
     saved::SAVED,
 };
 use crate::{
-    Built, Driver, DriverOptions, GuestSystems, Inventory, MachineError, MachineId, MachinePlan,
-    Reach, Request, Work, console,
+    Built, DriverOptions, GuestSystems, Inventory, MachineError, MachineId, MachinePlan, Reach,
+    Request, Work, console,
     host::HostRoot,
     identity,
+    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
     shelf::{
         self, Shelf,
         kind::{MACHINE, NETWORK},
@@ -332,9 +333,10 @@ fn not_asked(error: ProcessError) -> MachineError {
 }
 
 #[async_trait]
-impl Driver for QemuDriver {
-    async fn preflight(&self, request: &Request, cancel: &CancellationToken) -> Vec<Check> {
-        let looked = cancel.run_until_cancelled(preflight::look(self, request, cancel));
+impl Lifecycle for QemuDriver {
+    async fn preflight(&self, request: &Request, context: Context<'_>) -> Vec<Check> {
+        let looked =
+            context.cancel.run_until_cancelled(preflight::look(self, request, context.cancel));
         looked.await.unwrap_or_default()
     }
 
@@ -365,52 +367,18 @@ impl Driver for QemuDriver {
         work.make(&shelf::network(cluster), made).await.map(Some)
     }
 
-    async fn prepare_copy(
-        &self,
-        cluster: &ClusterName,
-        of: &Path,
-        work: Work<'_>,
-    ) -> Result<(), MachineError> {
-        work.make(&shelf::network(cluster), self.copy_network(cluster, of)).await
-    }
-
-    async fn can_resume(
-        &self,
-        cluster: &ClusterName,
-        of: &Path,
-        cancel: &CancellationToken,
-    ) -> Result<(), MachineError> {
-        cancellable(cancel, self.look_at_saved(cluster, of, cancel)).await
-    }
-
-    fn reach(
-        &self,
-        id: &MachineId,
-        address: Ipv4Addr,
-        _: &DriverOptions,
-    ) -> Result<Reach, MachineError> {
-        Ok(addresses::reach(self.cluster(&id.cluster)?.host, address))
-    }
-    fn resource(&self, id: &MachineId) -> Resource {
-        of_machine(MACHINE, id)
-    }
-
-    async fn publish(
-        &self,
-        id: &MachineId,
-        ports: &[Port],
-        cancel: &CancellationToken,
-    ) -> Result<(), MachineError> {
-        cancellable(cancel, self.forward(&self.place(id), ports)).await
+    async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
+        let made = Box::pin(self.make(plan, work.context));
+        work.make(&of_machine(MACHINE, &plan.id), made).await
     }
 
     async fn resize(
         &self,
         id: &MachineId,
         size: Size,
-        cancel: &CancellationToken,
+        context: Context<'_>,
     ) -> Result<bool, MachineError> {
-        cancellable(cancel, async {
+        cancellable(context.cancel, async {
             let place = self.place(id);
             let mut record = place.record()?;
             record.size = size.or(record.size);
@@ -420,52 +388,41 @@ impl Driver for QemuDriver {
         .await
     }
 
-    async fn lead_localhost(
+    async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
+        work.remove(&of_machine(MACHINE, id), self.clear(&self.place(id), "remove")).await
+    }
+
+    async fn remove_resource(
         &self,
-        id: &MachineId,
-        port: Option<u16>,
+        cluster: &ClusterName,
+        resource: &Resource,
         work: Work<'_>,
     ) -> Result<(), MachineError> {
-        cancellable(work.context.cancel, self.forward_localhost(&self.place(id), port)).await
+        match (resource.kind.as_str(), shelf::owner(cluster, resource)) {
+            (MACHINE, Some(id)) => {
+                work.remove(resource, self.clear(&self.place(&id), "remove")).await
+            }
+            (NETWORK, _) if resource.name == cluster.as_str() => {
+                let path = self.shelf.cluster_record(cluster);
+                work.remove(resource, async { Ok(skep_store::file::remove(&path)?) }).await
+            }
+            _ => Ok(work.journal.gone(resource)?),
+        }
     }
+}
 
-    async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
-        let made = Box::pin(self.make(plan, work.context));
-        work.make(&of_machine(MACHINE, &plan.id), made).await
-    }
-
+#[async_trait]
+impl PowerControl for QemuDriver {
     async fn start(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
         Box::pin(self.power_on(&self.place(id), context)).await
     }
 
-    async fn stop(&self, id: &MachineId, cancel: &CancellationToken) -> Result<(), MachineError> {
-        cancellable(cancel, self.power_off(&self.place(id))).await
+    async fn stop(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
+        cancellable(context.cancel, self.power_off(&self.place(id))).await
     }
 
-    async fn kill(&self, id: &MachineId, cancel: &CancellationToken) -> Result<(), MachineError> {
-        cancellable(cancel, self.cut_off(&self.place(id))).await
-    }
-
-    async fn suspend(
-        &self,
-        ids: &[MachineId],
-        cancel: &CancellationToken,
-    ) -> Result<(), MachineError> {
-        Box::pin(self.save_all(ids, After::Ended, cancel)).await
-    }
-
-    async fn hold(
-        &self,
-        ids: &[MachineId],
-        cancel: &CancellationToken,
-    ) -> Result<(), MachineError> {
-        Box::pin(self.save_all(ids, After::Held, cancel)).await
-    }
-
-    async fn carries(&self, cluster: &ClusterName, cancel: &CancellationToken) -> bool {
-        // If the load is unknown, the cluster can start.
-        self.running(Some(cluster)).map_or(true, |machines| machines <= EMULATED * processors())
-            || !self.emulates(cluster, cancel).await.unwrap_or(false)
+    async fn kill(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
+        cancellable(context.cancel, self.cut_off(&self.place(id))).await
     }
 
     async fn states(
@@ -476,6 +433,61 @@ impl Driver for QemuDriver {
         let states = join_all(machines.iter().map(Place::state)).await;
         let found = machines.into_iter().zip(states);
         Ok(found.filter_map(|(place, state)| Some((place.id.machine, state?))).collect())
+    }
+
+    async fn console(&self, id: &MachineId) -> Result<String, MachineError> {
+        let place = self.place(id);
+        place.record()?;
+        let refuse = |error: io::Error| place.id.refuse("read the console of", error);
+        console::bound(&place.files.console()).map_err(refuse)?;
+        let mut text = console::tail(&place.files.console()).map_err(refuse)?;
+        if let Ok(status) = monitor::status(&place.monitor).await
+            && let Some(why) = life::held(status)
+        {
+            text.push_str(&format!("(QEMU holds the machine: {why}.)\n"));
+        }
+        Ok(text)
+    }
+}
+
+#[async_trait]
+impl Networking for QemuDriver {
+    fn reach(
+        &self,
+        id: &MachineId,
+        address: Ipv4Addr,
+        _: &DriverOptions,
+    ) -> Result<Reach, MachineError> {
+        Ok(addresses::reach(self.cluster(&id.cluster)?.host, address))
+    }
+
+    async fn publish(
+        &self,
+        id: &MachineId,
+        ports: &[Port],
+        context: Context<'_>,
+    ) -> Result<(), MachineError> {
+        cancellable(context.cancel, self.forward(&self.place(id), ports)).await
+    }
+
+    async fn forward_localhost(
+        &self,
+        id: &MachineId,
+        port: Option<u16>,
+        work: Work<'_>,
+    ) -> Result<(), MachineError> {
+        cancellable(work.context.cancel, self.forward_loopback(&self.place(id), port)).await
+    }
+}
+
+#[async_trait]
+impl Discovery for QemuDriver {
+    fn resource(&self, id: &MachineId) -> Resource {
+        of_machine(MACHINE, id)
+    }
+
+    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
+        Ok(self.shelf.resources(cluster, &self.shelf.made(cluster)?))
     }
 
     async fn inventory(&self, cluster: &ClusterName) -> Result<Option<Inventory>, MachineError> {
@@ -495,45 +507,40 @@ impl Driver for QemuDriver {
         }
         Ok(Some(inventory).filter(|all| !all.machines.is_empty()))
     }
+}
 
-    async fn console(&self, id: &MachineId) -> Result<String, MachineError> {
-        let place = self.place(id);
-        place.record()?;
-        let refuse = |error: io::Error| place.id.refuse("read the console of", error);
-        console::bound(&place.files.console()).map_err(refuse)?;
-        let mut text = console::tail(&place.files.console()).map_err(refuse)?;
-        if let Ok(status) = monitor::status(&place.monitor).await
-            && let Some(why) = life::held(status)
-        {
-            text.push_str(&format!("(QEMU holds the machine: {why}.)\n"));
-        }
-        Ok(text)
+#[async_trait]
+impl Suspension for QemuDriver {
+    async fn suspend(&self, ids: &[MachineId], context: Context<'_>) -> Result<(), MachineError> {
+        Box::pin(self.save_all(ids, After::Ended, context.cancel)).await
     }
 
-    async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
-        work.remove(&of_machine(MACHINE, id), self.clear(&self.place(id), "remove")).await
+    async fn hold(&self, ids: &[MachineId], context: Context<'_>) -> Result<(), MachineError> {
+        Box::pin(self.save_all(ids, After::Held, context.cancel)).await
     }
 
-    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
-        Ok(self.shelf.resources(cluster, &self.shelf.made(cluster)?))
-    }
-
-    async fn remove_resource(
+    async fn can_resume(
         &self,
         cluster: &ClusterName,
-        resource: &Resource,
+        of: &Path,
+        context: Context<'_>,
+    ) -> Result<(), MachineError> {
+        cancellable(context.cancel, self.look_at_saved(cluster, of, context.cancel)).await
+    }
+
+    async fn prepare_copy(
+        &self,
+        cluster: &ClusterName,
+        of: &Path,
         work: Work<'_>,
     ) -> Result<(), MachineError> {
-        match (resource.kind.as_str(), shelf::owner(cluster, resource)) {
-            (MACHINE, Some(id)) => {
-                work.remove(resource, self.clear(&self.place(&id), "remove")).await
-            }
-            (NETWORK, _) if resource.name == cluster.as_str() => {
-                let path = self.shelf.cluster_record(cluster);
-                work.remove(resource, async { Ok(skep_store::file::remove(&path)?) }).await
-            }
-            _ => Ok(work.journal.gone(resource)?),
-        }
+        work.make(&shelf::network(cluster), self.copy_network(cluster, of)).await
+    }
+
+    async fn has_capacity(&self, cluster: &ClusterName, context: Context<'_>) -> bool {
+        // If the load is unknown, the cluster can start.
+        self.running(Some(cluster)).map_or(true, |machines| machines <= EMULATED * processors())
+            || !self.emulates(cluster, context.cancel).await.unwrap_or(false)
     }
 }
 

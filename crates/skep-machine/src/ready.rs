@@ -6,7 +6,7 @@ use skep_context::Context;
 use skep_guest::{Access, Guest, GuestError, Requirement, wait_until_ready};
 use skep_model::MachineState;
 
-use crate::{Driver, MachineError, MachineId};
+use crate::{MachineError, MachineId, Provider};
 
 /// Interval between checks whether the machine still runs.
 const LOOK: Duration = Duration::from_millis(500);
@@ -16,14 +16,18 @@ const LINES: usize = 12;
 
 /// A wait for a machine, which ends early if the machine stops.
 #[derive(Debug, Clone)]
-pub struct Waiter<'a> {
-    pub driver: &'a dyn Driver,
-    pub id: MachineId,
-    /// Cancellation, and the time limit for each part of the wait.
-    pub context: Context<'a>,
+pub struct Readiness<'a> {
+    driver: &'a dyn Provider,
+    id: MachineId,
+    context: Context<'a>,
 }
 
-impl Waiter<'_> {
+impl<'a> Readiness<'a> {
+    /// Prepares a wait. The time limit of `context` applies to each part of it.
+    pub fn new(driver: &'a dyn Provider, id: MachineId, context: Context<'a>) -> Self {
+        Self { driver, id, context }
+    }
+
     /// Logs in as soon as possible, and waits until the engine responds.
     ///
     /// # Errors

@@ -14,13 +14,13 @@ use futures_util::future::join_all;
 use skep_context::Context;
 use skep_model::{Advice, Check, ClusterName, MachineName, MachineState, Reason, Setting};
 use skep_store::{Layout, Resource};
-use tokio_util::sync::CancellationToken;
 
 pub use self::options::Host;
 use self::probe::{Answer, probe};
 use crate::{
-    Driver, DriverOptions, MachineError, MachineId, MachinePlan, Reach, Request, Work,
+    DriverOptions, MachineError, MachineId, MachinePlan, Reach, Request, Work,
     record::Record,
+    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
     shelf::{Shelf, of_machine, owner},
 };
 
@@ -84,8 +84,8 @@ fn check(host: &Host, answer: Answer) -> Check {
 }
 
 #[async_trait]
-impl Driver for SshDriver {
-    async fn preflight(&self, request: &Request, cancel: &CancellationToken) -> Vec<Check> {
+impl Lifecycle for SshDriver {
+    async fn preflight(&self, request: &Request, context: Context<'_>) -> Vec<Check> {
         let DriverOptions::Ssh(Some(host)) = &request.options else {
             return vec![Check::fail("host", "missing host", Advice::NameHost)];
         };
@@ -98,25 +98,8 @@ impl Driver for SshDriver {
                 fix,
             )];
         }
-        let answer = cancel.run_until_cancelled(probe(host, PATIENCE)).await;
+        let answer = context.cancel.run_until_cancelled(probe(host, PATIENCE)).await;
         answer.map(|answer| check(host, answer)).into_iter().collect()
-    }
-
-    fn reach(
-        &self,
-        id: &MachineId,
-        _: Ipv4Addr,
-        options: &DriverOptions,
-    ) -> Result<Reach, MachineError> {
-        let host = match options {
-            DriverOptions::Ssh(Some(host)) => host.clone(),
-            _ => self.shelf.load(id)?,
-        };
-        Ok(Reach { host: host.address.into(), ssh: host.ssh_port, engine: host.engine_port })
-    }
-
-    fn resource(&self, id: &MachineId) -> Resource {
-        of_machine(KIND, id)
     }
 
     /// Records which host the machine is.
@@ -131,6 +114,27 @@ impl Driver for SshDriver {
         self.shelf.adopt(&plan.id, &of_machine(KIND, &plan.id), host, work)
     }
 
+    /// Removes the record. The host remains unchanged.
+    async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
+        self.shelf.forget(id, &of_machine(KIND, id), work)
+    }
+
+    async fn remove_resource(
+        &self,
+        cluster: &ClusterName,
+        found: &Resource,
+        work: Work<'_>,
+    ) -> Result<(), MachineError> {
+        match owner(cluster, found) {
+            Some(id) if found.kind == KIND => self.shelf.forget(&id, found, work),
+            // A resource of another driver, or an invalid name.
+            _ => Ok(work.journal.gone(found)?),
+        }
+    }
+}
+
+#[async_trait]
+impl PowerControl for SshDriver {
     /// Succeeds if the host responds. Other hosts cannot be started from here.
     async fn start(
         &self,
@@ -145,11 +149,11 @@ impl Driver for SshDriver {
         }
     }
 
-    async fn stop(&self, id: &MachineId, _: &CancellationToken) -> Result<(), MachineError> {
+    async fn stop(&self, id: &MachineId, _: Context<'_>) -> Result<(), MachineError> {
         self.refuse(id, "stop")
     }
 
-    async fn kill(&self, id: &MachineId, _: &CancellationToken) -> Result<(), MachineError> {
+    async fn kill(&self, id: &MachineId, _: Context<'_>) -> Result<(), MachineError> {
         self.refuse(id, "kill")
     }
 
@@ -170,6 +174,32 @@ impl Driver for SshDriver {
         });
         Ok(join_all(each).await.into_iter().collect())
     }
+}
+
+impl Networking for SshDriver {
+    fn reach(
+        &self,
+        id: &MachineId,
+        _: Ipv4Addr,
+        options: &DriverOptions,
+    ) -> Result<Reach, MachineError> {
+        let host = match options {
+            DriverOptions::Ssh(Some(host)) => host.clone(),
+            _ => self.shelf.load(id)?,
+        };
+        Ok(Reach { host: host.address.into(), ssh: host.ssh_port, engine: host.engine_port })
+    }
+}
+
+#[async_trait]
+impl Discovery for SshDriver {
+    fn resource(&self, id: &MachineId) -> Resource {
+        of_machine(KIND, id)
+    }
+
+    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
+        Ok(self.shelf.recorded(cluster)?.iter().map(|id| of_machine(KIND, id)).collect())
+    }
 
     fn configured(
         &self,
@@ -181,29 +211,9 @@ impl Driver for SshDriver {
         };
         self.shelf.recorded(cluster)?.into_iter().map(host).collect()
     }
-
-    /// Removes the record. The host remains unchanged.
-    async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
-        self.shelf.forget(id, &of_machine(KIND, id), work)
-    }
-
-    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
-        Ok(self.shelf.recorded(cluster)?.iter().map(|id| of_machine(KIND, id)).collect())
-    }
-
-    async fn remove_resource(
-        &self,
-        cluster: &ClusterName,
-        found: &Resource,
-        work: Work<'_>,
-    ) -> Result<(), MachineError> {
-        match owner(cluster, found) {
-            Some(id) if found.kind == KIND => self.shelf.forget(&id, found, work),
-            // A resource of another driver, or an invalid name.
-            _ => Ok(work.journal.gone(found)?),
-        }
-    }
 }
+
+impl Suspension for SshDriver {}
 
 #[cfg(test)]
 mod tests;

@@ -50,7 +50,8 @@ pub use self::options::{Iso, Options, Share};
 use self::{life::Place, making::RemovalReason, program::VBoxManage, record::Cluster};
 pub use crate::vbox_error::{Refusal, VBoxError};
 use crate::{
-    Driver, GuestSystems, Inventory, MachineError, MachineId, MachinePlan, Request, Work, console,
+    GuestSystems, Inventory, MachineError, MachineId, MachinePlan, Request, Work, console,
+    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
     shelf::{
         self, Shelf,
         kind::{MACHINE, NETWORK},
@@ -163,9 +164,10 @@ impl VirtualBoxDriver {
 }
 
 #[async_trait]
-impl Driver for VirtualBoxDriver {
-    async fn preflight(&self, request: &Request, cancel: &CancellationToken) -> Vec<Check> {
-        let looked = cancel.run_until_cancelled(preflight::look(self, request, cancel));
+impl Lifecycle for VirtualBoxDriver {
+    async fn preflight(&self, request: &Request, context: Context<'_>) -> Vec<Check> {
+        let looked =
+            context.cancel.run_until_cancelled(preflight::look(self, request, context.cancel));
         looked.await.unwrap_or_default()
     }
 
@@ -193,58 +195,15 @@ impl Driver for VirtualBoxDriver {
         made.map(Some)
     }
 
-    fn resource(&self, id: &MachineId) -> Resource {
-        of_machine(MACHINE, id)
-    }
-
     async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
         let made = Box::pin(self.make(plan, work.context));
         work.make(&of_machine(MACHINE, &plan.id), made).await
-    }
-
-    async fn start(
-        &self,
-        id: &MachineId,
-        Context { cancel, .. }: Context<'_>,
-    ) -> Result<(), MachineError> {
-        // It checks the token itself, because a part of it must not be interrupted.
-        Box::pin(self.power_on(&self.place(id), cancel)).await
-    }
-
-    async fn stop(&self, id: &MachineId, cancel: &CancellationToken) -> Result<(), MachineError> {
-        cancellable(cancel, Box::pin(self.power_off(&self.place(id), cancel))).await
-    }
-
-    async fn kill(&self, id: &MachineId, cancel: &CancellationToken) -> Result<(), MachineError> {
-        cancellable(cancel, Box::pin(self.cut_off(&self.place(id), cancel))).await
-    }
-
-    async fn states(
-        &self,
-        cluster: &ClusterName,
-    ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
-        Box::pin(self.look_at_all(cluster, &CancellationToken::new())).await
-    }
-
-    async fn inventory(&self, cluster: &ClusterName) -> Result<Option<Inventory>, MachineError> {
-        Box::pin(self.look_through(cluster, &CancellationToken::new())).await
-    }
-
-    async fn console(&self, id: &MachineId) -> Result<String, MachineError> {
-        let place = self.place(id);
-        place.record()?;
-        let refuse = |error: io::Error| place.id.refuse("read the console of", error);
-        console::tail(&place.files.console()).map_err(refuse)
     }
 
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
         let place = self.place(id);
         let clear = self.clear(&place, RemovalReason::Requested, work.context.cancel);
         work.remove(&of_machine(MACHINE, id), Box::pin(clear)).await
-    }
-
-    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
-        Box::pin(self.found(cluster, &CancellationToken::new())).await
     }
 
     async fn remove_resource(
@@ -267,3 +226,56 @@ impl Driver for VirtualBoxDriver {
         }
     }
 }
+
+#[async_trait]
+impl PowerControl for VirtualBoxDriver {
+    async fn start(
+        &self,
+        id: &MachineId,
+        Context { cancel, .. }: Context<'_>,
+    ) -> Result<(), MachineError> {
+        // It checks the token itself, because a part of it must not be interrupted.
+        Box::pin(self.power_on(&self.place(id), cancel)).await
+    }
+
+    async fn stop(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
+        cancellable(context.cancel, Box::pin(self.power_off(&self.place(id), context.cancel))).await
+    }
+
+    async fn kill(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
+        cancellable(context.cancel, Box::pin(self.cut_off(&self.place(id), context.cancel))).await
+    }
+
+    async fn states(
+        &self,
+        cluster: &ClusterName,
+    ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
+        Box::pin(self.look_at_all(cluster, &CancellationToken::new())).await
+    }
+
+    async fn console(&self, id: &MachineId) -> Result<String, MachineError> {
+        let place = self.place(id);
+        place.record()?;
+        let refuse = |error: io::Error| place.id.refuse("read the console of", error);
+        console::tail(&place.files.console()).map_err(refuse)
+    }
+}
+
+impl Networking for VirtualBoxDriver {}
+
+#[async_trait]
+impl Discovery for VirtualBoxDriver {
+    fn resource(&self, id: &MachineId) -> Resource {
+        of_machine(MACHINE, id)
+    }
+
+    async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
+        Box::pin(self.found(cluster, &CancellationToken::new())).await
+    }
+
+    async fn inventory(&self, cluster: &ClusterName) -> Result<Option<Inventory>, MachineError> {
+        Box::pin(self.look_through(cluster, &CancellationToken::new())).await
+    }
+}
+
+impl Suspension for VirtualBoxDriver {}

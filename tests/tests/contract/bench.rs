@@ -10,8 +10,8 @@ use ipnet::Ipv4Net;
 use skep_context::Context;
 use skep_guest::{Access, Guest, KeyPair, known_hosts_line};
 use skep_machine::{
-    Driver, DriverKind, DriverOptions, MachineError, MachineId, MachinePlan, Reach, Request, Work,
-    subnet,
+    DriverKind, DriverOptions, MachineError, MachineId, MachinePlan, Provider, Reach, Request,
+    Work, subnet,
 };
 use skep_model::{ClusterName, Events, MachineState, Mount, Size, Verdict};
 use skep_os::Seed;
@@ -57,13 +57,13 @@ pub(crate) trait SharedNames: std::fmt::Debug {
     /// Removes such an object.
     fn uproot(&self, resource: &Resource);
     /// A driver for another store on this host.
-    fn stranger(&self) -> Arc<dyn Driver>;
+    fn stranger(&self) -> Arc<dyn Provider>;
 }
 
 /// A driver and its environment. Dropping it removes all objects that the term created.
 #[derive(Debug)]
 pub(crate) struct Bench {
-    pub(crate) driver: Arc<dyn Driver>,
+    pub(crate) driver: Arc<dyn Provider>,
     pub(crate) journal: Journal,
     pub(crate) events: Events,
     pub(crate) cancel: CancellationToken,
@@ -78,7 +78,7 @@ pub(crate) struct Bench {
 
 impl Bench {
     /// `name` must be unique, because cluster names contain it.
-    pub(crate) fn new(name: String, driver: Arc<dyn Driver>) -> Self {
+    pub(crate) fn new(name: String, driver: Arc<dyn Provider>) -> Self {
         let files = tempfile::Builder::new().prefix("skt").tempdir_in("/tmp").unwrap();
         let journal = Journal::open(&files.path().join("journal")).unwrap();
         Self {
@@ -240,7 +240,7 @@ impl Bench {
         };
         let without = Request { mounts: Vec::new(), ..request.clone() };
         let failed = async |request| {
-            let checks = self.driver.preflight(&request, &self.cancel).await;
+            let checks = self.driver.preflight(&request, self.context()).await;
             checks.iter().filter(|check| check.verdict == Verdict::Fail).count()
         };
         failed(request).await == failed(without).await

@@ -23,8 +23,8 @@ pub(crate) async fn cancelled_operations_do_not_start(bench: &Bench) {
     refused("start", bench.driver.start(&plan.id, bench.context().ended_by(&cancel)).await);
     assert_eq!(bench.state(&plan.id).await, Stopped);
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
-    refused("stop", bench.driver.stop(&plan.id, &cancel).await);
-    refused("kill", bench.driver.kill(&plan.id, &cancel).await);
+    refused("stop", bench.driver.stop(&plan.id, bench.context().ended_by(&cancel)).await);
+    refused("kill", bench.driver.kill(&plan.id, bench.context().ended_by(&cancel)).await);
     refused("remove", bench.driver.remove(&plan.id, work).await);
     assert_eq!(bench.state(&plan.id).await, Running);
     bench.tear_down().await;

@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use libtest_mimic::Trial;
-use skep_machine::{Driver, MachineId, container::ContainerDriver};
+use skep_machine::{MachineId, Provider, container::ContainerDriver};
 use skep_model::ClusterName;
 use skep_os::{Builder, Source};
 use skep_store::Resource;
@@ -27,7 +27,7 @@ pub(crate) fn terms() -> impl Iterator<Item = Trial> {
 }
 
 /// A driver for the store with this ID.
-fn driver(store: &str) -> Arc<dyn Driver> {
+fn driver(store: &str) -> Arc<dyn Provider> {
     let guests = || Ok(Builder::new(lab::guest_systems(), Source::detect(Path::new("/"))?));
     Arc::new(ContainerDriver::new("/", Ok(SOCKET.into()), store, Box::new(guests)))
 }
@@ -96,7 +96,7 @@ impl SharedNames for Host {
         host::remove(&resource.kind, &resource.name);
     }
 
-    fn stranger(&self) -> Arc<dyn Driver> {
+    fn stranger(&self) -> Arc<dyn Provider> {
         driver(&self.other)
     }
 }

@@ -28,7 +28,7 @@ pub(crate) async fn a_complete_machine_is_kept(bench: &Bench) {
     bench.driver.create(&plan, bench.work()).await.unwrap();
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
     bench.logged_in(&access).await;
-    bench.driver.kill(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.kill(&plan.id, bench.context()).await.unwrap();
 
     let (other, other_access) = bench.plan(network, "m1", 0);
     bench.driver.create(&other, bench.work()).await.unwrap();

@@ -85,12 +85,12 @@ pub(crate) async fn it_keeps_its_address_and_key_over_a_restart(bench: &Bench) {
             assert_eq!(answer, round.repeat(2));
             if bench.suspends() {
                 // This data is only in the page cache.
-                let refused = bench.driver.suspend(from_ref(&plan.id), &bench.cancel).await;
+                let refused = bench.driver.suspend(from_ref(&plan.id), bench.context()).await;
                 assert!(matches!(refused, Err(MachineError::Driver { .. })), "{refused:?}");
             }
         }
         Guest::close_master(&access, &bench.cancel).await.unwrap();
-        bench.driver.stop(&plan.id, &bench.cancel).await.unwrap();
+        bench.driver.stop(&plan.id, bench.context()).await.unwrap();
     }
 }
 
@@ -105,7 +105,7 @@ pub(crate) async fn stopping_loses_no_data(bench: &Bench) {
     let write = Command::new("sh").args(["-c", "echo kept > note"]);
     guest.run(&write, &bench.cancel).await.unwrap();
     guest.run(&Command::script("setting", SET).as_root(), &bench.cancel).await.unwrap();
-    bench.driver.stop(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.stop(&plan.id, bench.context()).await.unwrap();
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
     let guest = bench.logged_in(&access).await;
     let note = guest.run(&Command::new("cat").arg("note"), &bench.cancel).await.unwrap();
@@ -124,7 +124,7 @@ pub(crate) async fn a_kill_keeps_synced_data(bench: &Bench) {
     let write = Command::new("sh").args(["-c", "echo kept > note && sync"]);
     guest.run(&write, &bench.cancel).await.unwrap();
     Guest::close_master(&access, &bench.cancel).await.unwrap();
-    bench.driver.kill(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.kill(&plan.id, bench.context()).await.unwrap();
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
     let guest = bench.logged_in(&access).await;
     let note = guest.run(&Command::new("cat").arg("note"), &bench.cancel).await.unwrap();
@@ -154,10 +154,11 @@ pub(crate) async fn a_published_port_answers_now_and_after_a_start(bench: &Bench
             guest.run(&listen, &bench.cancel).await.unwrap();
         }
         if round == 0 {
-            let led = bench.driver.lead_localhost(&plan.id, Some(local.host), bench.work()).await;
+            let led =
+                bench.driver.forward_localhost(&plan.id, Some(local.host), bench.work()).await;
             leads = is_done(led).is_some();
             let larger = Size { memory: Some(LARGER), ..Size::default() };
-            let resized = bench.driver.resize(&plan.id, larger, &bench.cancel).await;
+            let resized = bench.driver.resize(&plan.id, larger, bench.context()).await;
             grows = is_done(resized).unwrap_or_default();
         }
         if leads {
@@ -174,14 +175,14 @@ pub(crate) async fn a_published_port_answers_now_and_after_a_start(bench: &Bench
         if round == 0 {
             // Publishing is idempotent.
             for _ in 0..2 {
-                bench.driver.publish(&plan.id, &ports, &bench.cancel).await.unwrap();
+                bench.driver.publish(&plan.id, &ports, bench.context()).await.unwrap();
             }
         }
         for port in ports {
             assert_eq!(hello(reach, port).await, "hello", "{port}, round {round}");
         }
         Guest::close_master(&access, &bench.cancel).await.unwrap();
-        bench.driver.kill(&plan.id, &bench.cancel).await.unwrap();
+        bench.driver.kill(&plan.id, bench.context()).await.unwrap();
     }
 }
 

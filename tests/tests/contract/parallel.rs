@@ -24,7 +24,7 @@ pub(crate) async fn several_machines_at_once_and_again(bench: &Bench) {
         started.await.into_iter().collect::<Result<Vec<_>, _>>().unwrap();
     }
     all_are(Running).await;
-    let killed = join_all(plans.iter().map(|plan| bench.driver.kill(&plan.id, &bench.cancel)));
+    let killed = join_all(plans.iter().map(|plan| bench.driver.kill(&plan.id, bench.context())));
     killed.await.into_iter().collect::<Result<Vec<_>, _>>().unwrap();
     all_are(Stopped).await;
     for _ in 0..2 {

@@ -43,7 +43,7 @@ pub(crate) async fn suspended_machines_resume(bench: &Bench) {
     }
     let ids: Vec<_> = machines.iter().map(|(plan, ..)| plan.id.clone()).collect();
     for _ in 0..2 {
-        bench.driver.suspend(&ids, &bench.cancel).await.unwrap();
+        bench.driver.suspend(&ids, bench.context()).await.unwrap();
         for id in &ids {
             assert_eq!(bench.state(id).await, Saved);
         }
@@ -68,7 +68,7 @@ pub(crate) async fn saved_memory_is_used_once_and_only_if_complete(bench: &Bench
     let ids = [plan.id.clone()];
 
     // With truncated memory, the machine boots; its disk is complete.
-    bench.driver.suspend(&ids, &bench.cancel).await.unwrap();
+    bench.driver.suspend(&ids, bench.context()).await.unwrap();
     bench.world().cut_memory_short(&plan.id);
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
     let guest = bench.logged_in(access).await;
@@ -77,10 +77,10 @@ pub(crate) async fn saved_memory_is_used_once_and_only_if_complete(bench: &Bench
     Guest::close_master(access, &bench.cancel).await.unwrap();
 
     // Stopping a suspended machine keeps its memory; killing it does not.
-    bench.driver.suspend(&ids, &bench.cancel).await.unwrap();
-    bench.driver.stop(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.suspend(&ids, bench.context()).await.unwrap();
+    bench.driver.stop(&plan.id, bench.context()).await.unwrap();
     assert_eq!(bench.state(&plan.id).await, Saved);
-    bench.driver.kill(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.kill(&plan.id, bench.context()).await.unwrap();
     assert_eq!(bench.state(&plan.id).await, Stopped);
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
     let guest = bench.logged_in(access).await;

@@ -231,7 +231,7 @@ impl Engines for Real<'_> {
     async fn power(&self, machine: &str, is_on: bool) {
         let (Self { bench, .. }, (plan, access)) = (self, &self.machines[machine]);
         if !is_on {
-            return bench.driver.kill(&plan.id, &bench.cancel).await.unwrap();
+            return bench.driver.kill(&plan.id, bench.context()).await.unwrap();
         }
         bench.driver.start(&plan.id, bench.context()).await.unwrap();
         let guest = bench.logged_in(access).await;

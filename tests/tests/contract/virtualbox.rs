@@ -5,10 +5,13 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use libtest_mimic::{Failed, Trial};
+use skep_context::Context;
 use skep_machine::{
-    Driver as _, DriverKind, MachineId, Request,
+    DriverKind, MachineId, Request,
+    roles::Lifecycle as _,
     virtualbox::{Host, Os, VirtualBoxDriver},
 };
+use skep_model::Events;
 use skep_model::{Size, Verdict};
 use skep_os::{Builder, Source};
 use skep_store::Layout;
@@ -179,7 +182,7 @@ fn hangs(name: String) {
         options: DriverKind::Virtualbox.into(),
     };
     let cancel = tokio_util::sync::CancellationToken::new();
-    let checks = block_on(driver.preflight(&request, &cancel));
+    let checks = block_on(driver.preflight(&request, Context::new(&Events::none(), &cancel)));
     let failed = checks.iter().filter(|check| check.verdict == Verdict::Fail);
     let reasons: Vec<_> = failed
         .map(|check| format!("{}: {}", check.found, check.fix.words().unwrap_or_default()))

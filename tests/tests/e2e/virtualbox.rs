@@ -13,7 +13,8 @@ use std::{
 
 use skep_context::Context;
 use skep_machine::{
-    Driver, DriverOptions, MachineId, MachinePlan, Work,
+    DriverOptions, MachineId, MachinePlan, Provider, Work,
+    roles::Lifecycle as _,
     virtualbox::{Host, Options, Os, Share, VirtualBoxDriver},
 };
 use skep_model::{Events, MachineState, Size};
@@ -83,7 +84,7 @@ pub(crate) fn the_real_vboxmanage_makes_and_removes_a_machine() {
         // Interfaces need kernel modules, so the network is the fake's.
         let fake = driver(here, script.program());
         let network = fake.prepare(&id.cluster, None, work).await.unwrap().unwrap();
-        let driver: Arc<dyn Driver> = Arc::new(driver(here, program.clone()));
+        let driver: Arc<dyn Provider> = Arc::new(driver(here, program.clone()));
         let plan = |options: Options| MachinePlan {
             id: id.clone(),
             address: network.hosts().nth(99).unwrap(),

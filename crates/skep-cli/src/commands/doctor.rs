@@ -42,8 +42,8 @@ pub(super) async fn doctor(context: &Context, args: &DoctorArgs) -> Result<(), F
     let mut choice = match named {
         None => choose(&home, &request, &context.cancel).await,
         Some(kind) => {
-            let driver = home.driver(request.options.clone());
-            let checks = driver.preflight(&request, &context.cancel).await;
+            let driver = home.provider(request.options.clone());
+            let checks = driver.preflight(&request, context.operation()).await;
             let driver = works(&checks).then_some(kind);
             let reason = if driver.is_some() {
                 "selected with --driver"

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use skep_machine::{Driver as _, MachineId};
+use skep_machine::{MachineId, roles::PowerControl as _};
 use skep_model::{Events, MachineName, MachineState};
 
 use super::*;
@@ -31,7 +31,7 @@ async fn with_roots() -> Bench {
 impl Bench {
     async fn stop(&self, machine: &str) {
         let id = MachineId { cluster: self.name.clone(), machine: machine.parse().unwrap() };
-        self.driver.stop(&id, &self.cancel).await.unwrap();
+        self.driver.stop(&id, self.context()).await.unwrap();
     }
 
     async fn install(&self, root: usize, machines: &[String]) -> Answers<Installed> {

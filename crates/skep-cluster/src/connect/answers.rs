@@ -58,7 +58,7 @@ impl<'a> Scope<'a> {
         &self,
     ) -> Result<(Vec<&'a MachineRecord>, Vec<(MachineName, MachineState)>), ClusterError> {
         let record = self.cluster.record();
-        let states = self.cluster.home().driver(record.driver).states(&record.name).await?;
+        let states = self.cluster.home().provider(record.driver).states(&record.name).await?;
         let (mut running, mut off) = (Vec::new(), Vec::new());
         for machine in self.meant()? {
             match states.get(&machine.name).copied().unwrap_or(MachineState::Absent) {

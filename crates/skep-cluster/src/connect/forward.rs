@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde::Deserialize;
 use skep_context::Context;
 use skep_engine::Engine;
-use skep_model::{Advice, Port, Protocol, Reason};
+use skep_model::{Advice, Events, Port, Protocol, Reason};
 use skep_service::{
     Services,
     api::{Id, PortProtocol, Service},
@@ -33,7 +33,7 @@ impl Cluster {
             return Ok(());
         }
         let lock = self.home().opening_ports().lock(name)?;
-        self.open_ports(ports, cancel, lock).await
+        self.open_ports(ports, Context::new(&Events::none(), cancel), lock).await
     }
 
     /// Opens the ports on this host that a machine's engine publishes: those of services for all machines, as
@@ -57,17 +57,17 @@ impl Cluster {
 
         let home = self.home().opening_ports();
         let lock = locks::cluster(&home, &self.record().name, context).await?;
-        let driver = self.home().driver(self.record().driver);
+        let driver = self.home().provider(self.record().driver);
         for port in &missing(&self.record().publish, &containers) {
-            driver.publish(&self.id(machine), &[*port], cancel).await?;
+            driver.publish(&self.id(machine), &[*port], context).await?;
         }
-        self.open_ports(&services, cancel, lock).await
+        self.open_ports(&services, context, lock).await
     }
 
     async fn open_ports(
         &self,
         ports: &[Port],
-        cancel: &CancellationToken,
+        context: Context<'_>,
         _lock: Lock,
     ) -> Result<(), ClusterError> {
         let mut record = Cluster::open(self.home(), &self.record().name)?.record().clone();
@@ -75,13 +75,13 @@ impl Cluster {
         if missing.is_empty() {
             return Ok(());
         }
-        let driver = self.home().driver(record.driver);
+        let driver = self.home().provider(record.driver);
         let mut failures: Vec<MachineFailure> = Vec::new();
         // A port that is unavailable on this host does not prevent the others.
         for port in missing {
             let before = failures.len();
             for machine in &record.machines {
-                if let Err(error) = driver.publish(&self.id(machine), &[port], cancel).await {
+                if let Err(error) = driver.publish(&self.id(machine), &[port], context).await {
                     let machine = machine.name.clone();
                     failures.push(MachineFailure { machine, error: error.into() });
                 }

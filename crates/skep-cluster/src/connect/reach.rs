@@ -137,7 +137,7 @@ impl Cluster {
             System::Nothing => Ipv4Addr::UNSPECIFIED,
             _ => self.cluster_address(machine)?,
         };
-        let driver = self.home.driver(self.record.driver);
+        let driver = self.home.provider(self.record.driver);
         Ok(driver.reach(&self.id(machine), address, &machine.options)?)
     }
 
@@ -175,7 +175,7 @@ impl Cluster {
     /// # Errors
     /// [`ClusterError::Machine`].
     pub async fn console(&self, machine: &MachineRecord) -> Result<String, ClusterError> {
-        let driver = self.home.driver(self.record.driver);
+        let driver = self.home.provider(self.record.driver);
         Ok(driver.console(&self.id(machine)).await?)
     }
 

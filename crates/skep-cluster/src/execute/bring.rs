@@ -77,12 +77,12 @@ pub(super) async fn bring(
     let journal = Journal::open(&files.journal())?;
     let work = Work { journal: &journal, context };
     if !before.machines.is_empty() {
-        journal::complete(home.driver(before.driver).as_ref(), name, work).await?;
+        journal::complete(home.provider(before.driver).as_ref(), name, work).await?;
         // Machines whose creation was still in progress exist now.
         (_, record) = target(home, name, spec, found).await?;
         existing::clear(home, &before, &record, spec.subnet, work).await?;
     }
-    let driver = home.driver(spec.driver_options(record.driver));
+    let driver = home.provider(spec.driver_options(record.driver));
     // Recorded first, because `down` looks for what the record names.
     record.save(home)?;
     let resumes = unfinished::load(home, name).is_some();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use skep_guest::Guest;
-use skep_machine::{Driver, Work};
+use skep_machine::{Provider, Work};
 use skep_model::{Advice, MachineName, Reason, Role, Setting};
 
 use super::membership::Membership;
@@ -14,7 +14,7 @@ use crate::{Cluster, ClusterError, MachineFailure, MachineRecord};
 /// manager whose engine has responded stays: others may already count it, and without its disk it could not return.
 pub(super) async fn remove_new(
     cluster: &Cluster,
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     before: &BTreeSet<MachineName>,
     membership: &Membership<'_>,
     failures: &[MachineFailure],
@@ -44,7 +44,7 @@ fn is_its_own(error: &ClusterError) -> bool {
     )
 }
 
-async fn remove(cluster: &Cluster, driver: &dyn Driver, machine: &MachineRecord, work: Work<'_>) {
+async fn remove(cluster: &Cluster, driver: &dyn Provider, machine: &MachineRecord, work: Work<'_>) {
     let (id, events) = (cluster.id(machine), work.context.events);
     let log = cluster.home().layout().cluster(&cluster.record().name).failed_log(&machine.name);
     let printed = driver.console(&id).await.unwrap_or_default();

@@ -98,9 +98,9 @@ pub(super) async fn resize(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let (home, name) = (cluster.home(), &cluster.record().name);
-    let driver = home.driver(cluster.record().driver);
+    let driver = home.provider(cluster.record().driver);
     let own = cluster.machine(machine.as_str())?;
-    if driver.resize(&cluster.id(own), to, context.cancel).await? {
+    if driver.resize(&cluster.id(own), to, context).await? {
         guard(cluster, std::slice::from_ref(machine), Loss::Restart, false, context).await?;
         let _lock = locks::machine(home, name, machine)?;
         let how = How { drain: can_drain(cluster, own, context).await, certain: true };

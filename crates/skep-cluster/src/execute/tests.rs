@@ -6,7 +6,10 @@ use std::{
 };
 
 use skep_context::Context;
-use skep_machine::{Driver as _, DriverKind, MachineError, MachineId, Work};
+use skep_machine::{
+    DriverKind, MachineError, MachineId, Work,
+    roles::{Discovery as _, Lifecycle as _, PowerControl as _},
+};
 use skep_model::{Advice, Advise as _, Events, MachineState, Role, Size, Transition};
 use skep_store::Journal;
 
@@ -167,7 +170,7 @@ async fn with_individual_machine(bench: &Bench) -> MachineId {
 async fn individual_machines_that_are_off_stay_off() {
     let bench = Bench::new();
     let id = with_individual_machine(&bench).await;
-    bench.driver.stop(&id, &bench.cancel).await.unwrap();
+    bench.driver.stop(&id, bench.context()).await.unwrap();
     let spec = ClusterSpec {
         nodes: Nodes::Count { managers: None, workers: Some(0) },
         ..ClusterSpec::default()
@@ -279,7 +282,7 @@ async fn every_file_of_the_store_may_be_damaged_or_lost() {
                 Some(bytes) => fs_err::write(&path, bytes).unwrap(),
                 None => fs_err::remove_file(&path).unwrap(),
             }
-            let home = Home::open(bench.settings()).unwrap().with_driver(bench.driver.clone());
+            let home = Home::open(bench.settings()).unwrap().with_provider(bench.driver.clone());
             let cluster = Cluster::open(&home, &bench.name).unwrap();
             assert_eq!(cluster.record(), before.record(), "{}", path.display());
             for machine in &cluster.record().machines {

@@ -54,10 +54,10 @@ pub async fn create(
     let cluster = Cluster::open(home, name)?;
     let registry = choose(cluster.record(), wanted)?;
     let holder = cluster.machine(registry.machine.as_str())?;
-    let driver = home.driver(cluster.record().driver);
+    let driver = home.provider(cluster.record().driver);
     let journal = Journal::open(&home.layout().cluster(name).journal())?;
     let work = Work { journal: &journal, context };
-    driver.lead_localhost(&cluster.id(holder), Some(registry.port), work).await?;
+    driver.forward_localhost(&cluster.id(holder), Some(registry.port), work).await?;
     let mut record = cluster.record().clone();
     let mark = marks::registry(home.layout().cluster(name).directory());
     mark.set(Nothing {})?;
@@ -101,7 +101,7 @@ pub async fn remove(cluster: &Cluster, context: Context<'_>) -> Result<bool, Clu
     let _lock = locks::cluster(home, name, context).await?;
     let cluster = Cluster::open(home, name)?;
     let Some(own) = cluster.record().registry.clone() else { return Ok(false) };
-    let driver = home.driver(cluster.record().driver);
+    let driver = home.provider(cluster.record().driver);
     let journal = Journal::open(&home.layout().cluster(name).journal())?;
     let mark = marks::registry(home.layout().cluster(name).directory());
     match mark.set(Nothing {}) {
@@ -111,7 +111,7 @@ pub async fn remove(cluster: &Cluster, context: Context<'_>) -> Result<bool, Clu
     }
     if let Some(holder) = cluster.record().machine(own.machine.as_str()) {
         let work = Work { journal: &journal, context };
-        driver.lead_localhost(&cluster.id(holder), None, work).await?;
+        driver.forward_localhost(&cluster.id(holder), None, work).await?;
     }
     let all = cluster.record().machines.iter();
     on_each(&cluster, all, "removing the registry", context, async |_, guest| {
@@ -272,7 +272,7 @@ async fn on_each<'a, F: Future<Output = Result<(), ClusterError>>>(
     work: impl Fn(&'a MachineRecord, Guest) -> F,
 ) -> Result<(), ClusterError> {
     let record = cluster.record();
-    let states = cluster.home().driver(record.driver).states(&record.name).await?;
+    let states = cluster.home().provider(record.driver).states(&record.name).await?;
     let (states, work) = (&states, &work);
     let each = machines.map(|machine| async move {
         let step = context.events.step(&machine.name, what);

@@ -6,7 +6,7 @@ use secrecy::SecretString;
 use skep_context::Context;
 use skep_guest::{Access, GuestError, Obstacle, adopt::introduce::try_login};
 use skep_machine::{
-    Driver, DriverKind, DriverOptions, Request, System, Work, subnet::MAX_MACHINES, virtualbox,
+    DriverKind, DriverOptions, Provider, Request, System, Work, subnet::MAX_MACHINES, virtualbox,
 };
 use skep_model::{Advice, Check, ClusterName, Events, MachineName, MachineState, Reason, Setting};
 use skep_pki::Anchor;
@@ -72,7 +72,7 @@ pub async fn create(
     Box::pin(half_made::remove_left(home, &machine.name, context)).await?;
     let (lock, record, own) = Box::pin(enter(home, &machine, name, &asked, context)).await?;
     let name = record.name.clone();
-    let driver = home.driver(asked);
+    let driver = home.provider(asked);
     let prepare = prepare(home, record, &own, driver.as_ref(), context);
     let prepared = Box::pin(prepare).await;
     let (cluster, machine_lock) = match prepared {
@@ -360,7 +360,7 @@ async fn look(
         Some(checks) => checks,
         None => {
             let request = request(Some(&record), &name, asked.clone());
-            home.driver(kind).preflight(&request, context.cancel).await
+            home.provider(kind).preflight(&request, context).await
         }
     };
     let checks = passed(kind, checks, context.cancel)?;
@@ -429,7 +429,7 @@ async fn prepare(
     home: &Home,
     mut record: ClusterRecord,
     own: &MachineRecord,
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     context: Context<'_>,
 ) -> Result<(Cluster, Lock), ClusterError> {
     let name = record.name.clone();
@@ -453,7 +453,7 @@ async fn undo(
     home: &Home,
     cluster: &ClusterName,
     machine: &MachineName,
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     events: &Events,
 ) {
     let cancel = CancellationToken::new();

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use skep_context::Context;
 use skep_guest::Guest;
-use skep_machine::{Driver, DriverKind, Leftover, MachineId, System, Work};
+use skep_machine::{DriverKind, Leftover, MachineId, Provider, System, Work};
 use skep_model::{ClusterName, MachineName, Reason};
 use skep_store::Journal;
 
@@ -92,7 +92,7 @@ pub(crate) async fn remove_cluster(
             let mut kinds = DRIVERS.to_vec();
             for kind in [DriverKind::Virtualbox, DriverKind::Ssh, DriverKind::None] {
                 // They know their machines from the store, and query nothing without any.
-                if home.driver(kind).states(name).await.map_or(true, |found| !found.is_empty()) {
+                if home.provider(kind).states(name).await.map_or(true, |found| !found.is_empty()) {
                     kinds.push(kind);
                 }
             }
@@ -100,7 +100,7 @@ pub(crate) async fn remove_cluster(
         }
     };
     let mut drivers = Vec::new();
-    for driver in kinds.into_iter().map(|kind| home.driver(kind)) {
+    for driver in kinds.into_iter().map(|kind| home.provider(kind)) {
         match driver.resources(name).await {
             Ok(found) if known || !found.is_empty() => drivers.push(driver),
             Ok(_) => {}
@@ -189,7 +189,7 @@ async fn remove(
     home: &Home,
     cluster: &ClusterName,
     machine: &MachineName,
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     work: Work<'_>,
 ) {
     let step = work.context.events.step(machine, "removing");
@@ -206,7 +206,7 @@ async fn remove(
 /// Removes the remaining resources: machines that are not in the record, shared resources, and
 /// those in the journal. Machines before volumes, volumes before networks.
 async fn remove_rest(
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     name: &ClusterName,
     work: Work<'_>,
 ) -> Result<Vec<Leftover>, ClusterError> {

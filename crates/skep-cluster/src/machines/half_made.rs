@@ -83,7 +83,7 @@ pub(super) async fn remove_left(
         // Another command has taken the machine meanwhile.
         let Ok(lock) = locks::machine(home, name, machine) else { continue };
         let step = context.events.step(machine, "removing remains of an interrupted creation");
-        let driver = home.driver(cluster.record().driver);
+        let driver = home.provider(cluster.record().driver);
         let removed = remove::take_out(home, name, machine, driver.as_ref(), context).await;
         drop(lock);
         step.end_with(removed)?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use skep_context::{Context, pause};
 use skep_guest::{Command, Guest, GuestError, Requirement, wait_until_ready};
-use skep_machine::{Driver, MachineError, System};
+use skep_machine::{MachineError, Provider, System};
 use skep_model::{Events, MachineName, Reason};
 use tokio::time::Instant;
 
@@ -70,7 +70,7 @@ pub async fn power(
     let record = cluster.record();
     let own = machines.iter().map(|machine| &machine.name);
     let _locks = locks::machines(cluster.home(), &record.name, own)?;
-    let driver = cluster.home().driver(record.driver);
+    let driver = cluster.home().provider(record.driver);
     let driver = driver.as_ref();
     let mut cleared = Cleared::default();
     let mut lock = None;
@@ -116,16 +116,16 @@ pub(crate) async fn switch(
     cluster: &Cluster,
     machine: &MachineRecord,
     power: Power,
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let Context { events, cancel, .. } = context;
     let (id, system) = (cluster.id(machine), machine.system());
     match power {
         Power::Again if system == System::Found => return reboot(cluster, machine, context).await,
-        Power::Cut => return Ok(at(events, machine, "killing", driver.kill(&id, cancel)).await?),
+        Power::Cut => return Ok(at(events, machine, "killing", driver.kill(&id, context)).await?),
         Power::Off | Power::Again => {
-            at(events, machine, "stopping", driver.stop(&id, cancel)).await?;
+            at(events, machine, "stopping", driver.stop(&id, context)).await?;
         }
         Power::On => {}
     }

@@ -14,7 +14,7 @@ use std::{ops::ControlFlow, time::Duration};
 use skep_context::{Context, Polled, after, poll_until};
 use skep_engine::Engine;
 use skep_guest::{Command, certificate::restart_engine, settings};
-use skep_machine::{Driver, MachineError, System, Waiter, Work};
+use skep_machine::{MachineError, Provider, Readiness, System, Work};
 use skep_model::MachineState;
 use skep_pki::Authority;
 use skep_store::Journal;
@@ -43,7 +43,7 @@ const STARTING: Duration = Duration::from_secs(60);
 /// Creates, starts and configures machines. Borrows what all of them need.
 pub(crate) struct MachineProvisioner<'a> {
     pub(crate) cluster: &'a Cluster,
-    pub(crate) driver: &'a dyn Driver,
+    pub(crate) driver: &'a dyn Provider,
     pub(crate) authority: &'a Authority,
     pub(crate) journal: &'a Journal,
     pub(crate) allowed: Allowed,
@@ -80,10 +80,10 @@ impl<'a> MachineProvisioner<'a> {
         machine: &MachineRecord,
         state: MachineState,
     ) -> Result<(), ClusterError> {
-        let (id, cancel) = (self.cluster.id(machine), self.context.cancel);
+        let id = self.cluster.id(machine);
         let ports = &self.cluster.record().publish;
         if state == MachineState::Running {
-            return Ok(self.driver.publish(&id, ports, cancel).await?);
+            return Ok(self.driver.publish(&id, ports, self.context).await?);
         }
         let step = if state.exists() { "starting" } else { "creating" };
         let step = self.context.events.step(&machine.name, step);
@@ -97,7 +97,7 @@ impl<'a> MachineProvisioner<'a> {
             self.create(machine).await?;
             if state.exists() {
                 // A new one was created with its ports.
-                self.driver.publish(&id, ports, cancel).await?;
+                self.driver.publish(&id, ports, self.context).await?;
             }
             match self.driver.start(&id, self.context).await {
                 // The machine was removed outside of skep meanwhile.
@@ -151,9 +151,9 @@ impl<'a> MachineProvisioner<'a> {
     }
 
     /// Returns a waiter that stops waiting when the machine stops.
-    pub(crate) fn waiter(&self, machine: &MachineRecord) -> Waiter<'a> {
+    pub(crate) fn waiter(&self, machine: &MachineRecord) -> Readiness<'a> {
         let Self { cluster, driver, context, .. } = *self;
-        Waiter { driver, id: cluster.id(machine), context }
+        Readiness::new(driver, cluster.id(machine), context)
     }
 
     /// Configures a machine over SSH that is not configured by a seed.

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use skep_context::Context;
 use skep_guest::Guest;
-use skep_machine::{Driver, MachineError, MachineId, System, Work};
+use skep_machine::{MachineError, MachineId, Provider, System, Work};
 use skep_model::{ClusterName, MachineName, Reason};
 use skep_store::Journal;
 use tokio_util::sync::CancellationToken;
@@ -51,7 +51,7 @@ pub async fn remove_and_report(
         keep_registry(record, &cleared.machines)?;
     }
     let locks = locks::machines(home, &record.name, &cleared.machines)?;
-    let driver = home.driver(record.driver);
+    let driver = home.provider(record.driver);
     let driver = driver.as_ref();
     // If the driver cannot list the states, it reports the reason when it removes a machine.
     let states = driver.states(&record.name).await.unwrap_or_default();
@@ -134,7 +134,7 @@ pub(super) async fn take_out(
     home: &Home,
     cluster: &ClusterName,
     machine: &MachineName,
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     take_down(home, cluster, machine, driver, context).await?;
@@ -147,7 +147,7 @@ async fn take_down(
     home: &Home,
     cluster: &ClusterName,
     machine: &MachineName,
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let journal = Journal::open(&home.layout().cluster(cluster).journal())?;

@@ -80,15 +80,15 @@ pub(crate) async fn put_to_rest(
     if how == Rest::Suspended {
         let step = context.events.step("", "suspending");
         let ids: Vec<MachineId> = record.machines.iter().map(|one| cluster.id(one)).collect();
-        let driver = home.driver(record.driver);
-        return Ok(step.end_with(driver.suspend(&ids, context.cancel).await)?);
+        let driver = home.provider(record.driver);
+        return Ok(step.end_with(driver.suspend(&ids, context).await)?);
     }
     // Saved now, because machines that are off cannot be queried for their roles.
     if let Ok(survey) = survey(cluster, context.cancel).await {
         survey.save_in(home, &record.name, |_| {})?;
     }
     let all: Vec<_> = record.machines.iter().collect();
-    let driver = home.driver(record.driver);
+    let driver = home.provider(record.driver);
     let stop = |machine| switch(cluster, machine, Power::Off, driver.as_ref(), context);
     all_at_once(&all, context, stop).await
 }
@@ -111,7 +111,7 @@ pub async fn wake(cluster: &Cluster, context: Context<'_>) -> Result<bool, Clust
     };
     // Suspended machines resume with running engines: only the others are waited for.
     let (saved, others) = (of(true), of(false));
-    let driver = home.driver(record.driver);
+    let driver = home.provider(record.driver);
     let resume = async |machine: &MachineRecord| {
         let id = cluster.id(machine);
         Ok(at(context.events, machine, "starting", driver.start(&id, context)).await?)

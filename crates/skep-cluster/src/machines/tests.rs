@@ -4,7 +4,10 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use skep_context::Context;
 use skep_machine::{
-    Driver, DriverKind, DriverOptions, MachineId, fake::FakeDriver, none::EngineUrl,
+    DriverKind, DriverOptions, MachineId,
+    fake::FakeDriver,
+    none::EngineUrl,
+    roles::{Discovery as _, PowerControl as _},
 };
 use skep_model::{
     Advice, Advise as _, ClusterName, Event, Events, MachineName, Reason, Transition,
@@ -50,7 +53,7 @@ impl Bench {
 
     /// The same store with the fake driver in place of every other.
     fn fake(&self) -> Home {
-        self.home.clone().with_driver(self.driver.clone())
+        self.home.clone().with_provider(self.driver.clone())
     }
 
     fn context<'a>(&'a self, events: &'a Events) -> Context<'a> {

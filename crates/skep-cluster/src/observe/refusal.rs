@@ -130,7 +130,7 @@ async fn is_lost(
     if nodes.is_empty() || managers.peek().is_none() {
         return Ok(());
     }
-    let disks = home.driver(record.driver).disks(&record.name).await?;
+    let disks = home.provider(record.driver).disks(&record.name).await?;
     if managers.any(|manager| disks.contains(&manager.name)) {
         return Ok(());
     }

@@ -13,7 +13,7 @@ use futures_util::future::try_join_all;
 use serde_json::{Map, Value};
 use skep_context::{Context, Polled, poll_until};
 use skep_guest::{Command, Guest, adopt, certificate};
-use skep_machine::{DriverKind, DriverOptions, Inventory, MachineError, System, Waiter, subnet};
+use skep_machine::{DriverKind, DriverOptions, Inventory, MachineError, Readiness, System, subnet};
 use skep_model::{Advice, ClusterName, MachineName, MachineState, Reason};
 use skep_pki::Anchor;
 use skep_store::StoreError;
@@ -94,7 +94,7 @@ pub async fn rebuild(
 /// Refuses a cluster that the store does not have, if the host's engine has machines of it: without
 /// their keys, they can only be removed.
 async fn has_no_strays(home: &Home, name: &ClusterName) -> Result<(), ClusterError> {
-    let driver = home.driver(DriverKind::Container);
+    let driver = home.provider(DriverKind::Container);
     if home.layout().cluster(name).directory().exists() {
         return Ok(());
     }
@@ -111,14 +111,14 @@ async fn has_no_strays(home: &Home, name: &ClusterName) -> Result<(), ClusterErr
 /// Returns the record of a cluster's machines as their driver knows them, or `None` if no driver does.
 async fn known(home: &Home, name: &ClusterName) -> Result<Option<ClusterRecord>, MachineError> {
     for kind in ADOPTERS {
-        let machines = home.driver(kind).configured(name)?;
+        let machines = home.provider(kind).configured(name)?;
         if !machines.is_empty() {
             return Ok(Some(record_of_hosts(name, kind, machines)));
         }
     }
     let mut unknown = None;
     for kind in MAKERS {
-        match home.driver(kind).inventory(name).await {
+        match home.provider(kind).inventory(name).await {
             Ok(Some(found)) => {
                 let record = record_of(name, kind, &found);
                 let action = format!("place the machines of cluster {name}");
@@ -145,7 +145,7 @@ async fn recover(
         // Nothing else is known of a machine that is only an engine's URL.
         return Ok(cluster.record().clone());
     }
-    let driver = home.driver(kind);
+    let driver = home.provider(kind);
     let states = driver.states(name).await?;
     let machines = &cluster.record().machines;
     let guests = try_join_all(machines.iter().map(async |machine| {
@@ -157,7 +157,7 @@ async fn recover(
         if machine.system() == System::Found {
             return cluster.guest(machine, context.cancel).await;
         }
-        let waiter = Waiter { driver: driver.as_ref(), id, context };
+        let waiter = Readiness::new(driver.as_ref(), id, context);
         Ok::<_, ClusterError>(waiter.ready(&cluster.access(machine)?).await?)
     }))
     .await?;
@@ -176,7 +176,7 @@ async fn recover(
 /// Waits until the role of every machine is known, or that it is not in a swarm.
 async fn roles(cluster: &Cluster, context: Context<'_>) -> Result<Survey, ClusterError> {
     let record = cluster.record();
-    let driver = cluster.home().driver(record.driver);
+    let driver = cluster.home().provider(record.driver);
     let looked = poll_until(context.cancel, LOOK, context.deadline(), async || {
         let found =
             survey_with(cluster, &driver.states(&record.name).await?, context.cancel).await?;

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use futures_util::future::join_all;
 use skep_context::Context;
 use skep_guest::Guest;
-use skep_machine::{Driver, MachineId, Work};
+use skep_machine::{MachineId, Provider, Work};
 use skep_model::{ClusterName, MachineName, Role};
 use skep_store::{Journal, StoreError};
 
@@ -116,7 +116,7 @@ pub(crate) async fn resume(
         return Ok(has_lost_swarm(home, name));
     }
     let Some(record) = ClusterRecord::load(home, name)? else { return Ok(false) };
-    let driver = home.driver(record.driver);
+    let driver = home.provider(record.driver);
     let driver = driver.as_ref();
     if driver.resources(name).await.is_err() {
         // The preflight checks of the driver report the reason.
@@ -162,7 +162,7 @@ pub(crate) struct Pending {
 /// Returns the effects of a future [`resume`]. Changes nothing.
 pub(crate) async fn pending(home: &Home, record: &ClusterRecord) -> Result<Pending, ClusterError> {
     let name = &record.name;
-    let driver = home.driver(record.driver);
+    let driver = home.provider(record.driver);
     let leaving = Journal::leaving_in(&home.layout().cluster(name).journal())?;
     let is_leaving = |machine: &&MachineName| {
         let id = MachineId { cluster: name.clone(), machine: (*machine).clone() };
@@ -197,7 +197,7 @@ fn is_kept(record: &ClusterRecord, disks: &BTreeSet<MachineName>) -> bool {
 /// Removes the remaining managers of a lost swarm: they have no quorum, and would conflict with the new swarm.
 async fn remove_managers(
     record: &ClusterRecord,
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     work: Work<'_>,
 ) -> Result<(), ClusterError> {
     let step = work.context.events.step("", "resuming the interrupted removal");

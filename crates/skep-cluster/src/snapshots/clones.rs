@@ -110,8 +110,9 @@ pub async fn clone(
         return Err(error);
     }
     let wake = |(number, cluster): (usize, Cluster)| async move {
-        let (record, cancel) = (cluster.record(), context.cancel);
-        let wakes = number == 0 || home.driver(record.driver).carries(&record.name, cancel).await;
+        let record = cluster.record();
+        let wakes =
+            number == 0 || home.provider(record.driver).has_capacity(&record.name, context).await;
         if wakes {
             standby::wake(&cluster, context).await?;
         }
@@ -170,7 +171,7 @@ async fn make(
     unfinished::begin_down(home, name, record.machines.len())?;
     let journal = Journal::open(&home.layout().cluster(name).journal())?;
     let work = Work { journal: &journal, context };
-    let driver = home.driver(record.driver);
+    let driver = home.provider(record.driver);
     driver.prepare_copy(name, from.directory(), work).await?;
     let (cluster, authority) = (Cluster::new(home, record), home.authority()?);
     let machines = cluster.record().machines.iter().map(|machine| async {

@@ -1,6 +1,6 @@
 //! Saving and restoring snapshots with the fake driver.
 
-use skep_machine::{Driver as _, DriverKind};
+use skep_machine::{DriverKind, roles::PowerControl as _};
 use skep_model::Transition;
 
 use super::*;

@@ -94,7 +94,7 @@ impl Status {
 /// not respond are part of the [`Status`].
 pub async fn status(cluster: &Cluster, cancel: &CancellationToken) -> Result<Status, ClusterError> {
     let record = cluster.record();
-    let states = cluster.home().driver(record.driver).states(&record.name).await?;
+    let states = cluster.home().provider(record.driver).states(&record.name).await?;
     let urls = record.machines.iter().filter(|one| !one.system().has_login());
     let releases = join_all(urls.map(|machine| async {
         let release = engine_release(cluster, machine.name.as_str(), cancel).await;
@@ -221,7 +221,7 @@ fn is_ready(node: &NodeRow) -> bool {
 /// [`ClusterError::Machine`].
 pub async fn states(cluster: &Cluster) -> Result<Vec<(MachineRecord, MachineState)>, ClusterError> {
     let record = cluster.record();
-    let states = cluster.home().driver(record.driver).states(&record.name).await?;
+    let states = cluster.home().provider(record.driver).states(&record.name).await?;
     let state = |machine: &MachineRecord| states.get(&machine.name).copied();
     let machines = record.machines.iter();
     Ok(machines

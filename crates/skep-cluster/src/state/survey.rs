@@ -60,7 +60,7 @@ pub struct Survey {
 /// [`ClusterError::Machine`] if the driver does not respond; [`ClusterError::Cancelled`].
 pub async fn survey(cluster: &Cluster, cancel: &CancellationToken) -> Result<Survey, ClusterError> {
     let record = cluster.record();
-    let states = cluster.home().driver(record.driver).states(&record.name).await?;
+    let states = cluster.home().provider(record.driver).states(&record.name).await?;
     survey_with(cluster, &states, cancel).await
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ipnet::Ipv4Net;
-use skep_machine::{Driver, MachineId, Work};
+use skep_machine::{MachineId, Provider, Work};
 use skep_model::{ClusterName, MachineName};
 use skep_store::Journal;
 
@@ -19,7 +19,7 @@ use crate::{ClusterError, ClusterRecord, Home};
 /// [`ClusterError::Store`] if the journal cannot be read.
 pub(crate) async fn made(
     home: &Home,
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     record: &ClusterRecord,
 ) -> Result<BTreeSet<MachineName>, ClusterError> {
     let journal = home.layout().cluster(&record.name).journal();
@@ -47,7 +47,7 @@ pub(crate) async fn clear(
     work: Work<'_>,
 ) -> Result<(), ClusterError> {
     let name: &ClusterName = &before.name;
-    let driver = home.driver(before.driver);
+    let driver = home.provider(before.driver);
     let moves = before.driver != wanted.driver;
     for machine in &before.machines {
         if moves || wanted.machine(machine.name.as_str()).is_none() {

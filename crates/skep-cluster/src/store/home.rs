@@ -10,7 +10,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use skep_machine::{
-    Driver, DriverOptions, Login, MachineId, container,
+    DriverOptions, Login, MachineId, Provider, container,
     none::NoneDriver,
     qemu::QemuDriver,
     ssh::SshDriver,
@@ -69,7 +69,7 @@ pub struct Home {
     layout: Layout,
     settings: Settings,
     store: String,
-    given: Option<Arc<dyn Driver>>,
+    given: Option<Arc<dyn Provider>>,
     on_ports: Vec<OsString>,
     prebuilt: Option<Arc<Prebuilt>>,
     builds: bool,
@@ -144,7 +144,7 @@ impl Home {
 
     /// Uses the caller's driver for all options: another driver, or [`skep_machine::fake`] in a test.
     #[must_use]
-    pub fn with_driver(self, driver: Arc<dyn Driver>) -> Self {
+    pub fn with_provider(self, driver: Arc<dyn Provider>) -> Self {
         Self { given: Some(driver), ..self }
     }
 
@@ -271,7 +271,7 @@ impl Home {
 
     /// Returns the driver for options. The driver `qemu` stores its options with the clusters that it prepares; other
     /// drivers get theirs with each machine.
-    pub fn driver(&self, options: impl Into<DriverOptions>) -> Arc<dyn Driver> {
+    pub fn provider(&self, options: impl Into<DriverOptions>) -> Arc<dyn Provider> {
         if let Some(given) = &self.given {
             return given.clone();
         }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use skep_context::{Polled, after, poll_until, when};
-use skep_machine::{Driver, MachineError, Work};
+use skep_machine::{MachineError, Provider, Work};
 use skep_model::ClusterName;
 
 use crate::ClusterError;
@@ -27,7 +27,7 @@ const INTERVAL: Duration = Duration::from_millis(50);
 /// Waits until all resources that the journal is uncertain of exist or can no longer appear, and
 /// completes all removals that were begun.
 pub(crate) async fn complete(
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     name: &ClusterName,
     work: Work<'_>,
 ) -> Result<(), ClusterError> {
@@ -36,7 +36,7 @@ pub(crate) async fn complete(
 }
 
 async fn finish_leaving(
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     name: &ClusterName,
     work: Work<'_>,
 ) -> Result<(), ClusterError> {
@@ -65,7 +65,7 @@ async fn finish_leaving(
 
 /// Waits until all resources that the journal is uncertain of exist, or can no longer appear.
 pub(crate) async fn await_coming(
-    driver: &dyn Driver,
+    driver: &dyn Provider,
     name: &ClusterName,
     work: Work<'_>,
 ) -> Result<(), ClusterError> {

@@ -19,7 +19,10 @@ use skep_cluster::{
     state::status::status,
 };
 use skep_context::Context;
-use skep_machine::{Driver as _, DriverKind, DriverOptions};
+use skep_machine::{
+    DriverKind, DriverOptions,
+    roles::{Discovery as _, PowerControl as _},
+};
 use skep_model::{ClusterName, Events, MachineName, Role};
 use skep_swarm::{InitOptions, NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
@@ -244,7 +247,9 @@ impl Player<'_> {
         match (&event.fault, &id) {
             (Some(Fault::Lose(_)), Some(id)) => world.driver.lose(id),
             (Some(Fault::Prune(_)), Some(id)) => world.driver.prune(id),
-            (Some(Fault::Cut(_)), Some(id)) => drop(world.driver.kill(id, &cancel).await),
+            (Some(Fault::Cut(_)), Some(id)) => {
+                drop(world.driver.kill(id, Context::new(&Events::none(), &cancel)).await);
+            }
             (Some(Fault::Silence(_)), Some(id)) => world.silence(id.machine.as_str(), true),
             _ => {}
         }

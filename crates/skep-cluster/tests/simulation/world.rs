@@ -76,7 +76,7 @@ impl Bench {
         let engines = TcpListener::bind("0.0.0.0:0").await.unwrap();
         driver.serve_engines_on(engines.local_addr().unwrap().port());
         tokio::spawn(async move { while engines.accept().await.is_ok() {} });
-        let home = Home::open(settings.clone()).unwrap().with_driver(driver.clone());
+        let home = Home::open(settings.clone()).unwrap().with_provider(driver.clone());
         let record: Value =
             serde_json::from_slice(&std::fs::read(home.layout().store_record()).unwrap()).unwrap();
         let swarms = FakeSwarms::default();

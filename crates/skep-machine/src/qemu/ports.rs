@@ -57,7 +57,7 @@ impl QemuDriver {
 
     /// Forwards a port of 127.0.0.1 to the same port of a machine, now if it runs, and after each
     /// start. Replaces the previous one; `None` only removes it.
-    pub(super) async fn forward_localhost(
+    pub(super) async fn forward_loopback(
         &self,
         place: &Place,
         port: Option<u16>,

@@ -27,7 +27,7 @@ const PATH: usize = 900;
 impl QemuDriver {
     /// Sets the program that is started when a running machine publishes further ports, with its first arguments. The
     /// store's root and the names of the cluster and the machine follow them. Without a program, or where QEMU cannot
-    /// start one, ports are only open once [`Driver::publish`](crate::Driver::publish) has opened them.
+    /// start one, ports are only open once [`publish`](crate::roles::Networking::publish) has opened them.
     #[must_use]
     pub fn on_ports(self, program: Vec<OsString>) -> Self {
         Self { on_ports: program, ..self }

@@ -233,7 +233,10 @@ impl Running {
 
     /// Stops the machine, and returns whether its guest was asked to shut down.
     async fn shuts_down(&self) -> bool {
-        self.driver.stop(&self.place.id, &self.cancel).await.unwrap();
+        self.driver
+            .stop(&self.place.id, Context::new(&Events::none(), &self.cancel))
+            .await
+            .unwrap();
         assert!(!process::is_alive(&self.place.pid()).unwrap());
         self.monitor.commands().iter().any(|command| command == "system_powerdown")
     }
@@ -251,7 +254,11 @@ async fn only_a_machine_that_was_paused_by_a_full_disk_needs_space_to_resume() {
         assert_eq!(started.is_ok(), resumes, "{status}: {started:?}");
         let commands = machine.monitor.commands();
         assert_eq!(commands.iter().any(|command| command == "cont"), resumes, "{commands:?}");
-        machine.driver.kill(&machine.place.id, &machine.cancel).await.unwrap();
+        machine
+            .driver
+            .kill(&machine.place.id, Context::new(&Events::none(), &machine.cancel))
+            .await
+            .unwrap();
     }
 }
 

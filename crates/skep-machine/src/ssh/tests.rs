@@ -6,6 +6,7 @@ use skep_model::{Advice, Events, Size, Verdict};
 use skep_os::Seed;
 use skep_store::Journal;
 use tempfile::TempDir;
+use tokio_util::sync::CancellationToken;
 
 use super::probe::tests::{closed, greeter};
 use super::*;
@@ -55,7 +56,7 @@ impl Bench {
             mounts: Vec::new(),
             options,
         };
-        self.driver.preflight(&request, &self.cancel).await
+        self.driver.preflight(&request, self.work().context).await
     }
 }
 
@@ -108,9 +109,13 @@ async fn a_hosts_power_is_its_owners() {
     driver.start(&one, bench.context()).await.unwrap();
     let said = [
         driver.start(&two, bench.context()).await.unwrap_err().to_string(),
-        driver.stop(&one, cancel).await.unwrap_err().to_string(),
-        driver.kill(&one, cancel).await.unwrap_err().to_string(),
-        driver.stop(&id("three"), cancel).await.unwrap_err().to_string(),
+        driver.stop(&one, Context::new(&Events::none(), cancel)).await.unwrap_err().to_string(),
+        driver.kill(&one, Context::new(&Events::none(), cancel)).await.unwrap_err().to_string(),
+        driver
+            .stop(&id("three"), Context::new(&Events::none(), cancel))
+            .await
+            .unwrap_err()
+            .to_string(),
     ];
     insta::assert_snapshot!(said.join("\n"), @r"
     generic driver does not support start: two is an existing host: log in to it to do this

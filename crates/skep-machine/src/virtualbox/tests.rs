@@ -16,7 +16,10 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 use super::{Host, Iso, Options, Os, VirtualBoxDriver};
-use crate::{Driver, DriverOptions, MachineId, MachinePlan, Request, Work};
+use crate::{
+    DriverOptions, MachineId, MachinePlan, Request, Work,
+    roles::{Discovery as _, Lifecycle as _, PowerControl as _},
+};
 
 /// A host with a VBoxManage, and a store.
 struct Bench {
@@ -159,10 +162,10 @@ async fn a_machine_is_made_started_stopped_and_removed() {
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
     assert_eq!(bench.state("web1").await, MachineState::Running);
     bench.asked();
-    bench.driver.stop(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.stop(&plan.id, bench.context()).await.unwrap();
     assert_eq!(bench.state("web1").await, MachineState::Stopped);
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
-    bench.driver.kill(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.kill(&plan.id, bench.context()).await.unwrap();
     bench.driver.remove(&plan.id, bench.work()).await.unwrap();
     assert!(!bench.files("web1").exists());
     let [network] = &bench.journal.outstanding().unwrap()[..] else { panic!("more is left") };
@@ -265,13 +268,13 @@ async fn a_crashed_machine_can_be_stopped_and_a_saved_one_killed() {
     let plan = bench.running("web1").await;
     change(&bench, "gurumeditation");
     assert_eq!(bench.state("web1").await, MachineState::Failed);
-    bench.driver.stop(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.stop(&plan.id, bench.context()).await.unwrap();
     assert_eq!(bench.state("web1").await, MachineState::Stopped);
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
     change(&bench, "saved");
-    bench.driver.stop(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.stop(&plan.id, bench.context()).await.unwrap();
     assert_eq!(bench.state("web1").await, MachineState::Saved);
-    bench.driver.kill(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.kill(&plan.id, bench.context()).await.unwrap();
     assert_eq!(bench.state("web1").await, MachineState::Stopped);
 }
 
@@ -291,7 +294,7 @@ async fn a_paused_machine_resumes() {
 async fn why_it_does_not_start_is_told_with_what_to_do() {
     let bench = Bench::new();
     let plan = bench.running("web1").await;
-    bench.driver.kill(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.kill(&plan.id, bench.context()).await.unwrap();
     bench.write(
         "refuse",
         "startvm 00000000-0000-0000-0000-000000000000\nVT-x is disabled in the BIOS for all CPU \
@@ -309,7 +312,7 @@ async fn a_machine_of_docker_machines_is_taken_over_as_it_is() {
     let plan = plan("old", DriverOptions::Virtualbox(Some(Box::new(options))));
     bench.driver.create(&plan, bench.work()).await.unwrap();
     assert_eq!(bench.state("old").await, MachineState::Running);
-    bench.driver.stop(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.stop(&plan.id, bench.context()).await.unwrap();
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
     let asked = bench.asked();
     assert!(!asked.contains("modifyvm") && !asked.contains("setextradata"), "{asked}");
@@ -399,7 +402,7 @@ async fn a_virtualbox_that_will_not_do_is_refused_beforehand() {
     let first = async |version: &str| {
         let fresh = driver(bench.home.path()).with_program(bench.path("VBoxManage"));
         bench.write("version", version);
-        let checks = fresh.preflight(&request(Options::default()), &bench.cancel).await;
+        let checks = fresh.preflight(&request(Options::default()), bench.context()).await;
         let failed = checks.into_iter().find(|check| check.verdict == Verdict::Fail);
         failed.map_or(String::new(), |check| format!("{}: {}", check.what, check.found))
     };
@@ -418,7 +421,7 @@ async fn without_virtualbox_its_machines_are_gone_and_can_be_removed() {
     let mut bench = Bench::new();
     let plan = bench.running("web1").await;
     bench.driver = driver(bench.home.path()).with_program(bench.path("no-such-program"));
-    let checks = bench.driver.preflight(&request(Options::default()), &bench.cancel).await;
+    let checks = bench.driver.preflight(&request(Options::default()), bench.context()).await;
     assert_eq!(checks.len(), 1);
     assert_eq!(checks[0].found, "VBoxManage not found");
     assert!(bench.driver.states(&cluster()).await.is_err());

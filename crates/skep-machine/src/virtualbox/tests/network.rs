@@ -4,7 +4,10 @@ use skep_model::{Advice, Verdict};
 use tokio_util::sync::CancellationToken;
 
 use super::{Bench, Options, cluster, driver, request};
-use crate::{Driver, MachineError};
+use crate::{
+    MachineError,
+    roles::{Discovery as _, Lifecycle as _, PowerControl as _},
+};
 
 #[tokio::test]
 async fn a_network_that_is_not_allowed_is_refused_with_the_line_to_add() {
@@ -15,7 +18,7 @@ async fn a_network_that_is_not_allowed_is_refused_with_the_line_to_add() {
     let error = answer.unwrap_err().to_string();
     assert!(error.contains("add the line `* 192.168.99.0/24` to "), "{error}");
     assert_eq!(bench.journal.outstanding().unwrap(), []);
-    let checks = bench.driver.preflight(&request(Options::default()), &bench.cancel).await;
+    let checks = bench.driver.preflight(&request(Options::default()), bench.context()).await;
     let check = checks.iter().find(|check| check.what == "host-only network").unwrap();
     assert_eq!(check.verdict, Verdict::Fail);
     let Advice::Set(fix, _) = &check.fix else { panic!("{:?}", check.fix) };
@@ -105,14 +108,14 @@ async fn interfaces_in_the_way_are_named() {
 async fn a_start_repairs_a_network_that_lost_its_address() {
     let bench = Bench::new();
     let plan = bench.running("web1").await;
-    bench.driver.kill(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.kill(&plan.id, bench.context()).await.unwrap();
     bench.write("interfaces", "Name: vboxnet0\nIPAddress: \nNetworkMask: \n");
     bench.asked();
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
     let ip = "hostonlyif ipconfig vboxnet0 --ip 192.168.99.1 --netmask 255.255.255.0";
     assert!(bench.asked().contains(ip));
     // If another interface has the network now, the machine is connected to that.
-    bench.driver.kill(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.kill(&plan.id, bench.context()).await.unwrap();
     let other = "Name: vboxnet3\nIPAddress: 192.168.99.1\nNetworkMask: 255.255.255.0\n";
     bench.write("interfaces", other);
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
@@ -123,7 +126,7 @@ async fn a_start_repairs_a_network_that_lost_its_address() {
 async fn a_start_leaves_an_interface_with_another_address_alone() {
     let bench = Bench::new();
     let plan = bench.running("web1").await;
-    bench.driver.kill(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.kill(&plan.id, bench.context()).await.unwrap();
     // The host has restarted, and another program was the first to create an interface.
     let other = "Name: vboxnet0\nIPAddress: 192.168.7.1\nNetworkMask: 255.255.255.0\n";
     bench.write("interfaces", other);
@@ -153,7 +156,7 @@ async fn no_interface_is_left_after_a_cancelled_command() {
 
     let mut bench = Bench::new();
     let plan = bench.running("web1").await;
-    bench.driver.kill(&plan.id, &bench.cancel).await.unwrap();
+    bench.driver.kill(&plan.id, bench.context()).await.unwrap();
     fs_err::remove_file(bench.path("interfaces")).unwrap();
     bench.asked();
     let started = bench.driver.start(&plan.id, bench.context());
