@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Swarm,
+    NodeState, Swarm,
     cause::Cause,
     error::SwarmError,
     local::LocalState,
@@ -26,6 +26,9 @@ const JOIN: &str = "join the swarm";
 const LEAVE: &str = "leave the swarm";
 const TOKENS: &str = "read the join tokens";
 const ROTATE: &str = "rotate the join token";
+
+/// Timeout for a CA rotation, which takes 5 to 10 s on emulated machines.
+const ROTATION: Duration = Duration::from_secs(30);
 
 /// Timeout for leaving. Engines wait up to 15 s for their own components to stop.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(60);
@@ -209,12 +212,23 @@ impl Swarm {
         }
     }
 
-    /// The swarm's join tokens.
+    /// The swarm's join tokens. The end of a CA rotation replaces them, so this waits up to 30 s for one that is in
+    /// progress, unless a node is down.
     ///
     /// # Errors
     /// [`SwarmError::Refused`] if the node is not a manager; [`SwarmError::Engine`].
     pub async fn tokens(&self, cancel: &CancellationToken) -> Result<Tokens, SwarmError> {
-        let swarm = self.swarm_object(TOKENS, cancel).await?;
+        let settled = poll_until(cancel, INTERVAL, after(ROTATION), async || {
+            let swarm = self.swarm_object(TOKENS, cancel).await?;
+            let changes = swarm["RootRotationInProgress"] == true
+                && self.nodes(cancel).await?.iter().all(|node| node.state != NodeState::Down);
+            Ok::<_, SwarmError>(if changes {
+                ControlFlow::Continue(swarm)
+            } else {
+                ControlFlow::Break(swarm)
+            })
+        });
+        let (Polled::Met(swarm) | Polled::Late(swarm) | Polled::Cancelled(swarm)) = settled.await?;
         let token = |field: &'static str| {
             let token = swarm["JoinTokens"][field].as_str();
             token.map(SecretString::from).ok_or(SwarmError::Incomplete { action: TOKENS, field })

@@ -128,3 +128,21 @@ async fn a_rotated_ca_is_waited_for_until_every_node_has_it() {
     let error = fake.swarm.until_rotated(SHORT, |_| {}, &cancel()).await.unwrap_err();
     assert!(error.to_string().contains("worker1: still has its old certificate"), "{error}");
 }
+
+#[tokio::test]
+async fn join_tokens_are_read_after_a_ca_rotation_that_can_end() {
+    let swarm = |token: &str, rotates: bool| {
+        let tokens = json!({"Manager": token, "Worker": token});
+        (200, json!({"JoinTokens": tokens, "RootRotationInProgress": rotates}))
+    };
+    for (state, expected) in [("ready", "new"), ("down", "old")] {
+        let node = json!({"ID": "w1", "Spec": {"Role": "worker"}, "Status": {"State": state}});
+        let fake = Fake::start(&[
+            ("GET /swarm", &[swarm("old", true), swarm("new", false)]),
+            ("GET /nodes", &[(200, json!([node]))]),
+        ])
+        .await;
+        let tokens = fake.swarm.tokens(&cancel()).await.unwrap();
+        assert_eq!(secrecy::ExposeSecret::expose_secret(&tokens.worker), expected);
+    }
+}
