@@ -119,8 +119,8 @@ impl Guest {
         loop {
             let left = deadline.saturating_sub(begin.elapsed());
             // An open but silent port may be a forwarder for a booting machine, or a slow sshd:
-            // wait longer each time.
-            let patience = Duration::from_millis(250 << speechless.min(4)).min(left);
+            // wait longer each time, because every abandoned attempt slows it further.
+            let patience = Duration::from_secs(1 << speechless.min(2)).min(left);
             let attempt = async {
                 probe_way(access, patience).await.map_err(Attempt::Obstacle)?;
                 Ok(master::start(access, silent, left.min(LOGIN), cancel).await?)
