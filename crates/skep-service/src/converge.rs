@@ -22,6 +22,7 @@
 
 mod answers;
 mod judge;
+mod observe;
 mod others;
 mod show;
 
@@ -38,12 +39,12 @@ use skep_engine::EngineError;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::answers::Silent;
 pub use self::judge::{Picture, RolloutState, Slot, is_refused, judge};
-use self::{others::Others, show::Show};
+pub(crate) use self::{answers::Silent, observe::Overview};
+use self::{observe::Known, others::Others, show::Show};
 use crate::{
     Services,
-    api::{FailureAction, Id, Mode, Node, Service, Task, TaskState, UpdateState, UpdateStatus},
+    api::{FailureAction, Id, Mode, Service, Task, TaskState, UpdateState, UpdateStatus},
     cause::Cause,
     error::ServiceError,
     find::host,
@@ -168,14 +169,6 @@ pub type Outcome = Convergence;
 #[deprecated(note = "use `RolloutState`")]
 pub type Verdict = RolloutState;
 
-/// One observation of a service.
-struct Known {
-    service: Service,
-    tasks: Vec<Task>,
-    nodes: Vec<Node>,
-    nodes_at: Instant,
-}
-
 /// State across several observations.
 pub(crate) struct Memory {
     /// The time of the service's last change. Only later failures count.
@@ -278,35 +271,13 @@ impl Services {
         services: &[Id],
         context: Context<'_>,
     ) -> Result<Vec<Shortfall>, ServiceError> {
-        let mut short = Vec::new();
-        for outcome in join_all(services.iter().map(|id| self.converge(id, context))).await {
+        let (all, mut short) = (self.watching(services.len()), Vec::new());
+        for outcome in join_all(services.iter().map(|id| all.converge(id, context))).await {
             if let Convergence::NotConverged(one) = outcome? {
                 short.push(*one);
             }
         }
         Ok(short)
-    }
-
-    /// The current observation; `None` if the service was removed.
-    async fn look(
-        &self,
-        id: &Id,
-        before: Option<&Known>,
-        cancel: &CancellationToken,
-    ) -> Result<Option<Known>, ServiceError> {
-        let filters = [("service", id.as_str()), PRESENT];
-        let fresh = before.filter(|known| known.nodes_at.elapsed() < STALE);
-        let nodes = async {
-            match fresh {
-                Some(known) => Ok((known.nodes.clone(), known.nodes_at)),
-                None => self.nodes(cancel).await.map(|nodes| (nodes, Instant::now())),
-            }
-        };
-        let (service, tasks, nodes) =
-            tokio::join!(self.existing(id, cancel), self.tasks(&filters, cancel), nodes,);
-        let Some(service) = service? else { return Ok(None) };
-        let (tasks, (nodes, nodes_at)) = (tasks?, nodes?);
-        Ok(Some(Known { service, tasks, nodes, nodes_at }))
     }
 
     /// Evaluates the current observation: `None` while more are needed.
@@ -331,7 +302,7 @@ impl Services {
             }
         }
         // Fetch data for display after the decision.
-        if ended.is_none() && show.wants_old_tasks(STALE) {
+        if ended.is_none() && self.overview.is_none() && show.wants_old_tasks(STALE) {
             let all = self.tasks(&[("service", service.id.as_str())], cancel).await?;
             show.old_tasks(all, tasks);
             show.picture(service, &picture, nodes);

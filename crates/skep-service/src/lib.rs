@@ -57,7 +57,10 @@ pub mod spec;
 #[cfg(feature = "stacks")]
 pub mod stack;
 
+use std::sync::Arc;
+
 use skep_engine::Engine;
+use tokio::sync::Mutex;
 
 pub use error::ServiceError;
 pub use follow::TaskChange;
@@ -70,12 +73,14 @@ pub use skep_api as api;
 pub struct Services {
     engine: Engine,
     swapping: spec::Swapping,
+    /// Set by [`Services::watching`].
+    overview: Option<Arc<Mutex<converge::Overview>>>,
 }
 
 impl Services {
     /// Creates a client for the swarm of `engine`, which must be a manager's. Sends no request.
     pub fn new(engine: &Engine) -> Self {
-        Self { engine: engine.clone(), swapping: spec::Swapping::default() }
+        Self { engine: engine.clone(), swapping: spec::Swapping::default(), overview: None }
     }
 
     /// Sets the swap of every service that is created or updated through the result.

@@ -2,6 +2,7 @@
 
 mod fake;
 mod history;
+mod many;
 
 use std::{
     sync::{Arc, Mutex},

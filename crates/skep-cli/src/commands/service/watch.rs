@@ -51,6 +51,7 @@ pub(in crate::commands) async fn all_converged(
     let quiet = wait.quiet || ids.len() > OWN_STEPS;
     let whole = (quiet && !wait.quiet)
         .then(|| context.events.step("", format!("waiting for {} services", ids.len())));
+    let services = &services.watching(ids.len());
     let mut waits: FuturesUnordered<_> =
         ids.iter().map(|id| converge(context, services, id, quiet, wait.timeout)).collect();
     let (mut failures, mut done) = (Vec::new(), 0);
@@ -77,6 +78,7 @@ pub(super) async fn watch(context: &Context, args: &WatchArgs) -> Result<(), Fai
     for name in &args.services {
         found.push(services.service(name, &context.cancel).await?.id);
     }
+    let services = services.watching(found.len());
     let watched = found.iter().map(|id| converge(context, &services, id, args.quiet, args.timeout));
     let failures: Vec<Failure> =
         futures_util::future::join_all(watched).await.into_iter().filter_map(Result::err).collect();
