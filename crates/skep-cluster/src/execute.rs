@@ -37,9 +37,11 @@ use self::bring::bring;
 pub use crate::observe::hosts::look_at_hosts;
 pub use crate::state::swarms::Doubt;
 use crate::{
-    Cluster, ClusterError, ClusterSpec, Home, certificates, drivers, images,
+    Cluster, ClusterError, ClusterSpec, Home, certificates, drivers,
+    guard::{Loss, guard},
+    images, machines,
     observe::{Observed, observe},
-    planner::{Cost, Plan, Step, preview_of},
+    planner::{Cost, MachineAction, Plan, Step, preview_of},
     recovery::unfinished,
     spec,
     store::edit::amend,
@@ -77,6 +79,34 @@ pub async fn apply(
 ) -> Result<(), ClusterError> {
     let (spec, observed) = begin(home, name, spec.into(), context).await?;
     execute(home, name, &spec, plan, &observed, context).await.map(drop)
+}
+
+/// Runs an action on existing machines. It checks the quorum again, because a plan can be outdated.
+///
+/// # Errors
+/// As [`MachineAction::plan`], before anything changes; [`ClusterError::Partly`] or [`ClusterError::NotRemoved`] with
+/// the machines that failed; [`ClusterError::Cancelled`].
+pub async fn act(
+    cluster: &Cluster,
+    names: &[String],
+    action: MachineAction,
+    force: bool,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    match action {
+        MachineAction::Power(power) => machines::power(cluster, names, power, force, context).await,
+        MachineAction::Provision => machines::provision(cluster, names, force, context).await,
+        MachineAction::Upgrade => machines::upgrade(cluster, names, force, context).await,
+        MachineAction::RenewCertificates { client } => {
+            machines::regenerate_certificates(cluster, names, client, force, context).await
+        }
+        MachineAction::Remove => {
+            let cleared =
+                guard(cluster, &cluster.machine_names(names)?, Loss::Remove, force, context)
+                    .await?;
+            Box::pin(machines::remove(cluster, &cleared, force, context)).await
+        }
+    }
 }
 
 /// Completes an interrupted removal, and then observes the cluster: a machine that is being removed must
@@ -142,8 +172,10 @@ async fn execute(
         let silent: Vec<_> = silent.into_iter().collect();
         Box::pin(guests::revive(&Cluster::open(home, name)?, &silent, context)).await?;
     }
-    let brings =
-        !is_complete || observed.drops_machines() || plan.steps.iter().any(is_about_machines);
+    let brings = !is_complete
+        || observed.target.shares_secrets
+        || observed.drops_machines()
+        || plan.steps.iter().any(is_about_machines);
     let mut report = None;
     if brings {
         let missing = plan.machines(|step| match step {

@@ -85,7 +85,7 @@ pub async fn guard(
     context: Context<'_>,
 ) -> Result<Cleared, ClusterError> {
     let Context { events, cancel, .. } = context;
-    let machines: Vec<_> = cluster.machines(names)?.iter().map(|one| one.name.clone()).collect();
+    let machines = cluster.machine_names(names)?;
     if loss == Loss::Remove && !force {
         keep_registry(cluster.record(), &machines)?;
     }

@@ -87,7 +87,10 @@ pub mod file {
 pub mod plan {
     #[doc(hidden)]
     pub use crate::compat::plan::*;
-    pub use crate::planner::{Cost, Plan, Preview, Step, UnhealthyService, plan, preview};
+    pub use crate::planner::{
+        ActionPlan, ClusterAction, Cost, MachineAction, Plan, Preview, Step, UnhealthyService,
+        plan, preview,
+    };
 }
 
 #[doc(hidden)]

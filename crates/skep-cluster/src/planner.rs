@@ -10,6 +10,7 @@
 //! [`steps`] is a pure function of two [`ClusterState`]s. [`preview`] observes a cluster and returns its
 //! plan; nothing is changed.
 
+mod action;
 mod preview;
 mod step;
 
@@ -20,6 +21,7 @@ use skep_model::{ClusterName, MachineName, Reason, Role, natural};
 
 pub(crate) use self::preview::preview_of;
 pub use self::{
+    action::{ActionPlan, ClusterAction, MachineAction},
     preview::{plan, preview},
     step::{Cost, Step},
 };

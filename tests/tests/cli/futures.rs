@@ -12,6 +12,9 @@ fn compiles() {
     use skep_cluster::{ClusterSpec, machines, snapshots};
     is_send(skep_cluster::execute::up(any(), any(), any::<ClusterSpec>(), any()));
     is_send(skep_cluster::execute::apply(any(), any(), any::<ClusterSpec>(), any(), any()));
+    is_send(skep_cluster::execute::act(any(), any(), any(), any(), any()));
+    is_send(skep_cluster::plan::MachineAction::plan(any(), any(), any(), any(), any()));
+    is_send(skep_machine::Readiness::ready(any(), any()));
     is_send(skep_cluster::import::import(any(), any(), any()));
     is_send(skep_cluster::images::load(any(), any()));
     is_send(skep_cluster::images::registry::create(any(), any(), any()));

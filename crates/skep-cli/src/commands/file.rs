@@ -369,6 +369,8 @@ pub(super) async fn up(context: &Context, args: &args::Up) -> Result<bool, Failu
     spec.of_file = found.file.name.clone().filter(|of| *of != name);
     spec.qemu = machine_options::spec(&args.machines)?.qemu;
     let before = ClusterRecord::load(&home, &name).ok().flatten();
+    // An interrupted copy can lack only its own CA, which is not a step of the plan.
+    let shares_secrets = before.as_ref().is_some_and(|record| record.shares_secrets);
     // Without a driver in the file, the driver of a new cluster is only known afterwards.
     let driver = spec.driver.or(before.map(|record| record.driver));
     if let Some(driver) = driver {
@@ -383,7 +385,7 @@ pub(super) async fn up(context: &Context, args: &args::Up) -> Result<bool, Failu
     if args.dry_run {
         preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
     }
-    if args.dry_run || preview.is_empty() {
+    if args.dry_run || (preview.is_empty() && !shares_secrets) {
         print(&found.screen(&preview))?;
         return Ok(true);
     }

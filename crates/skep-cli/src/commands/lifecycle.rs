@@ -10,7 +10,7 @@ use skep_cluster::{
         down::{Removed, down as take_down},
         swarm_part,
     },
-    plan::preview,
+    plan::{ClusterAction, preview},
     recovery::unfinished::{Removal, removal},
     snapshots,
     spec::Certificates,
@@ -25,14 +25,8 @@ use skep_service::{Services, api::Service};
 use skep_swarm::{Availability, LocalNodeState, SwarmError, quorum};
 
 use super::{
-    clone,
-    dry_run::{self, Action},
-    live,
-    machine::keep::may_go,
-    machine_options,
-    plan_text::screen,
-    plural, print, print_json, print_lines,
-    service::watch::warn_of_paused,
+    clone, dry_run, live, machine::keep::may_go, machine_options, plan_text::screen, plural, print,
+    print_json, print_lines, service::watch::warn_of_paused,
 };
 use crate::{
     args::{
@@ -271,7 +265,7 @@ async fn preview_down(context: &Context, args: &Down) -> Result<(), Failure> {
         let steps = [("- remove the swarm".to_owned(), "its services stop")];
         return dry_run::steps_of(&format!("Cluster {name}"), &steps);
     }
-    dry_run::cluster(&cluster, Action::Remove).await
+    dry_run::cluster(&cluster, ClusterAction::Remove).await
 }
 
 /// The cluster does not exist. This may be a typo, but scripts also delete clusters that may not

@@ -15,9 +15,12 @@ mod power;
 pub(super) mod remote;
 pub(super) mod where_is;
 
-use skep_cluster::machines::power::Power::{Again, Cut, Off, On};
+use skep_cluster::{
+    machines::power::Power::{Again, Cut, Off, On},
+    plan::MachineAction,
+};
 
-use super::dry_run::{self, Action};
+use super::dry_run;
 use crate::{args::machine::Machine, context::Context, failure::Failure};
 
 /// Whether a command changes machines and therefore reports progress.
@@ -53,14 +56,16 @@ pub(super) async fn run(context: &Context, verb: Machine) -> Result<(), Failure>
         Machine::Mount { source, mountpoint, unmount } => {
             remote::mount(context, &source, mountpoint.as_deref(), unmount).await
         }
-        Machine::Provision(args) => keep::renew(context, &args, Action::Provision).await,
+        Machine::Provision(args) => {
+            keep::change(context, &args.switch, MachineAction::Provision, args.force).await
+        }
         Machine::RegenerateCerts { machines, force, client_certs, dry } => {
             keep::regenerate(context, &machines, force, client_certs, dry).await
         }
         Machine::Restart(args) => power::switch(context, &args.switch, Again, args.force).await,
         Machine::Rm { machines, force, dry, .. } if dry.dry_run => {
             let clusters = context.clusters_of(&machines)?;
-            dry_run::machines(context, &clusters, Action::Remove, force).await
+            dry_run::machines(context, &clusters, MachineAction::Remove, force).await
         }
         Machine::Rm { machines, force, yes, .. } => keep::rm(context, &machines, force, yes).await,
         Machine::Scp(args) => remote::scp(context, &args).await,
@@ -68,7 +73,9 @@ pub(super) async fn run(context: &Context, verb: Machine) -> Result<(), Failure>
         Machine::Start(args) => power::switch(context, &args, On, false).await,
         Machine::Status { machine } => where_is::status(context, &machine).await,
         Machine::Stop(args) => power::switch(context, &args.switch, Off, args.force).await,
-        Machine::Upgrade(args) => keep::renew(context, &args, Action::Upgrade).await,
+        Machine::Upgrade(args) => {
+            keep::change(context, &args.switch, MachineAction::Upgrade, args.force).await
+        }
         Machine::Url { machine } => where_is::url(context, &machine).await,
         Machine::Version { machine } => where_is::version(context, &machine).await,
         Machine::Import { from, machines, renamed, dry_run } => {

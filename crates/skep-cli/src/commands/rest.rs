@@ -6,16 +6,14 @@ use jiff::Timestamp;
 use skep_cluster::{
     Cluster,
     certificates::lifetimes::lifetimes,
-    machines::standby::{Rest, can_rest, rest as let_rest, wake as wake_up},
+    machines::standby::{Rest, rest as let_rest, wake as wake_up},
+    plan::ClusterAction,
     state::status::states,
 };
 use skep_model::{Advice, MachineState, Reason};
 use skep_swarm::Swarm;
 
-use super::{
-    dry_run::{self, Action},
-    plural,
-};
+use super::{dry_run, plural};
 use crate::{
     args::{DryRun, Wake},
     cluster_name::name_option,
@@ -30,9 +28,7 @@ pub(super) async fn rest(context: &Context, how: Rest, dry: DryRun) -> Result<()
     let cluster = context.cluster()?;
     let record = cluster.record();
     if dry.dry_run {
-        can_rest(record, how)?;
-        let action = if how == Rest::Stopped { Action::Stop } else { Action::Suspend };
-        return dry_run::cluster(&cluster, action).await;
+        return dry_run::cluster(&cluster, ClusterAction::Rest(how)).await;
     }
     let (name, option) = (&record.name, name_option(&record.name));
     // Query both now, while the machines run.
@@ -87,7 +83,7 @@ async fn needs_key(context: &Context, cluster: &Cluster) -> bool {
 pub(super) async fn wake(context: &Context, args: &Wake) -> Result<(), Failure> {
     let cluster = context.cluster()?;
     if args.dry.dry_run {
-        return dry_run::cluster(&cluster, Action::Start).await;
+        return dry_run::cluster(&cluster, ClusterAction::Start).await;
     }
     let record = cluster.record();
     let option = name_option(&record.name);

@@ -100,6 +100,17 @@ impl Cluster {
         Ok(machines)
     }
 
+    /// Checks the names of machines, and returns each once.
+    ///
+    /// # Errors
+    /// As [`Cluster::machine`].
+    pub fn machine_names(
+        &self,
+        names: &[impl AsRef<str>],
+    ) -> Result<Vec<MachineName>, ClusterError> {
+        Ok(self.machines(names)?.into_iter().map(|machine| machine.name.clone()).collect())
+    }
+
     /// Returns a machine's address among the nodes, which it advertises in the swarm.
     ///
     /// # Errors

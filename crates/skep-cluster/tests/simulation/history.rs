@@ -4,17 +4,15 @@ use std::{fmt, future::poll_fn, pin::pin, task::Poll, time::Duration};
 
 use skep_cluster::{
     Cluster, ClusterError, ClusterSpec,
-    execute::{Doubt, apply, up},
+    execute::{Doubt, act, apply, up},
     file::Node,
-    guard::{Loss, guard},
     machines::{
         NewMachine, create,
         down::down,
-        power::{Power, power},
-        remove,
+        power::Power,
         standby::{Rest, rest, wake},
     },
-    plan::plan,
+    plan::{MachineAction, plan},
     spec::{Conflict, Nodes},
     state::status::status,
 };
@@ -305,12 +303,13 @@ impl Player<'_> {
             Command::Remove { machine, force } => {
                 let Some(machine) = self.machine(machine) else { return Ok(()) };
                 let cluster = Cluster::open(home, &self.name)?;
-                remove_machines(&cluster, &[machine], force, context).await
+                act(&cluster, &[machine.to_string()], MachineAction::Remove, force, context).await
             }
             Command::Power { machine, power: how, force } => {
                 let Some(machine) = self.machine(machine) else { return Ok(()) };
                 let cluster = Cluster::open(home, &self.name)?;
-                power(&cluster, &[machine.to_string()], how, force, context).await
+                act(&cluster, &[machine.to_string()], MachineAction::Power(how), force, context)
+                    .await
             }
             Command::Stop => rest(&Cluster::open(home, &self.name)?, Rest::Stopped, context).await,
             Command::Start => wake(&Cluster::open(home, &self.name)?, context).await.map(drop),
@@ -353,8 +352,8 @@ impl Player<'_> {
             let cluster = Cluster::open(&self.bench.home, &self.name)?;
             let machines = cluster.record().machines.iter();
             let singles = machines.filter(|machine| machine.role.is_none());
-            let singles: Vec<_> = singles.map(|machine| machine.name.clone()).collect();
-            remove_machines(&cluster, &singles, true, context).await
+            let singles: Vec<_> = singles.map(|machine| machine.name.to_string()).collect();
+            act(&cluster, &singles, MachineAction::Remove, true, context).await
         };
         removed.await.map_err(|error| format!("`machine rm` fails: {error:?}"))
     }
@@ -402,17 +401,6 @@ impl Player<'_> {
         }
         Ok(())
     }
-}
-
-/// `machine rm`
-async fn remove_machines(
-    cluster: &Cluster,
-    machines: &[MachineName],
-    force: bool,
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    let cleared = guard(cluster, machines, Loss::Remove, force, context).await?;
-    remove(cluster, &cleared, force, context).await
 }
 
 /// Changes a node without skep.

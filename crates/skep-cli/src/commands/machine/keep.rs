@@ -9,21 +9,20 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use skep_cluster::{
     Cluster, ClusterError,
+    execute::act,
     guard::{Loss, guard},
     import::{MachineStore, import as take_over},
-    machines::{provision, regenerate_certificates, remove_and_report, upgrade},
+    machines::remove_and_report,
+    plan::MachineAction,
 };
 use skep_model::{ClusterName, Events, MachineName, Reason};
 
 use super::{facts::Found, named::named};
 use crate::{
     advice::worded,
-    args::{DryRun, machine::Take},
+    args::{DryRun, machine::Switch},
     cluster_name::default_cluster,
-    commands::{
-        dry_run::{self, Action},
-        interruptions, print, print_lines,
-    },
+    commands::{dry_run, interruptions, print, print_lines},
     context::{Context, variable_path},
     failure::{Exit, Failure, one_line},
     input,
@@ -238,14 +237,13 @@ pub(in crate::commands) fn unanswered(done: &str, option: &str) -> Failure {
 }
 
 /// Rejects the operation if any cluster's swarm would lose its quorum, before any change.
-pub(super) async fn allowed(
+async fn allowed(
     context: &Context,
     clusters: &[(Cluster, Vec<String>)],
     loss: Loss,
 ) -> Result<(), Failure> {
     for (cluster, names) in clusters {
-        let names = names.iter().map(|name| Ok(cluster.machine(name)?.name.clone()));
-        let names: Vec<_> = names.collect::<Result<_, ClusterError>>()?;
+        let names = cluster.machine_names(names)?;
         // The operation itself prints the warnings.
         let quiet = Events::none();
         let operation = skep_context::Context::new(&quiet, &context.cancel);
@@ -276,23 +274,25 @@ fn not_removed(failed: &[(String, Failure)], all: bool, force: bool) -> Failure 
         .with_theirs(theirs)
 }
 
-/// Provisions machines again, or upgrades their engines.
-pub(super) async fn renew(context: &Context, args: &Take, action: Action) -> Result<(), Failure> {
-    let Take { switch: args, force } = args;
+/// Runs or previews an action. Unless forced, it is refused if a swarm would lose its quorum, before any machine of any
+/// cluster is changed.
+pub(super) async fn change(
+    context: &Context,
+    args: &Switch,
+    action: MachineAction,
+    force: bool,
+) -> Result<(), Failure> {
     let machines = named(context, &args.machines)?;
     let clusters = context.clusters_of(&machines)?;
     if args.dry.dry_run {
-        return dry_run::machines(context, &clusters, action, *force).await;
+        return dry_run::machines(context, &clusters, action, force).await;
     }
-    if !force && clusters.len() > 1 {
-        allowed(context, &clusters, Loss::Restart).await?;
+    if let Some(loss) = action.loss().filter(|_| !force && clusters.len() > 1) {
+        allowed(context, &clusters, loss).await?;
     }
     for (place, (cluster, names)) in clusters.iter().enumerate() {
         let operation = context.operation().within(args.timeout);
-        let changed = match action {
-            Action::Upgrade => upgrade(cluster, names, *force, operation).await,
-            _ => provision(cluster, names, *force, operation).await,
-        };
+        let changed = act(cluster, names, action, force, operation).await;
         changed.map_err(|error| Failure::partly(error, place))?;
     }
     done(context, &machines)
@@ -307,7 +307,13 @@ pub(super) async fn regenerate(
 ) -> Result<(), Failure> {
     if dry.dry_run {
         let clusters = context.clusters_of(&named(context, machines)?)?;
-        return dry_run::machines(context, &clusters, Action::RenewCertificates, force).await;
+        return dry_run::machines(
+            context,
+            &clusters,
+            MachineAction::RenewCertificates { client },
+            force,
+        )
+        .await;
     }
     if !force {
         // Look up machines before the question, but report missing ones after it, as docker-machine
@@ -330,9 +336,9 @@ pub(super) async fn regenerate(
     }
     for (place, (cluster, names)) in clusters.iter().enumerate() {
         // All machines share the store's client certificate.
-        let client = client && place == 0;
+        let action = MachineAction::RenewCertificates { client: client && place == 0 };
         let operation = context.operation().within(PATIENCE);
-        let changed = regenerate_certificates(cluster, names, client, force, operation).await;
+        let changed = act(cluster, names, action, force, operation).await;
         changed.map_err(|error| Failure::partly(error, place))?;
     }
     done(context, &machines)

@@ -1,9 +1,8 @@
 //! `machine start|stop|restart|kill`.
 
 use skep_cluster::{
-    Cluster, ClusterError, MachineFailure,
-    machines::power::{Power, power as change},
-    state::status::states,
+    Cluster, ClusterError, MachineFailure, execute::act, machines::power::Power,
+    plan::MachineAction, state::status::states,
 };
 use skep_machine::MachineError;
 use skep_model::MachineState;
@@ -12,10 +11,6 @@ use super::named::named;
 use crate::{
     advice::worded,
     args::machine::Switch,
-    commands::{
-        dry_run::{self, Action},
-        print_lines,
-    },
     context::Context,
     failure::{Exit, Failure, one_line},
     persona::Persona,
@@ -50,51 +45,19 @@ fn already(power: Power) -> Option<(MachineState, &'static str)> {
     }
 }
 
-/// Starts, stops or restarts machines and prints their names. Unless forced, rejects the operation
-/// if a swarm would lose its quorum, before any machine of any cluster is changed.
+/// Starts, stops or restarts machines. As docker-machine, fails if one is already in the requested state.
 pub(super) async fn switch(
     context: &Context,
     args: &Switch,
     power: Power,
     force: bool,
 ) -> Result<(), Failure> {
-    let machines = named(context, &args.machines)?;
-    let clusters = context.clusters_of(&machines)?;
-    if args.dry.dry_run {
-        let action = match power {
-            Power::On => Action::Start,
-            Power::Off => Action::Stop,
-            Power::Cut => Action::Kill,
-            Power::Again => Action::Restart,
-        };
-        return dry_run::machines(context, &clusters, action, force).await;
+    let action = MachineAction::Power(power);
+    if context.persona == Persona::Skep || args.dry.dry_run {
+        return super::keep::change(context, args, action, force).await;
     }
-    // docker-machine has no `--force` for these commands, so its scripts could not proceed. A later
-    // start undoes them.
-    let force = force || context.persona == Persona::DockerMachine;
-    let at_once = clusters.len() == 1 && context.persona == Persona::Skep;
-    if let (Some(loss), false, false) = (power.loss(), force, at_once) {
-        super::keep::allowed(context, &clusters, loss).await?;
-    }
+    let clusters = &context.clusters_of(&named(context, &args.machines)?)?;
     let operation = context.operation().within(args.timeout);
-    if context.persona == Persona::DockerMachine {
-        return as_docker_machine(context, &clusters, power, force, operation).await;
-    }
-    for (place, (cluster, names)) in clusters.iter().enumerate() {
-        let changed = change(cluster, names, power, force, operation).await;
-        changed.map_err(|error| Failure::partly(error, place))?;
-    }
-    print_lines(&machines)
-}
-
-/// The same as docker-machine, which fails if a machine is already in the requested state.
-async fn as_docker_machine(
-    context: &Context,
-    clusters: &[(Cluster, Vec<String>)],
-    power: Power,
-    force: bool,
-    operation: skep_context::Context<'_>,
-) -> Result<(), Failure> {
     let mut wrong = Vec::new();
     for (cluster, names) in clusters {
         let found = states(cluster).await?;
@@ -112,7 +75,8 @@ async fn as_docker_machine(
                 _ => meant.push(name.clone()),
             }
         }
-        let changed = change(cluster, &meant, power, force, operation).await;
+        // docker-machine has no `--force` for these commands, so its scripts could not proceed. A later start undoes them.
+        let changed = act(cluster, &meant, action, true, operation).await;
         let failures = match changed {
             Ok(()) => Vec::new(),
             Err(ClusterError::Partly { failures, .. }) => failures,
