@@ -24,6 +24,7 @@ mod hosts;
 mod membership;
 mod services;
 mod steps;
+mod template;
 
 use std::collections::BTreeSet;
 

@@ -65,6 +65,14 @@ impl HostRoot {
         Some(Duration::from_millis(ticks * 10))
     }
 
+    /// Returns the unused time of all processors since the boot; `None` if the system does not show it.
+    pub(crate) fn idle_time(&self) -> Option<Duration> {
+        // `cpu USER NICE SYSTEM IDLE IOWAIT …`, in hundredths of a second (proc_stat(5)).
+        let text = self.text("/proc/stat").ok()?;
+        let ticks = text.split_whitespace().skip(4).take(2).map(|field| field.parse::<u64>().ok());
+        Some(Duration::from_millis(ticks.sum::<Option<u64>>()? * 10))
+    }
+
     /// Returns the host's total memory in bytes; `None` if the system does not show it.
     pub(crate) fn total_memory(&self) -> Option<u64> {
         self.meminfo("MemTotal:")

@@ -5,11 +5,11 @@
 //! (`process`), and controls it through its monitor (`monitor`).
 //!
 //! - Network: `addresses`, `ports` (published ports), `signal` (the guest's signal for further ones), `bridge`
-//! - Power: `life` (states, powering off), `starting`, `template` and `suspend` (starting from memory)
+//! - Power: `life` (states, powering off), `starting`, `template`, `swarm_template` and `suspend` (starting from memory)
 //! - Files: `making` (creation and removal), `record`, `saved`, `sharing` (memory for several copies)
 //! - QEMU: `program` (version and features), `arguments`, `devices`, `qmp`, `failure` (its messages)
 //! - Guest: `control` (commands on a serial port)
-//! - Host: `preflight`, `accel` and `trial` (whether hardware acceleration works)
+//! - Host: `preflight`, `accel` and `trial` (whether hardware acceleration works), `capacity` (free processor time)
 //!
 //! `docs/qemu.md` describes the design.
 
@@ -17,6 +17,7 @@ mod accel;
 mod addresses;
 mod arguments;
 mod bridge;
+mod capacity;
 mod control;
 mod devices;
 mod failure;
@@ -37,6 +38,7 @@ mod sharing;
 mod signal;
 mod starting;
 mod suspend;
+mod swarm_template;
 mod template;
 mod trial;
 
@@ -79,7 +81,7 @@ use crate::{
     Request, Work, console,
     host::HostRoot,
     identity,
-    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
+    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension, SwarmTemplates},
     shelf::{
         self, Shelf,
         kind::{MACHINE, NETWORK},
@@ -289,18 +291,6 @@ impl QemuDriver {
         Ok(self.machines(cluster)?.iter().filter(is_alive).count())
     }
 
-    /// Whether the machines of a cluster are emulated.
-    async fn emulates(
-        &self,
-        cluster: &ClusterName,
-        cancel: &CancellationToken,
-    ) -> Result<bool, MachineError> {
-        let Some(first) = self.machines(cluster)?.into_iter().next() else { return Ok(false) };
-        let image = self.image_of(&first, &first.record()?)?;
-        let accel = self.accel(Some(&self.cluster(cluster)?), &image, None, cancel).await?;
-        Ok(accel == Accel::Tcg)
-    }
-
     /// Returns the number of running machines in this store, and counts all machines of the cluster `wakes`, which is
     /// about to start.
     fn running(&self, wakes: Option<&ClusterName>) -> Result<usize, StoreError> {
@@ -414,7 +404,7 @@ impl Lifecycle for QemuDriver {
 #[async_trait]
 impl PowerControl for QemuDriver {
     async fn start(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
-        Box::pin(self.power_on(&self.place(id), context)).await
+        Box::pin(self.power_on(&self.place(id), context)).await.map(drop)
     }
 
     async fn stop(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
@@ -538,9 +528,11 @@ impl Suspension for QemuDriver {
     }
 
     async fn has_capacity(&self, cluster: &ClusterName, context: Context<'_>) -> bool {
-        // If the load is unknown, the cluster can start.
-        self.running(Some(cluster)).map_or(true, |machines| machines <= EMULATED * processors())
-            || !self.emulates(cluster, context.cancel).await.unwrap_or(false)
+        self.can_run(cluster, context.cancel).await
+    }
+
+    fn swarm_templates(&self) -> Option<&dyn SwarmTemplates> {
+        Some(self)
     }
 }
 

@@ -16,6 +16,7 @@ use async_trait::async_trait;
 use ipnet::Ipv4Net;
 use skep_context::Context;
 use skep_model::{Check, ClusterName, MachineName, MachineState, Port, Size};
+use skep_os::Template;
 use skep_store::Resource;
 
 use crate::{DriverOptions, Inventory, MachineError, MachineId, MachinePlan, Reach, Request, Work};
@@ -225,9 +226,47 @@ pub trait Suspension: Send + Sync {
         Ok(())
     }
 
-    /// Returns whether this host's processors can run all machines of a cluster in addition to the
-    /// running machines of others.
+    /// Returns whether this host has free processor time for all machines of a cluster. Waits briefly for machines that
+    /// have just started to become idle.
     async fn has_capacity(&self, _cluster: &ClusterName, _context: Context<'_>) -> bool {
         true
     }
+
+    /// Returns the driver's swarm templates, if it has them.
+    fn swarm_templates(&self) -> Option<&dyn SwarmTemplates> {
+        None
+    }
+}
+
+/// Saves the machines of a new swarm, so that later clusters start as copies of them.
+#[async_trait]
+pub trait SwarmTemplates: Send + Sync {
+    /// Returns the template from which a machine would start by itself, after creating it if necessary. Machines with
+    /// the same one are interchangeable. `None` if the machine cannot be copied.
+    async fn template_of(
+        &self,
+        plan: &MachinePlan,
+        context: Context<'_>,
+    ) -> Result<Option<Template>, MachineError>;
+
+    /// Suspends running machines once they are idle, and saves them in `directory`. They may share files with it, so
+    /// either they or the directory must be removed before they start again.
+    async fn save(
+        &self,
+        ids: &[MachineId],
+        directory: &Path,
+        context: Context<'_>,
+    ) -> Result<(), MachineError>;
+
+    /// Creates a suspended copy of the machine with the same name in `directory`.
+    async fn create_copy(
+        &self,
+        plan: &MachinePlan,
+        directory: &Path,
+        work: Work<'_>,
+    ) -> Result<(), MachineError>;
+
+    /// Starts such a copy. Returns `true` if it has resumed with its own identity and accepts connections, and `false`
+    /// if it boots instead.
+    async fn start_copy(&self, id: &MachineId, context: Context<'_>) -> Result<bool, MachineError>;
 }

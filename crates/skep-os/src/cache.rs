@@ -11,7 +11,7 @@
 //!     kernel, initramfs, base.squashfs
 //!   DIGEST/
 //!     template.json    the same for a machine that others start from
-//!     memory, state, data.img
+//!     memory, state, data.img      for a swarm: swarm.json, and a directory with these per machine
 //!   DIGEST/
 //!     iso.json         the same for the bootable ISO
 //!     skep.iso

@@ -4,9 +4,13 @@
 //! A template has no identity: it booted from [`Seed::shared_tar`], without name, key or address.
 //! Its creator decides on its dependencies and passes them as its key.
 //!
+//! A *swarm template* consists of several machines that were saved as nodes of one swarm. There is one per cluster
+//! shape, so their number and age are limited.
+//!
 //! [`Seed::shared_tar`]: crate::Seed::shared_tar
 
 mod build;
+mod swarm;
 
 use std::{
     collections::BTreeMap,
@@ -32,10 +36,12 @@ const DATA: &str = "data.img";
 #[derive(Debug, Clone)]
 pub struct TemplateKey {
     digest: String,
-    image: VmImage,
+    /// The digest of the guest system.
+    image: String,
     name: String,
-    /// In bytes.
+    /// The disk space for saved memory, in bytes.
     memory: u64,
+    is_swarm: bool,
 }
 
 impl TemplateKey {
@@ -44,11 +50,18 @@ impl TemplateKey {
     pub fn new(image: &VmImage, memory: u64, name: String, parts: &[String]) -> Self {
         let all = ["template".to_owned(), image.digest.clone(), memory.to_string()];
         let digest = definition::digest(all.iter().chain(parts));
-        Self { digest, image: image.clone(), name, memory }
+        let name = format!("{}, {name}", image.release);
+        Self { digest, image: image.digest.clone(), name, memory, is_swarm: false }
+    }
+
+    /// The digest, by which the template is listed and removed.
+    pub fn digest(&self) -> &str {
+        &self.digest
     }
 }
 
-/// A machine that was saved while its engine was running and idle.
+/// A machine that was saved while its engine was running and idle. The paths of a swarm template are those
+/// of its first machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Template {
     /// The digest of the key, 64 hex digits.
@@ -74,7 +87,10 @@ struct Record {
     schema: u64,
     image: String,
     name: String,
+    /// By their paths in the directory.
     files: BTreeMap<String, File>,
+    #[serde(default)]
+    swarm: bool,
 }
 
 /// A file's metadata when its template was created. The content is not compared, because that would
@@ -112,14 +128,17 @@ impl Place {
             }
             size += std::os::unix::fs::MetadataExt::blocks(&metadata) * 512;
         }
-        let made = record.files.get(STATE).and_then(|file| file.modified.parse().ok());
+        let first =
+            |name: &str| record.files.iter().find(|(path, _)| Path::new(path).ends_with(name));
+        let path = |name| directory.join(first(name).map_or(name, |(path, _)| path));
+        let made = first(STATE).and_then(|(_, file)| file.modified.parse().ok());
         Ok(Some(Template {
             digest: self.digest().to_owned(),
             image: record.image,
             name: record.name,
-            memory: directory.join(MEMORY),
-            state: directory.join(STATE),
-            data: directory.join(DATA),
+            memory: path(MEMORY),
+            state: path(STATE),
+            data: path(DATA),
             size,
             made: UNIX_EPOCH + std::time::Duration::from_nanos(made.unwrap_or_default()),
         }))

@@ -5,7 +5,7 @@ use std::{
     fmt,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
-    time::UNIX_EPOCH,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use fs_err as fs;
@@ -130,4 +130,36 @@ async fn a_cancelled_one_leaves_nothing() {
     });
     assert!(matches!(made.await, Err(OsError::Cancelled)));
     assert_eq!(cache::list(home.path()).unwrap(), []);
+}
+
+#[tokio::test]
+async fn swarm_templates_are_limited_by_number_and_age() {
+    const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+    let home = tempfile::tempdir().unwrap();
+    let (cache, builder) = (home.path(), builder(home.path()));
+    let machines = [ensure(&builder, &key("machine"), true).await.0.unwrap()];
+    let now = machines[0].made;
+    let (events, cancel) = (Events::none(), CancellationToken::new());
+    let swarms = ["a", "b", "c", "d"]
+        .map(|name| TemplateKey::of_swarm(&machines, name.into(), &[name.into()]).unwrap());
+    for (swarm, last_use) in swarms.iter().zip([4, 1, 3, 2]) {
+        let save = async |directory: &Path| {
+            fs::create_dir(directory.join("m"))?;
+            Template::files_in(&directory.join("m"))
+                .iter()
+                .try_for_each(|file| fs::write(file, "x"))
+        };
+        builder.ensure_template(swarm, &events, &cancel, save).await.unwrap();
+        Template::use_swarm(cache, swarm, now + DAY * last_use).unwrap().unwrap();
+    }
+    let left_after = |days: u32| {
+        Template::prune_swarms(cache, now + DAY * days).unwrap();
+        let found = swarms.iter().filter_map(|key| Template::find(cache, key.digest()).unwrap());
+        found.map(|template| template.name).collect::<String>()
+    };
+    assert_eq!(left_after(29), "acd");
+    fs::write(cache.join(swarms[0].digest()).join("m/memory"), "damaged").unwrap();
+    assert_eq!(Template::use_swarm(cache, &swarms[0], now).unwrap(), None);
+    assert_eq!(left_after(31), "");
+    assert!(Template::find(cache, &machines[0].digest).unwrap().is_some());
 }

@@ -1,11 +1,15 @@
-//! Clones of a swarm with a service, which must be isolated from each other. Also tests machines
+//! Clones, and clusters from one swarm template, which must be isolated from each other. Also tests machines
 //! that were suspended until their certificates expired.
 
-use std::{collections::BTreeSet, thread, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
-use skep_tests::{Lab, Run};
+use rustix::process::Signal;
+use skep_tests::{Lab, Run, watch};
 
-use crate::{seen::until_within, virtual_machines::get};
+use crate::{
+    seen::{all_ready, ids, until_within},
+    virtual_machines::get,
+};
 
 /// Time limit for starting several machines in parallel.
 const LONG: Duration = Duration::from_secs(420);
@@ -28,9 +32,11 @@ pub(crate) fn clones_are_isolated_on_qemu() {
     lab.skep("clone lesson --count 3").within(LONG).succeeds();
     let swarms = [lab.cluster(), "lesson1", "lesson2", "lesson3"];
     for swarm in swarms {
+        // Clones stay suspended while other tests use the processors.
+        lab.skep("resume").args(["--name", swarm]).within(LONG).succeeds();
         answers(&lab, swarm);
     }
-    nothing_is_shared(&lab, &swarms);
+    nothing_is_shared(&swarms.map(|swarm| identity(&lab, swarm)));
     let processes = Run::program("ps").args(["-eo", "ni=,args="]).succeeds();
     let priority = |swarm: &str| {
         let name = format!("{swarm}/manager1");
@@ -64,28 +70,72 @@ const IDENTITY: &str = "cat /etc/machine-id
     head -c 48 /dev/urandom | base64 -w 0 && echo
     openssl rand -hex 64";
 
-/// Neither clones nor the original may share these values.
-fn nothing_is_shared(lab: &Lab, swarms: &[&str]) {
-    let machines = swarms.iter().flat_map(|swarm| MACHINES.map(|machine| (*swarm, machine)));
-    let said: Vec<_> = thread::scope(|scope| {
-        let ask = |(swarm, machine)| {
-            scope.spawn(move || inside(lab, swarm, machine, IDENTITY).succeeds().stdout)
-        };
-        let asked: Vec<_> = machines.map(ask).collect();
-        asked.into_iter().map(|answer| answer.join().unwrap()).collect()
-    });
-    for (line, what) in IDENTITY.lines().enumerate() {
-        let all: BTreeSet<_> = said.iter().map(|said| said.lines().nth(line).unwrap()).collect();
-        assert!(all.len() == 2 * swarms.len() && !all.contains(""), "{what}: {all:?}");
+/// Values that no other swarm and no other machine may have.
+fn identity(lab: &Lab, swarm: &str) -> Vec<String> {
+    // The first waits for the end of the CA's rotation.
+    let commands =
+        ["swarm join-token --quiet worker", "swarm join-token --quiet manager", "swarm ca"];
+    let of_swarm = |words| lab.skep(words).args(["--name", swarm]).within(LONG).succeeds().stdout;
+    let mut values = Vec::from(commands.map(of_swarm));
+    for machine in MACHINES {
+        let ran = inside(lab, swarm, machine, IDENTITY).succeeds();
+        assert_eq!(ran.lines().len(), IDENTITY.lines().count(), "{ran}");
+        values.extend(ran.lines().into_iter().map(str::to_owned));
     }
-    // Nodes renew their certificates one after the other; tokens change immediately.
-    for words in ["swarm join-token --quiet worker", "swarm join-token --quiet manager"] {
-        let tokens: BTreeSet<_> = swarms
-            .iter()
-            .map(|swarm| lab.skep(words).args(["--name", swarm]).succeeds().text().to_owned())
-            .collect();
-        assert_eq!(tokens.len(), 4, "{words}");
+    values
+}
+
+fn nothing_is_shared(identities: &[Vec<String>]) {
+    let mut seen = BTreeSet::new();
+    for value in identities.iter().flatten() {
+        assert!(!value.is_empty() && seen.insert(value), "shared: {value}");
     }
+}
+
+/// A shape that other tests do not use, so that they do not share the template.
+const SHAPE: &str = "--driver qemu --accel tcg --subnet 192.168.213.0/24";
+const COPIED: &str = "worker1: creating from the swarm template";
+
+/// Two clusters start as the same nodes, with other secrets.
+pub(crate) fn clusters_start_from_a_swarm_template_on_qemu() {
+    let lab = Lab::with_machines("template");
+    let up = || lab.up(&format!("{SHAPE} --workers 1")).succeeds();
+    up().says(COPIED);
+    let (first, nodes) = (identity(&lab, lab.cluster()), all_ready(&lab, &MACHINES));
+    lab.down().succeeds();
+
+    let second = up().says(COPIED).says("2 created");
+    assert!(!second.stderr.contains("joining"), "{second}");
+    // The engine's endpoint has its new certificate at once.
+    lab.skep("machine version worker1").succeeds();
+    nothing_is_shared(&[first, identity(&lab, lab.cluster())]);
+    assert_eq!(ids(&all_ready(&lab, &MACHINES)), ids(&nodes));
+    let listed = lab.skep("os ls").succeeds();
+    assert!(listed.stdout.contains("swarm of manager1, worker1"), "{listed}");
+    lab.finish();
+}
+
+/// `up` is killed while it saves a template and while it starts from one. A larger cluster extends the template.
+pub(crate) fn swarm_templates_survive_kills_and_grow_on_qemu() {
+    let lab = Lab::with_machines("grow");
+    // A subnet without a template from an earlier run.
+    let shape = SHAPE.replace("192.168.213", &format!("10.213.{}", std::process::id() % 256));
+    let up = format!("{shape} --workers 1");
+    for step in [
+        "creating a swarm template",
+        "creating from the swarm template",
+        "connecting to the engine",
+    ] {
+        watch::interrupt(&lab, &format!("up {up}"), step, Signal::KILL);
+        let resumed = lab.up(&up).succeeds();
+        let is_copy = step != "creating a swarm template";
+        assert_eq!(resumed.stderr.contains("rotating the swarm's CA"), is_copy, "{resumed}");
+        all_ready(&lab, &MACHINES);
+        lab.down().succeeds();
+    }
+    lab.up(&format!("{shape} --workers 5")).succeeds().says(COPIED).says("worker5: joining");
+    lab.skep("status").within(LONG).succeeds();
+    lab.finish();
 }
 
 /// A swarm's certificates are valid for 90 days, and its nodes renew them while they are awake.

@@ -158,7 +158,11 @@ fn main() -> ExitCode {
         power_that_fails_on_the_way_up,
         obstacles_to_a_start_are_reported,
     }));
-    tests.extend(tests!(&[Qemu, Time], copies::{clones_are_isolated_on_qemu}));
+    tests.extend(tests!(&[Qemu, Time], copies::{
+        clones_are_isolated_on_qemu,
+        swarm_templates_survive_kills_and_grow_on_qemu,
+    }));
+    tests.extend(tests!(&[Qemu], copies::{clusters_start_from_a_swarm_template_on_qemu}));
     tests.extend(tests!(&[Engine, DockerCli, Time], docker_machine::{
         the_walkthroughs_scripts_on_virtualbox,
     }));

@@ -5,14 +5,14 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
 use skep_context::{Context, pause};
-use skep_machine::{MachineError, Work};
+use skep_machine::{MachineError, Provider, Work};
 use skep_model::{ClusterName, MachineName, MachineState};
 use skep_store::Journal;
 use skep_swarm::NodeId;
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
-use super::{failed, membership::Membership};
+use super::{failed, membership::Membership, template::SwarmTemplate};
 use crate::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, MachineFailure, MachineRecord,
     certificates::trust,
@@ -61,7 +61,6 @@ pub(super) async fn bring(
     found: &Survey,
     context: Context<'_>,
 ) -> Result<Report, ClusterError> {
-    let cancel = context.cancel;
     let files = home.layout().cluster(name);
     let is_new = !files.directory().exists();
 
@@ -98,11 +97,69 @@ pub(super) async fn bring(
     // Recorded again, because all addresses depend on the network.
     record.subnet = prepared?;
     record.save(home)?;
-    let authority = home.authority()?;
-    let mut states = driver.states(name).await?;
-    let disks = driver.disks(name).await?;
+    let dropped = before.machines.iter().filter(|one| record.machine(one.name.as_str()).is_none());
+    let dropped: Vec<NodeId> = dropped.filter_map(|machine| machine.node.clone()).collect();
+    let (cluster, driver) = (Cluster::new(home, record), driver.as_ref());
+    let template = match driver.disks(name).await?.is_empty() {
+        true => SwarmTemplate::select(&cluster, spec, driver, work).await?,
+        false => None,
+    };
+    let assembly = Assembly { spec, driver, dropped: &dropped, work };
+    let report = match &template {
+        None => assemble(&cluster, None, assembly).await?,
+        Some(template) => Box::pin(assemble_new(&cluster, template, assembly)).await?,
+    };
+    unfinished::end(home, name)?;
+    marks::restoration(files.directory()).clear()?;
+    Ok(Report { resumed: resumes, ..report })
+}
 
-    let cluster = Cluster::new(home, record);
+/// The arguments of [`assemble`].
+#[derive(Clone, Copy)]
+struct Assembly<'a> {
+    spec: &'a ClusterSpec,
+    driver: &'a dyn Provider,
+    /// The nodes of machines that the cluster no longer has.
+    dropped: &'a [NodeId],
+    work: Work<'a>,
+}
+
+/// Starts a new cluster from its template, after creating that if necessary.
+async fn assemble_new(
+    cluster: &Cluster,
+    template: &SwarmTemplate<'_>,
+    assembly: Assembly<'_>,
+) -> Result<Report, ClusterError> {
+    if let Some(copy) = template.copy().await? {
+        return assemble(&copy, Some(template), assembly).await;
+    }
+    let first = assemble(cluster, None, assembly).await?;
+    template.save(&first.record).await?;
+    let name = &first.record.name;
+    if assembly.driver.disks(name).await?.is_empty()
+        && let Some(copy) = template.copy().await?
+    {
+        return assemble(&copy, Some(template), assembly).await;
+    }
+    // The swarm was not saved, and its machines may be suspended.
+    let repaired = assemble(&Cluster::open(cluster.home(), name)?, None, assembly).await?;
+    Ok(Report { record: repaired.record, ..first })
+}
+
+/// Starts the machines of a prepared cluster, and joins them. With a template, those that have a node on record are
+/// new copies of its machines.
+async fn assemble(
+    cluster: &Cluster,
+    template: Option<&SwarmTemplate<'_>>,
+    Assembly { spec, driver, dropped, work }: Assembly<'_>,
+) -> Result<Report, ClusterError> {
+    let Work { journal, context } = work;
+    let (home, name, cancel) = (cluster.home(), &cluster.record().name, context.cancel);
+    let authority = home.authority()?;
+    let (mut states, disks) = match template {
+        Some(_) => Default::default(),
+        None => (driver.states(name).await?, driver.disks(name).await?),
+    };
     // An individually created machine that was switched off stays off.
     let is_idle = |one: &&MachineRecord| {
         let is_on = states.get(&one.name) == Some(&MachineState::Running);
@@ -110,13 +167,13 @@ pub(super) async fn bring(
     };
     let (idle, machines): (Vec<_>, Vec<_>) = cluster.record().machines.iter().partition(is_idle);
     states.retain(|name, _| idle.iter().all(|one| one.name != *name));
-    let membership = Membership::new(&cluster, &states, spec, context);
+    let membership = Membership::new(cluster, &states, spec, context);
     idle.iter().for_each(|machine| membership.gave_up(machine));
     let provisioner = MachineProvisioner {
-        cluster: &cluster,
-        driver: driver.as_ref(),
+        cluster,
+        driver,
         authority: &authority,
-        journal: &journal,
+        journal,
         allowed: Allowed::default(),
         context,
     };
@@ -127,6 +184,14 @@ pub(super) async fn bring(
         async move {
             let mut due = None;
             let joined = async {
+                if let Some(template) = template.filter(|_| machine.node.is_some())
+                    && template.start(machine).await?
+                {
+                    return provisioner
+                        .waiter(machine)
+                        .while_it_runs(membership.resume(machine))
+                        .await?;
+                }
                 let Provisioned { engine, restart_due } = provisioner.bring(machine, state).await?;
                 due = restart_due.then(|| machine.name.clone());
                 let join = membership.join(machine, engine);
@@ -149,8 +214,14 @@ pub(super) async fn bring(
     if cancel.is_cancelled() {
         return Err(ClusterError::Cancelled);
     }
+    let is_copy = |failure: &MachineFailure| {
+        cluster.machine(failure.machine.as_str()).is_ok_and(|one| one.node.is_some())
+    };
+    if let Some(template) = template.filter(|_| failures.iter().any(is_copy)) {
+        template.discard();
+    }
     if spec.remove_failed {
-        failed::remove_new(&cluster, driver.as_ref(), &disks, &membership, &failures, work).await;
+        failed::remove_new(cluster, driver, &disks, &membership, &failures, work).await;
     }
     if let Some(doubt) = membership.doubt() {
         // All machines that waited for a swarm failed for this reason, which is reported once.
@@ -162,20 +233,18 @@ pub(super) async fn bring(
             failures,
         });
     }
-    let record = remember(&cluster, &membership)?;
-    if lost_swarm {
+    let record = remember(cluster, &membership)?;
+    if unfinished::has_lost_swarm(home, name) {
         // From now on there is a new swarm to protect.
         unfinished::begin_up(home, name, false)?;
     }
-    restarts::try_to_restore(&cluster, context).await;
+    restarts::try_to_restore(cluster, context).await;
     // All nodes must be up, because the order of restarts depends on where services run.
-    for answer in restarts::engines(&cluster, &due, false, context).await? {
+    for answer in restarts::engines(cluster, &due, false, context).await? {
         let machine = answer.machine;
         failures.extend(answer.result.err().map(|error| MachineFailure { machine, error }));
     }
-    let dropped = before.machines.iter().filter(|one| record.machine(one.name.as_str()).is_none());
-    let dropped: Vec<NodeId> = dropped.filter_map(|machine| machine.node.clone()).collect();
-    let ready = membership.until_ready(&failures, &dropped, context.timeout);
+    let ready = membership.until_ready(&failures, dropped, context.timeout);
     match membership.entry_machine().and_then(|name| cluster.record().machine(name.as_str())) {
         None => ready.await?,
         // The queried manager may be switched off in the meantime.
@@ -188,10 +257,8 @@ pub(super) async fn bring(
         },
     }
     if failures.is_empty() {
-        endpoints(&cluster, &machines, cancel).await;
-        clone_secrets::renew_secrets(&cluster, context).await?;
-        unfinished::end(home, name)?;
-        marks::restoration(files.directory()).clear()?;
+        endpoints(cluster, &machines, cancel).await;
+        clone_secrets::renew_secrets(cluster, membership.manager(), context).await?;
         let with = |wanted: fn(Option<&MachineState>) -> bool| {
             let names = machines.iter().map(|machine| &machine.name);
             names.filter(|name| wanted(states.get(*name))).cloned().collect()
@@ -199,7 +266,7 @@ pub(super) async fn bring(
         Ok(Report {
             created: with(|state| state.is_none()),
             started: with(|state| state.is_some_and(|state| *state != MachineState::Running)),
-            resumed: resumes,
+            resumed: false,
             joined: membership.newcomers(),
             record,
         })

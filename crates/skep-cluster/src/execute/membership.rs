@@ -58,7 +58,12 @@ enum Standing {
 
 #[derive(Debug, Clone)]
 enum Arrival {
-    Here { engine: Box<Engine>, local: Option<Box<LocalState>> },
+    Here {
+        engine: Box<Engine>,
+        local: Option<Box<LocalState>>,
+    },
+    /// A node of a swarm template. It is not queried, because a login to an emulated machine takes over a second.
+    Resumed,
     GaveUp,
 }
 
@@ -150,6 +155,29 @@ impl<'a> Membership<'a> {
         Ok(())
     }
 
+    /// Accepts a machine that has resumed as a node of a swarm template. Others join through its first manager.
+    pub(super) async fn resume(&self, machine: &MachineRecord) -> Result<(), ClusterError> {
+        let (record, cancel) = (self.cluster.record(), self.context.cancel);
+        if record.machines.iter().find(|one| one.role == Some(Role::Manager)) == Some(machine) {
+            let step = self.context.events.step(&machine.name, "connecting to the engine");
+            let engine = step.end_with(self.cluster.engine(machine, cancel).await)?;
+            let swarm = Swarm::new(&engine);
+            let entry = Entry {
+                machine: machine.name.clone(),
+                address: SocketAddr::new(self.cluster.address(machine)?, MANAGER_PORT),
+                nodes: swarm.nodes_once_led(ELECTION, cancel).await?,
+                tokens: swarm.tokens(cancel).await?,
+                swarm: record.swarm.clone(),
+                engine,
+            };
+            self.standing.send_replace(Standing::Ready(Arc::new(entry)));
+        }
+        self.progress().joined.insert(machine.name.clone());
+        self.progress().arrivals.insert(machine.name.clone(), Arrival::Resumed);
+        self.standing.send_modify(|_| {});
+        Ok(())
+    }
+
     /// Returns an engine's state in its swarm. An engine that was just started is pending until it finds its managers.
     async fn observe(&self, swarm: &Swarm) -> Result<LocalState, ClusterError> {
         let polled = poll_until(self.context.cancel, INTERVAL, after(PENDING), async || {
@@ -188,6 +216,14 @@ impl<'a> Membership<'a> {
     pub(super) fn entry_machine(&self) -> Option<MachineName> {
         match &*self.standing.borrow() {
             Standing::Ready(entry) => Some(entry.machine.clone()),
+            Standing::Open | Standing::Refused(_) => None,
+        }
+    }
+
+    /// Returns that machine's engine.
+    pub(super) fn manager(&self) -> Option<Engine> {
+        match &*self.standing.borrow() {
+            Standing::Ready(entry) => Some(entry.engine.clone()),
             Standing::Open | Standing::Refused(_) => None,
         }
     }
@@ -269,6 +305,7 @@ impl<'a> Membership<'a> {
             let existed = self.existed.contains(&machine.name);
             let seen = match progress.arrivals.get(&machine.name) {
                 None => Seen::Awaited { existed },
+                Some(Arrival::Resumed) => Seen::Here(Part::Node),
                 Some(Arrival::GaveUp) => Seen::GaveUp { existed },
                 Some(Arrival::Here { local, .. }) => {
                     Seen::Here(part(local.as_deref(), machine.role))
@@ -283,7 +320,7 @@ impl<'a> Membership<'a> {
         let name = &self.cluster.record().machines.get(place)?.name;
         match self.progress().arrivals.get(name)? {
             Arrival::Here { engine, .. } => Some((name.clone(), (**engine).clone())),
-            Arrival::GaveUp => None,
+            Arrival::Resumed | Arrival::GaveUp => None,
         }
     }
 

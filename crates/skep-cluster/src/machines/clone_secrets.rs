@@ -1,14 +1,16 @@
 //! Rotation of the CA and join tokens that a clone inherits.
 
 use skep_context::Context;
+use skep_engine::Engine;
 use skep_swarm::Swarm;
 
 use crate::{Cluster, ClusterError, ClusterRecord};
 
 /// Rotates the CA and join tokens of a clone's swarm, unless they are its own already. The managers
-/// renew the nodes' certificates one by one, while services keep running.
+/// renew the nodes' certificates one by one, while services keep running. `manager` saves the search for one.
 pub(crate) async fn renew_secrets(
     cluster: &Cluster,
+    manager: Option<Engine>,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     if !cluster.record().shares_secrets {
@@ -16,7 +18,10 @@ pub(crate) async fn renew_secrets(
     }
     let step = context.events.step("", "rotating the swarm's CA and join tokens");
     let renewed = async {
-        let (engine, _) = cluster.manager(context.cancel).await?;
+        let engine = match manager {
+            Some(engine) => engine,
+            None => cluster.manager(context.cancel).await?.0,
+        };
         Ok::<_, ClusterError>(Swarm::new(&engine).renew_secrets(context.cancel).await?)
     };
     step.end_with(renewed.await)?;

@@ -122,7 +122,7 @@ pub async fn wake(cluster: &Cluster, context: Context<'_>) -> Result<bool, Clust
     if record.machines.iter().any(|machine| machine.role.is_some()) {
         let step = context.events.step("", "waiting for all nodes to be ready");
         step.end_with(members_ready(cluster, context).await)?;
-        renew_secrets(cluster, context).await?;
+        renew_secrets(cluster, None, context).await?;
     }
     marks::restoration(home.layout().cluster(&record.name).directory()).clear()?;
     half_made::keep(cluster, &record.machines)?;

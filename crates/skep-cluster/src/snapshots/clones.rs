@@ -5,7 +5,10 @@
 //! keys and engine certificates. Their swarm gets another CA and other join tokens once it is
 //! ready.
 
-use std::thread;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+};
 
 use futures_util::{StreamExt as _, future::join_all, stream};
 use skep_context::Context;
@@ -109,10 +112,15 @@ pub async fn clone(
         }
         return Err(error);
     }
+    // Once the host is full, the other clones do not wait for it again.
+    let is_full = &AtomicBool::new(false);
     let wake = |(number, cluster): (usize, Cluster)| async move {
         let record = cluster.record();
-        let wakes =
-            number == 0 || home.provider(record.driver).has_capacity(&record.name, context).await;
+        let driver = home.provider(record.driver);
+        let wakes = number == 0
+            || (!is_full.load(Ordering::Relaxed)
+                && driver.has_capacity(&record.name, context).await);
+        is_full.fetch_or(!wakes, Ordering::Relaxed);
         if wakes {
             standby::wake(&cluster, context).await?;
         }
@@ -122,7 +130,11 @@ pub async fn clone(
     let resumed = stream::iter(made.into_iter().enumerate()).map(wake).buffered(at_once);
     let mut copies = Copies { awake: Vec::new(), at_rest: Vec::new() };
     // All clones resume before the first error is returned.
-    for copy in resumed.collect::<Vec<_>>().await {
+    let resumed: Vec<_> = resumed.collect().await;
+    if context.cancel.is_cancelled() {
+        return Err(ClusterError::Cancelled);
+    }
+    for copy in resumed {
         let (cluster, wakes) = copy?;
         if wakes { &mut copies.awake } else { &mut copies.at_rest }.push(cluster);
     }

@@ -23,6 +23,8 @@ use crate::{
     shelf, subnet,
 };
 
+/// The prefix of QEMU's MAC addresses.
+const VENDOR: &str = "52:54:00";
 /// How often to retry to quit QEMU.
 const POLL: Duration = Duration::from_millis(20);
 /// How long QEMU has to exit.
@@ -184,11 +186,11 @@ impl QemuDriver {
         context: Context<'_>,
     ) -> Result<(), MachineError> {
         let place = &self.place(&plan.id);
-        let macs = cards::macs("52:54:00", &self.store, &plan.id);
         let cluster = self.cluster(&plan.id.cluster)?;
-        let mut config = cards::configuration_disk(plan, &addresses::OUTER, &macs, cluster.subnet)?;
         let known = place.files.read::<Machine>()?;
-        if known.is_some_and(|record| record.wanted != Wanted::New) {
+        let known = known.filter(|record| record.wanted != Wanted::New);
+        let mut config = self.configuration(plan, &cluster, known.as_ref())?;
+        if known.is_some() {
             // The machine has applied its seed: QEMU only needs the file to start.
             if !place.files.config().exists() {
                 skep_store::write_private(&place.files.config(), &config)?;
@@ -196,7 +198,8 @@ impl QemuDriver {
             return Ok(());
         }
         if let Some(of) = &plan.copy_of {
-            return self.make_copy(place, plan, of, context).await;
+            let copy = self.copy_files(place, plan, of, context).await?;
+            return Ok(place.files.write(&Machine { yields: true, ..copy })?);
         }
         let image = {
             // Machines that are created in parallel share one build.
@@ -206,11 +209,8 @@ impl QemuDriver {
         // Existing files were never used: the machine is incomplete, or has another seed.
         self.clear(place, "create").await?;
         skep_store::file::create_private_dir(place.files.directory())?;
-        let template = if pad(&mut config, CONFIGURATION) {
-            Box::pin(self.template(plan, &cluster, &image, context)).await?
-        } else {
-            None
-        };
+        pad(&mut config, CONFIGURATION);
+        let template = Box::pin(self.template(plan, &cluster, &image, context)).await?;
         match &template {
             None => {
                 let disk = plan.size.disk.unwrap_or(vm::DEFAULT_DISK_BYTES);
@@ -221,7 +221,7 @@ impl QemuDriver {
             }
         }
         skep_store::write_private(&place.files.config(), &config)?;
-        let [outer_mac, inner_mac] = macs;
+        let [outer_mac, inner_mac] = cards::macs(VENDOR, &self.store, &plan.id);
         Ok(place.files.write(&Machine {
             wanted: Wanted::New,
             address: plan.address,
@@ -238,25 +238,34 @@ impl QemuDriver {
         })?)
     }
 
-    /// Creates a machine as a copy of another one, with its own seed. The copy resumes if the original is suspended,
-    /// and boots if that is off.
-    async fn make_copy(
+    /// Returns a machine's configuration disk. A copy keeps the MAC addresses of `known`, which other nodes know.
+    pub(super) fn configuration(
+        &self,
+        plan: &MachinePlan,
+        cluster: &Cluster,
+        known: Option<&Machine>,
+    ) -> Result<Vec<u8>, MachineError> {
+        let macs = match known {
+            Some(known) => [known.outer_mac.clone(), known.inner_mac.clone()],
+            None => cards::macs(VENDOR, &self.store, &plan.id),
+        };
+        cards::configuration_disk(plan, &addresses::OUTER, &macs, cluster.subnet)
+    }
+
+    /// Copies the files of another machine, with a new seed, and returns the copy's record. The copy resumes if the
+    /// original is suspended, and boots if that is off.
+    pub(super) async fn copy_files(
         &self,
         place: &Place,
         plan: &MachinePlan,
         original: &Original,
         context: Context<'_>,
-    ) -> Result<(), MachineError> {
+    ) -> Result<Machine, MachineError> {
         let of = &self.shelf.files_in(&original.directory, DISKS);
-        let refuse = |error: TemplateError| match error {
-            TemplateError::Cancelled => MachineError::Cancelled,
-            error => place.id.refuse("copy", error),
-        };
+        let refuse = |error: TemplateError| error.of(place, "copy");
         let cluster = self.cluster(&plan.id.cluster)?;
         let known = of.read::<Machine>()?.ok_or_else(|| place.id.missing())?;
-        // The copy keeps the MAC addresses, which the copies of the other nodes know.
-        let macs = [known.outer_mac.clone(), known.inner_mac.clone()];
-        let mut config = cards::configuration_disk(plan, &addresses::OUTER, &macs, cluster.subnet)?;
+        let mut config = self.configuration(plan, &cluster, Some(&known))?;
         let size = fs::metadata(of.config()).map_err(|error| refuse(error.into()))?.len();
         if !pad(&mut config, usize::try_from(size).unwrap_or_default()) {
             return Err(place.id.refuse("copy", "its configuration is larger than the original's"));
@@ -281,15 +290,7 @@ impl QemuDriver {
         }
         let (publish, becoming) = (plan.publish.clone(), saved.is_some());
         // The port of 127.0.0.1 stays with the original.
-        let copy = Machine {
-            wanted: Wanted::Off,
-            publish,
-            localhost: None,
-            becoming,
-            yields: true,
-            ..known
-        };
-        Ok(place.files.write(&copy)?)
+        Ok(Machine { wanted: Wanted::Off, publish, localhost: None, becoming, ..known })
     }
 
     /// Ends a machine's QEMU and removes all its files.

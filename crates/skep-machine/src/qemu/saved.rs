@@ -7,7 +7,12 @@
 //!
 //! These files never change, so copies of them are hard links.
 
-use std::{convert::Infallible, path::PathBuf, time::Duration};
+use std::{
+    convert::Infallible,
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use fs_err as fs;
 use skep_store::StoreError;
@@ -104,9 +109,19 @@ impl Saved {
     /// Links the saved memory into the directory of a copy of the machine.
     pub(super) fn link(&self, files: &Files) -> std::io::Result<()> {
         if let Some(memory) = &self.memory {
-            fs::hard_link(memory, files.other(MEMORY))?;
+            link(memory, files.other(MEMORY))?;
         }
         let name = if self.memory.is_some() { STATE } else { WHOLE };
-        fs::hard_link(&self.state, files.other(name))
+        link(&self.state, files.other(name))
+    }
+}
+
+/// Creates a hard link, or a symbolic one to a template on another file system.
+fn link(from: &Path, to: PathBuf) -> std::io::Result<()> {
+    match fs::hard_link(from, &to) {
+        Err(error) if error.kind() == ErrorKind::CrossesDevices => {
+            fs::os::unix::fs::symlink(fs::canonicalize(from)?, to)
+        }
+        linked => linked,
     }
 }

@@ -35,13 +35,23 @@ static TURNS: LazyLock<Semaphore> =
 /// The nice value of copies. A busy copy gets a third of the processor time of a busy original.
 const PRIORITY_OF_COPIES: &str = "5";
 
+/// How a machine came to run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Started {
+    /// Its QEMU existed already.
+    Continued,
+    /// From saved memory.
+    Resumed,
+    Booting,
+}
+
 impl QemuDriver {
     /// Starts a machine, or resumes one that QEMU has paused.
     pub(super) async fn power_on(
         &self,
         place: &Place,
         context: Context<'_>,
-    ) -> Result<(), MachineError> {
+    ) -> Result<Started, MachineError> {
         let cancel = context.cancel;
         if cancel.is_cancelled() {
             return Err(MachineError::Cancelled);
@@ -52,7 +62,7 @@ impl QemuDriver {
                 // An interrupted start left it without its identity, which it takes when it boots.
                 _ if record.has_no_identity() => end_by_force(place, &process, "start").await?,
                 Ok(RunState::Running) | Err(MonitorError::Silent) => {
-                    return place.note(&mut record, Wanted::On);
+                    return place.note(&mut record, Wanted::On).map(|()| Started::Continued);
                 }
                 // It was paused to be copied, by another program, or because the host's disk was full.
                 Ok(
@@ -72,12 +82,12 @@ impl QemuDriver {
                     let devices = process.devices(&self.host);
                     let has_port = devices.is_ok_and(|devices| devices.has_control_port());
                     self.set_clock(place, &record, has_port, context).await;
-                    return place.note(&mut record, Wanted::On);
+                    return place.note(&mut record, Wanted::On).map(|()| Started::Continued);
                 }
                 Err(MonitorError::Io(_)) => {
                     if tokio::time::timeout(ENDING, process.ended()).await.is_err() {
                         // Its sockets were deleted, for example at the end of a session, but it runs.
-                        return place.note(&mut record, Wanted::On);
+                        return place.note(&mut record, Wanted::On).map(|()| Started::Continued);
                     }
                 }
                 other => {
@@ -104,7 +114,7 @@ impl QemuDriver {
         let turn = if has_memory { TURNS.acquire().await.ok() } else { None };
         if let Some(digest) = record.template.clone() {
             match self.wake(place, &cluster, &launch, &mut record, cancel).await {
-                Ok(started) => return started,
+                Ok(started) => return started.map(|()| Started::Resumed),
                 Err(TemplateError::Cancelled) => return Err(MachineError::Cancelled),
                 Err(error) => {
                     // Other machines may fail with this template, too, and may have removed it already.
@@ -117,7 +127,7 @@ impl QemuDriver {
         if let Some(saved) = place.saved() {
             let resumed = self.resume(place, &cluster, &launch, &saved, &mut record, context);
             match resumed.await {
-                Ok(started) => return started,
+                Ok(started) => return started.map(|()| Started::Resumed),
                 Err(TemplateError::Cancelled) => return Err(MachineError::Cancelled),
                 Err(error) => {
                     let text =
@@ -133,7 +143,7 @@ impl QemuDriver {
             place.files.write(&record)?;
         }
         Saved::forget(&place.files)?;
-        self.run(place, &cluster, &launch, cancel).await.map(drop)
+        self.run(place, &cluster, &launch, cancel).await.map(|_| Started::Booting)
     }
 
     /// Starts QEMU. Returns `false` if another command has already started it.

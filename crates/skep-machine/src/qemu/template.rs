@@ -67,6 +67,16 @@ pub(super) enum TemplateError {
     Cancelled,
 }
 
+impl TemplateError {
+    /// Converts it to the error of an action on a machine.
+    pub(super) fn of(self, place: &Place, action: &'static str) -> MachineError {
+        match self {
+            Self::Cancelled => MachineError::Cancelled,
+            error => place.id.refuse(action, error),
+        }
+    }
+}
+
 impl QemuDriver {
     /// Reports whether new machines start from a template; `None` if that is unsupported or unknown.
     pub(super) fn starts_warm(&self, qemu: &Qemu) -> Option<Check> {
@@ -106,6 +116,7 @@ impl QemuDriver {
         context: Context<'_>,
     ) -> Result<Option<Template>, MachineError> {
         if self.options.cold
+            || self.configuration(plan, cluster, None)?.len() > CONFIGURATION
             || control_port(program::ARCHITECTURE).is_none()
             || !self.version(Some(cluster), context.cancel).await?.is_at_least(OLDEST)
             // The engine's bridge would hide the other nodes.
@@ -338,7 +349,7 @@ pub(super) async fn connect(
 
 /// Waits until a machine's processors are almost idle, but not forever: every machine that starts from the template
 /// would repeat the work that is left.
-async fn quiet(
+pub(super) async fn quiet(
     host: &HostRoot,
     socket: &Path,
     cancel: &CancellationToken,
@@ -347,6 +358,7 @@ async fn quiet(
     let used =
         || threads.iter().filter_map(|thread| host.processor_time(*thread)).sum::<Duration>();
     let mut before = used();
+    pause(cancel, QUIET).await;
     let looked = poll_until(cancel, QUIET, after(PATIENCE), || {
         let now = used();
         let is_quiet = now.saturating_sub(before) < QUIET / 10;

@@ -13,7 +13,7 @@ const ROOM: u64 = 200 << 20;
 
 impl Builder {
     /// The template for a key: from the cache, or created by `make`, which writes [`Template::files_in`] a directory
-    /// and stops on cancellation. Removes incomplete templates.
+    /// (for a swarm, in one below it per machine) and stops on cancellation. Removes incomplete templates.
     ///
     /// # Errors
     /// [`OsError::Template`] with the error of `make`, or without enough space; [`OsError::Cancelled`].
@@ -32,27 +32,35 @@ impl Builder {
         if room.verdict == Verdict::Fail {
             return Err(OsError::Preflight(room));
         }
-        let span = events.step("", "creating a template");
+        let kind = if key.is_swarm { "swarm template" } else { "template" };
+        let span = events.step("", format!("creating a {kind}"));
         let build = async {
             let directory = place.directory();
             skep_store::file::create_private_dir(&directory)?;
-            // Create the file first, because QEMU would make it world-readable.
-            create_sparse(&directory.join(MEMORY), key.memory)?;
+            if !key.is_swarm {
+                // Create the file first, because QEMU would make it world-readable.
+                create_sparse(&directory.join(MEMORY), key.memory)?;
+            }
             make(&directory).await.map_err(|error| match cancel.is_cancelled() {
                 true => OsError::Cancelled,
                 false => OsError::Template(error.into()),
             })?;
+            let names = match key.is_swarm {
+                true => files_below(&directory)?,
+                false => [MEMORY, STATE, DATA].map(String::from).into(),
+            };
             // Sync the files to disk before writing the record.
-            for file in Template::files_in(&directory) {
+            for file in names.iter().map(|name| directory.join(name)) {
                 let synced = skep_read::open(&file).and_then(|file| file.sync_all());
                 synced.map_err(OsError::io("write", file))?;
             }
-            let files = [MEMORY, STATE, DATA].map(|name| File::of(&directory, name));
+            let files = names.iter().map(|name| File::of(&directory, name));
             let record = Record {
                 schema: SCHEMA,
-                image: key.image.digest.clone(),
-                name: format!("{}, {}", key.image.release, key.name),
-                files: files.into_iter().collect::<Result<_, _>>()?,
+                image: key.image.clone(),
+                name: key.name.clone(),
+                files: files.collect::<Result<_, _>>()?,
+                swarm: key.is_swarm,
             };
             skep_store::write_json(&place.template_record(), &record)?;
             place
@@ -62,4 +70,17 @@ impl Builder {
         let made = self.once(&place, &span, cancel, || place.template(), build).await;
         ended(span, made)
     }
+}
+
+/// The relative paths of all files below a directory.
+fn files_below(directory: &Path) -> Result<Vec<String>, OsError> {
+    let mut files = Vec::new();
+    for name in skep_store::file::names(directory)? {
+        let path = directory.join(&name);
+        match path.is_dir() {
+            true => files.extend(files_below(&path)?.iter().map(|file| format!("{name}/{file}"))),
+            false => files.push(name),
+        }
+    }
+    Ok(files)
 }

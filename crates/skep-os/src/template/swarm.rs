@@ -1,0 +1,74 @@
+//! Swarm templates: their keys, and the limits of their number and age.
+
+use std::{
+    cmp::Reverse,
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime},
+};
+
+use fs_err as fs;
+
+use super::{Record, SCHEMA, Template, TemplateKey};
+use crate::{Entry, OsError, cache, definition, place::Place};
+
+/// The number of swarm templates in a cache. Each has a third of its machines' memory as size.
+const KEPT: usize = 3;
+/// Certificates of nodes are valid for 90 days, and are renewed after 45 at the earliest.
+const LIFETIME: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+
+impl TemplateKey {
+    /// The key for a swarm whose machines start from `machines`, and that has everything in `parts` in common with
+    /// others. `name` is the name in lists. `None` without machines.
+    pub fn of_swarm(machines: &[Template], name: String, parts: &[String]) -> Option<Self> {
+        let image = machines.first()?.image.clone();
+        let digest = definition::digest(machines.iter().map(|one| &one.digest).chain(parts));
+        // Memory is converted while it is saved, so it exists twice for a moment.
+        let memory = 2 * machines.iter().map(|one| one.size).sum::<u64>();
+        Some(Self { digest, image, name, memory, is_swarm: true })
+    }
+}
+
+impl Template {
+    /// The directory of a swarm template, if it is complete. Records `now` as its last use.
+    ///
+    /// # Errors
+    /// [`OsError::Io`], [`OsError::Store`].
+    pub fn use_swarm(
+        cache: &Path,
+        key: &TemplateKey,
+        now: SystemTime,
+    ) -> Result<Option<PathBuf>, OsError> {
+        let place = Place::new(cache, &key.digest);
+        if place.template()?.is_none() {
+            return Ok(None);
+        }
+        // A read-only cache works without it.
+        let _ = skep_read::open(place.template_record()).and_then(|file| file.set_modified(now));
+        Ok(Some(place.directory()))
+    }
+
+    /// Removes swarm templates that are older than 30 days, and all but the three that were used last. Machines that
+    /// started from them are not affected.
+    ///
+    /// # Errors
+    /// [`OsError::Io`], [`OsError::Store`] if the cache cannot be listed.
+    pub fn prune_swarms(cache: &Path, now: SystemTime) -> Result<(), OsError> {
+        let swarm = |entry| {
+            let Entry::Template(template) = entry else { return None };
+            let path = Place::new(cache, &template.digest).template_record();
+            skep_store::read_json::<Record>(&path, SCHEMA).ok()?.filter(|record| record.swarm)?;
+            let is_expired = now.duration_since(template.made).is_ok_and(|age| age > LIFETIME);
+            let used = fs::metadata(path).ok()?.modified().ok()?;
+            Some((is_expired, Reverse(used), template.digest))
+        };
+        let mut swarms: Vec<_> = cache::list(cache)?.into_iter().filter_map(swarm).collect();
+        swarms.sort();
+        for (rank, (is_expired, _, digest)) in swarms.iter().enumerate() {
+            if *is_expired || rank >= KEPT {
+                // Another command may be removing it.
+                let _ = cache::remove(cache, digest);
+            }
+        }
+        Ok(())
+    }
+}
