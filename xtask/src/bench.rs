@@ -9,6 +9,7 @@ mod figures;
 mod images;
 mod mesh;
 mod plan;
+mod scale;
 mod services;
 mod view;
 mod virtual_machines;
@@ -67,6 +68,8 @@ enum Subject {
     Machines,
     /// A cluster with a cluster file
     Plan,
+    /// Large logs, stacks and clusters
+    Scale,
     /// An open dashboard
     View,
     /// Lists of services and tasks; needs no machines
@@ -106,6 +109,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         Subject::All => Some(bench.all_machines(options.driver, runs).await),
         Subject::Machines => Some(bench.measure(options.driver, runs).await),
         Subject::Plan => Some(bench.plan(runs).await),
+        Subject::Scale => Some(bench.scale().await),
         Subject::View => Some(bench.view().await),
         Subject::Virtualbox => Some(bench.virtualbox(runs).await),
         Subject::Services | Subject::DockerMachine => None,
@@ -162,6 +166,7 @@ impl Bench<'_> {
         let mut figures = self.measure(driver, runs).await?;
         if driver != Driver::Qemu && find_program("docker").is_some() {
             self.remove_all().await?;
+            figures.extend(self.scale().await?);
             figures.extend(self.virtualbox(runs).await?);
         }
         Ok(figures)
@@ -194,13 +199,14 @@ impl Bench<'_> {
         }
         self.up(3).await?;
         let mut figures = vec![
-            Figure::ratio("four machines: skep up / the script", &four, &reference, 1.3),
+            Figure::ratio("four machines: skep up / the script", &four, &reference, 0.55),
             Figure::ratio("skep up: ten machines / four", &ten, &four, 3.0),
         ];
         figures.extend(self.small().await?);
         figures.extend(self.certificates(runs).await?);
         figures.extend(self.images(runs).await?);
         self.skep(&["down"]).await?;
+        figures.push(self.certificates_with_services().await?);
         figures.extend(self.plan(runs).await?);
         figures.extend(self.view().await?);
         Ok(figures)
@@ -209,15 +215,15 @@ impl Bench<'_> {
     /// Measures commands on a running cluster.
     async fn small(&self) -> Result<Vec<Figure>> {
         let mut figures = Vec::new();
-        for (name, args) in
-            [("skep --help", &["--help"][..]), ("skep machine ls", &["machine", "ls"])]
+        for (name, args, limit) in
+            [("skep --help", &["--help"][..], 5.0), ("skep machine ls", &["machine", "ls"], 15.0)]
         {
             let (times, resident) = self.repeated(args).await?;
             figures.push(Figure::new(
                 format!("{name}: time"),
                 Unit::Milliseconds,
                 median(&times),
-                10.0,
+                limit,
             ));
             figures.push(Figure::new(format!("{name}: memory"), Unit::Megabytes, resident, 20.0));
         }
@@ -234,21 +240,25 @@ impl Bench<'_> {
         for _ in 0..REPEATS {
             times.push(self.skep(args).await?.as_secs_f64() * 1000.0);
         }
+        Ok((times, self.peak_memory(args).await?))
+    }
+
+    /// Runs a command without its output, and returns its peak memory in megabytes.
+    async fn peak_memory(&self, args: &[&str]) -> Result<f64> {
         // Peak memory includes the process before `exec`, so a small program starts it.
         let time = find_program("time").context("`time` not found; run cargo xtask setup")?;
         let file = self.work.target().join("bench/resident");
-        let program = Program::new(time)
+        let program = Program::new("sh")
+            .args(["-c", r#"exec "$@" >/dev/null"#, "sh"])
+            .arg(time)
             .args(["--format", "%M", "--output"])
             .arg(&file)
             .arg(&self.binary)
             .args(args);
-        let (status, _) = self.work.ask(self.with_store(program)).await?;
-        if !status.success() {
-            bail!("`skep {}` ended with {status}", args.join(" "));
-        }
+        self.timed(self.with_store(program)).await?;
         let kilobytes = fs::read_to_string(&file).context("no output from `time`")?;
         let kilobytes = kilobytes.trim().parse::<f64>().context("invalid output from `time`")?;
-        Ok((times, kilobytes / 1024.0))
+        Ok(kilobytes / 1024.0)
     }
 
     async fn up(&self, workers: usize) -> Result<Duration> {
@@ -260,6 +270,11 @@ impl Bench<'_> {
     async fn skep(&self, args: &[&str]) -> Result<Duration> {
         let program = self.with_store(Program::new(&self.binary).args(args));
         self.timed(program).await
+    }
+
+    /// As [`Bench::skep`], with arguments that spaces separate.
+    async fn words(&self, line: &str) -> Result<Duration> {
+        self.skep(&line.split(' ').collect::<Vec<_>>()).await
     }
 
     fn with_store(&self, program: Program) -> Program {

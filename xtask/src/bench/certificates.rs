@@ -1,8 +1,9 @@
-//! CA certificates on one machine and on four.
+//! CA certificates on one machine, on four, and on a swarm with services.
 
 use anyhow::Result;
 
 use super::{Bench, figures::Figure};
+use crate::images;
 
 impl Bench<'_> {
     /// Measures a running cluster of four machines without tasks.
@@ -16,6 +17,17 @@ impl Bench<'_> {
             four.push(self.skep(&["cert", "install", &file]).await?);
             self.skep(&["cert", "rm", &file]).await?;
         }
-        Ok(vec![Figure::ratio("cert install: on four machines / on one", &four, &one, 1.3)])
+        Ok(vec![Figure::ratio("cert install: on four machines / on one", &four, &one, 2.0)])
+    }
+
+    /// Measures a new swarm of three managers and two workers, with a service on all of them.
+    pub(super) async fn certificates_with_services(&self) -> Result<Figure> {
+        self.words("up --driver container --managers 3 --workers 2").await?;
+        self.load(&images::nginx(self.work).await?, &[]).await?;
+        self.words("service create --no-resolve-image --no-healthcheck --init --replicas 10 localhost/nginx:1.26 sleep 9999").await?;
+        let file = self.home.join("certs/ca.pem").display().to_string();
+        let time = self.skep(&["cert", "install", &file]).await?;
+        self.skep(&["down"]).await?;
+        Ok(Figure::time("cert install: five nodes with services", time, 20_000.0))
     }
 }

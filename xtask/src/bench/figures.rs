@@ -46,6 +46,11 @@ impl Figure {
         Self { name, unit, measured, limit }
     }
 
+    /// A duration, with a limit in milliseconds.
+    pub(super) fn time(name: &str, time: Duration, limit: f64) -> Self {
+        Self::new(name.into(), Unit::Milliseconds, time.as_secs_f64() * 1000.0, limit)
+    }
+
     /// The ratio of the medians of `ours` and `theirs`.
     pub(super) fn ratio(name: &str, ours: &[Duration], theirs: &[Duration], limit: f64) -> Self {
         let seconds = |times: &[Duration]| {

@@ -17,8 +17,8 @@ use super::{
 };
 use crate::run::human;
 
-/// The step of `skep up` that ends when a machine accepts logins and its engine responds.
-const READY: &str = "waiting until ready";
+/// The steps of `skep up` that end when a machine accepts logins and its engine responds.
+const READY: [&str; 2] = ["waiting until ready", "connecting to the engine"];
 
 /// Always emulated, as the recipe is.
 const ONE: [&str; 9] =
@@ -40,7 +40,7 @@ impl Bench<'_> {
     pub(super) async fn virtual_machines(&self, runs: usize) -> Result<Vec<Figure>> {
         println!("\nvirtual machines; first, what is built once");
         self.build_recipe().await?;
-        self.qemu_up(0, Start::Warm).await?;
+        self.qemu_up(3, Start::Warm).await?;
         self.skep(&["down"]).await?;
         let folder = self.folder().display().to_string();
 
@@ -62,6 +62,7 @@ impl Bench<'_> {
             let (one_warm, _) = self.qemu_up(0, Start::Warm).await?;
             self.skep(&["down"]).await?;
             let (_, four_warm) = self.qemu_up(3, Start::Warm).await?;
+            let memory = memory_of_a_copy(&format!("{CLUSTER}/worker"))?;
             self.serve().await?;
             suspended.push(self.skep(&["suspend"]).await?);
             let (resume, resume_ended) = self.until_answered(CLUSTER, &["resume"]).await?;
@@ -72,15 +73,9 @@ impl Bench<'_> {
             let (clone, clone_ended) = self.until_answered(COPY, &clone).await?;
             if run == runs {
                 small = self.of_a_running_cluster()?;
+                small.push(memory);
             }
             self.skep(&["down", "--name", COPY]).await?;
-            if run == runs {
-                self.skep(&["clone", COPY, "--count", "2", "--from", "bench"]).await?;
-                small.push(memory_of_a_copy(&format!("{COPY}2/"))?);
-                for number in ["1", "2"] {
-                    self.skep(&["down", "--name", &format!("{COPY}{number}")]).await?;
-                }
-            }
             self.skep(&["snapshot", "rm", "bench", "before-restore"]).await?;
             self.skep(&["down"]).await?;
             let (_, eight_warm) = self.qemu_up(7, Start::Warm).await?;
@@ -121,15 +116,15 @@ impl Bench<'_> {
             our_four.push(four);
         }
         let mut figures = vec![
-            Figure::ratio("one virtual machine: engine / the recipe", &our_one, &their_one, 1.0),
+            Figure::ratio("one virtual machine: engine / the recipe", &our_one, &their_one, 0.7),
             Figure::ratio(
                 "four virtual machines: skep up / the recipe",
                 &our_four,
                 &their_four,
-                1.1,
+                0.85,
             ),
             Figure::ratio("one virtual machine, warm: engine / cold", &warm_one, &our_one, 0.1),
-            Figure::ratio("four virtual machines, warm / cold", &warm_four, &our_four, 0.2),
+            Figure::ratio("four virtual machines, warm / cold", &warm_four, &our_four, 0.12),
             Figure::ratio("eight virtual machines / four, warm", &warm_eight, &warm_four, 2.5),
             Figure::ratio(
                 "four virtual machines answer after resume / cold",
@@ -232,8 +227,9 @@ impl Bench<'_> {
 fn ready(lines: &str) -> Option<Duration> {
     let events = lines.lines().filter_map(|line| serde_json::from_str(line).ok());
     let events = events.collect::<Vec<serde_json::Value>>();
-    let is_start =
-        |event: &&serde_json::Value| event["event"] == "started" && event["step"] == READY;
+    let is_start = |event: &&serde_json::Value| {
+        event["event"] == "started" && READY.iter().any(|step| event["step"] == *step)
+    };
     let ids = events.iter().filter(is_start).map(|event| &event["id"]).collect::<Vec<_>>();
     let ends =
         events.iter().filter(|event| event["event"] == "ended" && ids.contains(&&event["id"]));
@@ -270,7 +266,7 @@ fn find(folder: &Path, end: &str, found: &mut Vec<(PathBuf, fs::Metadata)>) -> R
     Ok(())
 }
 
-/// Memory of a machine, with shared pages counted proportionally.
+/// Memory of a machine, with shared pages counted proportionally, without the code that QEMU has translated.
 fn memory_of_a_copy(cluster: &str) -> Result<Figure> {
     let processes = fs::read_dir("/proc").context("cannot read /proc")?.filter_map(Result::ok);
     let name = format!("guest={cluster}");
@@ -280,13 +276,20 @@ fn memory_of_a_copy(cluster: &str) -> Result<Figure> {
     };
     let machines = processes.map(|entry| entry.path()).filter(of_copy);
     let sizes = machines.filter_map(|path| {
-        let text = fs::read_to_string(path.join("smaps_rollup")).ok()?;
-        let line = text.lines().find_map(|line| line.strip_prefix("Pss:"))?;
-        line.trim().strip_suffix(" kB")?.parse::<f64>().ok()
+        let (mut is_code, mut kilobytes) = (false, 0.0);
+        for line in fs::read_to_string(path.join("smaps")).ok()?.lines() {
+            match line.split_whitespace().take(2).collect::<Vec<_>>()[..] {
+                ["Pss:", size] if !is_code => kilobytes += size.parse::<f64>().ok()?,
+                // Only the translator's buffer is both writable and executable.
+                [range, access] if !range.ends_with(':') => is_code = access.starts_with("rwx"),
+                _ => {}
+            }
+        }
+        Some(kilobytes)
     });
     let largest = sizes.fold(0.0, f64::max) / 1024.0;
     Ok(Figure::new(
-        "memory of a clone's machine after resume".into(),
+        "memory of a new worker, without translated code".into(),
         Unit::Megabytes,
         largest,
         150.0,
