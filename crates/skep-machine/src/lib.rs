@@ -58,7 +58,12 @@ pub mod container {
 
     pub use self::options::{IPVS, Socket};
 }
-pub mod driver;
+pub mod driver {
+    //! The parameters and results of drivers' [`roles`](crate::roles).
+    #[expect(deprecated, reason = "programs for earlier versions use it")]
+    pub use crate::compat::Driver;
+    pub use crate::parameters::*;
+}
 pub mod error;
 pub mod fake;
 mod features;
@@ -80,6 +85,7 @@ pub mod none {
     pub use self::options::*;
 }
 mod options;
+mod parameters;
 #[cfg(feature = "qemu")]
 pub mod qemu;
 #[cfg(not(feature = "qemu"))]
@@ -117,12 +123,12 @@ pub mod virtualbox {
 
 #[expect(deprecated, reason = "programs for earlier versions use them")]
 pub use compat::{Driver, Waiter};
-pub use driver::{
-    Built, GuestSystems, Inventory, MachineId, MachinePlan, Original, Reach, Request, Work,
-};
 pub use error::{Leftover, MachineError};
 pub use features::{Features, System};
 pub use login::{Login, USER};
 pub use options::{DriverKind, DriverOptions};
+pub use parameters::{
+    Built, GuestSystems, Inventory, MachineId, MachinePlan, Original, Reach, Request, Work,
+};
 pub use ready::Readiness;
 pub use roles::Provider;

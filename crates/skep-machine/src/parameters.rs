@@ -1,4 +1,4 @@
-//! The arguments and results of drivers' [`roles`](crate::roles).
+//! The parameters and results of drivers' [`roles`](crate::roles).
 
 use std::{
     collections::BTreeMap,
@@ -14,8 +14,6 @@ use skep_model::{ClusterName, MachineName, Mount, Port, Reason, Size};
 use skep_os::{Builder, OsError, Seed};
 use skep_store::{Journal, Resource};
 
-#[expect(deprecated, reason = "programs for earlier versions use it")]
-pub use crate::compat::Driver;
 use crate::{DriverOptions, MachineError};
 
 /// Creates the builder of guest systems. Drivers call it only when they need one, because a host
