@@ -90,6 +90,8 @@ pub(crate) enum Fault {
     Cut(usize),
     /// A machine does not respond while the command runs.
     Silence(usize),
+    /// An engine executes requests, but responds late while the command runs.
+    Delay(usize, Duration),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -150,6 +152,7 @@ fn event(random: &mut Random) -> Event {
         4 => Some(Fault::Lose(random.below(5))),
         5 => Some(Fault::Cut(random.below(5))),
         6 => Some(Fault::Silence(random.below(5))),
+        7 => Some(Fault::Delay(random.below(5), Duration::from_millis(100 << random.below(10)))),
         _ => None,
     };
     Event { command, fault }
@@ -235,7 +238,8 @@ impl Player<'_> {
                 Fault::Lose(number)
                 | Fault::Prune(number)
                 | Fault::Cut(number)
-                | Fault::Silence(number),
+                | Fault::Silence(number)
+                | Fault::Delay(number, _),
             ) => self.machine(number),
             _ => None,
         };
@@ -249,6 +253,7 @@ impl Player<'_> {
                 drop(world.driver.kill(id, Context::new(&Events::none(), &cancel)).await);
             }
             (Some(Fault::Silence(_)), Some(id)) => world.silence(id.machine.as_str(), true),
+            (Some(Fault::Delay(_, time)), Some(id)) => world.delay(id, *time),
             _ => {}
         }
         let mut left = match event.fault {
@@ -280,6 +285,7 @@ impl Player<'_> {
         };
         if let Some(id) = &id {
             world.silence(id.machine.as_str(), false);
+            world.delay(id, Duration::ZERO);
         }
         ended
     }

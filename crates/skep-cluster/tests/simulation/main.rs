@@ -11,7 +11,10 @@ mod history;
 mod random;
 mod world;
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    thread,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use skep_cluster::machines::power::Power;
 
@@ -70,13 +73,19 @@ fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// Plays one history per seed, beginning with `first`.
+/// Plays one history per seed, beginning with `first`, on all processors.
 fn check_all(first: u64) {
     match variable("SKEP_SEED") {
         Some(seed) => check(seed, true),
         None => {
             let count = variable("SKEP_HISTORIES").unwrap_or(HISTORIES);
-            (first..first + count).for_each(|seed| check(seed, false));
+            let threads = thread::available_parallelism().map_or(1, usize::from);
+            thread::scope(|scope| {
+                for offset in 0..threads {
+                    let seeds = (first..first + count).skip(offset).step_by(threads);
+                    scope.spawn(|| seeds.for_each(|seed| check(seed, false)));
+                }
+            });
         }
     }
 }

@@ -55,6 +55,8 @@ struct State {
     booted: BTreeMap<usize, Instant>,
     /// The machines that do not respond, by name.
     silent: BTreeSet<String>,
+    /// The additional response time of engines.
+    delays: BTreeMap<MachineId, Duration>,
     /// The SSH and engine sockets of each machine.
     sockets: BTreeMap<MachineId, [PathBuf; 2]>,
 }
@@ -110,6 +112,11 @@ impl World {
         }
     }
 
+    /// Delays the responses of a machine's engine.
+    pub(crate) fn delay(&self, machine: &MachineId, time: Duration) {
+        self.lock().delays.insert(machine.clone(), time);
+    }
+
     /// Returns the number of managers of each swarm, and how many of them run.
     pub(crate) fn managers(&self) -> Vec<(usize, usize)> {
         // Tells the swarms which machines run.
@@ -148,7 +155,7 @@ impl World {
                 let access = login.access(None);
                 [access.control, access.engine]
             });
-            if sockets.iter().any(|own| own == socket) {
+            if sockets.iter().any(|own| own.as_os_str() == socket.as_os_str()) {
                 let is_up = state.booted.get(&disk.number).is_some_and(|at| at.elapsed() >= BOOT);
                 if is_up {
                     found = Some((id, disk.number, disk.certificate));
@@ -175,8 +182,9 @@ impl Engines for World {
             "GET /_ping" => (200, json!("OK")),
             request => self.swarms.answer(&disk.to_string(), request, &asked.body),
         };
+        let delay = self.lock().delays.get(&id).copied().unwrap_or_default();
         Box::pin(async move {
-            tokio::time::sleep(REQUEST).await;
+            tokio::time::sleep(REQUEST + delay).await;
             Ok((status, body))
         })
     }
