@@ -38,6 +38,7 @@ pub mod visible;
 use std::{
     ffi::OsString,
     io::{self, IsTerminal as _, Write as _},
+    mem::ManuallyDrop,
     panic,
     process::ExitCode,
     time::Instant,
@@ -165,14 +166,16 @@ fn read<T: CommandFactory + FromArgMatches>(args: &[OsString]) -> Result<T, clap
         true => without_empty_variables(T::command()),
         false => T::command(),
     };
+    // Freeing the tree would take a tenth of a short command.
+    let matches_of = |tree: clap::Command| ManuallyDrop::new(tree).try_get_matches_from_mut(args);
     // Each reading of the tree takes as long as a whole short command.
     if let Some(words) = args::help::asked(args) {
-        match args::help::arrange_one(command(), &words).try_get_matches_from(args) {
+        match matches_of(args::help::arrange_one(command(), &words)) {
             Err(error) if error.kind() == ErrorKind::DisplayHelp => return Err(error),
             _ => {}
         }
     }
-    let mut matches = match args::docker::reads(command()).try_get_matches_from(args) {
+    let mut matches = match matches_of(args::docker::reads_named(command(), args)) {
         Ok(matches) => matches,
         Err(error) => {
             let shown = args::help::arrange(command());

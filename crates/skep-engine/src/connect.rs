@@ -113,8 +113,9 @@ async fn greet(
         return Err(EngineError::TooOld { socket: wire.socket().to_owned(), found: newest });
     }
     let release = release(&answer).to_owned();
+    let swarm_status = answer.header("swarm").map(str::to_owned);
     answer.accepted(&name)?;
-    Ok(Engine::new(wire.clone(), newest.negotiated(), release))
+    Ok(Engine::new(wire.clone(), newest.negotiated(), release, swarm_status))
 }
 
 /// The engine's release in its `Server: Docker/20.10.24 (linux)` header.

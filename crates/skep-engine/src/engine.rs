@@ -32,6 +32,7 @@ pub struct Engine {
     pub(crate) wire: Wire,
     version: ApiVersion,
     release: String,
+    swarm_status: Option<String>,
     /// Set by [`Engine::with_deadline`].
     deadline: Option<Duration>,
     registry_auth: Option<HeaderValue>,
@@ -52,11 +53,17 @@ impl fmt::Debug for Engine {
 }
 
 impl Engine {
-    pub(crate) fn new(wire: Wire, version: ApiVersion, release: String) -> Self {
+    pub(crate) fn new(
+        wire: Wire,
+        version: ApiVersion,
+        release: String,
+        swarm_status: Option<String>,
+    ) -> Self {
         Self {
             wire,
             version,
             release,
+            swarm_status,
             deadline: None,
             registry_auth: None,
             correction: None,
@@ -124,6 +131,12 @@ impl Engine {
     /// The engine's version, such as `20.10.24+dfsg1`; empty if unknown.
     pub fn release(&self) -> &str {
         &self.release
+    }
+
+    /// The engine's membership when it was connected: `inactive`, `pending`, `error`, `locked`, `active/worker` or
+    /// `active/manager`. Source: the header `Swarm` of `GET /_ping`, from API 1.42 on.
+    pub fn swarm_status(&self) -> Option<&str> {
+        self.swarm_status.as_deref()
     }
 
     /// Sends a request of another API client, such as bollard, over the same connections and with the same API

@@ -37,13 +37,13 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
 /// # Errors
 /// [`StoreError::Io`] if one of them cannot be written.
 pub fn restore(path: &Path, is_good: impl Fn(&[u8]) -> bool) -> Result<bool, StoreError> {
-    let read = |path: &Path| skep_read::bytes(path, LONGEST).ok().filter(|bytes| is_good(bytes));
+    let read = |path: &Path| skep_read::bytes(path, LONGEST).ok();
     let copy = place(path);
-    match (read(path), read(&copy)) {
+    match (read(path).filter(|own| is_good(own)), read(&copy)) {
         (Some(own), Some(kept)) if own == kept => Ok(true),
         (Some(own), _) => file::write_private(&copy, &own).map(|()| true),
-        (None, Some(kept)) => put_back(path, &kept).map(|()| true),
-        (None, None) => Ok(false),
+        (None, Some(kept)) if is_good(&kept) => put_back(path, &kept).map(|()| true),
+        (None, _) => Ok(false),
     }
 }
 

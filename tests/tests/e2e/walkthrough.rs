@@ -55,6 +55,8 @@ fn machines(lab: &Lab) {
     let list = lab.skep("machine ls").succeeds();
     assert_eq!(list.lines().len(), 5, "{list}");
     assert!(list.stdout.matches("Running").count() == 4, "{list}");
+    let managers: Vec<_> = list.lines().iter().map(|line| line.contains("(manager)")).collect();
+    assert_eq!(managers, [false, true, false, false, false], "{list}");
     let one = |name: &str| {
         let ip = lab.skep("machine ip").args([name]).succeeds();
         ip.text().parse::<std::net::Ipv4Addr>().unwrap().to_string()

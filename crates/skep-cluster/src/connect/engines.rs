@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use skep_engine::Engine;
-use skep_swarm::{LocalState, Swarm};
+use skep_model::Role;
+use skep_swarm::{LocalNodeState, LocalState, Swarm};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cluster, ClusterError};
+use crate::{Cluster, ClusterError, MachineRecord};
 
 /// The time limit for an engine that may not be running.
 const RELEASE: Duration = Duration::from_secs(5);
@@ -22,6 +23,33 @@ pub async fn swarm_part(
 ) -> Result<LocalState, ClusterError> {
     let engine = cluster.engine(cluster.machine(machine)?, cancel).await?;
     Ok(Swarm::new(&engine).local(cancel).await?)
+}
+
+/// Returns a machine's role, or `None` outside a swarm. A node that is reconnecting has its recorded role.
+///
+/// # Errors
+/// As [`swarm_part`].
+pub async fn current_role(
+    cluster: &Cluster,
+    machine: &MachineRecord,
+    cancel: &CancellationToken,
+) -> Result<Option<Role>, ClusterError> {
+    let engine = cluster.engine(machine, cancel).await?;
+    let (state, is_manager) = match engine.swarm_status() {
+        Some("active/manager") => (LocalNodeState::Active, true),
+        Some("active/worker") => (LocalNodeState::Active, false),
+        Some("inactive") => (LocalNodeState::Inactive, false),
+        // For this request, the engine starts several programs.
+        _ => {
+            Swarm::new(&engine).local(cancel).await.map(|local| (local.state, local.is_manager))?
+        }
+    };
+    Ok(match state {
+        LocalNodeState::Inactive => None,
+        LocalNodeState::Active if !is_manager => Some(Role::Worker),
+        LocalNodeState::Active | LocalNodeState::Locked => Some(Role::Manager),
+        LocalNodeState::Pending | LocalNodeState::Error => machine.role,
+    })
 }
 
 /// Returns the release of a machine's engine, or an error after 5 s.

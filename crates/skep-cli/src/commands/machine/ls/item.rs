@@ -3,13 +3,9 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skep_cluster::{
-    machines::{engine_release, swarm_part},
-    state::survey::role_in,
-};
+use skep_cluster::connect::engines::{current_role, engine_release};
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineState, Role};
-use skep_swarm::LocalNodeState;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -147,13 +143,15 @@ impl Item {
         let left = patience.saturating_sub(self.took);
         let (cluster, name) = (&found.cluster, found.machine.name.as_str());
         let release = timeout(left, engine_release(cluster, name, cancel));
-        let part = async {
+        let role = async {
             match roles {
-                true => timeout(left, swarm_part(cluster, name, cancel)).await.ok()?.ok(),
+                true => {
+                    timeout(left, current_role(cluster, &found.machine, cancel)).await.ok()?.ok()
+                }
                 false => None,
             }
         };
-        let (release, part) = tokio::join!(release, part);
+        let (release, role) = tokio::join!(release, role);
         match release {
             Ok(Ok(release)) => self.release = Some(release),
             Ok(Err(error)) => self.error = Some(version_error(&error)),
@@ -164,13 +162,7 @@ impl Item {
                     Some(format!("Unable to query docker version: no answer within {seconds} s"));
             }
         }
-        match part {
-            // The node is rejoining its swarm with its previous role.
-            Some(part) if matches!(part.state, LocalNodeState::Pending | LocalNodeState::Error) => {
-            }
-            Some(part) => self.role = role_in(&part),
-            None => {}
-        }
+        self.role = role.unwrap_or(self.role);
         self.took += start.elapsed();
     }
 
