@@ -167,7 +167,10 @@ async fn assemble(
     };
     let (idle, machines): (Vec<_>, Vec<_>) = cluster.record().machines.iter().partition(is_idle);
     states.retain(|name, _| idle.iter().all(|one| one.name != *name));
-    let membership = Membership::new(cluster, &states, spec, context);
+    // A machine of which only the disk is left returns with its swarm state.
+    let has_state = |name: &MachineName| states.contains_key(name) || disks.contains(name);
+    let existed = machines.iter().map(|machine| machine.name.clone()).filter(has_state);
+    let membership = Membership::new(cluster, existed, spec, context);
     idle.iter().for_each(|machine| membership.gave_up(machine));
     let provisioner = MachineProvisioner {
         cluster,

@@ -14,7 +14,7 @@ use std::{
 use skep_context::{Context, Polled, after, poll_until};
 use skep_engine::Engine;
 use skep_machine::subnet::overlay_pools;
-use skep_model::{MachineName, MachineState, Role};
+use skep_model::{MachineName, Role};
 use skep_swarm::{
     Expected, JoinOptions, Joined, LocalNodeState, LocalState, Node, NodeId, NodeState, NodeUpdate,
     Quorum, Swarm, SwarmError, Tokens, options::MANAGER_PORT,
@@ -92,7 +92,7 @@ pub(super) struct Membership<'a> {
 impl<'a> Membership<'a> {
     pub(super) fn new(
         cluster: &'a Cluster,
-        before: &BTreeMap<MachineName, MachineState>,
+        existed: impl Iterator<Item = MachineName>,
         spec: &'a ClusterSpec,
         context: Context<'a>,
     ) -> Self {
@@ -101,7 +101,7 @@ impl<'a> Membership<'a> {
         let was_node = was_node.map(|machine| machine.name.clone());
         Self {
             cluster,
-            existed: before.keys().cloned().chain(was_node).collect(),
+            existed: existed.chain(was_node).collect(),
             spec,
             context,
             progress: Mutex::default(),

@@ -94,7 +94,7 @@ fn check_all(first: u64) {
 #[test]
 fn failed_histories_end_well() {
     use Command::{Apply, Down, Remove, Stop, Up};
-    use Fault::{Cut, Kill, Lose};
+    use Fault::{Cut, Kill, Lose, Prune};
     let histories = [
         // A worker of removed managers joins the next swarm.
         vec![
@@ -135,6 +135,11 @@ fn failed_histories_end_well() {
         vec![
             Up { managers: 1, workers: 0 }.into(),
             Command::Power { machine: 3, power: Power::Cut, force: true }.into(),
+        ],
+        // Only the disk is left of the first manager, whose swarm is not on record yet.
+        vec![
+            Up { managers: 3, workers: 1 }.with(Kill(11)),
+            Up { managers: 3, workers: 0 }.with(Prune(4)),
         ],
         // The last manager was promoted with the docker CLI.
         vec![
