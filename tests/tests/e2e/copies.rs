@@ -118,9 +118,13 @@ pub(crate) fn clusters_start_from_a_swarm_template_on_qemu() {
 /// `up` is killed while it saves a template and while it starts from one. A larger cluster extends the template.
 pub(crate) fn swarm_templates_survive_kills_and_grow_on_qemu() {
     let lab = Lab::with_machines("grow");
-    // A subnet without a template from an earlier run.
-    let shape = SHAPE.replace("192.168.213", &format!("10.213.{}", std::process::id() % 256));
-    let up = format!("{shape} --workers 1");
+    // Those of earlier tests.
+    for line in
+        lab.skep("os ls").succeeds().lines().into_iter().filter(|line| line.contains("swarm of"))
+    {
+        lab.skep("os rm").args(line.split(' ').next()).succeeds();
+    }
+    let up = format!("{SHAPE} --workers 1");
     for step in [
         "creating a swarm template",
         "creating from the swarm template",
@@ -133,7 +137,7 @@ pub(crate) fn swarm_templates_survive_kills_and_grow_on_qemu() {
         all_ready(&lab, &MACHINES);
         lab.down().succeeds();
     }
-    lab.up(&format!("{shape} --workers 5")).succeeds().says(COPIED).says("worker5: joining");
+    lab.up(&format!("{SHAPE} --workers 5")).succeeds().says(COPIED).says("worker5: joining");
     lab.skep("status").within(LONG).succeeds();
     lab.finish();
 }
