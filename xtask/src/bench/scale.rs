@@ -50,7 +50,8 @@ impl Bench<'_> {
 
     /// Reads 100 MB of logs from four tasks.
     async fn large_log(&self) -> Result<Vec<Figure>> {
-        let create = "service create --name log --mode global-job --no-resolve-image --no-healthcheck";
+        let create =
+            "service create --name log --mode global-job --no-resolve-image --no-healthcheck";
         let write = format!("yes {} | head -n 25000", "x".repeat(999));
         self.skep(&create.split(' ').chain([IMAGE, "sh", "-c", &write]).collect::<Vec<_>>())
             .await?;
