@@ -106,8 +106,8 @@ pub(crate) fn clusters_start_from_a_swarm_template_on_qemu() {
 
     let second = up().says(COPIED).says("2 created");
     assert!(!second.stderr.contains("joining"), "{second}");
-    // The engine's endpoint has its new certificate at once.
-    lab.skep("machine version worker1").succeeds();
+    let machines = lab.skep("machine ls").succeeds();
+    assert!(!machines.stdout.contains("Unknown"), "{machines}");
     nothing_is_shared(&[first, identity(&lab, lab.cluster())]);
     assert_eq!(ids(&all_ready(&lab, &MACHINES)), ids(&nodes));
     let listed = lab.skep("os ls").succeeds();

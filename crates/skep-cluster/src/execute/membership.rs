@@ -62,7 +62,7 @@ enum Arrival {
         engine: Box<Engine>,
         local: Option<Box<LocalState>>,
     },
-    /// A node of a swarm template. It is not queried, because a login to an emulated machine takes over a second.
+    /// A node of a swarm template. Its state is known, and a query takes an emulated machine a second.
     Resumed,
     GaveUp,
 }
@@ -158,9 +158,10 @@ impl<'a> Membership<'a> {
     /// Accepts a machine that has resumed as a node of a swarm template. Others join through its first manager.
     pub(super) async fn resume(&self, machine: &MachineRecord) -> Result<(), ClusterError> {
         let (record, cancel) = (self.cluster.record(), self.context.cancel);
+        // Also for workers: it proves their new keys, and a first login during the rotation of the CA takes seconds.
+        let step = self.context.events.step(&machine.name, "connecting to the engine");
+        let engine = step.end_with(self.cluster.engine(machine, cancel).await)?;
         if record.machines.iter().find(|one| one.role == Some(Role::Manager)) == Some(machine) {
-            let step = self.context.events.step(&machine.name, "connecting to the engine");
-            let engine = step.end_with(self.cluster.engine(machine, cancel).await)?;
             let swarm = Swarm::new(&engine);
             let entry = Entry {
                 machine: machine.name.clone(),

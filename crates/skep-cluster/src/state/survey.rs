@@ -14,6 +14,7 @@ use skep_engine::Engine;
 use skep_model::{ClusterName, MachineName, MachineState, Role};
 use skep_store::StoreError;
 use skep_swarm::{LocalNodeState, LocalState, Node, NodeId, Quorum, Swarm, quorum};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 pub use crate::state::swarms::Found;
@@ -109,8 +110,7 @@ pub(crate) async fn survey_with(
         if state != MachineState::Running || !machine.system().has_login() {
             return (machine.name.clone(), Part::Off(state), None, None);
         }
-        let asked = tokio::time::timeout(PATIENCE, ask(cluster, machine, cancel)).await;
-        match asked.unwrap_or(Err(ClusterError::Silent { within: PATIENCE })) {
+        match ask(cluster, machine, cancel).await {
             Ok((engine, local, nodes)) => {
                 (machine.name.clone(), Part::Known(Box::new(local)), Some(engine), nodes)
             }
@@ -154,12 +154,17 @@ async fn ask(
     machine: &MachineRecord,
     cancel: &CancellationToken,
 ) -> Result<(Engine, LocalState, Option<Vec<Node>>), ClusterError> {
-    let engine = cluster.engine(machine, cancel).await?;
+    let silent = |_| ClusterError::Silent { within: PATIENCE };
+    // The login has its own limit, because the first one to a machine that has just resumed takes as long as the rest.
+    let engine = timeout(PATIENCE, cluster.engine(machine, cancel)).await.map_err(silent)??;
     let swarm = Swarm::new(&engine);
-    let local = swarm.local(cancel).await?;
-    // A manager without a quorum rejects the query.
-    let nodes = if local.is_manager { swarm.nodes(cancel).await.ok() } else { None };
-    Ok((engine, local, nodes))
+    let asked = async {
+        let local = swarm.local(cancel).await?;
+        // A manager without a quorum rejects the query.
+        let nodes = if local.is_manager { swarm.nodes(cancel).await.ok() } else { None };
+        Ok((engine, local, nodes))
+    };
+    timeout(PATIENCE, asked).await.map_err(silent)?
 }
 
 impl Survey {
