@@ -11,8 +11,10 @@ use tokio_util::sync::CancellationToken;
 pub use crate::unmet::Unmet;
 use crate::{Command, Guest, GuestError};
 
-/// Interval for checking unmet requirements.
+/// The shortest and the longest interval for checking unmet requirements. It grows with the wait, because the checks
+/// take the processor of a machine that is slow already.
 const POLL: Duration = Duration::from_millis(50);
+const SLOW_POLL: Duration = Duration::from_secs(1);
 
 /// Timeout of one check.
 const LOOK: Duration = Duration::from_secs(10);
@@ -39,12 +41,12 @@ const REFUSES: &str = r#"
 pid=$1/etc/sv/docker/supervise/pid
 log=$1/var/log/docker/current
 last= begun=0 looks=0
-while [ -e "$pid" ] && [ "$begun" -lt 4 ] && [ "$looks" -lt 60 ]; do
+while [ -e "$pid" ] && [ "$begun" -lt 4 ] && [ "$looks" -lt 18 ]; do
     now=
     read -r now <"$pid" || :
     looks=$((looks + 1))
     [ -z "$now" ] || [ "$now" = "$last" ] || { last=$now begun=$((begun + 1)) looks=0; }
-    sleep 0.5
+    if [ "$looks" -lt 4 ]; then sleep 0.5; else sleep 2; fi
 done
 [ "$begun" -ge 4 ] && [ -e "$log" ] || exit 0
 tail -n 200 "$log" | sed -n 's/^failed to start daemon: //p; s/^unable to configure the Docker daemon with file [^:]*: //p' |
@@ -239,7 +241,8 @@ async fn until_met(
         if begin.elapsed() >= deadline {
             break;
         }
-        pause(cancel, POLL.min(deadline.saturating_sub(begin.elapsed()))).await;
+        let interval = (begin.elapsed() / 8).clamp(POLL, SLOW_POLL);
+        pause(cancel, interval.min(deadline.saturating_sub(begin.elapsed()))).await;
     }
     let waited = begin.elapsed();
     let mut unmet = Vec::new();

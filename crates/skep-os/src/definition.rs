@@ -64,12 +64,13 @@ macro_rules! guest_file {
 /// The program in the guest that completes the file system after the installation.
 pub(crate) const SETUP: &str = "/usr/lib/skep/setup";
 
-const FILES: [GuestFile; 28] = [
+const FILES: [GuestFile; 29] = [
     guest_file!(0o755, "/usr/sbin/skep-init", "skep-init"),
     guest_file!(0o755, "/usr/lib/skep/apply-seed", "apply-seed"),
     guest_file!(0o644, "/usr/lib/skep/boot-settings", "boot-settings"),
     guest_file!(0o755, "/usr/lib/skep/choose-iptables", "choose-iptables"),
     guest_file!(0o644, "/usr/lib/skep/devices", "devices"),
+    guest_file!(0o755, "/usr/lib/skep/await-socket", "await-socket"),
     guest_file!(0o755, "/usr/lib/skep/forward-dns", "forward-dns"),
     guest_file!(0o644, "/usr/lib/skep/identity", "identity"),
     guest_file!(0o755, "/usr/lib/skep/setup", "setup"),

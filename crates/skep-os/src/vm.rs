@@ -66,8 +66,9 @@ pub const NO_BASE_DISK: &str = "skep: there is no base disk";
 
 /// Additional kernel options for emulated machines. They disable mitigations for processor
 /// vulnerabilities, which emulated processors do not have, and use a periodic timer, which is much
-/// cheaper to emulate than one that is set for each event.
-pub const EMULATED_OPTIONS: &str = "mitigations=off highres=off";
+/// cheaper to emulate than one that is set for each event. Processes are switched less often: see
+/// `guest/vm/init`.
+pub const EMULATED_OPTIONS: &str = "mitigations=off highres=off preempt=none skep.slice=16";
 
 /// The value of QEMU's `-cpu` for an emulated machine (`x86_64`, `aarch64`): all features that QEMU
 /// can emulate, except fast string instructions. Go and the kernel use these if available, but they
