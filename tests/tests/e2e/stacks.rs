@@ -163,5 +163,17 @@ pub(crate) fn pruning_comes_last_and_nothing_changes_what_cannot_be() {
         removed.stdout,
         "Removing service s_front\nRemoving secret s_pw\nRemoving network s_default\n"
     );
+    a_large_stack_is_summarized_on_a_terminal(&lab);
     lab.finish();
+}
+
+fn a_large_stack_is_summarized_on_a_terminal(lab: &Lab) {
+    let service = |number| format!("  s{number}: {{ image: none, deploy: {{ replicas: 0 }} }}\n");
+    let services: String = (0..70).map(service).collect();
+    let file = lab.file("large.yaml", format!("services:\n{services}"));
+    let deploy = format!("stack deploy -d --resolve-image never -c {} large", file.display());
+    let shown = lab.on_a_terminal(&deploy, "").succeeds();
+    assert!(shown.stdout.contains("71 created, 0 updated, 0 unchanged"), "{shown}");
+    assert!(!shown.stdout.contains("Creating service"), "{shown}");
+    assert_eq!(lab.skep(&deploy).succeeds().stdout.matches("Unchanged service").count(), 70);
 }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    io::{self, Write as _},
+    io::{self, IsTerminal as _, Write as _},
     path::{Path, PathBuf},
 };
 
@@ -41,6 +41,9 @@ use crate::{
     screens::{list::List, service_ls, stack_plan},
     visible,
 };
+
+/// The most lines of a plan, or of a deployment on a terminal.
+const SHOWN: usize = 60;
 
 pub(super) async fn run(context: &Context, command: Stack) -> Result<(), Failure> {
     match command {
@@ -149,15 +152,19 @@ async fn apply(
     plan: &Plan,
     args: &DeployArgs,
 ) -> Result<(), Failure> {
+    // Scripts get docker's line for each object.
+    let is_summarized = plan.steps.len() > SHOWN && io::stdout().is_terminal();
     let mut said = Ok(());
     let mut say = |step: &Step| {
-        let line = print(&doing(step));
-        if said.is_ok() {
-            said = line;
+        if said.is_ok() && (!is_summarized || matches!(step.action, Action::Prune)) {
+            said = print(&doing(step));
         }
     };
     let warn = |text: String| context.events.warn("", text);
     let deployed = stacks.apply(plan, &mut say, warn, &context.cancel).await?;
+    if is_summarized {
+        print(&summary(plan.steps.iter().map(|step| &step.action)))?;
+    }
     forward(context, stacks.services(), deployed.iter().map(|service| &service.id)).await;
     let changing = changing(context, stacks.services(), plan, &deployed, &args.wait).await?;
     watch::all_converged(context, stacks.services(), &changing, &args.wait).await.map_err(
@@ -198,13 +205,26 @@ async fn changing(
 
 /// The first lines of a plan, and how many follow.
 fn shortened(plan: &str) -> String {
-    const SHOWN: usize = 60;
     let more = plan.lines().count().saturating_sub(SHOWN);
     if more < 2 {
         return plan.to_owned();
     }
     let shown: String = plan.split_inclusive('\n').take(SHOWN).collect();
     format!("{shown}… and {more} more lines; `--dry-run` shows all\n")
+}
+
+/// The numbers of deployed objects. Removed ones are always named.
+fn summary<'a>(actions: impl Iterator<Item = &'a Action>) -> String {
+    let (mut created, mut updated, mut unchanged) = (0, 0, 0);
+    for action in actions {
+        match action {
+            Action::Create => created += 1,
+            Action::Update(_) => updated += 1,
+            Action::Keep => unchanged += 1,
+            Action::Prune => {}
+        }
+    }
+    format!("{created} created, {updated} updated, {unchanged} unchanged\n")
 }
 
 /// docker's line for a step.
