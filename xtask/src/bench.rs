@@ -206,7 +206,7 @@ impl Bench<'_> {
         figures.extend(self.certificates(runs).await?);
         figures.extend(self.images(runs).await?);
         self.skep(&["down"]).await?;
-        figures.push(self.certificates_with_services().await?);
+        figures.extend(self.certificates_with_services().await?);
         figures.extend(self.plan(runs).await?);
         figures.extend(self.view().await?);
         Ok(figures)

@@ -1,8 +1,13 @@
 //! CA certificates on one machine, on four, and on a swarm with services.
 
 use anyhow::Result;
+use skep_process::Program;
 
-use super::{Bench, figures::Figure};
+use super::{
+    Bench,
+    figures::{Figure, Unit},
+    mesh::PORT,
+};
 use crate::images;
 
 impl Bench<'_> {
@@ -21,13 +26,26 @@ impl Bench<'_> {
     }
 
     /// Measures a new swarm of three managers and two workers, with a service on all of them.
-    pub(super) async fn certificates_with_services(&self) -> Result<Figure> {
+    pub(super) async fn certificates_with_services(&self) -> Result<[Figure; 2]> {
         self.words("up --driver container --managers 3 --workers 2").await?;
         self.load(&images::nginx(self.work).await?, &[]).await?;
-        self.words("service create --no-resolve-image --no-healthcheck --init --replicas 10 localhost/nginx:1.26 sleep 9999").await?;
+        // Without the routing mesh, which containers lack on hosts without IPVS.
+        self.words(&format!(
+            "service create --no-resolve-image --no-healthcheck --mode global --publish \
+             mode=host,target=80,published={PORT} localhost/nginx:1.26"
+        ))
+        .await?;
+        let ip = "machine ip manager1 manager2 manager3 worker1 worker2".split(' ');
+        let (_, output) =
+            self.work.ask(self.with_store(Program::new(&self.binary).args(ip))).await?;
+        let addresses = output.text().lines().map(str::parse).collect::<Result<Vec<_>, _>>()?;
         let file = self.home.join("certs/ca.pem").display().to_string();
-        let time = self.skep(&["cert", "install", &file]).await?;
+        let (time, outages) = self.outages(&addresses, &["cert", "install", &file]).await?;
         self.skep(&["down"]).await?;
-        Ok(Figure::time("cert install: five nodes with services", time, 20_000.0))
+        let name = "cert install, five nodes with a service";
+        Ok([
+            Figure::time(&format!("{name}: time"), time, 20_000.0),
+            Figure::new(format!("{name}: outages"), Unit::Count, outages.into(), 0.0),
+        ])
     }
 }

@@ -1,4 +1,4 @@
-//! Measures when all machines of a cluster answer through the routing mesh.
+//! Measures when the machines of a cluster answer requests to a service.
 
 use std::{fs, net::Ipv4Addr, time::Duration};
 
@@ -38,6 +38,25 @@ impl Bench<'_> {
         let service = ["--name", "bench", "--replicas", "2", "--publish", &port];
         let create = [&["service", "create"], &service[..], &["localhost/nginx:1.26"]].concat();
         self.skep(&create).await.map(drop)
+    }
+
+    /// Runs a command. Returns its duration, and how often none of the machines has answered meanwhile.
+    pub(super) async fn outages(
+        &self,
+        machines: &[Ipv4Addr],
+        args: &[&str],
+    ) -> Result<(Duration, u32)> {
+        let mut outages = 0;
+        let requests = async {
+            loop {
+                let each = machines.iter().map(|address| timeout(ANSWER, ask(*address)));
+                let answers = each.collect::<tokio::task::JoinSet<_>>().join_all().await;
+                outages += u32::from(!answers.contains(&Ok(true)));
+                sleep(POLL[1]).await;
+            }
+        };
+        let took = tokio::select! { took = self.skep(args) => took?, never = requests => never };
+        Ok((took, outages))
     }
 
     /// Runs a command that makes the four machines answer. Returns the time until each machine
