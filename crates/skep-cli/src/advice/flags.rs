@@ -6,6 +6,8 @@ use clap::CommandFactory as _;
 
 use crate::args::{Cli, machine::DockerMachine};
 
+static COMMAND_LINE: OnceLock<String> = OnceLock::new();
+/// Computed for the first advice, because building the command tree takes longer than a short command.
 static OF_THIS_COMMAND: OnceLock<Flags> = OnceLock::new();
 
 /// The flags that a command takes, as `--force`.
@@ -13,16 +15,16 @@ static OF_THIS_COMMAND: OnceLock<Flags> = OnceLock::new();
 pub(crate) struct Flags(Option<BTreeSet<String>>);
 
 impl Flags {
-    /// Stores the running command's flags, from its command line.
+    /// Stores the running command's line.
     pub(crate) fn note(command_line: &str) {
         // Fails only if it is already set to the same value.
-        let _ = OF_THIS_COMMAND.set(Self::of(command_line));
+        let _ = COMMAND_LINE.set(command_line.to_owned());
     }
 
     /// The running command's flags. Until they are known, every flag is accepted.
     pub(super) fn of_this_command() -> &'static Self {
         static ANY: Flags = Flags(None);
-        OF_THIS_COMMAND.get().unwrap_or(&ANY)
+        COMMAND_LINE.get().map_or(&ANY, |line| OF_THIS_COMMAND.get_or_init(|| Self::of(line)))
     }
 
     pub(super) fn of(command_line: &str) -> Self {
