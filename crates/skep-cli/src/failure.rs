@@ -14,7 +14,7 @@ pub(crate) use self::{
     ways_out::{REPORT, of_cause, stays, way_out_of, without_managers},
 };
 use crate::{advice, cluster_name::name_option, persona::Persona, visible};
-use skep_cluster::{ClusterError, MachineFailure, snapshots::SnapshotError, up::Doubt};
+use skep_cluster::{ClusterError, MachineFailure, execute::Doubt, snapshots::SnapshotError};
 use skep_machine::MachineError;
 use skep_model::{Advice, MachineName, Reason};
 use skep_service::{ServiceError, stack::StackError};
@@ -79,10 +79,10 @@ impl Failure {
         Self::new(Exit::Preflight, message)
     }
 
-    /// Sets the fix.
+    /// Sets the fix; an empty one is none.
     #[must_use]
     pub fn with_fix(mut self, fix: impl Into<Advice>) -> Self {
-        self.fix = Some(fix.into());
+        self.fix = Some(fix.into()).filter(|fix| *fix != Advice::from(""));
         self
     }
 

@@ -38,9 +38,7 @@ use self::bring::bring;
 pub use crate::observe::hosts::look_at_hosts;
 pub use crate::state::swarms::Doubt;
 use crate::{
-    Cluster, ClusterError, ClusterSpec, Home, certificates, drivers,
-    guard::{Loss, guard},
-    images, machines,
+    Cluster, ClusterError, ClusterSpec, Home, certificates, change, drivers, images,
     observe::{Observed, observe},
     planner::{Cost, MachineAction, Plan, Step, preview_of},
     recovery::unfinished,
@@ -82,7 +80,7 @@ pub async fn apply(
     execute(home, name, &spec, plan, &observed, context).await.map(drop)
 }
 
-/// Runs an action on existing machines. It checks the quorum again, because a plan can be outdated.
+/// Executes [`change::machines()`] without a preview.
 ///
 /// # Errors
 /// As [`MachineAction::plan`], before anything changes; [`ClusterError::Partly`] or [`ClusterError::NotRemoved`] with
@@ -94,20 +92,7 @@ pub async fn act(
     force: bool,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    match action {
-        MachineAction::Power(power) => machines::power(cluster, names, power, force, context).await,
-        MachineAction::Provision => machines::provision(cluster, names, force, context).await,
-        MachineAction::Upgrade => machines::upgrade(cluster, names, force, context).await,
-        MachineAction::RenewCertificates { client } => {
-            machines::regenerate_certificates(cluster, names, client, force, context).await
-        }
-        MachineAction::Remove => {
-            let cleared =
-                guard(cluster, &cluster.machine_names(names)?, Loss::Remove, force, context)
-                    .await?;
-            Box::pin(machines::remove(cluster, &cleared, force, context)).await
-        }
-    }
+    change::machines(cluster, names, action, force, context).execute().await
 }
 
 /// Completes an interrupted removal, and then observes the cluster: a machine that is being removed must

@@ -26,6 +26,8 @@
 //! | plan: the steps from one to the other, with their costs; a pure function | [`plan`] |
 //! | execution: locks, journal, order, cancellation | [`execute`] |
 //!
+//! A single [`change`], such as a restart, needs no spec. It has a plan and an execution, too.
+//!
 //! The others, from the lowest layer up; a module only uses those above it:
 //!
 //! | module | purpose |
@@ -49,6 +51,7 @@
 //! **Start reading** at [`execute`].
 
 pub mod certificates;
+pub mod change;
 mod compat;
 pub mod connect;
 pub mod drivers;

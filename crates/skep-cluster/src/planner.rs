@@ -19,11 +19,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use skep_model::{ClusterName, MachineName, Reason, Role, natural};
 
-pub(crate) use self::preview::preview_of;
 pub use self::{
     action::{ActionPlan, ClusterAction, MachineAction},
     preview::{plan, preview},
     step::{Cost, Step},
+};
+pub(crate) use self::{
+    preview::preview_of,
+    step::{MOVES_CONSTRAINED, MOVES_TASKS, RESTARTS_ENGINES},
 };
 use crate::{
     spec::file::Availability,

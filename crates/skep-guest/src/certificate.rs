@@ -15,7 +15,9 @@ mod script;
 pub mod verify;
 
 pub(crate) use install::remove_all;
-pub use install::{Changed, Listed, bring_up_to_date, list, restart_due, restart_engine};
+pub use install::{
+    Changed, Listed, bring_up_to_date, list, of_engine, restart_due, restart_engine,
+};
 pub(crate) use script::RESTART as RESTART_SCRIPT;
 pub use script::{REGISTRY_DIRECTORY, SYSTEM_DIRECTORY};
 pub use verify::{Handshake, Verification, verify};

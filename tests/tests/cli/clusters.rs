@@ -91,6 +91,7 @@ fn a_dry_run_refuses_what_the_command_refuses() {
         ran.says("has no machine worker7");
         let ran = run("registry create --mirror=example.com").exits(2).prints_nothing();
         ran.says("invalid registry URL `example.com`");
+        run("machine create -d container --engine-env A=b web1").exits(2).prints_nothing();
     }
 }
 

@@ -14,6 +14,10 @@ fn compiles() {
     is_send(skep_cluster::execute::apply(any(), any(), any::<ClusterSpec>(), any(), any()));
     is_send(skep_cluster::execute::act(any(), any(), any(), any(), any()));
     is_send(skep_cluster::plan::MachineAction::plan(any(), any(), any(), any(), any()));
+    is_send(skep_cluster::change::Change::<()>::execute(any()));
+    is_send(skep_cluster::change::remove_machines(any(), any(), any(), any()));
+    is_send(skep_cluster::change::remove_registry(any(), any(), any()));
+    is_send(skep_cluster::change::SelectedNodes::of_cluster(any(), any(), any()));
     is_send(skep_machine::Readiness::ready(any(), any()));
     is_send(skep_cluster::import::import(any(), any(), any()));
     is_send(skep_cluster::images::load(any(), any()));

@@ -101,6 +101,8 @@ fn with_one_machine_off(lab: &Lab, file: &str) {
     let one = lab.file("one.crt", one.pem()).display().to_string();
     lab.skep(&format!("cert install {one}")).succeeds();
     lab.skep("machine stop worker1").succeeds();
+    let plan = lab.skep(&format!("cert install --dry-run --machine worker1 {file}")).succeeds();
+    assert!(plan.stdout.contains("+ trust CN=skep test root on worker1"), "{plan}");
     lab.skep(&format!("cert install {file}")).succeeds().says("will be updated when it starts");
     lab.skep("cert rm one").succeeds().says("will be updated when it starts");
     let list = lab.skep("cert ls").succeeds().says("it lacks CN=skep test root and still trusts");

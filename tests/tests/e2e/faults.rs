@@ -59,6 +59,9 @@ fn a_swarm_is_only_dissolved_on_request(lab: &Lab) {
     // `start` does not wait for a machine that left the swarm on purpose.
     lab.skep("swarm leave worker2").succeeds();
     lab.skep("stop").within(UP).succeeds().says("Start it before:");
+    for command in ["down --keep-machines --dry-run", "down --keep-machines"] {
+        lab.skep(command).exits(2).says("would return as a node of a deleted swarm");
+    }
     lab.skep("start").within(UP).succeeds().says("worker2: it is no longer in a swarm");
 
     let machines = containers(lab);

@@ -86,6 +86,8 @@ fn a_registry_for_all(lab: &Lab) {
 fn what_others_have_is_kept(lab: &Lab, hub: Hub) {
     let port = 20_000 + std::process::id() % 10_000;
     lab.skep(&format!("registry create --port {port} --mirror")).succeeds();
+    let plan = lab.skep("registry create --dry-run --mirror=https://hub.example").succeeds();
+    assert!(plan.stdout.contains("~ change what the registry on manager1 mirrors"), "{plan}");
     lab.skep("image pull --machine worker1 nginx:1.22").succeeds();
     drop(hub);
     lab.skep("image pull nginx:1.22").succeeds();

@@ -8,11 +8,12 @@ use std::{
 use skep_cluster::{
     Cluster, ClusterError, Home,
     certificates::{self, Installed, trust},
+    change,
     connect::answers::{Scope, all, sort},
 };
-use skep_guest::certificate::{Handshake, Listed, Verification};
+use skep_guest::certificate::{Handshake, Verification};
 use skep_model::{MachineName, MachineState};
-use skep_pki::{AnchorName, CaCertificate, CaCertificates, MAX_FILE, Purpose, Registry, Server};
+use skep_pki::{CaCertificate, CaCertificates, MAX_FILE, Purpose, Registry, Server};
 
 use super::{dry_run, print, print_json, print_lines};
 use crate::{
@@ -119,10 +120,11 @@ async fn install(
     let roots = read(context, &home, files, purpose).await?;
     let cluster = context.cluster_with(&target.machine)?;
     let scope = scope(context, &cluster, &target.machine);
+    let change = change::install_certificates(scope, &roots, registry.as_ref(), drain);
     if dry.dry_run {
-        return preview_install(scope, &roots, registry.as_ref()).await;
+        return dry_run::show(context, &change.plan().await?);
     }
-    let installed = certificates::install(scope, &roots, registry.as_ref(), drain).await?;
+    let installed = change.execute().await?;
     say_off(context, &installed.off);
     for (machine, Installed { new, repaired, .. }) in all(installed.answers)? {
         context.say(&match new {
@@ -135,34 +137,6 @@ async fn install(
         });
     }
     Ok(())
-}
-
-/// The certificates that running machines lack.
-async fn preview_install(
-    scope: Scope<'_>,
-    roots: &[CaCertificate],
-    registry: Option<&Registry>,
-) -> Result<(), Failure> {
-    let listed = all(certificates::list(scope).await?.answers)?;
-    let step = |root: &CaCertificate| {
-        let has = |found: &Listed| {
-            found.registry.as_ref() == registry && found.certificate.as_ref() == Some(root)
-        };
-        let lack = listed.iter().filter(|(_, listed)| !listed.iter().any(has));
-        let lack: Vec<_> = lack.map(|(machine, _)| machine.as_str()).collect();
-        (!lack.is_empty()).then(|| format!("+ trust {} on {}", root.subject(), lack.join(", ")))
-    };
-    let steps: Vec<_> =
-        roots.iter().filter_map(step).map(|step| (step, restarts(registry))).collect();
-    dry_run::steps_of(&format!("Cluster {}", scope.cluster.record().name), &steps)
-}
-
-/// What a change of certificates does to services.
-fn restarts(registry: Option<&Registry>) -> &'static str {
-    match registry {
-        None => "restarts the engines in groups, so that services stay available",
-        Some(_) => "",
-    }
 }
 
 async fn ls(context: &Context, target: &Target, listing: Listing) -> Result<(), Failure> {
@@ -349,19 +323,12 @@ async fn rm(
         Failure::failed(text)
             .with_fix("`skep cert ls` lists installed certificates and their registries")
     };
+    let change = change::remove_certificates(scope, &selectors, registry.as_ref(), drain);
     if dry.dry_run {
-        let (found, _) = certificates::find(scope, &selectors, registry.as_ref()).await?;
-        if found.is_empty() {
-            return Err(missing());
-        }
-        let step = |(name, certificate): &(AnchorName, Option<CaCertificate>)| {
-            let subject = certificate.as_ref().map_or(&*name.fingerprint, CaCertificate::subject);
-            (format!("- stop trusting {subject}"), restarts(registry.as_ref()))
-        };
-        let steps: Vec<_> = found.iter().map(step).collect();
-        return dry_run::steps_of(&format!("Cluster {}", cluster.record().name), &steps);
+        let plan = change.plan().await?;
+        return if plan.steps.is_empty() { Err(missing()) } else { dry_run::show(context, &plan) };
     }
-    let removal = certificates::remove(scope, &selectors, registry.as_ref(), drain).await?;
+    let removal = change.execute().await?;
     let answers = all(removal.machines.answers)?;
     if removal.named.is_empty() {
         return Err(missing());

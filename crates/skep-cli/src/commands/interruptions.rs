@@ -3,8 +3,7 @@
 use std::fmt::Write as _;
 
 use skep_cluster::{
-    Cluster, ClusterError, Home,
-    guard::{Loss, guard},
+    Cluster, ClusterError, Home, change,
     plan::{Plan, Step},
 };
 use skep_model::Events;
@@ -56,9 +55,7 @@ pub(super) async fn warn_of_removals(
     // What the guard has to say is in the plan.
     let quiet = Events::none();
     let operation = skep_context::Context::new(&quiet, &context.cancel);
-    let mut cleared = guard(&cluster, &going, Loss::Remove, true, operation).await?;
-    if let Ok(effects) = cleared.effects(cluster.record(), &context.cancel).await {
-        warn(context, &effects);
-    }
+    let removal = change::remove_machines(&cluster, &going, true, operation).await?;
+    warn(context, &removal.plan().await?.effects);
     Ok(())
 }

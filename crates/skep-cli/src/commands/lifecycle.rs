@@ -4,13 +4,10 @@ use futures_util::future::join_all;
 use skep_cluster::{
     Cluster, ClusterError, ClusterRecord, Home,
     certificates::trust::behind,
+    change,
     execute::{Doubt, Report, up as bring_up},
-    machines::{
-        dissolve::dissolve,
-        down::{Removed, down as take_down},
-        swarm_part,
-    },
-    plan::{ClusterAction, preview},
+    machines::{down::Removed, swarm_part},
+    plan::{ActionPlan, preview},
     recovery::unfinished::{Removal, removal},
     snapshots,
     spec::Certificates,
@@ -21,7 +18,7 @@ use skep_cluster::{
 };
 use skep_model::{ClusterName, MachineName, MachineState, Reason, Role};
 use skep_pki::Purpose;
-use skep_service::{Services, api::Service};
+use skep_service::Services;
 use skep_swarm::{Availability, LocalNodeState, SwarmError, quorum};
 
 use super::{
@@ -171,10 +168,16 @@ fn question(home: &Home, name: &ClusterName, args: &Down) -> Option<String> {
 }
 
 /// Removes every service, and nothing else.
-async fn remove_services(context: &Context, yes: bool) -> Result<(), Failure> {
+async fn remove_services(context: &Context, args: &Down) -> Result<(), Failure> {
     let services = Services::new(&context.manager().await?);
     let all = services.list(&context.cancel).await?;
-    if !yes && !all.is_empty() {
+    if args.dry.dry_run {
+        let mut plan = ActionPlan::default();
+        plan.steps
+            .extend(all.iter().map(|one| (format!("- remove service {}", one.spec.name), "")));
+        return dry_run::show(context, &plan);
+    }
+    if !args.yes && !all.is_empty() {
         let names: Vec<_> = all.iter().map(|service| service.spec.name.as_str()).collect();
         let whose = match &context.global.engine {
             Some(engine) => format!("the swarm of {engine}"),
@@ -194,21 +197,27 @@ async fn remove_services(context: &Context, yes: bool) -> Result<(), Failure> {
 }
 
 pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> {
-    if args.dry.dry_run {
-        return preview_down(context, args).await;
-    }
     if args.services_only {
-        return remove_services(context, args.yes).await;
+        return remove_services(context, args).await;
     }
     let home = context.home()?;
     let name = context.cluster_name(&home)?;
+    let dissolve = change::dissolve(&home, &name, context.operation());
+    let down = change::down(&home, &name, context.operation());
+    if args.dry.dry_run {
+        if !home.clusters()?.contains(&name) {
+            return print_lines([nothing_to_remove(&home, &name)]);
+        }
+        let plan = if args.keep_machines { dissolve.plan().await } else { down.plan().await };
+        return dry_run::show(context, &plan?);
+    }
     if let Some(question) = question(&home, &name, args).filter(|_| !args.yes)
         && !may_go(context, &question).await?
     {
         return Ok(());
     }
     if args.keep_machines {
-        let count = dissolve(&home, &name, context.operation()).await?;
+        let count = dissolve.execute().await?;
         let option = name_option(&name);
         context.say(&format!(
             "Removed the swarm of cluster {name}; its {count} machine{} remain{}.\nCreate a new \
@@ -218,8 +227,7 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
         ));
         return Ok(());
     }
-    let removed = take_down(&home, &name, context.operation()).await;
-    let removed = removed.map_err(|error| {
+    let removed = down.execute().await.map_err(|error| {
         let cancelled = error.is_cancelled();
         let failure = Failure::from(error);
         if cancelled {
@@ -246,26 +254,6 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
         }
     });
     Ok(())
-}
-
-/// The steps of `skep down`.
-async fn preview_down(context: &Context, args: &Down) -> Result<(), Failure> {
-    if args.services_only {
-        let services = Services::new(&context.manager().await?).list(&context.cancel).await?;
-        let step = |service: &Service| (format!("- remove service {}", service.spec.name), "");
-        return dry_run::steps_of("Swarm", &services.iter().map(step).collect::<Vec<_>>());
-    }
-    let home = context.home()?;
-    let name = context.cluster_name(&home)?;
-    if !home.clusters()?.contains(&name) {
-        return print(&format!("{}\n", nothing_to_remove(&home, &name)));
-    }
-    let cluster = Cluster::open(&home, &name)?;
-    if args.keep_machines {
-        let steps = [("- remove the swarm".to_owned(), "its services stop")];
-        return dry_run::steps_of(&format!("Cluster {name}"), &steps);
-    }
-    dry_run::cluster(&cluster, ClusterAction::Remove).await
 }
 
 /// The cluster does not exist. This may be a typo, but scripts also delete clusters that may not

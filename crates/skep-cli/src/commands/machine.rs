@@ -20,7 +20,6 @@ use skep_cluster::{
     plan::MachineAction,
 };
 
-use super::dry_run;
 use crate::{args::machine::Machine, context::Context, failure::Failure};
 
 /// Whether a command changes machines and therefore reports progress.
@@ -64,8 +63,7 @@ pub(super) async fn run(context: &Context, verb: Machine) -> Result<(), Failure>
         }
         Machine::Restart(args) => power::switch(context, &args.switch, Again, args.force).await,
         Machine::Rm { machines, force, dry, .. } if dry.dry_run => {
-            let clusters = context.clusters_of(&machines)?;
-            dry_run::machines(context, &clusters, MachineAction::Remove, force).await
+            keep::preview(context, &machines, MachineAction::Remove, force).await
         }
         Machine::Rm { machines, force, yes, .. } => keep::rm(context, &machines, force, yes).await,
         Machine::Scp(args) => remote::scp(context, &args).await,

@@ -1,16 +1,15 @@
 //! `skep node …`: the same commands as `docker node`, run from the host.
 
-pub(super) mod change;
+mod change;
 mod drain;
 
 use skep_service::Services;
-use skep_swarm::{Change, Node as SwarmNode, NodeId, NodeUpdate, Swarm, SwarmError};
+use skep_swarm::{NodeId, NodeUpdate, Selector, Swarm, SwarmError};
 
-use self::change::{Meant, change, selector};
+use self::change::{change, rm};
 use super::{
-    dry_run,
     inspect::Inspected,
-    print, print_list,
+    print_list,
     service::view::{names, print_tasks},
 };
 use crate::{
@@ -127,18 +126,7 @@ fn all_there(unknown: Vec<String>) -> Result<(), Failure> {
     if unknown.is_empty() { Ok(()) } else { Err(Failure::failed(unknown.join("\n"))) }
 }
 
-async fn rm(context: &Context, nodes: &Nodes) -> Result<(), Failure> {
-    let meant = Meant::by(context, nodes).await?;
-    meant.judge(context, Change::Remove, nodes.force)?;
-    if nodes.dry.dry_run {
-        let step = |node: &SwarmNode| (format!("- remove node {}", node.called()), "");
-        let steps: Vec<_> = meant.targets.iter().map(step).collect();
-        return dry_run::steps_of("Swarm", &steps);
-    }
-    for (place, (name, node)) in meant.names.iter().zip(&meant.targets).enumerate() {
-        let removed = meant.swarm.remove(&node.id, nodes.force, &context.cancel).await;
-        removed.map_err(|error| Failure::partly(error, place))?;
-        print(&format!("{name}\n"))?;
-    }
-    Ok(())
+fn selector(text: &str) -> Selector {
+    let Ok(selector) = text.parse();
+    selector
 }

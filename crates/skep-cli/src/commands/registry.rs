@@ -1,18 +1,14 @@
 //! `skep registry …`: the cluster's own registry.
 
-use std::{
-    collections::BTreeSet,
-    io::{self, IsTerminal as _},
-};
+use std::io::{self, IsTerminal as _};
 
 use skep_cluster::{
-    Cluster,
+    change,
     images::registry::{self, Registry, RegistryRequest},
 };
 use skep_engine::registry_auth;
 use skep_guest::registry::{Pushed, Upstream};
 use skep_model::ClusterName;
-use skep_service::Services;
 
 use super::{dry_run, machine::keep::ask, print, print_json, print_lines};
 use crate::{
@@ -35,10 +31,13 @@ pub(super) async fn run(
                 None => None,
             };
             let cluster = context.cluster()?;
+            let wanted = RegistryRequest { port, machine, upstream };
+            let change = change::create_registry(&cluster, &wanted, context.operation());
             if dry.dry_run {
-                return preview_create(&cluster, &RegistryRequest { port, machine, upstream });
+                return dry_run::show(context, &change.plan().await?);
             }
-            create(context, &cluster, RegistryRequest { port, machine, upstream }).await
+            announce(context, &cluster.record().name, &change.execute().await?);
+            Ok(())
         }
         Verb::Ls(listing) => ls(context, listing).await,
         Verb::Push { images } => {
@@ -68,24 +67,6 @@ async fn upstream(context: &Context, url: String) -> Result<Upstream, Failure> {
         registry_auth::login_with(variable.as_deref(), directory.as_deref(), host, &context.cancel);
     let login = login.await;
     Ok(Upstream { login: login.map_err(|error| Failure::of(Exit::Usage, &error))?, url })
-}
-
-/// The step of `skep registry create`.
-fn preview_create(cluster: &Cluster, wanted: &RegistryRequest) -> Result<(), Failure> {
-    let own = registry::choose(cluster.record(), wanted)?;
-    let step = (format!("+ create a registry on {}", own.machine), "");
-    let steps = cluster.record().registry.is_none().then_some(step);
-    dry_run::steps_of(&format!("Cluster {}", cluster.record().name), steps.as_slice())
-}
-
-async fn create(
-    context: &Context,
-    cluster: &Cluster,
-    wanted: RegistryRequest,
-) -> Result<(), Failure> {
-    let own = registry::create(cluster, &wanted, context.operation()).await?;
-    announce(context, &cluster.record().name, &own);
-    Ok(())
 }
 
 /// Prints how to use a new registry.
@@ -125,21 +106,9 @@ async fn ls(context: &Context, listing: Listing) -> Result<(), Failure> {
 
 async fn rm(context: &Context, force: bool, dry: DryRun) -> Result<(), Failure> {
     let cluster = context.cluster()?;
-    if let Some(own) = cluster.record().registry.as_ref().filter(|_| !force) {
-        let users = users(context, &cluster, own).await?;
-        if !users.is_empty() {
-            let users: Vec<_> = users.into_iter().collect();
-            let text = format!("services use images of the registry: {}", users.join(", "));
-            return Err(Failure::new(Exit::Preflight, text).with_fix(
-                "remove the services, or use --force; nodes without the image can then not run \
-                 their tasks",
-            ));
-        }
-    }
+    let change = change::remove_registry(&cluster, force, context.operation()).await?;
     if dry.dry_run {
-        let step = ("- remove the registry".to_owned(), "its images are deleted");
-        let steps = cluster.record().registry.is_some().then_some(step);
-        return dry_run::steps_of(&format!("Cluster {}", cluster.record().name), steps.as_slice());
+        return dry_run::show(context, &change.plan().await?);
     }
     if !force && cluster.record().registry.is_some() && io::stdin().is_terminal() {
         let images = registry::list(&cluster, &context.cancel).await?;
@@ -149,57 +118,8 @@ async fn rm(context: &Context, force: bool, dry: DryRun) -> Result<(), Failure> 
             return Ok(());
         }
     }
-    if !registry::remove(&cluster, context.operation()).await? {
+    if !change.execute().await? {
         context.say(&format!("Cluster {} has no registry.", cluster.record().name));
     }
     Ok(())
-}
-
-/// The services that use images of this registry.
-async fn users(
-    context: &Context,
-    cluster: &Cluster,
-    own: &Registry,
-) -> Result<BTreeSet<String>, Failure> {
-    let (manager, _) = cluster.manager(&context.cancel).await?;
-    let services = Services::new(&manager).list(&context.cancel).await?;
-    if services.is_empty() {
-        return Ok(BTreeSet::new());
-    }
-    let pushed = registry::list(cluster, &context.cancel).await?;
-    let images = services.into_iter().filter(|service| {
-        let image = &service.spec.task_template.container_spec.image;
-        comes_from(image, own, &pushed)
-    });
-    Ok(images.map(|service| service.spec.name).collect())
-}
-
-/// Whether a service's image, `app:1@sha256:…`, is in this registry.
-fn comes_from(image: &str, own: &Registry, pushed: &[Pushed]) -> bool {
-    let name = image.split_once('@').map_or(image, |(name, _)| name);
-    let addresses = [own.address(), format!("127.0.0.1:{}", own.port)];
-    let is_addressed = |address: &String| {
-        name.strip_prefix(address.as_str()).is_some_and(|rest| rest.starts_with('/'))
-    };
-    addresses.iter().any(is_addressed)
-        || pushed.iter().any(|pushed| {
-            pushed.name == name
-                || pushed.name.strip_suffix(":latest").is_some_and(|short| short == name)
-        })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_image_of_the_registry_is_known_by_either_name() {
-        let own = Registry { machine: "manager1".parse().unwrap(), port: 5000, upstream: None };
-        let pushed = ["app:latest", "bees/hive:2"];
-        let pushed = pushed.map(|name| Pushed { name: name.into(), digest: "sha256:a".into() });
-        let is = |image| comes_from(image, &own, &pushed);
-        assert!(is("app") && is("app:latest@sha256:a") && is("bees/hive:2"));
-        assert!(is("localhost:5000/other:1") && is("127.0.0.1:5000/app"));
-        assert!(!is("app:1") && !is("localhost:50001/app") && !is("bees/hive") && !is("nginx"));
-    }
 }

@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use skep_cluster::{
-    Cluster,
-    certificates::lifetimes::lifetimes,
-    machines::standby::{Rest, rest as let_rest, wake as wake_up},
-    plan::ClusterAction,
+    Cluster, certificates::lifetimes::lifetimes, change, machines::standby::Rest,
     state::status::states,
 };
 use skep_model::{Advice, MachineState, Reason};
@@ -27,8 +24,9 @@ const ANSWER: Duration = Duration::from_secs(10);
 pub(super) async fn rest(context: &Context, how: Rest, dry: DryRun) -> Result<(), Failure> {
     let cluster = context.cluster()?;
     let record = cluster.record();
+    let change = change::stop(&cluster, how, context.operation());
     if dry.dry_run {
-        return dry_run::cluster(&cluster, ClusterAction::Rest(how)).await;
+        return dry_run::show(context, &change.plan().await?);
     }
     let (name, option) = (&record.name, name_option(&record.name));
     // Query both now, while the machines run.
@@ -43,7 +41,7 @@ pub(super) async fn rest(context: &Context, how: Rest, dry: DryRun) -> Result<()
         let text = "the managers will need the swarm's unlock key after the next start";
         context.events.warn("", Reason::new(text, Advice::NoteUnlockKey));
     }
-    let_rest(&cluster, how, context.operation()).await?;
+    change.execute().await?;
     let (did, next) = match how {
         Rest::Stopped => ("stopped", "Start it again:     skep start"),
         Rest::Suspended => ("suspended", "Resume it:          skep resume"),
@@ -82,12 +80,13 @@ async fn needs_key(context: &Context, cluster: &Cluster) -> bool {
 
 pub(super) async fn wake(context: &Context, args: &Wake) -> Result<(), Failure> {
     let cluster = context.cluster()?;
+    let change = change::start(&cluster, context.operation().within(args.timeout));
     if args.dry.dry_run {
-        return dry_run::cluster(&cluster, ClusterAction::Start).await;
+        return dry_run::show(context, &change.plan().await?);
     }
     let record = cluster.record();
     let option = name_option(&record.name);
-    let rested = wake_up(&cluster, context.operation().within(args.timeout)).await?;
+    let rested = change.execute().await?;
     let machines = record.machines.len();
     let did = if rested { "is running again" } else { "is running already" };
     context.say(&format!(

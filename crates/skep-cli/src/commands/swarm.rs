@@ -10,6 +10,7 @@ use secrecy::ExposeSecret as _;
 use serde_json::json;
 use skep_cluster::{
     Cluster, ClusterError, MachineRecord,
+    change::enforce,
     state::survey::{remember, survey},
 };
 use skep_model::Role;
@@ -18,7 +19,7 @@ use skep_swarm::{
     quorum::judge,
 };
 
-use super::{joining, node::change::enforce, print, print_json_with};
+use super::{joining, print, print_json_with};
 use crate::{
     args::{
         Format,
@@ -193,7 +194,7 @@ async fn leave(context: &Context, names: &[String], force: bool) -> Result<(), F
         let is_here = |machine: &MachineRecord| swarm.machines.contains(&machine.name);
         let leaving = members.iter().filter(|(machine, ..)| is_here(machine));
         let targets: Vec<_> = leaving.filter_map(|(_, _, local)| local.node.clone()).collect();
-        enforce(context, judge(nodes, Change::Leave, &targets), force)?;
+        enforce(judge(nodes, Change::Leave, &targets), force, &context.events)?;
     }
     let mut changed = 0;
     for (machine, member, _) in members {

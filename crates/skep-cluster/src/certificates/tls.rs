@@ -14,17 +14,18 @@ use crate::{Cluster, ClusterError, MachineRecord, certificates::machine as ca_ce
 /// Where a machine's engine reads its TLS files; see `docs/guest-os.md`.
 pub(crate) const TLS_FILES: &str = "/var/lib/skep/seed/tls";
 
-/// Returns whether the certificate of a machine's engine should be replaced.
-async fn server_is_due(
+/// Returns whether the certificate of a machine's engine should be replaced, and whether the engine must restart.
+async fn check(
     cluster: &Cluster,
     machine: &MachineRecord,
     guest: &Guest,
     cancel: &CancellationToken,
-) -> Result<bool, ClusterError> {
+) -> Result<(bool, bool), ClusterError> {
     let names = server_names(cluster, machine)?;
-    let held = guest.read_file(&format!("{TLS_FILES}/server-cert.pem"), cancel).await?;
+    let path = format!("{TLS_FILES}/server-cert.pem");
+    let (held, restart) = certificate::of_engine(guest, &path, cancel).await?;
     let now = cluster.home().settings().now;
-    Ok(needs_renewal(&String::from_utf8_lossy(&held), &names, now))
+    Ok((needs_renewal(&held, &names, now), restart))
 }
 
 /// Returns whether the engine of a running machine needs a new certificate, or a restart to read new CA certificates.
@@ -38,9 +39,7 @@ pub(crate) async fn is_due(
         return false;
     }
     let Ok(guest) = cluster.guest(machine, cancel).await else { return false };
-    let server = server_is_due(cluster, machine, &guest, cancel);
-    let (server, authorities) = tokio::join!(server, certificate::restart_due(&guest, cancel));
-    server.unwrap_or_default() || authorities.unwrap_or_default()
+    check(cluster, machine, &guest, cancel).await.is_ok_and(|(renew, restart)| renew || restart)
 }
 
 /// Gives a machine's engine a new certificate. The caller must restart the engine, which is due until then.
@@ -108,7 +107,7 @@ pub(crate) async fn update(
 ) -> Result<bool, ClusterError> {
     let Context { events, cancel, .. } = context;
     let mut due = ca_certificates::install(cluster, machine, guest, context).await?;
-    if server_is_due(cluster, machine, guest, cancel).await? || renew {
+    if renew || check(cluster, machine, guest, cancel).await?.0 {
         let step = events.step(&machine.name, "renewing the engine's certificate");
         step.end_with(renew_server(cluster, machine, authority, guest, cancel).await)?;
         due = true;

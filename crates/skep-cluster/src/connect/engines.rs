@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use skep_engine::Engine;
 use skep_model::Role;
 use skep_swarm::{LocalNodeState, LocalState, Swarm};
 use tokio_util::sync::CancellationToken;
@@ -35,21 +34,26 @@ pub async fn current_role(
     cancel: &CancellationToken,
 ) -> Result<Option<Role>, ClusterError> {
     let engine = cluster.engine(machine, cancel).await?;
-    let (state, is_manager) = match engine.swarm_status() {
-        Some("active/manager") => (LocalNodeState::Active, true),
-        Some("active/worker") => (LocalNodeState::Active, false),
-        Some("inactive") => (LocalNodeState::Inactive, false),
-        // For this request, the engine starts several programs.
+    Ok(match engine.swarm_status() {
+        Some("active/manager") => Some(Role::Manager),
+        Some("active/worker") => Some(Role::Worker),
+        Some("inactive") => None,
         _ => {
-            Swarm::new(&engine).local(cancel).await.map(|local| (local.state, local.is_manager))?
+            // For this request, the engine starts several programs.
+            let local = Swarm::new(&engine).local(cancel).await?;
+            role_in(&local).or(machine.role.filter(|_| local.state != LocalNodeState::Inactive))
         }
-    };
-    Ok(match state {
-        LocalNodeState::Inactive => None,
-        LocalNodeState::Active if !is_manager => Some(Role::Worker),
-        LocalNodeState::Active | LocalNodeState::Locked => Some(Role::Manager),
-        LocalNodeState::Pending | LocalNodeState::Error => machine.role,
     })
+}
+
+/// Returns the role that an engine reports; `None` if it is in no swarm, or has not reconnected yet.
+pub fn role_in(local: &LocalState) -> Option<Role> {
+    match local.state {
+        LocalNodeState::Locked => Some(Role::Manager),
+        LocalNodeState::Active if local.is_manager => Some(Role::Manager),
+        LocalNodeState::Active => Some(Role::Worker),
+        LocalNodeState::Inactive | LocalNodeState::Pending | LocalNodeState::Error => None,
+    }
 }
 
 /// Returns the release of a machine's engine, or an error after 5 s.
@@ -64,12 +68,8 @@ pub async fn engine_release(
 ) -> Result<String, ClusterError> {
     let machine = cluster.machine(machine)?;
     let asked = async {
-        if machine.system().has_login() {
-            let socket = cluster.access(machine)?.engine;
-            // The socket that an earlier command has forwarded. Without one, this fails at once.
-            if let Ok(engine) = Engine::connect(&socket, RELEASE, cancel).await {
-                return Ok(engine.release().to_owned());
-            }
+        if let Some(engine) = cluster.forwarded_engine(machine, cancel).await {
+            return Ok(engine.release().to_owned());
         }
         let endpoint = super::environment::engine_endpoint(cluster, machine)?;
         Ok(skep_engine::tcp::release(&endpoint, RELEASE, cancel).await?)

@@ -13,7 +13,7 @@ use std::{
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use skep_context::{Polled, poll_until};
-use skep_engine::{Engine, EngineError};
+use skep_engine::Engine;
 use skep_guest::{Access, Guest};
 use skep_machine::{DriverOptions, Login, MachineId, Reach, System, first_sight};
 use skep_model::{ClusterName, MachineName, Role};
@@ -218,18 +218,28 @@ impl Cluster {
         machine: &MachineRecord,
         cancel: &CancellationToken,
     ) -> Result<Engine, ClusterError> {
-        let access = self.access(machine)?;
-        let engine = match Engine::connect(&access.engine, GREETING, cancel).await {
-            Ok(engine) => engine,
-            Err(EngineError::Cancelled { .. }) => return Err(ClusterError::Cancelled),
+        let engine = match self.forwarded_engine(machine, cancel).await {
+            Some(engine) => engine,
+            None if cancel.is_cancelled() => return Err(ClusterError::Cancelled),
             // There is no master, or its machine no longer exists: log in to the machine again.
-            Err(_) => {
+            None => {
                 let guest = self.guest(machine, cancel).await?;
                 let socket = guest.engine_socket(cancel).await?;
                 Engine::connect(socket, GREETING, cancel).await?
             }
         };
         Ok(hostnames::corrected(&engine, &self.record))
+    }
+
+    /// Connects through the socket that an earlier login has forwarded, which needs no keys.
+    pub(super) async fn forwarded_engine(
+        &self,
+        machine: &MachineRecord,
+        cancel: &CancellationToken,
+    ) -> Option<Engine> {
+        let socket =
+            machine.system().has_login().then(|| self.login(machine).access(None).engine)?;
+        Engine::connect(&socket, GREETING, cancel).await.ok()
     }
 
     /// Returns the engine of a manager that can be queried about the swarm, and its machine. Tries the managers on

@@ -100,10 +100,7 @@ pub(super) async fn bring(
     let dropped = before.machines.iter().filter(|one| record.machine(one.name.as_str()).is_none());
     let dropped: Vec<NodeId> = dropped.filter_map(|machine| machine.node.clone()).collect();
     let (cluster, driver) = (Cluster::new(home, record), driver.as_ref());
-    let template = match driver.disks(name).await?.is_empty() {
-        true => SwarmTemplate::select(&cluster, spec, driver, work).await?,
-        false => None,
-    };
+    let template = SwarmTemplate::select(&cluster, spec, driver, work).await?;
     let assembly = Assembly { spec, driver, dropped: &dropped, work };
     let report = match &template {
         None => assemble(&cluster, None, assembly).await?,
@@ -248,7 +245,8 @@ async fn assemble(
         failures.extend(answer.result.err().map(|error| MachineFailure { machine, error }));
     }
     let ready = membership.until_ready(&failures, dropped, context.timeout);
-    match membership.entry_machine().and_then(|name| cluster.record().machine(name.as_str())) {
+    let (manager, engine) = membership.manager().unzip();
+    match manager.and_then(|name| cluster.record().machine(name.as_str())) {
         None => ready.await?,
         // The queried manager may be switched off in the meantime.
         Some(asked) => match provisioner.waiter(asked).while_it_runs(ready).await {
@@ -261,7 +259,7 @@ async fn assemble(
     }
     if failures.is_empty() {
         endpoints(cluster, &machines, cancel).await;
-        clone_secrets::renew_secrets(cluster, membership.manager(), context).await?;
+        clone_secrets::renew_secrets(cluster, engine, context).await?;
         let with = |wanted: fn(Option<&MachineState>) -> bool| {
             let names = machines.iter().map(|machine| &machine.name);
             names.filter(|name| wanted(states.get(*name))).cloned().collect()

@@ -213,18 +213,10 @@ impl<'a> Membership<'a> {
         }
     }
 
-    /// Returns the machine whose engine is queried about the swarm, once there is one.
-    pub(super) fn entry_machine(&self) -> Option<MachineName> {
+    /// Returns the manager that is queried about the swarm, once there is one.
+    pub(super) fn manager(&self) -> Option<(MachineName, Engine)> {
         match &*self.standing.borrow() {
-            Standing::Ready(entry) => Some(entry.machine.clone()),
-            Standing::Open | Standing::Refused(_) => None,
-        }
-    }
-
-    /// Returns that machine's engine.
-    pub(super) fn manager(&self) -> Option<Engine> {
-        match &*self.standing.borrow() {
-            Standing::Ready(entry) => Some(entry.engine.clone()),
+            Standing::Ready(entry) => Some((entry.machine.clone(), entry.engine.clone())),
             Standing::Open | Standing::Refused(_) => None,
         }
     }

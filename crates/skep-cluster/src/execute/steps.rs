@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use skep_context::Context;
-use skep_model::{Advice, MachineName, Reason, Role};
+use skep_model::{Advice, MachineName, Reason};
 use skep_service::converge::Shortfall;
-use skep_swarm::{Change, Judgement, Node, NodeUpdate, Swarm, SwarmUpdate, quorum::judge};
+use skep_swarm::{NodeUpdate, Swarm, SwarmUpdate};
 
 use super::{guests, services};
 use crate::{
     Cluster, ClusterError, ClusterSpec,
+    change::{self, SelectedNodes},
     connect::answers::{Scope, all},
-    guard::{Loss, guard},
-    images::{self, registry},
-    machines::{configure, provision, remove},
-    planner::{Plan, Step},
+    images,
+    machines::configure,
+    planner::{MachineAction, Plan, Step},
     state::{stale_nodes::leftovers, survey},
 };
 
@@ -33,7 +33,7 @@ pub(super) async fn inside(
     });
     if !due.is_empty() && !is_renewed {
         let due: Vec<_> = due.iter().map(ToString::to_string).collect();
-        provision(cluster, &due, false, context).await?;
+        change::machines(cluster, &due, MachineAction::Provision, false, context).execute().await?;
     }
     let scripts = plan.machines(|step| match step {
         Step::Run { machine, .. } => Some(machine),
@@ -65,7 +65,7 @@ pub(super) async fn outside(
     let (mut deployed, mut demoted, mut going) = (Vec::new(), Vec::new(), Vec::new());
     for step in &plan.steps {
         match step {
-            Step::Promote { machine } => doing.role(machine, Role::Manager).await?,
+            Step::Promote { machine } => doing.node(machine, NodeUpdate::promote()).await?,
             Step::Demote { machine } => demoted.push(machine),
             Step::Resize { machine, to, .. } => {
                 Box::pin(guests::resize(cluster, machine, *to, context)).await?;
@@ -85,9 +85,12 @@ pub(super) async fn outside(
                 doing.settings().await?;
             }
             Step::MakeRegistry => {
-                drop(registry::create(cluster, &Default::default(), context).await?);
+                change::create_registry(cluster, &Default::default(), context).execute().await?;
             }
-            Step::RemoveRegistry => drop(registry::remove(cluster, context).await?),
+            Step::RemoveRegistry => {
+                // Forced, because the plan was confirmed, and may remove its services later.
+                change::remove_registry(cluster, true, context).await?.execute().await?;
+            }
             Step::Image { .. } if !loads => {
                 loads = true;
                 doing.images().await?;
@@ -101,19 +104,20 @@ pub(super) async fn outside(
             Step::RemoveStack { stack } => {
                 services::remove_stack(cluster, stack, context).await?;
             }
-            Step::Remove { machine, .. } => going.push(machine.clone()),
+            Step::Remove { machine, .. } => going.push(machine.to_string()),
             _ => {}
         }
     }
     let broken = services::settle(deployed, context).await?;
     if broken.is_empty() {
         for machine in demoted {
-            doing.role(machine, Role::Worker).await?;
+            doing.node(machine, NodeUpdate::demote()).await?;
         }
         if !going.is_empty() {
             let cluster = Cluster::open(cluster.home(), &cluster.record().name)?;
-            let cleared = guard(&cluster, &going, Loss::Remove, false, context).await?;
-            Box::pin(remove(&cluster, &cleared, false, context)).await?;
+            change::machines(&cluster, &going, MachineAction::Remove, false, context)
+                .execute()
+                .await?;
         }
     }
     Ok(broken)
@@ -127,52 +131,25 @@ struct Doing<'a> {
 }
 
 impl Doing<'_> {
-    /// Returns a manager, a machine's node, and all nodes.
-    async fn find(&self, machine: &MachineName) -> Result<(Swarm, Node, Vec<Node>), ClusterError> {
-        let (swarm, nodes) = self.cluster.settled_nodes(self.context.cancel).await?;
-        let own = self.cluster.machine(machine.as_str())?.node.as_ref();
-        let node = nodes.iter().find(|node| Some(&node.id) == own);
-        let node = node.or_else(|| nodes.iter().find(|node| node.hostname == machine.as_str()));
-        let node = node.cloned().ok_or_else(|| {
-            let reason = format!("{machine} is no longer a node of the swarm").into();
-            ClusterError::Request { reason }
-        })?;
-        Ok((swarm, node, nodes))
-    }
-
     async fn node(&self, machine: &MachineName, update: NodeUpdate) -> Result<(), ClusterError> {
-        let step = self.context.events.step(machine, "updating the node");
-        let changed = async {
-            let (swarm, node, _) = self.find(machine).await?;
-            swarm.update(&node.id, &update, self.context.cancel).await?;
-            Ok::<_, ClusterError>(())
+        let Self { cluster, context, .. } = *self;
+        let (selected, node) =
+            SelectedNodes::of_machine(cluster, machine.as_str(), context).await?;
+        let changes = selected.update(&update, false, context)?;
+        let step = match update.role {
+            Some(role) => context.events.step(machine, format!("changing its role to {role}")),
+            None => context.events.step(machine, "updating the node"),
         };
-        step.end_with(changed.await)
-    }
-
-    async fn role(&self, machine: &MachineName, role: Role) -> Result<(), ClusterError> {
-        let (cancel, events) = (self.context.cancel, self.context.events);
-        let (swarm, node, nodes) = self.find(machine).await?;
-        let (update, change) = match role {
-            Role::Manager => (NodeUpdate::promote(), Change::Promote),
-            Role::Worker => (NodeUpdate::demote(), Change::Demote),
-        };
-        match judge(&nodes, change, std::slice::from_ref(&node.id)) {
-            Judgement::Fine => {}
-            Judgement::Warn { text } => events.warn(machine, text),
-            Judgement::Refuse { text, .. } => {
-                return Err(ClusterError::Guarded { reason: text.into(), fix: "".into() });
-            }
-        }
-        let step = events.step(machine, format!("changing its role to {role}"));
         let changed = async {
-            if role == Role::Manager {
-                self.cluster.until_demoted(std::slice::from_ref(&node), cancel).await;
+            for change in changes {
+                change.execute().await?;
             }
-            swarm.update(&node.id, &update, cancel).await?;
-            swarm.until_role_settled(&node.id, cancel).await?;
-            // The next step reads from the record which machines are managers.
-            survey::remember(self.cluster, cancel).await
+            if update.role.is_some() {
+                selected.swarm().until_role_settled(&node, context.cancel).await?;
+                // The next step reads from the record which machines are managers.
+                survey::remember(cluster, context.cancel).await?;
+            }
+            Ok(())
         };
         step.end_with(changed.await)
     }
@@ -188,8 +165,9 @@ impl Doing<'_> {
             }
             return Ok(());
         }
-        let (swarm, own, _) = self.find(machine).await?;
-        self.cluster.replace_former_nodes(&swarm, machine, &own.id, self.context).await
+        let (selected, own) =
+            SelectedNodes::of_machine(self.cluster, machine.as_str(), self.context).await?;
+        self.cluster.replace_former_nodes(selected.swarm(), machine, &own, self.context).await
     }
 
     async fn settings(&self) -> Result<(), ClusterError> {

@@ -63,7 +63,11 @@ impl<'a> SwarmTemplate<'a> {
         let Some(templates) = driver.swarm_templates() else { return Ok(None) };
         let is_new = |machine: &MachineRecord| machine.role.is_some() && machine.node.is_none();
         let count = record.machines.len();
-        if count < SMALLEST || record.registry.is_some() || !record.machines.iter().all(is_new) {
+        if count < SMALLEST
+            || record.registry.is_some()
+            || !record.machines.iter().all(is_new)
+            || !driver.disks(&record.name).await?.is_empty()
+        {
             return Ok(None);
         }
         let (authority, mut sources) = (home.authority()?, Vec::new());

@@ -54,17 +54,8 @@ pub async fn create(
 ) -> Result<Cluster, ClusterError> {
     let Context { events, cancel, .. } = context;
     half_made::keep_used(home, &machine.name, context).await?;
-    check_name(home, &machine.name)?;
-    // The drivers that `auto` selects run skep's own guest.
-    let system = machine.driver.as_ref().map_or(System::Skep, |one| one.features().system);
-    if system == System::Skep {
-        engine_options::daemon_json(&machine.engine)?;
-    }
-    if system.has_login() {
-        engine_options::check(&machine.engine)?;
-    }
     // Read once, before anything changes: the key that was checked is the key that is stored.
-    let entry = first_login(&machine, cancel).await?;
+    let entry = validate(home, &machine, cancel).await?;
     on_stage(Stage::Looking);
     let (name, asked) = Box::pin(look(home, &machine, context)).await?;
     on_stage(Stage::Making);
@@ -105,7 +96,7 @@ pub async fn create(
             allowed,
             context,
         };
-        if !system.has_login() {
+        if !own.system().has_login() {
             return provisioner.create(&own).await;
         }
         provisioner.make(&own, MachineState::Absent).await?;
@@ -231,9 +222,27 @@ pub async fn can_take(
     machine: &NewMachine,
     context: Context<'_>,
 ) -> Result<(ClusterName, DriverKind), ClusterError> {
-    first_login(machine, context.cancel).await?;
+    validate(home, machine, context.cancel).await?;
     let (cluster, options) = Box::pin(look(home, machine, context)).await?;
     Ok((cluster, options.kind()))
+}
+
+/// Checks a machine's name, engine options and key.
+async fn validate(
+    home: &Home,
+    machine: &NewMachine,
+    cancel: &CancellationToken,
+) -> Result<FirstLogin, ClusterError> {
+    check_name(home, &machine.name)?;
+    // The drivers that `auto` selects run skep's own guest.
+    let system = machine.driver.as_ref().map_or(System::Skep, |one| one.features().system);
+    if system == System::Skep {
+        engine_options::daemon_json(&machine.engine)?;
+    }
+    if system.has_login() {
+        engine_options::check(&machine.engine)?;
+    }
+    first_login(machine, cancel).await
 }
 
 /// The first login to a machine, which does not have skep's key yet.

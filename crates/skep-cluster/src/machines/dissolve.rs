@@ -29,13 +29,7 @@ pub async fn dissolve(
     let cluster = Cluster::open(home, name)?;
     let record = cluster.record();
     let _machines = locks::machines(home, name, record.machines.iter().map(|one| &one.name))?;
-    let found = survey(&cluster, context.cancel).await?;
-    found.only_one_swarm(record)?;
-    refuse(record.machines.as_slice(), &found)?;
-    if found.swarms.iter().any(|swarm| !swarm.has_own_managers(&record.addresses())) {
-        let text = format!("the swarm has managers outside cluster {name}");
-        return Err(ClusterError::Request { reason: text.into() });
-    }
+    let found = check(&cluster, context).await?;
     let is_node =
         |one: &&MachineRecord| found.local(&one.name).is_some_and(|local| local.node.is_some());
     let is_manager =
@@ -60,6 +54,19 @@ pub async fn dissolve(
         record.machines.iter_mut().for_each(|machine| machine.node = None);
     })?;
     Ok(record.machines.len())
+}
+
+/// Queries the engines, and refuses as [`dissolve`] does.
+pub(crate) async fn check(cluster: &Cluster, context: Context<'_>) -> Result<Survey, ClusterError> {
+    let (record, name) = (cluster.record(), &cluster.record().name);
+    let found = survey(cluster, context.cancel).await?;
+    found.only_one_swarm(record)?;
+    refuse(record.machines.as_slice(), &found)?;
+    if found.swarms.iter().any(|swarm| !swarm.has_own_managers(&record.addresses())) {
+        let text = format!("the swarm has managers outside cluster {name}");
+        return Err(ClusterError::Request { reason: text.into() });
+    }
+    Ok(found)
 }
 
 /// Returns an error if a machine that was a node cannot be queried.

@@ -1,12 +1,13 @@
 //! Plans of commands that name an action instead of a desired state, such as a restart.
 
 use skep_context::Context;
-use skep_model::{MachineName, MachineState};
+use skep_model::{ClusterName, MachineName, MachineState};
 use skep_service::drain::DrainPlan;
 
+use super::step::{DELETES_DISK, MOVES_TASKS};
 use crate::{
     Cluster, ClusterError, MachineRecord,
-    guard::{Loss, guard},
+    guard::{Cleared, Loss, guard},
     machines::{
         power::Power,
         standby::{Rest, can_rest},
@@ -14,7 +15,7 @@ use crate::{
     state::status::states,
 };
 
-/// An action on existing machines. [`execute::act`](crate::execute::act) runs it.
+/// An action on existing machines. [`change::machines`](crate::change::machines()) runs it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MachineAction {
@@ -37,14 +38,39 @@ pub enum ClusterAction {
     Remove,
 }
 
-/// The steps of an action.
-#[derive(Debug, Default)]
+/// The steps of a [`Change`](crate::change::Change).
+#[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct ActionPlan {
-    /// One for each machine that the action changes: `~ stop worker1`, and its consequence, if any.
+    /// `None` for changes of nodes, which work with any swarm.
+    pub cluster: Option<ClusterName>,
+    /// Each step, such as `~ stop worker1`, and its consequence, if any.
     pub steps: Vec<(String, &'static str)>,
     /// The services that lose tasks.
     pub effects: DrainPlan,
+}
+
+impl ActionPlan {
+    pub(crate) fn of(
+        cluster: &ClusterName,
+        steps: impl IntoIterator<Item = (String, &'static str)>,
+    ) -> Self {
+        Self { cluster: Some(cluster.clone()), steps: Vec::from_iter(steps), ..Self::default() }
+    }
+
+    /// Queries no driver, because a forced removal also works without one.
+    pub(crate) async fn of_removal(
+        cluster: &Cluster,
+        cleared: &mut Cleared,
+        context: Context<'_>,
+    ) -> Self {
+        let record = cluster.record();
+        // A swarm that cannot list its tasks does not prevent the removal.
+        let effects = cleared.effects(record, context.cancel).await.unwrap_or_default();
+        let is_last = cleared.machines.len() == record.machines.len();
+        let step = |name| MachineAction::Remove.step(name, MachineState::Absent, is_last);
+        Self { effects, ..Self::of(&record.name, cleared.machines.iter().filter_map(step)) }
+    }
 }
 
 impl MachineAction {
@@ -69,6 +95,9 @@ impl MachineAction {
         context: Context<'_>,
     ) -> Result<ActionPlan, ClusterError> {
         let names = cluster.machine_names(names)?;
+        if self.loss() == Some(Loss::Stop) {
+            can_stop(cluster)?;
+        }
         let mut effects = DrainPlan::default();
         if let Some(loss) = self.loss() {
             let mut cleared = guard(cluster, &names, loss, force, context).await?;
@@ -81,10 +110,8 @@ impl MachineAction {
         let step = |(machine, state): (MachineRecord, _)| {
             self.step(&machine.name, state, is_last).filter(|_| names.contains(&machine.name))
         };
-        Ok(ActionPlan {
-            steps: states(cluster).await?.into_iter().filter_map(step).collect(),
-            effects,
-        })
+        let steps = states(cluster).await?.into_iter().filter_map(step);
+        Ok(ActionPlan { effects, ..ActionPlan::of(&cluster.record().name, steps) })
     }
 
     /// Returns the step for a machine, unless its state makes it unnecessary. With `is_last`, no node remains for tasks.
@@ -98,10 +125,7 @@ impl MachineAction {
         let runs = state == MachineState::Running;
         let (stopped, removed) = match is_last {
             true => ("its services stop", "its disk is deleted"),
-            false => (
-                "its tasks move to other nodes",
-                "its tasks move to other nodes, then its disk is deleted",
-            ),
+            false => (MOVES_TASKS, DELETES_DISK),
         };
         Some(match self {
             Self::Power(Power::On) if runs => return None,
@@ -120,6 +144,13 @@ impl MachineAction {
     }
 }
 
+fn can_stop(cluster: &Cluster) -> Result<(), ClusterError> {
+    if cluster.record().driver.features().makes_machines {
+        return Ok(());
+    }
+    Err(ClusterError::Guarded { reason: "existing hosts cannot be stopped".into(), fix: "".into() })
+}
+
 impl ClusterAction {
     /// Returns the plan for a cluster. Changes nothing.
     ///
@@ -128,6 +159,7 @@ impl ClusterAction {
     pub async fn plan(self, cluster: &Cluster) -> Result<ActionPlan, ClusterError> {
         if let Self::Rest(how) = self {
             can_rest(cluster.record(), how)?;
+            can_stop(cluster)?;
         }
         let step = |(MachineRecord { name, .. }, state)| match self {
             Self::Start => MachineAction::Power(Power::On).step(&name, state, true),
@@ -137,8 +169,10 @@ impl ClusterAction {
             }
             Self::Remove => MachineAction::Remove.step(&name, state, true),
         };
-        let steps = states(cluster).await?.into_iter().filter_map(step).collect();
-        Ok(ActionPlan { steps, ..ActionPlan::default() })
+        Ok(ActionPlan::of(
+            &cluster.record().name,
+            states(cluster).await?.into_iter().filter_map(step),
+        ))
     }
 }
 

@@ -11,6 +11,13 @@ use skep_model::{MachineName, Port, Role, Size};
 
 use crate::{spec::file::Availability, state::swarms::list};
 
+// Consequences that single changes share with steps.
+pub(crate) const RESTARTS_ENGINES: &str =
+    "restarts the engines in groups, so that services stay available";
+pub(crate) const MOVES_TASKS: &str = "its tasks move to other nodes";
+pub(crate) const MOVES_CONSTRAINED: &str = "tasks whose constraints no longer match move";
+pub(super) const DELETES_DISK: &str = "its tasks move to other nodes, then its disk is deleted";
+
 /// A change of a cluster.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "step", rename_all = "kebab-case")]
@@ -166,23 +173,20 @@ impl Step {
             Self::Trust { .. }
             | Self::Distrust { .. }
             | Self::Renew { .. }
-            | Self::Configure { .. } => {
-                "restarts the engines in groups, so that services stay \
-                                         available"
-            }
+            | Self::Configure { .. } => RESTARTS_ENGINES,
             Self::Resize { driver: Some(DriverKind::Container), .. } => "in place",
             Self::Resize { .. } => {
                 "restarts the machine; its tasks move first if other nodes can take them"
             }
-            Self::Availability { to: Availability::Drain, .. } => "its tasks move to other nodes",
-            Self::Labels { .. } => "tasks whose constraints no longer match move",
+            Self::Availability { to: Availability::Drain, .. } => MOVES_TASKS,
+            Self::Labels { .. } => MOVES_CONSTRAINED,
             Self::Stack { .. } if self.cost() == Cost::Tasks => {
                 "replaces tasks with a rolling update"
             }
             Self::NewSwarm => "all tasks of the old swarm stop",
             Self::RemoveRegistry => "its images are deleted",
             Self::RemoveStack { .. } => "its services stop",
-            Self::Remove { .. } => "its tasks move to other nodes, then its disk is deleted",
+            Self::Remove { .. } => DELETES_DISK,
             _ => "",
         }
     }

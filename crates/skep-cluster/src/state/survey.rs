@@ -17,8 +17,8 @@ use skep_swarm::{LocalNodeState, LocalState, Node, NodeId, Quorum, Swarm, quorum
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-pub use crate::state::swarms::Found;
 use crate::{Cluster, ClusterError, ClusterRecord, Home, MachineRecord, state::swarms::Doubt};
+pub use crate::{connect::engines::role_in, state::swarms::Found};
 
 /// The time limit for one engine. An emulated machine on a busy host takes seconds.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -137,16 +137,6 @@ pub(crate) async fn survey_with(
         swarm.managers.retain(|name| !demoted.contains(name));
     }
     Ok(survey)
-}
-
-/// Returns the role that an engine reports; `None` if it is in no swarm, or has not reconnected yet.
-pub fn role_in(local: &LocalState) -> Option<Role> {
-    match local.state {
-        LocalNodeState::Locked => Some(Role::Manager),
-        LocalNodeState::Active if local.is_manager => Some(Role::Manager),
-        LocalNodeState::Active => Some(Role::Worker),
-        LocalNodeState::Inactive | LocalNodeState::Pending | LocalNodeState::Error => None,
-    }
 }
 
 async fn ask(

@@ -1,17 +1,13 @@
 //! Random histories of a cluster: commands of its user, faults of its host, and kills of skep.
 
-use std::{fmt, future::poll_fn, pin::pin, task::Poll, time::Duration};
+use std::{cell::Cell, fmt, future::poll_fn, pin::pin, task::Poll, time::Duration};
 
 use skep_cluster::{
     Cluster, ClusterError, ClusterSpec,
-    execute::{Doubt, act, apply, up},
+    change::{self, SelectedNodes},
+    execute::{Doubt, apply, up},
     file::Node,
-    machines::{
-        NewMachine, create,
-        down::down,
-        power::Power,
-        standby::{Rest, rest, wake},
-    },
+    machines::{NewMachine, down::down, power::Power, standby::Rest},
     plan::{MachineAction, plan},
     spec::{Conflict, Nodes},
     state::status::status,
@@ -59,6 +55,11 @@ pub(crate) enum Command {
     Start,
     /// `machine create`, as scripts for docker-machine do.
     Create,
+    /// `node promote`, `demote`, `drain`, and `rm` for [`Change::Leave`].
+    Node {
+        machine: usize,
+        change: Change,
+    },
     /// A command of the docker CLI, without skep.
     Docker {
         machine: usize,
@@ -66,13 +67,26 @@ pub(crate) enum Command {
     },
 }
 
-/// Changes that users make with the docker CLI.
+/// Changes of a node.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Change {
     Promote,
     Demote,
     Drain,
     Leave,
+}
+
+impl Change {
+    const ALL: [Self; 4] = [Self::Promote, Self::Demote, Self::Drain, Self::Leave];
+
+    fn update(self) -> Option<NodeUpdate> {
+        match self {
+            Self::Promote => Some(NodeUpdate::promote()),
+            Self::Demote => Some(NodeUpdate::demote()),
+            Self::Drain => Some(NodeUpdate::drain()),
+            Self::Leave => None,
+        }
+    }
 }
 
 /// A fault before or during a command.
@@ -127,7 +141,7 @@ pub(crate) fn history(random: &mut Random) -> Vec<Event> {
 fn event(random: &mut Random) -> Event {
     let (managers, workers) = (1 + random.below(3), random.below(3));
     let (machine, force) = (random.below(5), random.one_in(4));
-    let command = match random.below(15) {
+    let command = match random.below(17) {
         0..4 => Command::Up { managers, workers },
         4..6 => Command::Apply { managers, workers },
         6 => Command::Down,
@@ -135,10 +149,8 @@ fn event(random: &mut Random) -> Event {
         9 => Command::Stop,
         10 => Command::Start,
         11 => Command::Create,
-        12 | 13 => {
-            let all = [Change::Promote, Change::Demote, Change::Drain, Change::Leave];
-            Command::Docker { machine, change: all[random.below(4)] }
-        }
+        12 | 13 => Command::Docker { machine, change: Change::ALL[random.below(4)] },
+        14 | 15 => Command::Node { machine, change: Change::ALL[random.below(4)] },
         _ => {
             let power = [Power::On, Power::Off, Power::Cut, Power::Again][random.below(4)];
             Command::Power { machine, power, force }
@@ -162,7 +174,12 @@ fn event(random: &mut Random) -> Event {
 /// must be empty, and `down` must leave nothing.
 pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<(), String> {
     let bench = Bench::new().await;
-    let player = Player { bench: &bench, name: "demo".parse().unwrap(), is_loud };
+    let player = Player {
+        bench: &bench,
+        name: "demo".parse().unwrap(),
+        is_loud,
+        wrong_plan: Cell::default(),
+    };
     // The next command completes an interrupted removal, and `up` may then replace the swarm.
     let mut is_abandoned = false;
     for event in history {
@@ -170,6 +187,9 @@ pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<(), String>
         let before = bench.world.managers();
         let ended = player.event(event).await;
         player.say(&format!("## ended: {ended:?}"));
+        if let Some(text) = player.wrong_plan.take() {
+            return Err(format!("the plan of {event} {text}"));
+        }
         let after = bench.world.managers();
         let is_lost =
             before.iter().zip(&after).any(|(was, is)| has_quorum(*was) && !has_quorum(*is));
@@ -196,7 +216,11 @@ impl Event {
             Command::Down | Command::Stop => true,
             Command::Remove { force, .. } | Command::Power { force, .. } => force,
             Command::Docker { change, .. } => change == Change::Leave,
-            Command::Up { .. } | Command::Apply { .. } | Command::Start | Command::Create => false,
+            Command::Up { .. }
+            | Command::Apply { .. }
+            | Command::Start
+            | Command::Create
+            | Command::Node { .. } => false,
         };
         // A machine stays off if its restart is interrupted.
         let is_off = matches!(self.command, Command::Power { power: Power::Again, .. })
@@ -211,6 +235,8 @@ struct Player<'a> {
     bench: &'a Bench,
     name: ClusterName,
     is_loud: bool,
+    /// How a plan has differed from its execution.
+    wrong_plan: Cell<Option<String>>,
 }
 
 impl Player<'_> {
@@ -260,7 +286,7 @@ impl Player<'_> {
             Some(Fault::Kill(steps)) => steps,
             _ => usize::MAX,
         };
-        let command = self.run(&event.command, &cancel);
+        let command = self.run(event, &cancel);
         let ended = {
             let mut command = pin!(command);
             let killed = poll_fn(|context| {
@@ -290,10 +316,10 @@ impl Player<'_> {
         ended
     }
 
-    async fn run(&self, command: &Command, cancel: &CancellationToken) -> Result<(), ClusterError> {
+    async fn run(&self, event: &Event, cancel: &CancellationToken) -> Result<(), ClusterError> {
         let (home, events) = (&self.bench.home, self.events());
         let context = Context::new(&events, cancel).within(PATIENCE);
-        match *command {
+        match event.command {
             Command::Up { managers, workers } => {
                 let mut spec = ClusterSpec::with_nodes(managers, workers);
                 spec.driver = Some(DriverKind::Container);
@@ -305,26 +331,42 @@ impl Player<'_> {
                 let plan = plan(home, &self.name, &spec, context).await?;
                 apply(home, &self.name, &spec, &plan, context).await
             }
-            Command::Down => down(home, &self.name, context).await.map(drop),
-            Command::Remove { machine, force } => {
+            Command::Down => self.execute(change::down(home, &self.name, context), event).await,
+            Command::Remove { machine, force } | Command::Power { machine, force, .. } => {
                 let Some(machine) = self.machine(machine) else { return Ok(()) };
-                let cluster = Cluster::open(home, &self.name)?;
-                act(&cluster, &[machine.to_string()], MachineAction::Remove, force, context).await
-            }
-            Command::Power { machine, power: how, force } => {
-                let Some(machine) = self.machine(machine) else { return Ok(()) };
-                let cluster = Cluster::open(home, &self.name)?;
-                act(&cluster, &[machine.to_string()], MachineAction::Power(how), force, context)
+                let (cluster, names) = (Cluster::open(home, &self.name)?, [machine.to_string()]);
+                let action = match event.command {
+                    Command::Power { power, .. } => MachineAction::Power(power),
+                    _ => MachineAction::Remove,
+                };
+                self.execute(change::machines(&cluster, &names, action, force, context), event)
                     .await
             }
-            Command::Stop => rest(&Cluster::open(home, &self.name)?, Rest::Stopped, context).await,
-            Command::Start => wake(&Cluster::open(home, &self.name)?, context).await.map(drop),
+            Command::Stop => {
+                let cluster = Cluster::open(home, &self.name)?;
+                self.execute(change::stop(&cluster, Rest::Stopped, context), event).await
+            }
+            Command::Start => {
+                self.execute(change::start(&Cluster::open(home, &self.name)?, context), event).await
+            }
             Command::Create => {
                 let name = format!("extra{}", self.bench.world.driver.machines().len());
                 let mut machine = NewMachine::new(name.parse().unwrap(), self.name.clone());
                 machine.cluster = Some(self.name.clone());
                 machine.driver = Some(DriverOptions::Container);
-                create(home, machine, |_| {}, context).await.map(drop)
+                self.execute(change::create_machine(home, &machine, |_| {}, context), event).await
+            }
+            Command::Node { machine, change } => {
+                let Some(machine) = self.machine(machine) else { return Ok(()) };
+                let cluster = Cluster::open(home, &self.name)?;
+                let nodes =
+                    SelectedNodes::of_cluster(&cluster, &[machine.to_string()], context).await?;
+                match change.update() {
+                    Some(update) => {
+                        self.execute(nodes.update(&update, false, context)?.remove(0), event).await
+                    }
+                    None => self.execute(nodes.remove(false, context)?.remove(0), event).await,
+                }
             }
             Command::Docker { machine, change } => {
                 let Some(machine) = self.machine(machine) else { return Ok(()) };
@@ -332,6 +374,32 @@ impl Player<'_> {
                 docker(&cluster, &machine, change, cancel).await
             }
         }
+    }
+
+    /// Executes a change. Without a fault, its plan must change no machine, and refuse if the execution does.
+    async fn execute<T>(
+        &self,
+        change: change::Change<'_, T>,
+        event: &Event,
+    ) -> Result<(), ClusterError> {
+        if event.fault.is_some() {
+            return change.execute().await.map(drop);
+        }
+        let states = async || self.bench.world.driver.states(&self.name).await.ok();
+        let before = states().await;
+        let plan = change.plan().await;
+        let is_pure = states().await == before;
+        let ended = change.execute().await.map(drop);
+        let is_empty = plan.as_ref().is_ok_and(|plan| plan.steps.is_empty());
+        let is_guarded = |error| matches!(error, Some(&ClusterError::Guarded { .. }));
+        if !is_pure {
+            self.wrong_plan.set(Some("changes machines".into()));
+        } else if is_empty && states().await != before {
+            self.wrong_plan.set(Some("is empty, but machines have changed".into()));
+        } else if is_guarded(plan.as_ref().err()) != is_guarded(ended.as_ref().err()) {
+            self.wrong_plan.set(Some(format!("is {plan:?}, its execution {ended:?}")));
+        }
+        ended
     }
 
     /// Recovers a swarm without a quorum, as users do: `swarm init --force-new-cluster`.
@@ -359,7 +427,9 @@ impl Player<'_> {
             let machines = cluster.record().machines.iter();
             let singles = machines.filter(|machine| machine.role.is_none());
             let singles: Vec<_> = singles.map(|machine| machine.name.to_string()).collect();
-            act(&cluster, &singles, MachineAction::Remove, true, context).await
+            change::machines(&cluster, &singles, MachineAction::Remove, true, context)
+                .execute()
+                .await
         };
         removed.await.map_err(|error| format!("`machine rm` fails: {error:?}"))
     }
@@ -417,12 +487,7 @@ async fn docker(
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     let own = Swarm::new(&cluster.engine(cluster.machine(machine.as_str())?, cancel).await?);
-    let update = match change {
-        Change::Promote => NodeUpdate::promote(),
-        Change::Demote => NodeUpdate::demote(),
-        Change::Drain => NodeUpdate::drain(),
-        Change::Leave => return Ok(own.leave(true, cancel).await.map(drop)?),
-    };
+    let Some(update) = change.update() else { return Ok(own.leave(true, cancel).await.map(drop)?) };
     let Some(node) = own.local(cancel).await?.node else { return Ok(()) };
     let (manager, _) = cluster.manager(cancel).await?;
     Ok(Swarm::new(&manager).update(&node, &update, cancel).await.map(drop)?)

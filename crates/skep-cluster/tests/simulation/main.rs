@@ -34,7 +34,7 @@ fn run(history: &[Event], is_loud: bool) -> Result<(), String> {
         .unwrap();
     let played = runtime.block_on(async {
         // In simulated time, so an endless wait fails at once.
-        tokio::time::timeout(Duration::from_secs(24 * 3600), play(history, is_loud)).await
+        tokio::time::timeout(Duration::from_secs(24 * 3600), Box::pin(play(history, is_loud))).await
     });
     played.unwrap_or_else(|_elapsed| Err("it never ends".to_owned()))
 }

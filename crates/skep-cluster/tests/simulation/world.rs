@@ -210,7 +210,7 @@ impl Machines for World {
             return Box::pin(std::future::pending());
         }
         let stdout = match command.what() {
-            "reading /var/lib/skep/seed/tls/server-cert.pem" => certificate,
+            "checking the engine's certificates" => certificate,
             "checking its clock and disk" => format!("{NOW}\nnone 40000000 0 40000000 0% /"),
             // The certificate of the machine's node.
             "`openssl`" => match self.swarms.role(&disk.to_string()) {
@@ -221,9 +221,7 @@ impl Machines for World {
                 Some(_) => "there".into(),
                 None => "absent".into(),
             },
-            "checking when the engine started"
-            | "looking for the engine"
-            | "watching the engine start" => String::new(),
+            "looking for the engine" | "watching the engine start" => String::new(),
             other => panic!("the simulation does not know: {other}"),
         };
         Box::pin(async move {

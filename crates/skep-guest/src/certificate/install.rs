@@ -154,6 +154,25 @@ pub async fn restart_due(guest: &Guest, cancel: &CancellationToken) -> Result<bo
     Ok(State::parse(&String::from_utf8_lossy(&output.stdout)).restart)
 }
 
+/// Returns the certificate at `path`, and [`restart_due`]. For skep's own guest, where any user may read both: one
+/// command without `sudo` takes a fraction of the time.
+///
+/// # Errors
+/// As [`Guest::run`].
+pub async fn of_engine(
+    guest: &Guest,
+    path: &str,
+    cancel: &CancellationToken,
+) -> Result<(String, bool), GuestError> {
+    let script = format!("{}exec cat -- \"$1\"", script::ENGINE_AGE);
+    let ask = Command::script("checking the engine's certificates", script).arg(path);
+    let text = guest.run(&ask, cancel).await?.text();
+    Ok(match text.strip_prefix("@ restart") {
+        Some(certificate) => (certificate.trim_start().to_owned(), true),
+        None => (text, false),
+    })
+}
+
 /// Restarts the machine's engine and waits for it.
 ///
 /// # Errors

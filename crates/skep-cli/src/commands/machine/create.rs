@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use skep_cluster::{
-    ClusterError, EngineOptions, Home,
-    machines::{NewMachine, Stage, can_take, check_name, create as make},
+    ClusterError, EngineOptions, Home, change,
+    machines::{NewMachine, Stage, check_name},
 };
 use skep_guest::adopt::{own_key, resolve};
 use skep_machine::{
@@ -68,12 +68,6 @@ pub(super) async fn create(context: &Context, args: Create) -> Result<(), Failur
         install_engine: args.generic.install_engine,
         force: args.generic.force,
     };
-    if args.dry.dry_run {
-        let (cluster, driver) =
-            can_take(&home, &machine, context.operation()).await.map_err(failure)?;
-        let step = format!("+ create {name}, with driver {driver}");
-        return dry_run::steps_of(&format!("Cluster {cluster}"), &[(step, "")]);
-    }
     let on_stage = |stage| match stage {
         Stage::Looking => context.message("Running pre-create checks..."),
         Stage::Making => context.message("Creating machine..."),
@@ -83,7 +77,11 @@ pub(super) async fn create(context: &Context, args: Create) -> Result<(), Failur
         Stage::Ready => context.message("Docker is up and running!"),
     };
     let operation = context.operation().within(timeout);
-    let cluster = make(&home, machine, on_stage, operation).await.map_err(failure)?;
+    let change = change::create_machine(&home, &machine, on_stage, operation);
+    if args.dry.dry_run {
+        return dry_run::show(context, &change.plan().await.map_err(failure)?);
+    }
+    let cluster = change.execute().await.map_err(failure)?;
     joining::copy_images(&cluster, std::slice::from_ref(&name), operation).await?;
     context.message(format_args!(
         "To see how to connect your Docker Client to the Docker Engine running on this virtual \

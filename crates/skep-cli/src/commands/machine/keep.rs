@@ -8,11 +8,9 @@ use std::{
 use futures_util::future::join_all;
 use serde_json::Value;
 use skep_cluster::{
-    Cluster, ClusterError,
-    execute::act,
+    Cluster, ClusterError, change,
     guard::{Loss, guard},
     import::{MachineStore, import as take_over},
-    machines::remove_and_report,
     plan::MachineAction,
 };
 use skep_model::{ClusterName, Events, MachineName, Reason};
@@ -124,19 +122,16 @@ pub(super) async fn rm(
     }
     // Printed before the question, because it names the consequences.
     let mut cleared = Vec::new();
-    for (cluster, names) in found {
-        let guarded = guard(&cluster, &names, Loss::Remove, force, context.operation()).await;
-        match guarded {
-            Ok(mut machines) => {
-                // A swarm that cannot tell keeps no machine.
-                if let Ok(plan) = machines.effects(cluster.record(), &context.cancel).await {
-                    interruptions::warn(context, &plan);
-                }
-                cleared.push((cluster, names, machines));
+    let operation = context.operation().within(PATIENCE);
+    for (cluster, names) in &found {
+        match change::remove_machines(cluster, names, force, operation).await {
+            Ok(removal) => {
+                interruptions::warn(context, &removal.plan().await?.effects);
+                cleared.push((cluster, names, removal));
             }
             Err(error @ ClusterError::Guarded { .. }) => return Err(error.into()),
             Err(error) if error.is_cancelled() => return Err(error.into()),
-            Err(error) => failed.extend(not_done(&cluster, &names, &error)),
+            Err(error) => failed.extend(not_done(cluster, names, &error)),
         }
     }
     if asks {
@@ -162,18 +157,17 @@ pub(super) async fn rm(
         }
     }
     let mut listed = Vec::new();
-    for (cluster, names, machines) in cleared {
-        let operation = context.operation().within(PATIENCE);
-        match remove_and_report(&cluster, &machines, force, operation).await {
+    for (cluster, names, removal) in cleared {
+        match removal.execute().await {
             Ok(still) => listed.extend(still),
             Err(error) if error.is_cancelled() => return Err(error.into()),
             Err(ClusterError::NotRemoved { failures, .. }) => {
                 for failure in failures {
-                    let name = called(&cluster, &failure.machine);
+                    let name = called(cluster, &failure.machine);
                     failed.push((name, failure.error.into()));
                 }
             }
-            Err(error) => failed.extend(not_done(&cluster, &names, &error)),
+            Err(error) => failed.extend(not_done(cluster, names, &error)),
         }
     }
     let gone = machines.iter().filter(|name| !failed.iter().any(|(other, _)| other == *name));
@@ -274,6 +268,20 @@ fn not_removed(failed: &[(String, Failure)], all: bool, force: bool) -> Failure 
         .with_theirs(theirs)
 }
 
+/// Shows what an action would do to machines, by cluster.
+pub(super) async fn preview(
+    context: &Context,
+    machines: &[String],
+    action: MachineAction,
+    force: bool,
+) -> Result<(), Failure> {
+    for (cluster, names) in &context.clusters_of(machines)? {
+        let change = change::machines(cluster, names, action, force, context.operation());
+        dry_run::show(context, &change.plan().await?)?;
+    }
+    Ok(())
+}
+
 /// Runs or previews an action. Unless forced, it is refused if a swarm would lose its quorum, before any machine of any
 /// cluster is changed.
 pub(super) async fn change(
@@ -283,16 +291,16 @@ pub(super) async fn change(
     force: bool,
 ) -> Result<(), Failure> {
     let machines = named(context, &args.machines)?;
-    let clusters = context.clusters_of(&machines)?;
     if args.dry.dry_run {
-        return dry_run::machines(context, &clusters, action, force).await;
+        return preview(context, &machines, action, force).await;
     }
+    let clusters = context.clusters_of(&machines)?;
     if let Some(loss) = action.loss().filter(|_| !force && clusters.len() > 1) {
         allowed(context, &clusters, loss).await?;
     }
     for (place, (cluster, names)) in clusters.iter().enumerate() {
         let operation = context.operation().within(args.timeout);
-        let changed = act(cluster, names, action, force, operation).await;
+        let changed = change::machines(cluster, names, action, force, operation).execute().await;
         changed.map_err(|error| Failure::partly(error, place))?;
     }
     done(context, &machines)
@@ -306,14 +314,8 @@ pub(super) async fn regenerate(
     dry: DryRun,
 ) -> Result<(), Failure> {
     if dry.dry_run {
-        let clusters = context.clusters_of(&named(context, machines)?)?;
-        return dry_run::machines(
-            context,
-            &clusters,
-            MachineAction::RenewCertificates { client },
-            force,
-        )
-        .await;
+        let action = MachineAction::RenewCertificates { client };
+        return preview(context, &named(context, machines)?, action, force).await;
     }
     if !force {
         // Look up machines before the question, but report missing ones after it, as docker-machine
@@ -338,7 +340,7 @@ pub(super) async fn regenerate(
         // All machines share the store's client certificate.
         let action = MachineAction::RenewCertificates { client: client && place == 0 };
         let operation = context.operation().within(PATIENCE);
-        let changed = act(cluster, names, action, force, operation).await;
+        let changed = change::machines(cluster, names, action, force, operation).execute().await;
         changed.map_err(|error| Failure::partly(error, place))?;
     }
     done(context, &machines)

@@ -1,8 +1,8 @@
 //! `machine start|stop|restart|kill`.
 
 use skep_cluster::{
-    Cluster, ClusterError, MachineFailure, execute::act, machines::power::Power,
-    plan::MachineAction, state::status::states,
+    Cluster, ClusterError, MachineFailure, change, machines::power::Power, plan::MachineAction,
+    state::status::states,
 };
 use skep_machine::MachineError;
 use skep_model::MachineState;
@@ -76,7 +76,7 @@ pub(super) async fn switch(
             }
         }
         // docker-machine has no `--force` for these commands, so its scripts could not proceed. A later start undoes them.
-        let changed = act(cluster, &meant, action, true, operation).await;
+        let changed = change::machines(cluster, &meant, action, true, operation).execute().await;
         let failures = match changed {
             Ok(()) => Vec::new(),
             Err(ClusterError::Partly { failures, .. }) => failures,

@@ -4,7 +4,7 @@
 use skep_service::{Services, api::Id, drain::DrainOutcome};
 use skep_swarm::{NodeId, NodeUpdate};
 
-use super::change::{Meant, change};
+use super::change::{execute, select};
 use crate::{
     args::DrainArgs,
     commands::{interruptions, service::watch::options},
@@ -13,12 +13,14 @@ use crate::{
 };
 
 pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Failure> {
-    let meant = Meant::by(context, &args.nodes).await?;
-    let services = Services::new(&context.manager().await?);
-    let targets: Vec<Id> = meant.targets.iter().map(|node| Id::new(node.id.as_str())).collect();
+    let (selected, update) = (select(context, &args.nodes).await?, NodeUpdate::drain());
+    let services = Services::new(selected.swarm().engine());
+    let targets: Vec<_> =
+        selected.nodes().iter().map(|(_, one)| Id::new(one.id.as_str())).collect();
     let (plan, before) = services.before_drain(&targets, &context.cancel).await?;
     interruptions::warn(context, &plan);
-    change(context, &args.nodes, &NodeUpdate::drain(), drained).await?;
+    let changes = selected.update(&update, args.nodes.force, context.operation())?;
+    execute(context, &selected, changes, args.nodes.dry, drained).await?;
     if !args.wait || args.nodes.dry.dry_run {
         return Ok(());
     }
