@@ -56,7 +56,7 @@ jobs:
           persist-credentials: false
       - run: cargo test --locked --package skep-cluster --test simulation new_histories
 
-  # Programs for the last release must still compile. The crate `skep` is newer, and `skep-cli` is no library.
+  # Programs for the last release must still compile. Two crates are newer, and the library of `skep-cli` is internal.
   compatibility:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -68,4 +68,4 @@ jobs:
       - run: cargo install --locked cargo-semver-checks
       - run: >-
           cargo semver-checks --baseline-rev 5d01b9b --release-type minor
-          --workspace --exclude skep --exclude skep-cli --exclude skep-tests --exclude xtask
+          --workspace --exclude skep --exclude skep-environment --exclude skep-cli --exclude skep-tests --exclude xtask

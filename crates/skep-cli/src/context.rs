@@ -14,10 +14,10 @@ use std::{
     time::SystemTime,
 };
 
-use skep::environment;
-pub(crate) use skep::environment::{docker_config, path as variable_path, variable, variables};
 use skep_cluster::{Home, Settings};
 use skep_engine::Engine;
+use skep_environment as environment;
+pub(crate) use skep_environment::{docker_config, path as variable_path, variable, variables};
 use skep_model::{ClusterName, Events};
 use skep_os::Prebuilt;
 use skep_store::Layout;

@@ -27,14 +27,15 @@
 //! | `swarm` | nodes of any swarm | [`connect()`], [`Swarm`](swarm::Swarm) |
 //! | `ssh` | hosts over SSH: commands, files, CA certificates | [`log_in()`] |
 //! | `tcp` | engines at `tcp://` addresses, and of docker contexts | [`connect()`] |
+//! | `cli` | the command: `cargo install skep --features cli` | `skep --help` |
 //!
 //! `examples/tasks.rs` has ten common tasks, in ten lines each. The modules are the crates of skep, which can be used on
 //! their own.
 //!
 //! To cancel an operation, drop its future. What it has begun is completed by the next call, or removed with the cluster.
 //!
-//! Clusters are in the store of the command `skep`, so `skep ls` lists them. This crate reads the environment for that;
-//! the others get everything as arguments.
+//! Clusters are in the store of the command `skep`, so `skep ls` lists them. [`environment`] finds it; the other
+//! crates get everything as arguments.
 //!
 //! **Never here:** the work itself. A function here prepares a call of another crate.
 //!
@@ -44,8 +45,6 @@
 mod certificates;
 #[cfg(feature = "machines")]
 mod cluster_handle;
-mod connect;
-pub mod environment;
 #[cfg(feature = "ssh")]
 mod log_in;
 #[cfg(feature = "machines")]
@@ -53,7 +52,7 @@ mod open;
 #[cfg(feature = "machines")]
 mod temporary;
 
-pub use connect::{ConnectError, connect};
+pub use skep_environment::{ConnectError, connect};
 #[cfg(feature = "ssh")]
 pub use {
     certificates::{InstallError, install_certificates},
@@ -65,6 +64,7 @@ pub use {cluster_handle::ClusterHandle, open::Skep, temporary::TemporaryCluster}
 #[cfg(feature = "machines")]
 pub use skep_cluster as cluster;
 pub use skep_engine as engine;
+pub use skep_environment as environment;
 #[cfg(feature = "ssh")]
 pub use skep_guest as guest;
 #[cfg(feature = "machines")]

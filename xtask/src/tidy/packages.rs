@@ -7,7 +7,8 @@ use super::{
 };
 
 /// Metadata that registries show and search.
-const SHOWN: [&str; 5] = ["description", "readme", "license", "keywords", "categories"];
+const SHOWN: [&str; 6] =
+    ["description", "documentation", "readme", "license", "keywords", "categories"];
 
 /// Checks every crate under `crates/`.
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
@@ -95,7 +96,7 @@ fn includes_from_outside(folder: &str, file: &File) -> Vec<Finding> {
 mod tests {
     use super::{super::tree::tree, *};
 
-    const MANIFEST: &str = "[package]\ndescription = 'a'\nreadme = 'README.md'\n\
+    const MANIFEST: &str = "[package]\ndescription = 'a'\ndocumentation = 'b'\nreadme = 'README.md'\n\
          license.workspace = true\nkeywords = []\ncategories = []\n";
     const ROOT: &str = "//! A.\n//!\n//! ```no_run\n//! a();\n//! # b();\n//! ```\npub mod x;\n";
 

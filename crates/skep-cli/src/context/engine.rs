@@ -1,7 +1,7 @@
 //! Connects to the engine of `--engine`.
 
-use skep::ConnectError;
 use skep_engine::Engine;
+use skep_environment::ConnectError;
 
 use crate::{
     context::Context,
@@ -13,7 +13,7 @@ use crate::{
 /// # Errors
 /// A [`Failure`] if the text is neither, or the engine cannot be reached.
 pub(crate) async fn connect(context: &Context, named: &str) -> Result<Engine, Failure> {
-    let connected = context.cancel.run_until_cancelled(skep::connect(named)).await;
+    let connected = context.cancel.run_until_cancelled(skep_environment::connect(named)).await;
     let connected = connected.ok_or_else(|| Failure::new(Exit::Interrupted, "interrupted"))?;
     connected.map_err(|error| match error {
         ConnectError::Address(error) => Failure::usage(format!("--engine {named}: {error}")),

@@ -1,17 +1,33 @@
-//! The environment and the clock. No other library module reads them.
+//! What skep takes from its user's environment: variables, directories, the clock, and the engines that the docker CLI
+//! is configured for. No other library reads them.
+//!
+//! ```no_run
+//! # async fn release() -> Result<(), skep_environment::ConnectError> {
+//! let address = skep_environment::variable("DOCKER_HOST").unwrap_or_default();
+//! let engine = skep_environment::connect(&address).await?;
+//! println!("Docker {}", engine.release());
+//! # Ok(())
+//! # }
+//! ```
 //!
 //! Empty variables count as unset, as for the docker CLI.
+//!
+//! **Never here:** changes of variables or of the user's configuration.
+//!
+//! **Start reading** at [`connect()`].
 
-#[cfg(feature = "ssh")]
-use std::time::SystemTime;
-use std::{collections::BTreeMap, env, ffi::OsString, path::PathBuf};
+mod connect;
+
+use std::{collections::BTreeMap, env, ffi::OsString, path::PathBuf, time::SystemTime};
 #[cfg(feature = "ssh")]
 use std::{os::unix::fs::MetadataExt as _, path::Path};
 
-#[cfg(feature = "machines")]
+#[cfg(feature = "store")]
 use skep_cluster::{Settings, connect::environment::CONTEXT_PREFIX};
-#[cfg(feature = "machines")]
+#[cfg(feature = "store")]
 use skep_engine::{Endpoint, docker_context};
+
+pub use crate::connect::{ConnectError, connect};
 
 /// Maximum length of a directory's path, so that `skep/` and a socket's name still fit into a
 /// socket path.
@@ -19,7 +35,7 @@ use skep_engine::{Endpoint, docker_context};
 const RUNTIME_PATH: usize = 58;
 
 /// A variable's value.
-#[expect(clippy::disallowed_methods, reason = "this module reads the environment for the others")]
+#[expect(clippy::disallowed_methods, reason = "this crate reads the environment for the others")]
 pub fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
@@ -31,7 +47,7 @@ pub fn variables() -> BTreeMap<String, String> {
 }
 
 /// The value of a variable that contains a path, which need not be UTF-8.
-#[expect(clippy::disallowed_methods, reason = "this module reads the environment for the others")]
+#[expect(clippy::disallowed_methods, reason = "this crate reads the environment for the others")]
 pub fn path(name: &str) -> Option<PathBuf> {
     env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
@@ -81,8 +97,8 @@ fn is_short(directory: &Path) -> bool {
 }
 
 /// The directory of the user's store: `skep` in `$XDG_DATA_HOME`, else in `~/.local/share`. The command `skep` and
-/// [`Skep::open`](crate::Skep::open) use `$SKEP_HOME` instead, if it is set.
-#[cfg(feature = "machines")]
+/// `Skep::open` use `$SKEP_HOME` instead, if it is set.
+#[cfg(feature = "store")]
 pub fn store() -> Option<PathBuf> {
     // The XDG Base Directory Specification requires ignoring relative paths.
     let data = path("XDG_DATA_HOME").filter(|path| path.is_absolute());
@@ -90,7 +106,7 @@ pub fn store() -> Option<PathBuf> {
 }
 
 /// The settings of the store at `root`. `program` names this process to others that wait for a lock.
-#[cfg(feature = "machines")]
+#[cfg(feature = "store")]
 pub fn settings(root: PathBuf, program: &str) -> Settings {
     let endpoint = Endpoint::resolve(docker_host().as_deref());
     Settings {
@@ -104,8 +120,7 @@ pub fn settings(root: PathBuf, program: &str) -> Settings {
 }
 
 /// The current time.
-#[cfg(feature = "ssh")]
-#[expect(clippy::disallowed_methods, reason = "this module reads the clock for the others")]
+#[expect(clippy::disallowed_methods, reason = "this crate reads the clock for the others")]
 pub fn now() -> SystemTime {
     SystemTime::now()
 }
@@ -113,7 +128,7 @@ pub fn now() -> SystemTime {
 /// The engine that the docker CLI uses: `$DOCKER_HOST`, else the one of its context. Variables set
 /// by `skep env` are ignored: they select a machine's engine, but containers run on this host's
 /// engine.
-#[cfg(feature = "machines")]
+#[cfg(feature = "store")]
 fn docker_host() -> Option<String> {
     let certificates = path("DOCKER_CERT_PATH");
     match variable("DOCKER_HOST") {
@@ -127,14 +142,14 @@ fn docker_host() -> Option<String> {
 }
 
 /// Whether this is the certificate directory of any skep store.
-#[cfg(feature = "machines")]
+#[cfg(feature = "store")]
 fn is_a_stores(certificates: &Path) -> bool {
     let Some(root) = certificates.parent() else { return false };
     let layout = skep_store::Layout::new(root);
     layout.certs() == certificates && layout.store_record().is_file()
 }
 
-#[cfg(all(test, feature = "machines"))]
+#[cfg(all(test, feature = "store"))]
 mod tests {
     use super::*;
 

@@ -39,12 +39,12 @@ pub enum ConnectError {
 pub async fn connect(address: &str) -> Result<Engine, ConnectError> {
     let cancel = CancellationToken::new();
     #[cfg(feature = "tcp")]
-    let context = crate::environment::docker_config()
+    let context = crate::docker_config()
         .and_then(|directory| skep_engine::docker_context::endpoint(&directory, address));
     #[cfg(feature = "tcp")]
     let (address, certificates) = match &context {
         Some(context) => (context.host.as_str(), context.certificates.clone()),
-        None => (address, crate::environment::docker_certificates()),
+        None => (address, crate::docker_certificates()),
     };
     match &Endpoint::resolve(Some(address))? {
         #[cfg(feature = "tcp")]
