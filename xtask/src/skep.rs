@@ -18,13 +18,12 @@ pub(crate) enum Profile {
 }
 
 /// Selecting the whole workspace gives the tests' features.
-const DEV: [&str; 3] = ["--workspace", "--bin", "skep"];
+const DEV: [&str; 2] = ["--workspace", "--bins"];
 
 /// `skep`, and the examples that tests run.
-const TESTS: [&str; 15] = [
+const TESTS: [&str; 14] = [
     "--workspace",
-    "--bin",
-    "skep",
+    "--bins",
     "--example",
     "virtual_machine",
     "--example",
