@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use skep_engine::Engine;
 use skep_model::Role;
 use skep_swarm::{LocalNodeState, LocalState, Swarm};
+use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 use crate::{Cluster, ClusterError, MachineRecord};
@@ -22,28 +24,6 @@ pub async fn swarm_part(
 ) -> Result<LocalState, ClusterError> {
     let engine = cluster.engine(cluster.machine(machine)?, cancel).await?;
     Ok(Swarm::new(&engine).local(cancel).await?)
-}
-
-/// Returns a machine's role, or `None` outside a swarm. A node that is reconnecting has its recorded role.
-///
-/// # Errors
-/// As [`swarm_part`].
-pub async fn current_role(
-    cluster: &Cluster,
-    machine: &MachineRecord,
-    cancel: &CancellationToken,
-) -> Result<Option<Role>, ClusterError> {
-    let engine = cluster.engine(machine, cancel).await?;
-    Ok(match engine.swarm_status() {
-        Some("active/manager") => Some(Role::Manager),
-        Some("active/worker") => Some(Role::Worker),
-        Some("inactive") => None,
-        _ => {
-            // For this request, the engine starts several programs.
-            let local = Swarm::new(&engine).local(cancel).await?;
-            role_in(&local).or(machine.role.filter(|_| local.state != LocalNodeState::Inactive))
-        }
-    })
 }
 
 /// Returns the role that an engine reports; `None` if it is in no swarm, or has not reconnected yet.
@@ -66,14 +46,62 @@ pub async fn engine_release(
     machine: &str,
     cancel: &CancellationToken,
 ) -> Result<String, ClusterError> {
-    let machine = cluster.machine(machine)?;
-    let asked = async {
-        if let Some(engine) = cluster.forwarded_engine(machine, cancel).await {
-            return Ok(engine.release().to_owned());
-        }
-        let endpoint = super::environment::engine_endpoint(cluster, machine)?;
-        Ok(skep_engine::tcp::release(&endpoint, RELEASE, cancel).await?)
-    };
-    let silent = |_| Err(ClusterError::Silent { within: RELEASE });
-    tokio::time::timeout(RELEASE, asked).await.unwrap_or_else(silent)
+    EngineQuery::new(cluster, cluster.machine(machine)?).release(cancel).await
+}
+
+/// Queries for a list of machines. They share one request if a connection to the engine is open.
+#[derive(Debug)]
+pub struct EngineQuery<'a> {
+    cluster: &'a Cluster,
+    machine: &'a MachineRecord,
+    forwarded: OnceCell<Option<Engine>>,
+}
+
+impl<'a> EngineQuery<'a> {
+    pub fn new(cluster: &'a Cluster, machine: &'a MachineRecord) -> Self {
+        Self { cluster, machine, forwarded: OnceCell::new() }
+    }
+
+    /// As [`engine_release`].
+    ///
+    /// # Errors
+    /// As [`engine_release`].
+    pub async fn release(&self, cancel: &CancellationToken) -> Result<String, ClusterError> {
+        let asked = async {
+            if let Some(engine) = self.forwarded(cancel).await {
+                return Ok(engine.release().to_owned());
+            }
+            let endpoint = super::environment::engine_endpoint(self.cluster, self.machine)?;
+            Ok(skep_engine::tcp::release(&endpoint, RELEASE, cancel).await?)
+        };
+        let silent = |_| Err(ClusterError::Silent { within: RELEASE });
+        tokio::time::timeout(RELEASE, asked).await.unwrap_or_else(silent)
+    }
+
+    /// Returns the machine's role, or `None` outside a swarm. A node that is reconnecting has its recorded role.
+    ///
+    /// # Errors
+    /// As [`swarm_part`].
+    pub async fn role(&self, cancel: &CancellationToken) -> Result<Option<Role>, ClusterError> {
+        let engine = match self.forwarded(cancel).await {
+            Some(engine) => engine.clone(),
+            None => self.cluster.engine_after_login(self.machine, cancel).await?,
+        };
+        Ok(match engine.swarm_status() {
+            Some("active/manager") => Some(Role::Manager),
+            Some("active/worker") => Some(Role::Worker),
+            Some("inactive") => None,
+            _ => {
+                // For this request, the engine starts several programs.
+                let local = Swarm::new(&engine).local(cancel).await?;
+                let recorded =
+                    self.machine.role.filter(|_| local.state != LocalNodeState::Inactive);
+                role_in(&local).or(recorded)
+            }
+        })
+    }
+
+    async fn forwarded(&self, cancel: &CancellationToken) -> &Option<Engine> {
+        self.forwarded.get_or_init(|| self.cluster.forwarded_engine(self.machine, cancel)).await
+    }
 }

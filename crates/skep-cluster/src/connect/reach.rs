@@ -221,14 +221,19 @@ impl Cluster {
         let engine = match self.forwarded_engine(machine, cancel).await {
             Some(engine) => engine,
             None if cancel.is_cancelled() => return Err(ClusterError::Cancelled),
-            // There is no master, or its machine no longer exists: log in to the machine again.
-            None => {
-                let guest = self.guest(machine, cancel).await?;
-                let socket = guest.engine_socket(cancel).await?;
-                Engine::connect(socket, GREETING, cancel).await?
-            }
+            // There is no master, or its machine no longer exists.
+            None => self.engine_after_login(machine, cancel).await?,
         };
         Ok(hostnames::corrected(&engine, &self.record))
+    }
+
+    pub(super) async fn engine_after_login(
+        &self,
+        machine: &MachineRecord,
+        cancel: &CancellationToken,
+    ) -> Result<Engine, ClusterError> {
+        let guest = self.guest(machine, cancel).await?;
+        Ok(Engine::connect(guest.engine_socket(cancel).await?, GREETING, cancel).await?)
     }
 
     /// Connects through the socket that an earlier login has forwarded, which needs no keys.

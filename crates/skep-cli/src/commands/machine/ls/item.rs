@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skep_cluster::connect::engines::{current_role, engine_release};
+use skep_cluster::connect::engines::EngineQuery;
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineState, Role};
 use tokio::time::{Instant, timeout};
@@ -141,13 +141,11 @@ impl Item {
         let Some(found) = self.found.as_ref().filter(|_| self.runs()) else { return };
         let start = Instant::now();
         let left = patience.saturating_sub(self.took);
-        let (cluster, name) = (&found.cluster, found.machine.name.as_str());
-        let release = timeout(left, engine_release(cluster, name, cancel));
+        let query = EngineQuery::new(&found.cluster, &found.machine);
+        let release = timeout(left, query.release(cancel));
         let role = async {
             match roles {
-                true => {
-                    timeout(left, current_role(cluster, &found.machine, cancel)).await.ok()?.ok()
-                }
+                true => timeout(left, query.role(cancel)).await.ok()?.ok(),
                 false => None,
             }
         };
