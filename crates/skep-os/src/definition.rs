@@ -64,7 +64,7 @@ macro_rules! guest_file {
 /// The program in the guest that completes the file system after the installation.
 pub(crate) const SETUP: &str = "/usr/lib/skep/setup";
 
-const FILES: [GuestFile; 29] = [
+const FILES: [GuestFile; 30] = [
     guest_file!(0o755, "/usr/sbin/skep-init", "skep-init"),
     guest_file!(0o755, "/usr/lib/skep/apply-seed", "apply-seed"),
     guest_file!(0o644, "/usr/lib/skep/boot-settings", "boot-settings"),
@@ -73,6 +73,7 @@ const FILES: [GuestFile; 29] = [
     guest_file!(0o755, "/usr/lib/skep/await-socket", "await-socket"),
     guest_file!(0o755, "/usr/lib/skep/forward-dns", "forward-dns"),
     guest_file!(0o644, "/usr/lib/skep/identity", "identity"),
+    guest_file!(0o644, "/usr/lib/skep/open-tls", "open-tls"),
     guest_file!(0o755, "/usr/lib/skep/setup", "setup"),
     guest_file!(0o755, "/etc/sv/containerd/run", "sv/containerd/run"),
     guest_file!(0o755, "/etc/sv/containerd/log/run", "sv/containerd/log/run"),

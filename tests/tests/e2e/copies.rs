@@ -1,7 +1,7 @@
 //! Clones, and clusters from one swarm template, which must be isolated from each other. Also tests machines
 //! that were suspended until their certificates expired.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, thread, time::Duration};
 
 use rustix::process::Signal;
 use skep_tests::{Lab, Run, watch};
@@ -101,6 +101,7 @@ pub(crate) fn clusters_start_from_a_swarm_template_on_qemu() {
     let lab = Lab::with_machines("template");
     let up = || lab.up(&format!("{SHAPE} --workers 1")).succeeds();
     up().says(COPIED);
+    engines_answer_over_tls(&lab);
     let (first, nodes) = (identity(&lab, lab.cluster()), all_ready(&lab, &MACHINES));
     lab.down().succeeds();
 
@@ -113,6 +114,30 @@ pub(crate) fn clusters_start_from_a_swarm_template_on_qemu() {
     let listed = lab.skep("os ls").succeeds();
     assert!(listed.stdout.contains("swarm of manager1, worker1"), "{listed}");
     lab.finish();
+}
+
+/// The first connections wait until the endpoint has started, with the machine's own certificate.
+fn engines_answer_over_tls(lab: &Lab) {
+    let certificates = lab.store().join("certs");
+    let ping = |machine: &str| {
+        let url =
+            lab.skep("machine url").args([machine]).succeeds().text().replace("tcp:", "https:");
+        let tls = ["--cacert", "ca.pem", "--cert", "cert.pem", "--key", "key.pem"];
+        let curl = Run::program("curl").directory(&certificates).args(tls);
+        let curl =
+            curl.args(["--silent", "--show-error", "--noproxy", "*", &format!("{url}/_ping")]);
+        assert_eq!(curl.within(LONG).succeeds().text(), "OK");
+    };
+    thread::scope(|scope| {
+        for machine in MACHINES.repeat(3) {
+            scope.spawn(|| ping(machine));
+        }
+    });
+    for machine in MACHINES {
+        let listeners = inside(lab, lab.cluster(), machine, "ss -Hltn sport 2376").succeeds();
+        assert_eq!(listeners.lines().len(), 1, "the gate must have ended: {listeners}");
+        ping(machine);
+    }
 }
 
 /// `up` is killed while it saves a template and while it starts from one. A larger cluster extends the template.

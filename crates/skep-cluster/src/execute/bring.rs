@@ -280,7 +280,11 @@ async fn assemble(
 /// next. Ignores endpoints that do not respond in time.
 async fn endpoints(cluster: &Cluster, machines: &[&MachineRecord], cancel: &CancellationToken) {
     let answers = async |machine: &MachineRecord| {
-        let Ok(reach) = cluster.reach(machine) else { return };
+        // A port on loopback is forwarded: it accepts connections at once, and one would start an emulated endpoint.
+        let Some(reach) = cluster.reach(machine).ok().filter(|reach| !reach.host.is_loopback())
+        else {
+            return;
+        };
         while TcpStream::connect((reach.host, reach.engine)).await.is_err() {
             pause(cancel, ENDPOINT).await;
         }

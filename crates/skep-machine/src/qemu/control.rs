@@ -74,6 +74,11 @@ impl Control {
         self.ask("ready", BOOT).await.map(drop)
     }
 
+    /// Stops the TLS endpoint, which copies of the machine then start on demand.
+    pub(super) async fn park(&mut self) -> Result<(), ControlError> {
+        self.ask("park", DEADLINE).await.map(drop)
+    }
+
     /// Sets the guest's clock, and applies the seed on its configuration disk.
     pub(super) async fn become_another(&mut self) -> Result<Resumed, ControlError> {
         self.ask(&format!("become {}", now()), DEADLINE).await

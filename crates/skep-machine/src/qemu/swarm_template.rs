@@ -14,7 +14,7 @@ use super::{
     record::Wire,
     saved::{After, MEMORY, STATE},
     starting::Started,
-    template::quiet,
+    template::{connect, quiet},
 };
 use crate::{
     MachineError, MachineId, MachinePlan, Original, Work,
@@ -47,8 +47,11 @@ impl SwarmTemplates for QemuDriver {
     ) -> Result<(), MachineError> {
         let places: Vec<_> = ids.iter().map(|id| self.place(id)).collect();
         let idle = places.iter().map(|place| async {
-            let idle = quiet(&self.host, &place.monitor, context.cancel).await;
-            idle.map_err(|error| error.of(place, ACTION))
+            let idle = async {
+                connect(&place.control, context.cancel).await?.park().await?;
+                quiet(&self.host, &place.monitor, context.cancel).await
+            };
+            idle.await.map_err(|error| error.of(place, ACTION))
         });
         try_join_all(idle).await?;
         Box::pin(self.save_all(ids, After::Ended, context.cancel)).await?;
