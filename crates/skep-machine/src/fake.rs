@@ -37,7 +37,6 @@ struct Inner {
     disks: BTreeMap<MachineId, Disk>,
     made: usize,
     pause: Duration,
-    engine_port: Option<u16>,
     refuses: Option<(MachineName, Transition)>,
     refuses_clusters: bool,
     refuses_saved: bool,
@@ -105,11 +104,6 @@ impl FakeDriver {
     /// Makes every operation take some time, half of it before its effect.
     pub fn take_time(&self, time: Duration) {
         self.lock().pause = time / 2;
-    }
-
-    /// Sets the port of all engines.
-    pub fn serve_engines_on(&self, port: u16) {
-        self.lock().engine_port = Some(port);
     }
 
     /// Returns all machines with their disks. A machine whose disk is left is [`MachineState::Absent`].
@@ -319,8 +313,7 @@ impl Networking for FakeDriver {
         address: Ipv4Addr,
         _: &DriverOptions,
     ) -> Result<Reach, MachineError> {
-        let direct = Reach::direct(address);
-        Ok(Reach { engine: self.lock().engine_port.unwrap_or(direct.engine), ..direct })
+        Ok(Reach::direct(address))
     }
 
     async fn publish(

@@ -119,6 +119,11 @@ impl FakeSwarms {
     /// Switches a machine on or off. `host` identifies its disk.
     pub fn power(&self, host: &str, name: &str, address: &str, is_on: bool) {
         let mut state = self.lock();
+        if state.hosts.get(host).is_some_and(|own| own.is_on == is_on) {
+            return;
+        }
+        // What was due before this change.
+        state.settle();
         let now = Instant::now();
         let own = state.hosts.entry(host.to_owned()).or_insert_with(|| Host {
             name: name.to_owned(),
@@ -162,7 +167,8 @@ impl FakeSwarms {
 
     /// The role in the certificate of a machine's node, if it has one.
     pub fn role(&self, host: &str) -> Option<Role> {
-        let state = self.lock();
+        let mut state = self.lock();
+        state.settle();
         let member = state.hosts.get(host)?.member.as_ref()?;
         Some(if member.is_manager { Role::Manager } else { Role::Worker })
     }

@@ -173,7 +173,7 @@ fn event(random: &mut Random) -> Event {
 /// Plays a history on a new host. Afterwards one `up` with a cluster file must reach the desired state, a second plan
 /// must be empty, and `down` must leave nothing.
 pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<(), String> {
-    let bench = Bench::new().await;
+    let bench = Bench::new();
     let player = Player {
         bench: &bench,
         name: "demo".parse().unwrap(),

@@ -28,7 +28,7 @@ const HISTORIES: u64 = 100;
 
 fn run(history: &[Event], is_loud: bool) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
+        .enable_time()
         .start_paused(true)
         .build()
         .unwrap();

@@ -19,7 +19,7 @@ use skep_machine::{Login, MachineId, fake::FakeDriver};
 use skep_model::{MachineState, Role};
 use skep_swarm::fake::FakeSwarms;
 use tempfile::TempDir;
-use tokio::{net::TcpListener, time::Instant};
+use tokio::time::Instant;
 
 /// The duration of an engine's request.
 const REQUEST: Duration = Duration::from_millis(5);
@@ -62,7 +62,7 @@ struct State {
 }
 
 impl Bench {
-    pub(crate) async fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let settings = Settings {
             root: directory.path().join("store"),
@@ -74,10 +74,6 @@ impl Bench {
         };
         let driver = Arc::new(FakeDriver::new());
         driver.take_time(Duration::from_millis(200));
-        // `up` waits for the engines' TCP ports, which are real ones.
-        let engines = TcpListener::bind("0.0.0.0:0").await.unwrap();
-        driver.serve_engines_on(engines.local_addr().unwrap().port());
-        tokio::spawn(async move { while engines.accept().await.is_ok() {} });
         let home = Home::open(settings.clone()).unwrap().with_provider(driver.clone());
         let record: Value =
             serde_json::from_slice(&std::fs::read(home.layout().store_record()).unwrap()).unwrap();
