@@ -9,6 +9,8 @@
 //! and converts its result to output and an exit code ([`failure`]). Standard output is data;
 //! progress ([`progress`]), summaries and errors go to standard error.
 //!
+//! Except for [`run`], the items of this library exist for its tests and examples, and can change in any release.
+//!
 //! **Never here:** decisions about machines, guests, engines or swarms. Anything useful to other
 //! programs belongs in one of the crates below.
 //!

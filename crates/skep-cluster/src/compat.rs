@@ -170,14 +170,17 @@ pub mod up {
 pub(crate) mod plan {
     pub use crate::{
         execute::{apply, look_at_hosts},
-        state::{ClusterState as State, Health, Machine, Script},
+        state::{Health, Machine, Script},
     };
 
-    use std::{collections::BTreeMap, path::PathBuf};
+    use std::{
+        collections::{BTreeMap, BTreeSet},
+        path::PathBuf,
+    };
 
     use skep_context::Context;
     use skep_machine::{DriverKind, qemu};
-    use skep_model::{ClusterName, Port};
+    use skep_model::{ClusterName, MachineName, Port};
     use skep_pki::CaCertificate;
     use skep_service::stack::Project;
 
@@ -188,6 +191,19 @@ pub(crate) mod plan {
         planner::{Plan, preview},
         spec::{Certificates, Nodes},
     };
+
+    /// The state of a cluster. No function has taken or returned it.
+    #[derive(Debug, Clone, Default, PartialEq, Eq)]
+    #[deprecated(note = "use `state::ClusterState`")]
+    pub struct State {
+        pub is_given_up: bool,
+        pub driver: Option<DriverKind>,
+        pub machines: BTreeMap<MachineName, Machine>,
+        pub publish: BTreeSet<Port>,
+        pub certificates: Option<BTreeMap<String, String>>,
+        pub settings: Settings,
+        pub registry: Option<bool>,
+    }
 
     /// A cluster as its file describes it.
     #[derive(Debug, Clone, Default)]

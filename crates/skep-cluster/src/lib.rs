@@ -89,6 +89,7 @@ pub mod file {
 /// Plans: the steps that lead to the desired state, with their costs.
 pub mod plan {
     #[doc(hidden)]
+    #[deprecated]
     pub use crate::compat::plan::*;
     pub use crate::planner::{
         ActionPlan, ClusterAction, Cost, MachineAction, Plan, Preview, Step, UnhealthyService,
@@ -97,6 +98,7 @@ pub mod plan {
 }
 
 #[doc(hidden)]
+#[deprecated]
 #[expect(deprecated, reason = "programs for earlier versions use them")]
 pub use compat::{desired::Desired, modules::*};
 

@@ -31,6 +31,7 @@ pub use self::{
     remove::{remove, remove_and_report},
 };
 #[doc(hidden)]
+#[deprecated(note = "use `connect::engines`")]
 pub use crate::connect::engines::{engine_release, swarm_part};
 
 #[cfg(test)]

@@ -29,6 +29,7 @@ use crate::{
 
 /// The state of a cluster. In a desired state, `None` stands for any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClusterState {
     /// Whether all managers are lost and a new swarm is created.
     pub is_given_up: bool,

@@ -56,6 +56,10 @@ pub struct Builder {
     host: PathBuf,
 }
 
+// The I/O error in `otherwise` is only read.
+impl std::panic::UnwindSafe for Builder {}
+impl std::panic::RefUnwindSafe for Builder {}
+
 impl Builder {
     /// Creates a builder that stores its results in `cache` (see [`skep_store::Layout::os`]) and
     /// gets packages from `source`. It searches for mmdebstrap in the usual directories, and

@@ -58,6 +58,7 @@ pub struct EngineQuery<'a> {
 }
 
 impl<'a> EngineQuery<'a> {
+    /// Sends no request yet.
     pub fn new(cluster: &'a Cluster, machine: &'a MachineRecord) -> Self {
         Self { cluster, machine, forwarded: OnceCell::new() }
     }

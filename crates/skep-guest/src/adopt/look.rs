@@ -5,7 +5,11 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    AdoptError, Init, Packages, System, flags, places::Places, sudo, system::Release, unit::Unit,
+    AdoptError, Init, Packages, System, flags,
+    places::Places,
+    sudo,
+    system::Release,
+    unit::{Unit, UnitVariables},
 };
 use crate::{Command, Guest};
 
@@ -101,6 +105,7 @@ pub struct Found {
     /// The file with the engine's environment variables, identified by its directory in `/etc`.
     pub(super) variables: Vec<(String, String)>,
     pub(super) unit: Unit,
+    pub(super) unit_variables: UnitVariables,
 }
 
 /// The machine that a host belongs to: `owner.json` among skep's files on it.
@@ -174,6 +179,7 @@ impl Found {
             environment: file("environment"),
             variables: variables.collect(),
             unit: Unit::parse(&file("unit").unwrap_or_default()),
+            unit_variables: UnitVariables::parse(&file("unit").unwrap_or_default()),
         }
     }
 
@@ -202,7 +208,7 @@ impl Found {
         let files = self.variables.iter().map(|(name, text)| (format!("/etc/{name}/docker"), text));
         // systemd only reads the files that the unit names.
         let read = files.filter(|(path, _)| {
-            self.init != Some(Init::Systemd) || self.unit.variables.contains(path)
+            self.init != Some(Init::Systemd) || self.unit_variables.files.contains(path)
         });
         read.map(|(path, text)| (path, flags::in_variables(text)))
     }
@@ -346,6 +352,7 @@ pub(super) mod tests {
                 init: Some(Init::Systemd),
                 daemon: Some(daemon.into()),
                 unit: Unit::parse(&unit),
+                unit_variables: UnitVariables::parse(&unit),
                 variables: vec![
                     // The unit does not name this file.
                     ("default".into(), "DOCKER_OPTS=--live-restore\n".into()),

@@ -329,7 +329,7 @@ pub fn written(found: &Found) -> Option<(Vec<String>, Map<String, Value>)> {
     let env = match (&found.environment, found.init?) {
         (Some(text), _) => environment::read(text),
         // An earlier release has written them.
-        (None, Init::Systemd) => found.unit.env.clone(),
+        (None, Init::Systemd) => found.unit_variables.own.clone(),
         (None, init) => environment::in_block(variables(found, variables_of(init))),
     };
     Some((env, options))

@@ -23,37 +23,57 @@ pub struct Unit {
     pub hosts: Vec<String>,
     /// The command line without any address.
     pub bare: String,
-    /// The files with its variables.
-    pub(super) variables: Vec<String>,
-    /// The variables in the drop-in of an earlier skep, `KEY=VALUE`.
-    pub(super) env: Vec<String>,
+}
+
+/// The sources of the engine's environment variables in its unit.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct UnitVariables {
+    pub(super) files: Vec<String>,
+    /// Those in the drop-in of an earlier skep, `KEY=VALUE`.
+    pub(super) own: Vec<String>,
+}
+
+impl UnitVariables {
+    /// As [`Unit::parse`].
+    pub(super) fn parse(text: &str) -> Self {
+        let (own, others) = lines(text);
+        let files = others.iter().filter_map(|line| line.strip_prefix("EnvironmentFile="));
+        Self {
+            files: files.map(|file| file.trim_start_matches('-').to_owned()).collect(),
+            own: own
+                .iter()
+                .filter_map(|line| line.strip_prefix("Environment="))
+                .map(unquote)
+                .collect(),
+        }
+    }
+}
+
+/// Returns the joined lines of skep's drop-in, and those of the other files. Each file follows a line with its path.
+fn lines(text: &str) -> (Vec<String>, Vec<String>) {
+    let (mut own, mut others, mut is_own) = (Vec::new(), Vec::new(), false);
+    for line in text.replace("\\\n", " ").lines() {
+        if let Some(path) = line.strip_prefix("# /") {
+            is_own = DROP_IN.strip_prefix('/') == Some(path.trim());
+        }
+        if is_own { &mut own } else { &mut others }.push(line.trim().to_owned());
+    }
+    (own, others)
 }
 
 impl Unit {
-    /// Parses the output of `systemctl cat docker.service`: each file follows a line with its path.
+    /// Parses the output of `systemctl cat docker.service`.
     pub(crate) fn parse(text: &str) -> Self {
-        let (mut command, mut variables, mut env) = (None, Vec::new(), Vec::new());
-        let mut ours = false;
-        let joined = text.replace("\\\n", " ");
-        for line in joined.lines() {
-            if let Some(path) = line.strip_prefix("# /") {
-                ours = DROP_IN.strip_prefix('/') == Some(path.trim());
-            }
-            if ours {
-                env.extend(line.strip_prefix("Environment=").map(unquote));
-                continue;
-            }
-            let file = line.trim().strip_prefix("EnvironmentFile=");
-            variables.extend(file.map(|file| file.trim_start_matches('-').to_owned()));
-            let Some(value) = line.trim().strip_prefix("ExecStart=") else { continue };
-            // An empty value resets all previous ones.
-            command = Some(value.trim().to_owned()).filter(|value| !value.is_empty());
-        }
+        let (_, lines) = lines(text);
+        let command = lines.iter().rev().find_map(|line| line.strip_prefix("ExecStart="));
+        // An empty value resets all previous ones.
+        let command =
+            command.map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
         let addresses = Map::from_iter([("hosts".to_owned(), Value::Null)]);
         let (hosts, bare) = flags::remove(command.as_deref().unwrap_or_default(), &addresses);
         let hosts = hosts.into_iter().map(|(_, host)| host);
         let hosts = hosts.filter(|host| !host.is_empty() && !host.starts_with("fd://")).collect();
-        Self { command, hosts, bare, variables, env }
+        Self { command, hosts, bare }
     }
 
     /// The text of skep's drop-in, for an engine whose `daemon.json` has `options`, and whose
@@ -112,7 +132,7 @@ mod tests {
     #[test]
     fn systemds_socket_is_taken_off_the_command() {
         let unit = Unit::parse(DEBIAN);
-        assert_eq!(unit.variables, ["/etc/default/docker"]);
+        assert_eq!(UnitVariables::parse(DEBIAN).files, ["/etc/default/docker"]);
         let hosts = options(&json!({"hosts": ["fd://"]}));
         insta::assert_snapshot!(unit.drop_in(&hosts, None).unwrap(), @r"
         # Written by skep.
@@ -158,13 +178,15 @@ mod tests {
         assert_eq!(unit.bare, "/usr/sbin/dockerd --debug");
         let hosts = options(&json!({"hosts": []}));
         let drop_in = unit.drop_in(&hosts, Some("/etc/skep/environment")).unwrap();
-        assert_eq!(Unit::parse(&format!("{others}\n# {DROP_IN}\n{drop_in}")), unit);
+        let all = format!("{others}\n# {DROP_IN}\n{drop_in}");
+        assert_eq!(Unit::parse(&all), unit);
+        assert_eq!(UnitVariables::parse(&all), UnitVariables::parse(&others));
     }
 
     #[test]
     fn variables_of_an_earlier_release_are_read() {
         let text = format!("# {DROP_IN}\n[Service]\nEnvironment=\"NO_PROXY=a \\\"b\\\" 50%%\"\n");
-        assert_eq!(Unit::parse(&text).env, ["NO_PROXY=a \"b\" 50%"]);
+        assert_eq!(UnitVariables::parse(&text).own, ["NO_PROXY=a \"b\" 50%"]);
     }
 
     #[test]

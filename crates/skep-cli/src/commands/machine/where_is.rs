@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use skep_cluster::{Cluster, ClusterError, connect::find::everything, machines::engine_release};
+use skep_cluster::{
+    Cluster, ClusterError,
+    connect::{engines::engine_release, find::everything},
+};
 use skep_engine::EngineError;
 use skep_model::{MachineState, Protocol, Reason};
 use skep_pki::store::{AUTHORITY, CLIENT, CLIENT_KEY};
