@@ -9,13 +9,15 @@
 //! - Files: `making` (creation and removal), `record`, `saved`, `sharing` (memory for several copies)
 //! - QEMU: `program` (version and features), `arguments`, `devices`, `qmp`, `failure` (its messages)
 //! - Guest: `control` (commands on a serial port)
-//! - Host: `preflight`, `accel` and `trial` (whether hardware acceleration works), `capacity` (free processor time)
+//! - Host: `preflight`, `accel` and `trial` (whether hardware acceleration works), `capacity` and `boots`
+//!   (free processor time)
 //!
 //! `docs/qemu.md` describes the design.
 
 mod accel;
 mod addresses;
 mod arguments;
+mod boots;
 mod bridge;
 mod capacity;
 mod control;
@@ -115,6 +117,8 @@ pub struct QemuDriver {
     qemu: OnceCell<Qemu>,
     /// Held during trials and builds, so that machines that are created or started in parallel share the results.
     trial: Mutex<Failures>,
+    /// Held by the machine that boots next.
+    boots: Mutex<boots::Boots>,
 }
 
 /// Failures that are not repeated for each machine. They are not stored, because a later command can succeed.
@@ -148,8 +152,19 @@ impl QemuDriver {
     ) -> Self {
         let (host, qemu, trial) = (HostRoot::new(root), OnceCell::new(), Mutex::default());
         let (shelf, sockets) = (Shelf::new(layout.clone(), NAME), sockets.to_owned());
-        let on_ports = Vec::new();
-        Self { host, shelf, sockets, store: store.into(), os, options, on_ports, qemu, trial }
+        let (on_ports, boots) = (Vec::new(), Mutex::default());
+        Self {
+            host,
+            shelf,
+            sockets,
+            store: store.into(),
+            os,
+            options,
+            on_ports,
+            qemu,
+            trial,
+            boots,
+        }
     }
 
     /// Returns the paths of a machine's files and sockets, whether or not it exists.

@@ -1,6 +1,6 @@
 //! Starting machines: by booting, from a template, or from saved memory.
 
-use std::{io, path::Path, sync::LazyLock, thread, time::Duration};
+use std::{io, path::Path, sync::LazyLock, time::Duration};
 
 use skep_context::Context;
 use skep_model::{Advice, Reason};
@@ -9,14 +9,14 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ACCEL, QemuDriver, SOCKETS,
+    ACCEL, Accel, QemuDriver, SOCKETS,
     addresses::{self, ALWAYS},
     arguments::{Begin, Launch, Network},
     devices::Devices,
     failure::{Failure, explain},
     life::{MEMORY, Place, end, end_by_force, look_for_room, port_error},
     monitor::{self, MonitorError, RunState},
-    program,
+    processors, program,
     record::{Cluster, Machine, Wire},
     saved::Saved,
     signal::SCRIPT,
@@ -29,8 +29,7 @@ const ENDING: Duration = Duration::from_secs(10);
 
 /// Limits how many machines start from memory in parallel, in this process: two per processor. Emulated machines share
 /// those, and a guest with too little processor time does not respond in time.
-static TURNS: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new(2 * thread::available_parallelism().map_or(1, usize::from)));
+static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * processors()));
 
 /// The nice value of copies. A busy copy gets a third of the processor time of a busy original.
 const PRIORITY_OF_COPIES: &str = "5";
@@ -108,9 +107,14 @@ impl QemuDriver {
             skep_store::write_private(&place.files.other(SOCKETS), directory.as_bytes())?;
         }
         self.note_program(&place.id, &place.files.other(SCRIPT))?;
+        let has_memory = record.template.is_some() || place.saved().is_some();
+        // Only new machines wait: a swarm would move the tasks of a node that returns late.
+        if launch.accel == Accel::Tcg && record.wanted == Wanted::New && !has_memory {
+            let first = self.boot_in_turn(place, &cluster, &launch, &mut record, cancel);
+            return Box::pin(first).await.map(|()| Started::Booting);
+        }
         // Recorded before the effect, to recognize machines that ended by themselves.
         place.note(&mut record, Wanted::On)?;
-        let has_memory = record.template.is_some() || place.saved().is_some();
         let turn = if has_memory { TURNS.acquire().await.ok() } else { None };
         if let Some(digest) = record.template.clone() {
             match self.wake(place, &cluster, &launch, &mut record, cancel).await {
@@ -144,6 +148,28 @@ impl QemuDriver {
         }
         Saved::forget(&place.files)?;
         self.run(place, &cluster, &launch, cancel).await.map(|_| Started::Booting)
+    }
+
+    /// Boots a new machine once a processor is free: see [`boots`](super::boots).
+    async fn boot_in_turn(
+        &self,
+        place: &Place,
+        cluster: &Cluster,
+        launch: &Launch,
+        record: &mut Machine,
+        cancel: &CancellationToken,
+    ) -> Result<(), MachineError> {
+        let turn = async {
+            let mut boots = self.boots.lock().await;
+            boots.until_fewer_than(processors(), &self.host).await;
+            boots
+        };
+        let mut boots = cancel.run_until_cancelled(turn).await.ok_or(MachineError::Cancelled)?;
+        place.note(record, Wanted::On)?;
+        self.run(place, cluster, launch, cancel).await?;
+        // The wait for the machine reports why a QEMU has ended.
+        boots.add(monitor::processors(&place.monitor).await.unwrap_or_default());
+        Ok(())
     }
 
     /// Starts QEMU. Returns `false` if another command has already started it.
