@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use skep_tests::{Lab, Run, certificates::Root, images::archive};
 
+use crate::seen::until;
+
 const COMPOSE: &str = "services:\n  work:\n    image: ping:latest\n    command: sleep 1d\n    \
     stop_grace_period: 1s\n    deploy: { replicas: 2 }\n";
 
@@ -52,6 +54,9 @@ fn manages_services(lab: &Lab) {
     lab.skep("image load").args([archive("ping-latest")]).succeeds();
     lab.skep("node drain manager1").succeeds();
     lab.skep("service create --detach --name idle ping:latest sleep 1d").succeeds();
+    until("the scheduler's verdict", || {
+        lab.skep("service ps idle").succeeds().stdout.contains("no suitable node").then_some(())
+    });
     let machine = lab.skep("env --shell bash manager1").succeeds().stdout;
     let value = |name: &str| {
         let lines =
