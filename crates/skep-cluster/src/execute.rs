@@ -185,7 +185,10 @@ async fn execute(
     if one.is_none() {
         one = Some(only(home, name)?);
     }
-    let rest = match observed.is_complete() {
+    // A machine of which only the disk was left returns as its node, with that node's role and availability.
+    let has_returned =
+        |report: &Report| report.created.iter().any(|name| !report.joined.contains(name));
+    let rest = match observed.is_complete() && !report.as_ref().is_some_and(has_returned) {
         true => None,
         false => Some(replan(home, name, spec, plan, context).await?),
     };

@@ -141,6 +141,14 @@ fn failed_histories_end_well() {
             Up { managers: 3, workers: 1 }.with(Kill(11)),
             Up { managers: 3, workers: 0 }.with(Prune(4)),
         ],
+        // Only the disk is left of a worker whose node is promoted.
+        vec![
+            Up { managers: 2, workers: 1 }.into(),
+            Stop.into(),
+            Remove { machine: 4, force: false }.with(Prune(2)),
+            Command::Start.with(Fault::Silence(3)),
+            Command::Node { machine: 2, change: Change::Promote }.into(),
+        ],
         // The last manager was promoted with the docker CLI.
         vec![
             Up { managers: 1, workers: 2 }.into(),
