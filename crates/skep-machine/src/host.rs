@@ -65,6 +65,11 @@ impl HostRoot {
         Some(Duration::from_millis(ticks * 10))
     }
 
+    /// As [`processor_time`](Self::processor_time), summed over the threads that still exist.
+    pub(crate) fn processor_time_of_all(&self, threads: &[i64]) -> Duration {
+        threads.iter().filter_map(|thread| self.processor_time(*thread)).sum()
+    }
+
     /// Returns the unused time of all processors since the boot; `None` if the system does not show it.
     pub(crate) fn idle_time(&self) -> Option<Duration> {
         // `cpu USER NICE SYSTEM IDLE IOWAIT …`, in hundredths of a second (proc_stat(5)).

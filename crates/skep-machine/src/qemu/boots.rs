@@ -29,9 +29,7 @@ impl Boots {
     /// Waits until fewer than `limit` machines boot. A turn ends when its machine uses less than half of a processor:
     /// it has booted or ended, or other programs use the host, and then waiting gains nothing.
     pub(super) async fn until_fewer_than(&mut self, limit: usize, host: &HostRoot) {
-        let used = |boot: &Boot| -> Duration {
-            boot.threads.iter().filter_map(|thread| host.processor_time(*thread)).sum()
-        };
+        let used = |boot: &Boot| host.processor_time_of_all(&boot.threads);
         while self.0.len() >= limit {
             let before: Vec<_> = self.0.iter().map(used).collect();
             sleep(SAMPLE).await;

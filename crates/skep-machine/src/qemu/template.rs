@@ -355,8 +355,7 @@ pub(super) async fn quiet(
     cancel: &CancellationToken,
 ) -> Result<(), TemplateError> {
     let threads = monitor::processors(socket).await?;
-    let used =
-        || threads.iter().filter_map(|thread| host.processor_time(*thread)).sum::<Duration>();
+    let used = || host.processor_time_of_all(&threads);
     let mut before = used();
     pause(cancel, QUIET).await;
     let looked = poll_until(cancel, QUIET, after(PATIENCE), || {
