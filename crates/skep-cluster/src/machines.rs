@@ -9,26 +9,29 @@ pub(crate) mod clone_secrets;
 mod create;
 pub mod dissolve;
 pub mod down;
-mod half_made;
+mod incomplete;
 mod keep;
 mod leave;
 mod new;
+mod place;
 pub mod power;
 pub(crate) mod provision;
 mod remove;
 pub mod standby;
 
-pub(crate) use self::{
-    create::record_for,
-    remove::{clear, forget},
-};
 pub use self::{
-    create::{can_take, check_name, create, place_for},
+    create::{can_take, create},
     down::down,
+    incomplete::check_name,
     keep::{configure, provision, regenerate_certificates, upgrade},
     new::{NewMachine, Stage},
+    place::place_for,
     power::power,
     remove::{remove, remove_and_report},
+};
+pub(crate) use self::{
+    place::record_for,
+    remove::{clear, forget},
 };
 #[doc(hidden)]
 #[deprecated(note = "use `connect::engines`")]

@@ -1,32 +1,32 @@
 //! Creation of individual machines.
 
-use std::{path::PathBuf, time::Duration};
+mod first_login;
 
-use secrecy::SecretString;
+use std::time::Duration;
+
 use skep_context::Context;
-use skep_guest::{Access, GuestError, Obstacle, adopt::introduce::try_login};
 use skep_machine::{
-    DriverKind, DriverOptions, Provider, Request, System, Work, subnet::MAX_MACHINES, virtualbox,
+    DriverKind, DriverOptions, MachineId, Provider, Request, System, Work, subnet::MAX_MACHINES,
+    virtualbox,
 };
-use skep_model::{Advice, Check, ClusterName, Events, MachineName, MachineState, Reason, Setting};
+use skep_model::{Advice, ClusterName, Events, MachineState, Reason};
 use skep_pki::Anchor;
 use skep_store::{Journal, Lock};
 use tokio_util::sync::CancellationToken;
 
+use self::first_login::{FirstLogin, first_login};
 use super::{
-    half_made,
+    adopt::{self, Allowed},
+    incomplete::{Incomplete, check_name},
     new::{NewMachine, Stage},
+    place::{place_for, record_for},
+    provision::MachineProvisioner,
     remove,
 };
 use crate::{
     Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
     certificates::trust,
-    connect::find::everything,
     drivers::{self, choose_as_step, passed},
-    machines::{
-        adopt::{self, Allowed},
-        provision::MachineProvisioner,
-    },
     recovery::unfinished,
     spec::{Conflict, engine_options},
     store::{
@@ -53,32 +53,24 @@ pub async fn create(
     context: Context<'_>,
 ) -> Result<Cluster, ClusterError> {
     let Context { events, cancel, .. } = context;
-    half_made::keep_used(home, &machine.name, context).await?;
     // Read once, before anything changes: the key that was checked is the key that is stored.
-    let entry = validate(home, &machine, cancel).await?;
+    let (replaced, entry) = validate(home, &machine, cancel).await?;
     on_stage(Stage::Looking);
     let (name, asked) = Box::pin(look(home, &machine, context)).await?;
     on_stage(Stage::Making);
 
-    Box::pin(half_made::remove_left(home, &machine.name, context)).await?;
+    for incomplete in replaced {
+        Box::pin(incomplete.remove(context)).await?;
+    }
     let (lock, record, own) = Box::pin(enter(home, &machine, name, &asked, context)).await?;
-    let name = record.name.clone();
+    let id = MachineId { cluster: record.name.clone(), machine: own.name.clone() };
     let driver = home.provider(asked);
-    let prepare = prepare(home, record, &own, driver.as_ref(), context);
-    let prepared = Box::pin(prepare).await;
-    let (cluster, machine_lock) = match prepared {
-        Ok(prepared) => prepared,
-        Err(error) => {
-            drop(lock);
-            Box::pin(undo(home, &name, &own.name, driver.as_ref(), events)).await;
-            return Err(error);
-        }
-    };
+    let prepared = Box::pin(prepare(home, record, &own, driver.as_ref(), context)).await;
     // From here on, other commands may change the cluster and create machines in it.
     drop(lock);
 
-    let bring = async {
-        let journal = Journal::open(&home.layout().cluster(&name).journal())?;
+    let bring = async |cluster: &Cluster| {
+        let journal = Journal::open(&home.layout().cluster(&id.cluster).journal())?;
         if let FirstLogin::Key(key) = &entry {
             cluster.login(&own).bring(key, None)?;
         }
@@ -89,7 +81,7 @@ pub async fn create(
             ..Allowed::default()
         };
         let provisioner = MachineProvisioner {
-            cluster: &cluster,
+            cluster,
             driver: driver.as_ref(),
             authority: &authority,
             journal: &journal,
@@ -102,23 +94,25 @@ pub async fn create(
         provisioner.make(&own, MachineState::Absent).await?;
         on_stage(Stage::Waiting);
         if let FirstLogin::Agent(key) = &entry {
-            adopt::introduce(&cluster, &own, key.as_deref(), context).await?;
+            adopt::introduce(cluster, &own, key.as_deref(), context).await?;
         }
         provisioner.finish(&own, MachineState::Absent).await?;
         on_stage(Stage::Ready);
         Ok(())
     };
-    let made = Box::pin(bring).await;
-    // Before the machine's lock is released: another command could take the machine for incomplete.
-    let made = made.and_then(|()| Ok(marks::creation(home, &name, &own.name).clear()?));
-    drop(machine_lock);
-    match made {
-        Ok(()) => Ok(cluster),
-        Err(error) => {
-            Box::pin(undo(home, &name, &own.name, driver.as_ref(), events)).await;
-            Err(if cancel.is_cancelled() { ClusterError::Cancelled } else { error })
-        }
-    }
+    let made = async {
+        // Held until the mark is cleared: another command could take the machine for incomplete.
+        let (cluster, _lock) = prepared?;
+        Box::pin(bring(&cluster)).await?;
+        marks::creation(home, &id.cluster, &id.machine).clear()?;
+        Ok(cluster)
+    };
+    let error = match made.await {
+        Err(error) => error,
+        made => return made,
+    };
+    Box::pin(undo(home, &id, driver.as_ref(), events)).await;
+    Err(if cancel.is_cancelled() { ClusterError::Cancelled } else { error })
 }
 
 /// Takes the cluster's lock, and records the machine before it is created, so that `rm` and `down` know it.
@@ -167,51 +161,6 @@ async fn enter(
     }
 }
 
-/// Returns the cluster for a new machine of a driver if the user names none: the default cluster if
-/// it does not exist yet or has that driver, otherwise the first of `DRIVER`, `DRIVER-2`,
-/// `DRIVER-3`, ... for which the same is true.
-///
-/// # Errors
-/// [`ClusterError::Store`] if a record cannot be read.
-pub fn place_for(
-    home: &Home,
-    driver: DriverKind,
-    default: &ClusterName,
-) -> Result<ClusterName, ClusterError> {
-    let numbered = (1..).map(|number| match number {
-        1 => driver.to_string(),
-        _ => format!("{driver}-{number}"),
-    });
-    let named = numbered.filter_map(|name| name.parse::<ClusterName>().ok());
-    for name in std::iter::once(default.clone()).chain(named) {
-        match ClusterRecord::load(home, &name)? {
-            Some(record) if record.driver != driver => {}
-            _ => return Ok(name),
-        }
-    }
-    Ok(default.clone())
-}
-
-/// Refuses a name that a machine of any cluster has, unless that machine is the remains of an
-/// interrupted `create`. Skips records that cannot be read, which are up to other commands.
-///
-/// # Errors
-/// [`ClusterError::MachineExists`]; [`ClusterError::Store`] if the clusters cannot be listed.
-pub fn check_name(home: &Home, name: &MachineName) -> Result<(), ClusterError> {
-    let all = everything(home)?;
-    let has_it = |cluster: &&Cluster| {
-        let cluster = cluster.record();
-        cluster.machine(name.as_str()).is_some() && !half_made::is_left(home, &cluster.name, name)
-    };
-    match all.clusters.iter().find(has_it) {
-        None => Ok(()),
-        Some(cluster) => Err(ClusterError::MachineExists {
-            machine: name.clone(),
-            cluster: cluster.record().name.clone(),
-        }),
-    }
-}
-
 /// Checks whether a machine can be created, as [`create`] does before it changes anything. Returns its cluster and
 /// driver.
 ///
@@ -227,13 +176,16 @@ pub async fn can_take(
     Ok((cluster, options.kind()))
 }
 
-/// Checks a machine's name, engine options and key.
+/// Checks a machine's name, engine options and key. Returns the machines that it replaces.
 async fn validate(
     home: &Home,
     machine: &NewMachine,
     cancel: &CancellationToken,
-) -> Result<FirstLogin, ClusterError> {
-    check_name(home, &machine.name)?;
+) -> Result<(Vec<Incomplete>, FirstLogin), ClusterError> {
+    let replaced = Incomplete::named(home, &machine.name)?;
+    for incomplete in &replaced {
+        incomplete.refuse_used(cancel).await?;
+    }
     // The drivers that `auto` selects run skep's own guest.
     let system = machine.driver.as_ref().map_or(System::Skep, |one| one.features().system);
     if system == System::Skep {
@@ -242,79 +194,7 @@ async fn validate(
     if system.has_login() {
         engine_options::check(&machine.engine)?;
     }
-    first_login(machine, cancel).await
-}
-
-/// The first login to a machine, which does not have skep's key yet.
-enum FirstLogin {
-    /// None is needed: the key is in the machine's seed.
-    Seed,
-    /// With a private key, which is copied to the store.
-    Key(SecretString),
-    /// With the user's `ssh`, which uses the keys of its agent or the one in this file.
-    Agent(Option<PathBuf>),
-}
-
-/// Determines how the first login works, before anything changes.
-async fn first_login(
-    machine: &NewMachine,
-    cancel: &CancellationToken,
-) -> Result<FirstLogin, ClusterError> {
-    let refuse = |found: String, fix: String| ClusterError::Preflight {
-        driver: DriverKind::Ssh.to_string(),
-        checks: vec![Check::fail("SSH key", found, Advice::set(fix, [Setting::SshKey]))],
-    };
-    const NAME: &str = "set a private key that the host accepts with {}, or as `key` in the file";
-    let (why, fix) = match &machine.key {
-        None => {
-            let why =
-                "no key is given or found in ~/.ssh, and the host accepts no key of your SSH agent";
-            (why.to_owned(), format!("add a key to the agent with `ssh-add`, or {NAME}"))
-        }
-        Some(path) => {
-            let text = skep_read::text(path, skep_read::limit::KEY).map_err(|error| {
-                let why = match error.kind() {
-                    std::io::ErrorKind::NotFound => "file not found".into(),
-                    _ => error.to_string(),
-                };
-                refuse(format!("{}: {why}", path.display()), NAME.into())
-            })?;
-            let Err(why) = skep_guest::check_private_key(&text) else {
-                return Ok(FirstLogin::Key(SecretString::from(text)));
-            };
-            let is_locked = why.contains("passphrase");
-            let path = path.display();
-            let why = format!("{path}: {why}, and the host accepts no key of your SSH agent");
-            let add = format!("add it to the agent with `ssh-add {path}`, or {NAME}");
-            (why, if is_locked { add } else { NAME.to_owned() })
-        }
-    };
-    let Some(DriverOptions::Ssh(Some(host))) = &machine.driver else {
-        return match machine.key {
-            None => Ok(FirstLogin::Seed),
-            Some(_) => Err(refuse(why, fix)),
-        };
-    };
-    let way = Access {
-        machine: machine.name.to_string(),
-        host: host.address.into(),
-        port: host.ssh_port,
-        user: host.user.clone(),
-        known_hosts: "/dev/null".into(),
-        jump: host.jump.clone(),
-        key: PathBuf::new(),
-        control: PathBuf::new(),
-        engine: PathBuf::new(),
-    };
-    match try_login(&way, machine.key.as_deref(), cancel).await {
-        Err(GuestError::Cancelled { .. }) => Err(ClusterError::Cancelled),
-        Err(GuestError::Unreachable {
-            obstacle: Obstacle::KeyRejected | Obstacle::KeyUnusable(_) | Obstacle::Ssh(_),
-            ..
-        }) => Err(refuse(why, fix)),
-        // The driver reports why a host does not respond.
-        Ok(()) | Err(_) => Ok(FirstLogin::Agent(machine.key.clone())),
-    }
+    Ok((replaced, first_login(machine, cancel).await?))
 }
 
 /// Chooses the driver and the cluster, and checks whether the machine can be created there.
@@ -377,21 +257,6 @@ async fn look(
         drivers::warn(&checks, context.events);
     }
     Ok((name, asked))
-}
-
-/// Returns the cluster's record, or a new one if there is none, or one of another driver without machines.
-pub(crate) fn record_for(
-    home: &Home,
-    name: &ClusterName,
-    kind: DriverKind,
-) -> Result<ClusterRecord, ClusterError> {
-    match ClusterRecord::load(home, name)? {
-        Some(ClusterRecord { driver, machines, .. }) if driver != kind && !machines.is_empty() => {
-            Err(Conflict::OtherDriver { cluster: name.clone(), driver, asked: kind }.into())
-        }
-        Some(record) if record.driver == kind => Ok(record),
-        _ => Ok(ClusterRecord::new(name.clone(), kind)),
-    }
 }
 
 fn add(
@@ -458,18 +323,12 @@ async fn prepare(
 }
 
 /// Removes an incomplete machine. This is not interrupted together with `create`, but has a timeout.
-async fn undo(
-    home: &Home,
-    cluster: &ClusterName,
-    machine: &MachineName,
-    driver: &dyn Provider,
-    events: &Events,
-) {
+async fn undo(home: &Home, id: &MachineId, driver: &dyn Provider, events: &Events) {
+    let machine = &id.machine;
     let cancel = CancellationToken::new();
     let context = Context::new(events, &cancel).within(UNDO);
     let step = events.step(machine, "removing its remains");
-    let undone =
-        tokio::time::timeout(UNDO, remove::take_out(home, cluster, machine, driver, context));
+    let undone = tokio::time::timeout(UNDO, remove::take_out(home, id, driver, context));
     let reason = match undone.await {
         Ok(Ok(())) => return step.done(),
         Ok(Err(error)) => error.to_string(),

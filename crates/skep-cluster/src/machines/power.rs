@@ -15,7 +15,7 @@ use crate::{
     connect::answers::{Answer, all},
     guard::{Cleared, Loss, guard, one_by_one},
     images::registry,
-    machines::half_made,
+    machines::incomplete,
     store::locks,
 };
 
@@ -94,7 +94,7 @@ pub async fn power(
         return Err(ClusterError::Cancelled);
     }
     if failures.is_empty() {
-        return half_made::keep(cluster, machines);
+        return incomplete::keep(cluster, machines);
     }
     Err(ClusterError::Partly { failures, of: machines.len() })
 }

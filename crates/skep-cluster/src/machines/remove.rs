@@ -70,7 +70,7 @@ pub async fn remove_and_report(
                 // Before its keys are removed: there is no other way to log in.
                 adopt::give_back(cluster, &machine, context).await;
             }
-            let removed = take_down(home, &record.name, &machine.name, driver, context).await;
+            let removed = take_down(home, &cluster.id(&machine), driver, context).await;
             match removed {
                 Err(error) if force && !cancel.is_cancelled() => {
                     let text = format!("removed from the store, but it may still exist: {error}");
@@ -132,31 +132,28 @@ async fn remember<'a>(
 /// cluster with its last machine. No other command may hold the machine's lock.
 pub(super) async fn take_out(
     home: &Home,
-    cluster: &ClusterName,
-    machine: &MachineName,
+    id: &MachineId,
     driver: &dyn Provider,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    take_down(home, cluster, machine, driver, context).await?;
-    forget(home, cluster, std::slice::from_ref(machine), context).await?;
-    clear(home, cluster, context).await
+    take_down(home, id, driver, context).await?;
+    forget(home, &id.cluster, std::slice::from_ref(&id.machine), context).await?;
+    clear(home, &id.cluster, context).await
 }
 
 /// Removes a machine from its driver. A missing machine is success.
 async fn take_down(
     home: &Home,
-    cluster: &ClusterName,
-    machine: &MachineName,
+    id: &MachineId,
     driver: &dyn Provider,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let journal = Journal::open(&home.layout().cluster(cluster).journal())?;
+    let journal = Journal::open(&home.layout().cluster(&id.cluster).journal())?;
     let work = Work { journal: &journal, context };
-    let id = MachineId { cluster: cluster.clone(), machine: machine.clone() };
     // An SSH master that cannot be stopped ends by itself once its machine is removed. That of a
     // host remains until `first_sight::pin` closes it for the next machine of this name.
-    let _ = Guest::forget(&home.login(&id).access(None), context.cancel).await;
-    match driver.remove(&id, work).await {
+    let _ = Guest::forget(&home.login(id).access(None), context.cancel).await;
+    match driver.remove(id, work).await {
         Ok(()) | Err(MachineError::NoSuchMachine { .. }) => Ok(()),
         Err(error) => Err(error.into()),
     }

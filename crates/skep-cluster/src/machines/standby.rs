@@ -14,7 +14,7 @@ use crate::{
     Cluster, ClusterError, ClusterRecord, MachineRecord,
     machines::{
         clone_secrets::renew_secrets,
-        half_made,
+        incomplete,
         power::{Power, all_at_once, at, switch},
     },
     state::{status::states, survey::survey},
@@ -51,7 +51,7 @@ pub async fn rest(cluster: &Cluster, how: Rest, context: Context<'_>) -> Result<
     let _lock = locks::cluster(home, &record.name, context).await?;
     let _locks = locks::machines(home, &record.name, record.machines.iter().map(|one| &one.name))?;
     put_to_rest(cluster, how, context).await?;
-    half_made::keep(cluster, &record.machines)
+    incomplete::keep(cluster, &record.machines)
 }
 
 /// Checks whether a cluster's driver supports this.
@@ -125,7 +125,7 @@ pub async fn wake(cluster: &Cluster, context: Context<'_>) -> Result<bool, Clust
         renew_secrets(cluster, None, context).await?;
     }
     marks::restoration(home.layout().cluster(&record.name).directory()).clear()?;
-    half_made::keep(cluster, &record.machines)?;
+    incomplete::keep(cluster, &record.machines)?;
     Ok(rested)
 }
 
