@@ -47,7 +47,7 @@ impl<'a, T> Change<'a, T> {
         Self { plan: Box::new(move || Box::pin(plan())), work: Box::pin(work) }
     }
 
-    fn planned(
+    pub(crate) fn planned(
         plan: ActionPlan,
         work: impl Future<Output = Result<T, ClusterError>> + Send + 'a,
     ) -> Self {

@@ -38,9 +38,9 @@ use self::bring::bring;
 pub use crate::observe::hosts::look_at_hosts;
 pub use crate::state::swarms::Doubt;
 use crate::{
-    Cluster, ClusterError, ClusterSpec, Home, certificates, change, drivers, images,
+    Cluster, ClusterError, ClusterSpec, Home, certificates, drivers, images,
     observe::{Observed, observe},
-    planner::{Cost, MachineAction, Plan, Step, preview_of},
+    planner::{Cost, Plan, Step, preview_of},
     recovery::unfinished,
     spec,
     store::edit::amend,
@@ -78,21 +78,6 @@ pub async fn apply(
 ) -> Result<(), ClusterError> {
     let (spec, observed) = begin(home, name, spec.into(), context).await?;
     execute(home, name, &spec, plan, &observed, context).await.map(drop)
-}
-
-/// Executes [`change::machines()`] without a preview.
-///
-/// # Errors
-/// As [`MachineAction::plan`], before anything changes; [`ClusterError::Partly`] or [`ClusterError::NotRemoved`] with
-/// the machines that failed; [`ClusterError::Cancelled`].
-pub async fn act(
-    cluster: &Cluster,
-    names: &[String],
-    action: MachineAction,
-    force: bool,
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    change::machines(cluster, names, action, force, context).execute().await
 }
 
 /// Completes an interrupted removal, and then observes the cluster: a machine that is being removed must

@@ -33,10 +33,12 @@ pub use self::error::ImportError;
 use self::store::{Driver, Entry, Login};
 use crate::{
     Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
+    change::Change,
     connect::find::everything,
     drivers::passed,
     error::with_causes,
     machines::{self, place_for, provision::plan},
+    planner::ActionPlan,
     store::locks,
 };
 
@@ -105,10 +107,32 @@ pub async fn import(
     source: &MachineStore<'_>,
     context: Context<'_>,
 ) -> Result<Vec<Imported>, ClusterError> {
-    let mut imported = Vec::new();
+    Ok(import_and_report(home, source, context).await?.0)
+}
+
+/// As [`import`]. Also returns the steps that were planned, which a dry run does not execute.
+///
+/// # Errors
+/// As [`import`].
+pub async fn import_and_report(
+    home: &Home,
+    source: &MachineStore<'_>,
+    context: Context<'_>,
+) -> Result<(Vec<Imported>, ActionPlan), ClusterError> {
+    let (mut imported, mut plan) = (Vec::new(), ActionPlan::default());
     for entry in entries(source)? {
         let directory = source.from.join("machines").join(&entry);
-        let outcome = match take_over(home, source, &directory, &entry, context).await {
+        let outcome = async {
+            let taken = read(source, &directory, &entry)?;
+            if let Some(change) = change(home, source, &entry, &taken, context).await? {
+                plan.steps.extend(change.plan().await?.steps);
+                if !source.dry_run {
+                    change.execute().await?;
+                }
+            }
+            Ok::<_, ClusterError>(taken.name)
+        };
+        let outcome = match outcome.await {
             Err(error) if error.is_cancelled() => return Err(ClusterError::Cancelled),
             Err(error) => {
                 let reason = reason_of(&error);
@@ -119,7 +143,7 @@ pub async fn import(
         };
         imported.push(Imported { entry, outcome });
     }
-    Ok(imported)
+    Ok((imported, plan))
 }
 
 /// Returns the names of the machines to import, sorted.
@@ -158,43 +182,43 @@ fn reason_of(error: &ClusterError) -> Reason {
     Reason::about(with_causes(error), error)
 }
 
-async fn take_over(
-    home: &Home,
+/// Returns the change that imports a machine, unless it was imported before.
+async fn change<'a>(
+    home: &'a Home,
     source: &MachineStore<'_>,
-    directory: &Path,
     entry: &str,
-    context: Context<'_>,
-) -> Result<MachineName, ClusterError> {
-    let taken = read(source, directory, entry)?;
-    let all = everything(home)?;
+    taken: &'a Taken,
+    context: Context<'a>,
+) -> Result<Option<Change<'a, ()>>, ClusterError> {
+    let (all, kind) = (everything(home)?, taken.record.options.kind());
     let there = all.clusters.iter().find_map(|cluster| {
         let machine = cluster.record().machine(taken.name.as_str())?;
-        Some((&cluster.record().name, machine))
+        Some((cluster.id(machine), machine))
     });
-    if let Some((name, machine)) = there {
+    if let Some((id, machine)) = &there {
         // Only the options: the address of a VirtualBox machine may have changed.
         if machine.options != taken.record.options {
-            return Err(ImportError::Exists { cluster: name.clone(), entry: entry.into() }.into());
+            let cluster = id.cluster.clone();
+            return Err(ImportError::Exists { cluster, entry: entry.into() }.into());
         }
-        let id = MachineId { cluster: name.clone(), machine: taken.name.clone() };
-        let resource = home.provider(machine.options.kind()).resource(&id);
-        if source.dry_run
-            || Journal::made_in(&home.layout().cluster(name).journal())?.contains(&resource)
-        {
-            return Ok(taken.name);
+        let made = Journal::made_in(&home.layout().cluster(&id.cluster).journal())?;
+        if made.contains(&home.provider(kind).resource(id)) {
+            return Ok(None);
         }
-        // An earlier import was interrupted.
-        undo(home, &id, machine.options.kind(), context).await?;
     }
+    let interrupted = there.map(|(id, _)| id);
     let cluster = match &source.cluster {
         Some(name) => name.clone(),
-        None => place_for(home, taken.record.options.kind(), &source.default_cluster)?,
+        None => place_for(home, kind, &source.default_cluster)?,
     };
-    look(home, &cluster, &taken, context).await?;
-    if !source.dry_run {
-        write(home, &cluster, &taken, context).await?;
-    }
-    Ok(taken.name)
+    look(home, &cluster, taken, context).await?;
+    let step = format!("+ import {}, with driver {kind}", taken.name);
+    Ok(Some(Change::planned(ActionPlan::of(&cluster, [(step, "")]), async move {
+        if let Some(id) = interrupted {
+            undo(home, &id, kind, context).await?;
+        }
+        write(home, &cluster, taken, context).await
+    })))
 }
 
 /// Reads one entry with its key, and checks both.

@@ -12,7 +12,6 @@ fn compiles() {
     use skep_cluster::{ClusterSpec, machines, snapshots};
     is_send(skep_cluster::execute::up(any(), any(), any::<ClusterSpec>(), any()));
     is_send(skep_cluster::execute::apply(any(), any(), any::<ClusterSpec>(), any(), any()));
-    is_send(skep_cluster::execute::act(any(), any(), any(), any(), any()));
     is_send(skep_cluster::plan::MachineAction::plan(any(), any(), any(), any(), any()));
     is_send(skep_cluster::change::Change::<()>::execute(any()));
     is_send(skep_cluster::change::remove_machines(any(), any(), any(), any()));

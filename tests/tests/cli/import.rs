@@ -125,7 +125,7 @@ fn a_rehearsal_touches_nothing() {
     let lab = Lab::without_machines();
     let from = old_store(&lab).display().to_string();
     let ran = lab.bare(["machine", "import", "--from", &from, "--dry-run", "gen1", "lab1"]);
-    let ran = ran.succeeds().says("would be imported");
+    let ran = ran.succeeds().says("+ import gen1, with driver ssh").says("would be imported");
     assert_eq!(ran.lines(), ["gen1", "lab1"]);
     lab.bare(["machine", "import", "--from", &from, "--dry-run"])
         .env("PATH", "/nowhere")

@@ -10,7 +10,7 @@ use serde_json::Value;
 use skep_cluster::{
     Cluster, ClusterError, change,
     guard::{Loss, guard},
-    import::{MachineStore, import as take_over},
+    import::{MachineStore, import_and_report},
     plan::MachineAction,
 };
 use skep_model::{ClusterName, Events, MachineName, Reason};
@@ -20,7 +20,7 @@ use crate::{
     advice::worded,
     args::{DryRun, machine::Switch},
     cluster_name::default_cluster,
-    commands::{dry_run, interruptions, print, print_lines},
+    commands::{dry_run, interruptions, plan_text::listed, print, print_lines},
     context::{Context, variable_path},
     failure::{Exit, Failure, one_line},
     input,
@@ -156,10 +156,10 @@ pub(super) async fn rm(
             (Some(false) | None, _) => return Ok(()),
         }
     }
-    let mut listed = Vec::new();
+    let mut stale = Vec::new();
     for (cluster, names, removal) in cleared {
         match removal.execute().await {
-            Ok(still) => listed.extend(still),
+            Ok(still) => stale.extend(still),
             Err(error) if error.is_cancelled() => return Err(error.into()),
             Err(ClusterError::NotRemoved { failures, .. }) => {
                 for failure in failures {
@@ -180,7 +180,7 @@ pub(super) async fn rm(
         Persona::Skep => print_lines(&gone)?,
     }
     if failed.is_empty() {
-        return still_listed(context, &listed, force);
+        return still_listed(context, &stale, force);
     }
     let mut failure = not_removed(&failed, gone.is_empty(), force);
     if context.persona == Persona::DockerMachine {
@@ -377,7 +377,8 @@ pub(super) async fn import(
         default_cluster: default_cluster(),
         dry_run,
     };
-    let imported = take_over(&home, &source, context.operation().within(PATIENCE)).await?;
+    let operation = context.operation().within(PATIENCE);
+    let (imported, plan) = import_and_report(&home, &source, operation).await?;
     let mut failed = Vec::new();
     let mut taken = 0;
     for one in &imported {
@@ -390,9 +391,14 @@ pub(super) async fn import(
                 .push(Reason { text: format!("{}: {}", one.entry, reason.text), ..reason.clone() }),
         }
     }
+    if dry_run && !plan.steps.is_empty() {
+        // Not on standard output, where scripts read the names.
+        context.say(listed(&plan.steps).trim_end());
+    }
     if failed.is_empty() {
         context.say(&match (taken, dry_run) {
             (0, _) => format!("No machines found in {}.", from.display()),
+            _ if plan.steps.is_empty() => "They were imported before.".to_owned(),
             (_, true) => "They would be imported; nothing was changed.".to_owned(),
             (_, false) => "Their engines use docker-machine's certificates until you run `skep \
                            machine provision`."
