@@ -258,7 +258,7 @@ pub trait SwarmTemplates: Send + Sync {
         context: Context<'_>,
     ) -> Result<(), MachineError>;
 
-    /// Creates a suspended copy of the machine with the same name in `directory`.
+    /// Creates a suspended copy of a saved machine, which has the directory of its name in that of the swarm.
     async fn create_copy(
         &self,
         plan: &MachinePlan,

@@ -150,7 +150,7 @@ async fn swarm_templates_are_limited_by_number_and_age() {
                 .try_for_each(|file| fs::write(file, "x"))
         };
         builder.ensure_template(swarm, &events, &cancel, save).await.unwrap();
-        Template::use_swarm(cache, swarm, now + DAY * last_use).unwrap().unwrap();
+        Template::use_swarm(cache, swarm.digest(), now + DAY * last_use).unwrap().unwrap();
     }
     let left_after = |days: u32| {
         Template::prune_swarms(cache, now + DAY * days).unwrap();
@@ -159,7 +159,8 @@ async fn swarm_templates_are_limited_by_number_and_age() {
     };
     assert_eq!(left_after(29), "acd");
     fs::write(cache.join(swarms[0].digest()).join("m/memory"), "damaged").unwrap();
-    assert_eq!(Template::use_swarm(cache, &swarms[0], now).unwrap(), None);
+    assert_eq!(Template::use_swarm(cache, swarms[0].digest(), now).unwrap(), None);
+    assert_eq!(Template::swarms(cache).unwrap().len(), 2);
     assert_eq!(left_after(31), "");
     assert!(Template::find(cache, &machines[0].digest).unwrap().is_some());
 }

@@ -36,7 +36,7 @@ pub(crate) fn clones_are_isolated_on_qemu() {
         lab.skep("resume").args(["--name", swarm]).within(LONG).succeeds();
         answers(&lab, swarm);
     }
-    nothing_is_shared(&swarms.map(|swarm| identity(&lab, swarm)));
+    nothing_is_shared(&swarms.map(|swarm| identity(&lab, swarm, &MACHINES)));
     let processes = Run::program("ps").args(["-eo", "ni=,args="]).succeeds();
     let priority = |swarm: &str| {
         let name = format!("{swarm}/manager1");
@@ -71,13 +71,13 @@ const IDENTITY: &str = "cat /etc/machine-id
     openssl rand -hex 64";
 
 /// Values that no other swarm and no other machine may have.
-fn identity(lab: &Lab, swarm: &str) -> Vec<String> {
+fn identity(lab: &Lab, swarm: &str, machines: &[&str]) -> Vec<String> {
     // The first waits for the end of the CA's rotation.
     let commands =
         ["swarm join-token --quiet worker", "swarm join-token --quiet manager", "swarm ca"];
     let of_swarm = |words| lab.skep(words).args(["--name", swarm]).within(LONG).succeeds().stdout;
     let mut values = Vec::from(commands.map(of_swarm));
-    for machine in MACHINES {
+    for machine in machines {
         let ran = inside(lab, swarm, machine, IDENTITY).succeeds();
         assert_eq!(ran.lines().len(), IDENTITY.lines().count(), "{ran}");
         values.extend(ran.lines().into_iter().map(str::to_owned));
@@ -96,23 +96,36 @@ fn nothing_is_shared(identities: &[Vec<String>]) {
 const SHAPE: &str = "--driver qemu --accel tcg --subnet 192.168.213.0/24";
 const COPIED: &str = "worker1: creating from the swarm template";
 
-/// Two clusters start as the same nodes, with other secrets.
+/// A cluster with another network, whose template no other test finds.
+const NAMED: &str = r#"
+driver = "qemu"
+subnet = "192.168.214.0/24"
+node = [{ name = "boss", role = "manager" }, { name = "db" }, { name = "web" }]
+"#;
+
+/// Two clusters start as the same nodes, with other names and secrets.
 pub(crate) fn clusters_start_from_a_swarm_template_on_qemu() {
     let lab = Lab::with_machines("template");
-    let up = || lab.up(&format!("{SHAPE} --workers 1")).succeeds();
-    up().says(COPIED);
-    engines_answer_over_tls(&lab);
-    let (first, nodes) = (identity(&lab, lab.cluster()), all_ready(&lab, &MACHINES));
+    let first = lab.up("--accel tcg --file").args([lab.file("named.toml", NAMED)]).succeeds();
+    first.says("db: creating from the swarm template");
+    let first = identity(&lab, lab.cluster(), &["boss", "db", "web"]);
+    let nodes = all_ready(&lab, &["boss", "db", "web"]);
     lab.down().succeeds();
 
-    let second = up().says(COPIED).says("2 created");
+    let second = lab.up("--driver qemu --accel tcg --subnet 192.168.214.0/24 --workers 1");
+    let second = second.succeeds().says(COPIED).says("2 created");
     assert!(!second.stderr.contains("joining"), "{second}");
+    // As the engine lists them.
+    let names = inside(&lab, lab.cluster(), "manager1", "docker node ls --format {{.Hostname}}");
+    assert_eq!(names.succeeds().lines(), MACHINES);
+    engines_answer_over_tls(&lab);
     let machines = lab.skep("machine ls").succeeds();
     assert!(!machines.stdout.contains("Unknown"), "{machines}");
-    nothing_is_shared(&[first, identity(&lab, lab.cluster())]);
-    assert_eq!(ids(&all_ready(&lab, &MACHINES)), ids(&nodes));
+    nothing_is_shared(&[first, identity(&lab, lab.cluster(), &MACHINES)]);
+    let renamed = all_ready(&lab, &MACHINES);
+    assert!(ids(&renamed).into_values().eq(ids(&nodes).into_values().take(2)));
     let listed = lab.skep("os ls").succeeds();
-    assert!(listed.stdout.contains("swarm of manager1, worker1"), "{listed}");
+    assert!(listed.stdout.contains("swarm of boss, db, web"), "{listed}");
     lab.finish();
 }
 

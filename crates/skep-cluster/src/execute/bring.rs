@@ -12,7 +12,11 @@ use skep_swarm::NodeId;
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
-use super::{failed, membership::Membership, template::SwarmTemplate};
+use super::{
+    failed,
+    membership::Membership,
+    template::{Copied, SwarmTemplate},
+};
 use crate::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, MachineFailure, MachineRecord,
     certificates::trust,
@@ -100,7 +104,7 @@ pub(super) async fn bring(
     let dropped = before.machines.iter().filter(|one| record.machine(one.name.as_str()).is_none());
     let dropped: Vec<NodeId> = dropped.filter_map(|machine| machine.node.clone()).collect();
     let (cluster, driver) = (Cluster::new(home, record), driver.as_ref());
-    let template = SwarmTemplate::select(&cluster, spec, driver, work).await?;
+    let template = SwarmTemplate::of(&cluster, spec, driver, work).await?;
     let assembly = Assembly { spec, driver, dropped: &dropped, work };
     let report = match &template {
         None => assemble(&cluster, None, assembly).await?,
@@ -121,22 +125,29 @@ struct Assembly<'a> {
     work: Work<'a>,
 }
 
-/// Starts a new cluster from its template, after creating that if necessary.
+/// Starts a new cluster from the nearest template, after saving one if necessary.
 async fn assemble_new(
     cluster: &Cluster,
     template: &SwarmTemplate<'_>,
     assembly: Assembly<'_>,
 ) -> Result<Report, ClusterError> {
+    let from = async |copy: Copied<'_>| {
+        let assembly = Assembly { dropped: copy.dropped(), ..assembly };
+        let report = assemble(&copy.cluster, Some(&copy), assembly).await?;
+        copy.until_renamed().await.map(|()| report)
+    };
     if let Some(copy) = template.copy().await? {
-        return assemble(&copy, Some(template), assembly).await;
+        return from(copy).await;
     }
     let first = assemble(cluster, None, assembly).await?;
-    template.save(&first.record).await?;
+    if !template.save(&first.record).await? {
+        return Ok(first);
+    }
     let name = &first.record.name;
     if assembly.driver.disks(name).await?.is_empty()
         && let Some(copy) = template.copy().await?
     {
-        return assemble(&copy, Some(template), assembly).await;
+        return from(copy).await;
     }
     // The swarm was not saved, and its machines may be suspended.
     let repaired = assemble(&Cluster::open(cluster.home(), name)?, None, assembly).await?;
@@ -147,7 +158,7 @@ async fn assemble_new(
 /// new copies of its machines.
 async fn assemble(
     cluster: &Cluster,
-    template: Option<&SwarmTemplate<'_>>,
+    template: Option<&Copied<'_>>,
     Assembly { spec, driver, dropped, work }: Assembly<'_>,
 ) -> Result<Report, ClusterError> {
     let Work { journal, context } = work;

@@ -244,7 +244,11 @@ impl<'a> Membership<'a> {
         let expected: Vec<_> = machines
             .filter(|machine| machine.role.is_some())
             .filter(|machine| !failed.iter().any(|failure| failure.machine == machine.name))
-            .map(|machine| Expected::host(machine.name.as_str()))
+            .map(|machine| match (self.progress().arrivals.get(&machine.name), &machine.node) {
+                // It may still be listed with the name that it was saved with.
+                (Some(Arrival::Resumed), Some(node)) => Expected::id(node),
+                _ => Expected::host(machine.name.as_str()),
+            })
             .collect();
         // Before the wait, because a machine's old node counts as its new one until it is marked as down.
         let (_, selves) = self.members();

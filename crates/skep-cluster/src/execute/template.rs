@@ -1,59 +1,64 @@
-//! Swarm templates: a new cluster starts as a copy of a saved, empty swarm of the same shape.
+//! Swarm templates: a new cluster starts as a copy of the nearest saved, empty swarm.
 //!
 //! ```text
-//!  first cluster of a shape:  machines start and join ─► saved ─► removed ─┐
-//!  later ones:                                                             ├─► copied ─► resumed ─► CA rotated
-//!  larger ones:               their first machines; the others join ───────┘
+//!  no swarm has a node for each machine:  machines start and join ─► saved ─► removed ─┐
+//!  one has, maybe with more or other names:                                            ├─► copied ─► CA rotated
+//!  too large to be saved:                 its first machines; the others join ─────────┘
 //! ```
 //!
 //! The first cluster is a copy too, so that no cluster has the keys that remain in a template.
 
-use std::{collections::BTreeMap, path::Path};
+mod saved;
+
+use std::{path::Path, time::Duration};
 
 use futures_util::future::{join_all, try_join_all};
-use serde::{Deserialize, Serialize};
-use skep_context::Context;
+use skep_context::{Context, after};
 use skep_guest::Guest;
 use skep_machine::{MachineError, Provider, Work, roles::SwarmTemplates, subnet::overlay_pools};
-use skep_model::{MachineName, Reason, Role};
+use skep_model::{MachineName, Reason};
 use skep_os::{Template, TemplateKey};
-use skep_store::{Damage, StoreError};
-use skep_swarm::NodeId;
+use skep_swarm::{Expected, NodeId};
 
+use self::saved::{Fit, SavedNode, SavedSwarm, Shape};
 use crate::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, MachineRecord, machines::provision::plan,
-    recovery::unfinished, spec::file::InitialSettings, state::swarms::list,
+    recovery::unfinished, state::swarms::list,
 };
 
 /// The sizes of swarms that are saved. A single machine gains little, and each machine takes disk space.
 const SMALLEST: usize = 2;
 const LARGEST: usize = 5;
 
-const MEMBERS: &str = "swarm.json";
-const SCHEMA: u64 = 1;
+/// Interval between queries for a manager.
+const LOOK: Duration = Duration::from_millis(100);
 
-/// `swarm.json`: the IDs of a template's swarm and nodes.
-#[derive(Debug, Serialize, Deserialize)]
-struct Members {
-    schema: u64,
-    swarm: Option<String>,
-    nodes: BTreeMap<MachineName, NodeId>,
-}
-
-/// The template of a new cluster, or of its first machines.
+/// A new cluster that can start from a template.
 pub(super) struct SwarmTemplate<'a> {
     /// The cluster before it has a swarm.
     cluster: &'a Cluster,
     driver: &'a dyn Provider,
     templates: &'a dyn SwarmTemplates,
-    key: TemplateKey,
+    settings: String,
+    /// Its machines. Those beyond the largest template have no shape.
+    machines: Vec<(MachineName, Option<Shape>)>,
+    /// The key of its own template, unless it is too large.
+    key: Option<TemplateKey>,
     work: Work<'a>,
 }
 
+/// A cluster with suspended copies of a template's machines.
+pub(super) struct Copied<'a> {
+    template: &'a SwarmTemplate<'a>,
+    /// With the nodes of the copies on record.
+    pub(super) cluster: Cluster,
+    digest: String,
+    fit: Fit,
+}
+
 impl<'a> SwarmTemplate<'a> {
-    /// Selects the template for a cluster without machines: its own, which may not exist yet, or for a large cluster
-    /// the largest one that exists.
-    pub(super) async fn select(
+    /// Returns `None` if the cluster has machines already, or cannot be copied.
+    pub(super) async fn of(
         cluster: &'a Cluster,
         spec: &ClusterSpec,
         driver: &'a dyn Provider,
@@ -62,8 +67,7 @@ impl<'a> SwarmTemplate<'a> {
         let (home, record) = (cluster.home(), cluster.record());
         let Some(templates) = driver.swarm_templates() else { return Ok(None) };
         let is_new = |machine: &MachineRecord| machine.role.is_some() && machine.node.is_none();
-        let count = record.machines.len();
-        if count < SMALLEST
+        if record.machines.len() < SMALLEST
             || record.registry.is_some()
             || !record.machines.iter().all(is_new)
             || !driver.disks(&record.name).await?.is_empty()
@@ -71,112 +75,91 @@ impl<'a> SwarmTemplate<'a> {
             return Ok(None);
         }
         let (authority, mut sources) = (home.authority()?, Vec::new());
-        for machine in record.machines.iter().take(LARGEST) {
+        let mut machines: Vec<_> =
+            record.machines.iter().map(|one| (one.name.clone(), None)).collect();
+        for (machine, (_, shape)) in record.machines.iter().zip(&mut machines).take(LARGEST) {
             let plan = plan(cluster, machine, &authority)?;
             let Some(source) = templates.template_of(&plan, work.context).await? else {
                 return Ok(None);
             };
+            let (template, address) = (source.digest.clone(), plan.address);
+            *shape = machine.role.map(|role| Shape { template, role, address });
             sources.push(source);
         }
         let mut settings = spec.swarm.initial();
         settings.pools = overlay_pools(&home.settings().host_root, &settings.pools).0;
-        let cache = home.layout().os();
-        Template::prune_swarms(&cache, home.now()).map_err(MachineError::from)?;
-        let exists =
-            |key: &TemplateKey| matches!(Template::find(&cache, key.digest()), Ok(Some(_)));
-        let sizes = (SMALLEST..=sources.len()).rev();
-        let mut keys = sizes.filter_map(|size| key(record, &settings, &sources[..size]));
-        let key = keys.find(|key| count <= LARGEST || exists(key));
-        Ok(key.map(|key| Self { cluster, driver, templates, key, work }))
+        let settings = format!("{:?} {settings:?}", record.subnet);
+        let names: Vec<_> = machines.iter().map(|(name, _)| name.clone()).collect();
+        let parts = [format!("{machines:?}"), settings.clone()];
+        let key = TemplateKey::of_swarm(&sources, format!("swarm of {}", list(&names)), &parts);
+        let key = key.filter(|_| machines.len() <= LARGEST);
+        Template::prune_swarms(&home.layout().os(), home.now()).map_err(MachineError::from)?;
+        Ok(Some(Self { cluster, driver, templates, settings, machines, key, work }))
     }
 
-    /// Creates suspended copies of the template's machines, and returns the cluster with their nodes on record. `None`
-    /// if the template does not exist or cannot be copied.
-    pub(super) async fn copy(&self) -> Result<Option<Cluster>, ClusterError> {
+    /// Returns the digest of the template that starts fastest. Machines only join one if the cluster cannot have its own.
+    fn nearest(&self) -> Option<(String, Fit)> {
+        let least = if self.key.is_some() { self.machines.len() } else { SMALLEST };
+        let fit = |(digest, directory): (String, std::path::PathBuf)| {
+            Some((digest, SavedSwarm::read(&directory)?.fit(&self.settings, &self.machines)?))
+        };
+        let swarms = Template::swarms(&self.cluster.home().layout().os()).ok()?;
+        let fits = swarms.into_iter().filter_map(fit).filter(|(_, fit)| fit.copies.len() >= least);
+        fits.min_by_key(|(_, fit)| fit.cost())
+    }
+
+    /// Copies the machines of the nearest template. `None` if there is none, or it cannot be copied.
+    pub(super) async fn copy(&'a self) -> Result<Option<Copied<'a>>, ClusterError> {
         let home = self.cluster.home();
-        let found = Template::use_swarm(&home.layout().os(), &self.key, home.now());
+        let Some((digest, fit)) = self.nearest() else { return Ok(None) };
+        let found = Template::use_swarm(&home.layout().os(), &digest, home.now());
         let Ok(Some(directory)) = found else { return Ok(None) };
-        match self.all_or_none(self.copy_from(&directory)).await {
-            Ok(record) => Ok(Some(Cluster::new(home, record))),
+        let mut record = self.cluster.record().clone();
+        (record.swarm, record.shares_secrets) = (fit.swarm.clone(), true);
+        for machine in &mut record.machines {
+            machine.node = fit.copies.get(&machine.name).map(|node| node.id.clone());
+        }
+        let copied = Copied { template: self, cluster: Cluster::new(home, record), digest, fit };
+        match self.all_or_none(copied.create(&directory)).await {
+            Ok(()) => Ok(Some(copied)),
             Err(error) if error.is_cancelled() => Err(error),
             Err(error) => {
                 self.warn("cannot use the swarm template", &error);
-                self.discard();
+                copied.discard();
                 self.remove_machines().await.map(|()| None)
             }
         }
     }
 
-    async fn copy_from(&self, directory: &Path) -> Result<ClusterRecord, ClusterError> {
-        let Self { cluster, templates, work, .. } = *self;
-        let path = directory.join(MEMBERS);
-        let members = skep_store::read_json::<Members>(&path, SCHEMA)?;
-        let Members { swarm, mut nodes, .. } =
-            members.ok_or(StoreError::Damaged { path, reason: Damage::Gone })?;
-        let mut record = ClusterRecord { swarm, shares_secrets: true, ..cluster.record().clone() };
-        for machine in &mut record.machines {
-            machine.node = nodes.remove(&machine.name);
-        }
-        // First, so that the secrets are rotated after an interruption, too.
-        record.save(cluster.home())?;
-        let authority = cluster.home().authority()?;
-        let copies = record.machines.iter().filter(|machine| machine.node.is_some());
-        let copies = copies.map(|machine| async {
-            Ok(templates.create_copy(&plan(cluster, machine, &authority)?, directory, work).await?)
-        });
-        join_all(copies).await.into_iter().collect::<Result<(), ClusterError>>()?;
-        Ok(record)
-    }
-
-    /// Starts a copy, and returns whether it has resumed.
-    pub(super) async fn start(&self, machine: &MachineRecord) -> Result<bool, ClusterError> {
-        let context = self.work.context;
-        let step = context.events.step(&machine.name, "creating from the swarm template");
-        let resumed =
-            step.end_with(self.templates.start_copy(&self.cluster.id(machine), context).await)?;
-        if !resumed {
-            self.discard();
-        }
-        Ok(resumed)
-    }
-
-    /// Turns the running machines of a new swarm into the template. Afterwards they are removed; if that fails, which
-    /// is only a warning, they may also be suspended or running.
-    pub(super) async fn save(&self, swarm: &ClusterRecord) -> Result<(), ClusterError> {
+    /// Turns the running machines of a new swarm into the template, and returns whether that was attempted. Afterwards
+    /// they are removed; if that fails, which is only a warning, they may also be suspended or running.
+    pub(super) async fn save(&self, swarm: &ClusterRecord) -> Result<bool, ClusterError> {
         let (home, context) = (self.cluster.home(), self.work.context);
         let Context { events, cancel, .. } = context;
-        if swarm.machines.len() > LARGEST {
-            return Ok(());
-        }
+        let Some(key) = &self.key else { return Ok(false) };
         let ids: Vec<_> = swarm.machines.iter().map(|machine| self.cluster.id(machine)).collect();
-        let nodes =
-            swarm.machines.iter().filter_map(|one| Some((one.name.clone(), one.node.clone()?)));
-        let members =
-            Members { schema: SCHEMA, swarm: swarm.swarm.clone(), nodes: nodes.collect() };
+        let nodes = self.machines.iter().cloned().filter_map(|(name, shape)| {
+            Some(SavedNode { id: swarm.machine(name.as_str())?.node.clone()?, name, shape: shape? })
+        });
+        let saved = SavedSwarm::new(swarm.swarm.clone(), self.settings.clone(), nodes.collect());
         let save = async |directory: &Path| {
             for id in &ids {
                 // Copies would inherit the open sessions.
                 Guest::forget(&home.login(id).access(None), cancel).await?;
             }
             self.templates.save(&ids, directory, context).await?;
-            skep_store::write_json(&directory.join(MEMBERS), &members)?;
+            saved.write(directory)?;
             self.remove_machines().await
         };
         let os = home.os().map_err(MachineError::from)?;
-        match Box::pin(os.ensure_template(&self.key, events, cancel, save)).await {
+        match Box::pin(os.ensure_template(key, events, cancel, save)).await {
             Ok(_) => Template::prune_swarms(os.cache(), home.now()).map_err(MachineError::from)?,
             Err(_) if cancel.is_cancelled() => return Err(ClusterError::Cancelled),
             Err(error) => {
                 self.warn("cannot save the swarm as a template", &MachineError::from(error).into());
             }
         }
-        Ok(())
-    }
-
-    /// Removes a template that does not work. The next cluster of its shape replaces it.
-    pub(super) fn discard(&self) {
-        // It may have been removed because of another machine.
-        let _ = skep_os::cache::remove(&self.cluster.home().layout().os(), self.key.digest());
+        Ok(true)
     }
 
     /// Returns the cluster to its state without machines, keys and swarm.
@@ -217,20 +200,50 @@ impl<'a> SwarmTemplate<'a> {
     }
 }
 
-/// Returns the key for the first machines of a cluster, which start from `sources` by themselves. `None` if no manager
-/// is among them.
-fn key(
-    record: &ClusterRecord,
-    settings: &InitialSettings,
-    sources: &[Template],
-) -> Option<TemplateKey> {
-    let machines = record.machines.get(..sources.len())?;
-    machines.iter().find(|machine| machine.role == Some(Role::Manager))?;
-    let subnet = record.subnet?;
-    let node =
-        |one: &MachineRecord| format!("{} {:?} {:?}", one.name, one.role, record.address(one));
-    let parts: Vec<_> =
-        machines.iter().map(node).chain([format!("{subnet} {settings:?}")]).collect();
-    let names: Vec<_> = machines.iter().map(|machine| machine.name.clone()).collect();
-    TemplateKey::of_swarm(sources, format!("swarm of {}", list(&names)), &parts)
+impl Copied<'_> {
+    async fn create(&self, directory: &Path) -> Result<(), ClusterError> {
+        let (cluster, SwarmTemplate { templates, work, .. }) = (&self.cluster, self.template);
+        // First, so that the secrets are rotated after an interruption, too.
+        cluster.record().save(cluster.home())?;
+        let authority = cluster.home().authority()?;
+        let copies = self.fit.copies.iter().map(|(name, node)| async {
+            let plan = plan(cluster, cluster.machine(name.as_str())?, &authority)?;
+            Ok(templates.create_copy(&plan, &directory.join(node.name.as_str()), *work).await?)
+        });
+        join_all(copies).await.into_iter().collect()
+    }
+
+    /// Starts a copy, and returns whether it has resumed.
+    pub(super) async fn start(&self, machine: &MachineRecord) -> Result<bool, ClusterError> {
+        let (context, id) = (self.template.work.context, self.cluster.id(machine));
+        let step = context.events.step(&machine.name, "creating from the swarm template");
+        let resumed = step.end_with(self.template.templates.start_copy(&id, context).await)?;
+        if !resumed {
+            self.discard();
+        }
+        Ok(resumed)
+    }
+
+    /// Returns the nodes of the template that the cluster has no machine for.
+    pub(super) fn dropped(&self) -> &[NodeId] {
+        &self.fit.dropped
+    }
+
+    /// Waits until the swarm lists the copies with their own names. A node reports its name every 20 s, and as soon as
+    /// the rotation of the CA reaches it.
+    pub(super) async fn until_renamed(&self) -> Result<(), ClusterError> {
+        let Context { events, cancel, timeout } = self.template.work.context;
+        let names: Vec<_> = self.fit.renamed().map(|name| Expected::host(name.as_str())).collect();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let step = events.step("", "renaming the nodes");
+        step.end_with(self.cluster.wait_until_ready(&names, LOOK, after(timeout), cancel).await)
+    }
+
+    /// Removes a template that does not work. The next cluster of its shape replaces it.
+    pub(super) fn discard(&self) {
+        // It may have been removed because of another machine.
+        let _ = skep_os::cache::remove(&self.cluster.home().layout().os(), &self.digest);
+    }
 }

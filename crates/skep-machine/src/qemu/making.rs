@@ -221,7 +221,7 @@ impl QemuDriver {
             }
         }
         skep_store::write_private(&place.files.config(), &config)?;
-        let [outer_mac, inner_mac] = cards::macs(VENDOR, &self.store, &plan.id);
+        let [outer_mac, inner_mac] = self.macs(plan);
         Ok(place.files.write(&Machine {
             wanted: Wanted::New,
             address: plan.address,
@@ -238,6 +238,12 @@ impl QemuDriver {
         })?)
     }
 
+    /// Returns the MAC addresses of a new machine. They depend on its address too, because a renamed copy has those of
+    /// its former name.
+    fn macs(&self, plan: &MachinePlan) -> [String; 2] {
+        cards::macs(VENDOR, &format!("{} {}", self.store, plan.address), &plan.id)
+    }
+
     /// Returns a machine's configuration disk. A copy keeps the MAC addresses of `known`, which other nodes know.
     pub(super) fn configuration(
         &self,
@@ -247,7 +253,7 @@ impl QemuDriver {
     ) -> Result<Vec<u8>, MachineError> {
         let macs = match known {
             Some(known) => [known.outer_mac.clone(), known.inner_mac.clone()],
-            None => cards::macs(VENDOR, &self.store, &plan.id),
+            None => self.macs(plan),
         };
         cards::configuration_disk(plan, &addresses::OUTER, &macs, cluster.subnet)
     }

@@ -65,7 +65,7 @@ impl SwarmTemplates for QemuDriver {
         directory: &Path,
         work: Work<'_>,
     ) -> Result<(), MachineError> {
-        let directory = directory.join(plan.id.machine.as_str());
+        let directory = directory.to_owned();
         let (place, original) = (self.place(&plan.id), Original { directory, shares_memory: true });
         let copied = Box::pin(async {
             let copy = self.copy_files(&place, plan, &original, work.context).await?;

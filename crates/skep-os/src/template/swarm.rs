@@ -29,16 +29,24 @@ impl TemplateKey {
 }
 
 impl Template {
+    /// The digests and directories of all complete swarm templates.
+    ///
+    /// # Errors
+    /// [`OsError::Io`], [`OsError::Store`] if the cache cannot be listed.
+    pub fn swarms(cache: &Path) -> Result<Vec<(String, PathBuf)>, OsError> {
+        Ok(swarms(cache)?.map(|(template, place)| (template.digest, place.directory())).collect())
+    }
+
     /// The directory of a swarm template, if it is complete. Records `now` as its last use.
     ///
     /// # Errors
     /// [`OsError::Io`], [`OsError::Store`].
     pub fn use_swarm(
         cache: &Path,
-        key: &TemplateKey,
+        digest: &str,
         now: SystemTime,
     ) -> Result<Option<PathBuf>, OsError> {
-        let place = Place::new(cache, &key.digest);
+        let place = Place::new(cache, digest);
         if place.template()?.is_none() {
             return Ok(None);
         }
@@ -53,15 +61,12 @@ impl Template {
     /// # Errors
     /// [`OsError::Io`], [`OsError::Store`] if the cache cannot be listed.
     pub fn prune_swarms(cache: &Path, now: SystemTime) -> Result<(), OsError> {
-        let swarm = |entry| {
-            let Entry::Template(template) = entry else { return None };
-            let path = Place::new(cache, &template.digest).template_record();
-            skep_store::read_json::<Record>(&path, SCHEMA).ok()?.filter(|record| record.swarm)?;
+        let ranked = |(template, place): (Self, Place)| {
             let is_expired = now.duration_since(template.made).is_ok_and(|age| age > LIFETIME);
-            let used = fs::metadata(path).ok()?.modified().ok()?;
+            let used = fs::metadata(place.template_record()).ok()?.modified().ok()?;
             Some((is_expired, Reverse(used), template.digest))
         };
-        let mut swarms: Vec<_> = cache::list(cache)?.into_iter().filter_map(swarm).collect();
+        let mut swarms: Vec<_> = swarms(cache)?.filter_map(ranked).collect();
         swarms.sort();
         for (rank, (is_expired, _, digest)) in swarms.iter().enumerate() {
             if *is_expired || rank >= KEPT {
@@ -71,4 +76,13 @@ impl Template {
         }
         Ok(())
     }
+}
+
+fn swarms(cache: &Path) -> Result<impl Iterator<Item = (Template, Place)>, OsError> {
+    Ok(cache::list(cache)?.into_iter().filter_map(|entry| {
+        let Entry::Template(template) = entry else { return None };
+        let place = Place::new(cache, &template.digest);
+        let record = skep_store::read_json::<Record>(&place.template_record(), SCHEMA).ok()??;
+        record.swarm.then_some((template, place))
+    }))
 }
