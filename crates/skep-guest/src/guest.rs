@@ -199,7 +199,9 @@ impl Guest {
         Ok(if answer.unwrap_or(false) { Resumed::Guest(guest) } else { Resumed::Silent(master) })
     }
 
-    fn over(access: &Access) -> Self {
+    /// Uses the SSH master of a machine that has just responded through it, which saves the command with which
+    /// [`Guest::connect`] checks that. Without a master, commands fail.
+    pub fn over(access: &Access) -> Self {
         Self {
             access: Arc::new(access.clone()),
             session: Arc::new(Session::resume_mux(access.control.clone().into(), None)),

@@ -28,7 +28,7 @@ async fn check(
     Ok((needs_renewal(&held, &names, now), restart))
 }
 
-/// Returns whether the engine of a running machine needs a new certificate, or a restart to read new CA certificates.
+/// Returns whether an engine that has just responded needs a new certificate, or a restart to read new CA certificates.
 /// False if the machine does not respond, or keeps its files elsewhere.
 pub(crate) async fn is_due(
     cluster: &Cluster,
@@ -38,7 +38,9 @@ pub(crate) async fn is_due(
     if machine.system() != System::Skep {
         return false;
     }
-    let Ok(guest) = cluster.guest(machine, cancel).await else { return false };
+    let Ok(guest) = cluster.access(machine).map(|access| Guest::over(&access)) else {
+        return false;
+    };
     check(cluster, machine, &guest, cancel).await.is_ok_and(|(renew, restart)| renew || restart)
 }
 
