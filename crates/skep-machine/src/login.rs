@@ -3,7 +3,10 @@
 //! Keys are created once, before the machine, and reused if the creation of the machine is
 //! repeated. So even the first connection is trusted.
 
-use std::path::{Path, PathBuf};
+use std::{
+    cell::Cell,
+    path::{Path, PathBuf},
+};
 
 use secrecy::{ExposeSecret, SecretString};
 use skep_guest::{Access, KeyPair, is_known_hosts, known_hosts_line};
@@ -171,11 +174,19 @@ fn key_pair(path: &Path, comment: &str) -> Result<KeyPair, MachineError> {
 
 /// Returns the key pair at `path` if the private key or its copy exists, and restores both files.
 fn there(path: &Path) -> Result<Option<KeyPair>, MachineError> {
-    if !kept::restore(path, KeyPair::is_private)? {
+    // The last key that is checked is the valid one. It is kept, because each parse derives the public key.
+    let parsed = Cell::new(None);
+    let is_key = |bytes: &[u8]| {
+        let pair = KeyPair::of_private(bytes);
+        let is_key = pair.is_some() || KeyPair::is_private(bytes);
+        parsed.set(pair);
+        is_key
+    };
+    if !kept::restore(path, is_key)? {
         return Ok(None);
     }
-    let Ok(text) = skep_read::text(path, limit::KEY) else { return Ok(None) };
-    let Some(pair) = KeyPair::of_private(text.as_bytes()) else {
+    let Some(pair) = parsed.take() else {
+        let Ok(text) = skep_read::text(path, limit::KEY) else { return Ok(None) };
         // An imported key in a format from which the public key cannot be derived here. It is never
         // replaced, because the machine accepts only this key.
         let public = skep_read::text(path.with_extension("pub"), limit::KEY).unwrap_or_default();

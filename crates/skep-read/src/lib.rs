@@ -118,15 +118,19 @@ fn check(data: &std::fs::Metadata) -> io::Result<()> {
 /// # Errors
 /// [`Refusal::NotRegular`], and system errors. The error's text does not contain the path.
 pub fn open(path: impl AsRef<Path>) -> io::Result<File> {
-    let path = path.as_ref();
+    open_with_size(path.as_ref()).map(|(file, _)| file)
+}
+
+fn open_with_size(path: &Path) -> io::Result<(File, u64)> {
     // Check before opening, because opening some devices has side effects, and again afterwards,
     // because the file may have been replaced. Without O_NONBLOCK, opening a named pipe would
     // block.
     check(&std::fs::metadata(path)?)?;
     let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
     let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
-    check(&file.metadata()?)?;
-    Ok(file)
+    let data = file.metadata()?;
+    check(&data)?;
+    Ok((file, data.len()))
 }
 
 /// Reads the regular file at `path`, up to `limit` bytes.
@@ -134,13 +138,12 @@ pub fn open(path: impl AsRef<Path>) -> io::Result<File> {
 /// # Errors
 /// [`Refusal`], and system errors. The error's text does not contain the path.
 pub fn bytes(path: impl AsRef<Path>, limit: u64) -> io::Result<Vec<u8>> {
-    let file = open(path)?;
-    let size = file.metadata()?.len();
+    let (file, size) = open_with_size(path.as_ref())?;
     if size > limit {
         return Err(Refusal::TooLong { size: Some(size), limit }.into());
     }
     // Files in /proc have the size 0, and other files may grow while they are read.
-    to_end(file, limit)
+    fill(Vec::with_capacity(usize::try_from(size).unwrap_or_default()), file, limit)
 }
 
 /// As [`bytes`], for text. UTF-16 with a byte order mark, and Windows line endings are converted,
@@ -172,7 +175,11 @@ pub fn lines(path: impl AsRef<Path>, limit: u64, line: usize) -> io::Result<Stri
 /// # Errors
 /// [`Refusal::TooLong`], and errors of `from`.
 pub fn to_end(from: impl Read, limit: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
+    fill(Vec::new(), from, limit)
+}
+
+/// Reads into `bytes`, whose capacity is the size of the first read.
+fn fill(mut bytes: Vec<u8>, from: impl Read, limit: u64) -> io::Result<Vec<u8>> {
     from.take(limit.saturating_add(1)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > limit {
         return Err(Refusal::TooLong { size: None, limit }.into());

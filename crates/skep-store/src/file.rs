@@ -48,12 +48,16 @@ pub fn create_own_dir(directory: &Path) -> Result<(), StoreError> {
 /// [`StoreError::Io`].
 pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
     let directory = path.parent().unwrap_or(Path::new("."));
-    create_private_dir(directory)?;
-    sweep(directory);
+    let writing = match std::fs::File::open(directory) {
+        Err(_) => create_private_dir(directory).map(|()| std::fs::File::open(directory))?,
+        opened => opened,
+    };
     let write = || -> io::Result<()> {
+        let writing = writing?;
+        sweep_open(&writing, directory);
+        writing.unlock()?;
         // A lock that writers share, so that no other process sweeps meanwhile. The system releases
         // it if a process is killed.
-        let writing = std::fs::File::open(directory)?;
         writing.lock_shared()?;
         let mut file = tempfile::Builder::new()
             .prefix(NEW)
@@ -76,7 +80,13 @@ const GONE: &str = ".gone-";
 /// removed directories. Does nothing while another process writes there. Files that cannot be
 /// removed are left for the next sweep.
 pub fn sweep(directory: &Path) {
-    let Ok(sweeping) = std::fs::File::open(directory) else { return };
+    if let Ok(opened) = std::fs::File::open(directory) {
+        sweep_open(&opened, directory);
+    }
+}
+
+/// As [`sweep`]. The caller releases the lock of `sweeping`.
+fn sweep_open(sweeping: &std::fs::File, directory: &Path) {
     if sweeping.try_lock().is_err() {
         return;
     }
