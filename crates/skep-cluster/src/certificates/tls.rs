@@ -38,9 +38,8 @@ pub(crate) async fn is_due(
     if machine.system() != System::Skep {
         return false;
     }
-    let Ok(guest) = cluster.access(machine).map(|access| Guest::over(&access)) else {
-        return false;
-    };
+    // Its SSH master runs, which needs no keys.
+    let guest = Guest::over(&cluster.login(machine).access(None));
     check(cluster, machine, &guest, cancel).await.is_ok_and(|(renew, restart)| renew || restart)
 }
 

@@ -60,7 +60,8 @@ pub(super) async fn outside(
     plan: &Plan,
     context: Context<'_>,
 ) -> Result<Vec<Shortfall>, ClusterError> {
-    let doing = Doing { cluster, spec, context };
+    // What the plan removes may be gone already: an interrupted removal is completed before the steps.
+    let (doing, record) = (Doing { cluster, spec, context }, cluster.record());
     let (mut settings, mut loads) = (false, false);
     let (mut deployed, mut demoted, mut going) = (Vec::new(), Vec::new(), Vec::new());
     for step in &plan.steps {
@@ -87,7 +88,7 @@ pub(super) async fn outside(
             Step::MakeRegistry => {
                 change::create_registry(cluster, &Default::default(), context).execute().await?;
             }
-            Step::RemoveRegistry => {
+            Step::RemoveRegistry if record.registry.is_some() => {
                 // Forced, because the plan was confirmed, and may remove its services later.
                 change::remove_registry(cluster, true, context).await?.execute().await?;
             }
@@ -104,7 +105,9 @@ pub(super) async fn outside(
             Step::RemoveStack { stack } => {
                 services::remove_stack(cluster, stack, context).await?;
             }
-            Step::Remove { machine, .. } => going.push(machine.to_string()),
+            Step::Remove { machine, .. } if record.machine(machine.as_str()).is_some() => {
+                going.push(machine.to_string());
+            }
             _ => {}
         }
     }

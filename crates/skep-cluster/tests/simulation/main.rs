@@ -149,6 +149,11 @@ fn failed_histories_end_well() {
             Command::Start.with(Fault::Silence(3)),
             Command::Node { machine: 2, change: Change::Promote }.into(),
         ],
+        // The removal that a plan shows is completed before its steps.
+        vec![
+            Apply { managers: 3, workers: 0 }.into(),
+            Apply { managers: 2, workers: 1 }.with(Kill(91)),
+        ],
         // The last manager was promoted with the docker CLI.
         vec![
             Up { managers: 1, workers: 2 }.into(),
