@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Swarm,
+    Cause, Swarm,
     error::SwarmError,
     node::{Node, NodeId, NodeRole, NodeState},
     quorum::{Change, Judgement, judge},
@@ -59,7 +59,7 @@ impl Swarm {
 
     /// Waits until the managers have completed a role change, before the next one. Does not wait
     /// for nodes that cannot complete it (a down node does not become a manager), and stops waiting
-    /// after a timeout.
+    /// after a timeout. The node may be this manager.
     ///
     /// # Errors
     /// As [`Swarm::nodes`], except temporary ones.
@@ -74,6 +74,11 @@ impl Swarm {
                 Ok(nodes) => nodes,
                 // A demoted leader first transfers its leadership.
                 Err(error) if error.may_pass() => return Ok(ControlFlow::Continue(Some(error))),
+                Err(error) if error.cause() == Some(Cause::NotAManager) => {
+                    // An engine stops its manager after the others have completed its demotion.
+                    let is_own = self.local(cancel).await?.node.as_ref() == Some(node);
+                    return if is_own { Ok(ControlFlow::Break(())) } else { Err(error) };
+                }
                 Err(error) => return Err(error),
             };
             let waits = nodes.iter().find(|one| one.id == *node).is_some_and(|node| {

@@ -13,9 +13,7 @@ use skep_engine::Engine;
 use skep_machine::System;
 use skep_model::{Advice, MachineName, MachineState, Reason};
 use skep_service::{Services, api::Id, drain::DrainOutcome};
-use skep_swarm::{
-    Cause, Change, Judgement, Node, NodeId, NodeState, NodeUpdate, Swarm, quorum::judge,
-};
+use skep_swarm::{Change, Judgement, Node, NodeId, NodeState, NodeUpdate, Swarm, quorum::judge};
 
 use crate::{
     Cluster, ClusterError, MachineFailure, MachineRecord,
@@ -291,10 +289,7 @@ async fn leave_alone(
         if let (true, Some(node)) = (local.is_manager, &local.node) {
             swarm.update(node, &NodeUpdate::demote(), cancel).await?;
             // The other managers count it for their quorum until its demotion takes effect.
-            match swarm.until_role_settled(node, cancel).await {
-                Err(error) if error.cause() == Some(Cause::NotAManager) => {}
-                settled => settled?,
-            }
+            swarm.until_role_settled(node, cancel).await?;
         }
         swarm.leave(local.is_manager, cancel).await
     };

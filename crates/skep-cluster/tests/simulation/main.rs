@@ -154,6 +154,13 @@ fn failed_histories_end_well() {
             Apply { managers: 3, workers: 0 }.into(),
             Apply { managers: 2, workers: 1 }.with(Kill(91)),
         ],
+        // The plan demotes the manager that is queried.
+        vec![
+            Apply { managers: 3, workers: 1 }.into(),
+            Remove { machine: 0, force: false }.into(),
+            Apply { managers: 1, workers: 1 }.into(),
+            Command::Node { machine: 3, change: Change::Promote }.into(),
+        ],
         // The last manager was promoted with the docker CLI.
         vec![
             Up { managers: 1, workers: 2 }.into(),
