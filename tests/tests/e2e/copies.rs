@@ -115,12 +115,13 @@ pub(crate) fn clusters_start_from_a_swarm_template_on_qemu() {
     let second = lab.up("--driver qemu --accel tcg --subnet 192.168.214.0/24 --workers 1");
     let second = second.succeeds().says(COPIED).says("2 created");
     assert!(!second.stderr.contains("joining"), "{second}");
+    // Before a connection has started the TLS endpoints.
+    let machines = lab.skep("machine ls").succeeds();
+    assert!(!machines.stdout.contains("Unknown"), "{machines}");
     // As the engine lists them.
     let names = inside(&lab, lab.cluster(), "manager1", "docker node ls --format {{.Hostname}}");
     assert_eq!(names.succeeds().lines(), MACHINES);
     engines_answer_over_tls(&lab);
-    let machines = lab.skep("machine ls").succeeds();
-    assert!(!machines.stdout.contains("Unknown"), "{machines}");
     nothing_is_shared(&[first, identity(&lab, lab.cluster(), &MACHINES)]);
     let renamed = all_ready(&lab, &MACHINES);
     assert!(ids(&renamed).into_values().eq(ids(&nodes).into_values().take(2)));
