@@ -212,15 +212,14 @@ impl Home {
     /// all users without a message. [`ClusterError::Pki`].
     pub fn authority(&self) -> Result<Authority, ClusterError> {
         let directory = self.layout.certs();
-        if directory.exists() {
+        let has_key = || directory.join(AUTHORITY_KEY).exists();
+        if !has_key() {
             skep_pki::store::restore_key(&directory)?;
-        }
-        if !directory.join(AUTHORITY_KEY).exists() {
             // A machine's files are written after the CA that has signed them.
             let trusts_one = |name: &ClusterName| self.layout.cluster(name).machines().exists();
             if let Some(cluster) = self.clusters()?.into_iter().find(trusts_one)
-                // Another command may have created both since: first the CA, then the machine.
-                && !directory.join(AUTHORITY_KEY).exists()
+                // It may have been restored, or another command may have created both: first the CA, then the machine.
+                && !has_key()
             {
                 return Err(ClusterError::AuthorityLost { directory, cluster });
             }
