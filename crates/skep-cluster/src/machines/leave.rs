@@ -13,7 +13,9 @@ use skep_engine::Engine;
 use skep_machine::System;
 use skep_model::{Advice, MachineName, MachineState, Reason};
 use skep_service::{Services, api::Id, drain::DrainOutcome};
-use skep_swarm::{Change, Judgement, Node, NodeId, NodeState, NodeUpdate, Swarm, quorum::judge};
+use skep_swarm::{
+    Cause, Change, Judgement, Node, NodeId, NodeState, NodeUpdate, Swarm, quorum::judge,
+};
 
 use crate::{
     Cluster, ClusterError, MachineFailure, MachineRecord,
@@ -69,10 +71,14 @@ pub(super) async fn leave_swarms(
             Standing::Unasked => {}
         }
     }
-    join_all(alone.iter().map(|machine| leave_alone(cleared, machine, context))).await;
     let mut left = Left::default();
-    let alone = alone.into_iter().filter(|machine| is_own(machine));
-    left.listed.extend(alone.map(|machine| machine.name.clone()));
+    let ended = join_all(alone.iter().map(|one| leave_alone(cleared, one, force, context))).await;
+    for (machine, ended) in alone.into_iter().zip(ended) {
+        match ended {
+            Ok(()) => left.listed.extend(is_own(machine).then(|| machine.name.clone())),
+            Err(failure) => left.kept.push(failure),
+        }
+    }
     for (place, leaving) in listed {
         let swarm = &cleared.survey.swarms[place];
         // The machine may have been stopped since the survey.
@@ -94,7 +100,7 @@ pub(super) async fn leave_swarms(
                 let is_manager = local.is_none_or(|local| local.is_manager);
                 let by_itself = if can_decide { others } else { !is_manager };
                 if by_itself && !goes_too(one.machine) {
-                    leave_alone(cleared, one.machine, context).await;
+                    left.kept.extend(leave_alone(cleared, one.machine, force, context).await.err());
                 }
             }
             continue;
@@ -275,15 +281,16 @@ impl Departure<'_> {
 }
 
 /// Makes a machine leave its swarm without the help of another manager, and warns that its node
-/// remains in the list as down.
+/// remains in the list as down. Only fails for a worker that has become a manager since the guard cleared it.
 async fn leave_alone(
     cleared: &Cleared,
     machine: &MachineRecord,
+    force: bool,
     Context { events, cancel, .. }: Context<'_>,
-) {
+) -> Result<(), MachineFailure> {
     let local = cleared.survey.local(&machine.name);
-    let Some(local) = local.filter(|local| local.node.is_some()) else { return };
-    let Some(engine) = cleared.survey.engine(&machine.name) else { return };
+    let Some(local) = local.filter(|local| local.node.is_some()) else { return Ok(()) };
+    let Some(engine) = cleared.survey.engine(&machine.name) else { return Ok(()) };
     let swarm = Swarm::new(engine);
     let left = async {
         if let (true, Some(node)) = (local.is_manager, &local.node) {
@@ -295,8 +302,14 @@ async fn leave_alone(
     };
     let text = match tokio::time::timeout(LEAVE, left).await {
         Ok(Ok(_)) => "it left its swarm; its node entry remains as down",
+        Ok(Err(error)) if !force && error.cause() == Some(Cause::ManagerLeaves) => {
+            let reason = "it has just become a manager, which the quorum may need".into();
+            let error = ClusterError::Guarded { reason, fix: "run the command again".into() };
+            return Err(MachineFailure { machine: machine.name.clone(), error });
+        }
         _ => "its node entry remains in the swarm as down",
     };
     let advice = Advice::RemoveNode { node: machine.name.clone(), force: false };
     events.warn(&machine.name, Reason::new(text, advice));
+    Ok(())
 }
