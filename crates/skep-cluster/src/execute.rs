@@ -144,6 +144,7 @@ async fn execute(
         Box::pin(guests::revive(&Cluster::open(home, name)?, &silent, context)).await?;
     }
     let brings = !is_complete
+        || !observed.is_complete()
         || observed.target.shares_secrets
         || observed.drops_machines()
         || plan.steps.iter().any(is_about_machines);
@@ -170,12 +171,11 @@ async fn execute(
     if one.is_none() {
         one = Some(only(home, name)?);
     }
-    // A machine of which only the disk was left returns as its node, with that node's role and availability.
-    let has_returned =
-        |report: &Report| report.created.iter().any(|name| !report.joined.contains(name));
-    let rest = match observed.is_complete() && !report.as_ref().is_some_and(has_returned) {
-        true => None,
-        false => Some(replan(home, name, spec, plan, context).await?),
+    // Machines that start or are recreated get roles, labels and availability from their former nodes.
+    let has_changed = brings && observed.cluster.is_some() && !spec.named().is_empty();
+    let rest = match has_changed || !observed.is_complete() {
+        true => Some(replan(home, name, spec, plan, context).await?),
+        false => None,
     };
     let plan = rest.as_ref().unwrap_or(plan);
     let cluster = Cluster::open(home, name)?;
@@ -210,7 +210,7 @@ async fn execute(
     }
 }
 
-/// Returns the rest of a plan that was made while no manager responded, because only now can the swarm be compared.
+/// Returns the rest of a plan, once the swarm and all its nodes can be compared.
 /// Omits steps that lose machines or data unless the plan had them.
 async fn replan(
     home: &Home,

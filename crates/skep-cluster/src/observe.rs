@@ -244,6 +244,7 @@ async fn look(
     let is_unfinished = spec.registry == Some(true) && marks::registry(&directory).is_set();
     let state = ClusterState {
         is_given_up,
+        lacks_leader: engine.is_none(),
         driver: Some(record.driver),
         machines: record.machines.iter().filter(is_ours).map(machine).collect(),
         leftovers: dropped.chain(listed).collect(),

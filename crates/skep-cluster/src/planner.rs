@@ -111,12 +111,18 @@ pub(crate) fn steps(found: &ClusterState, wanted: &ClusterState) -> Vec<Step> {
         steps.extend(match there.health {
             Health::Off => Some(Step::Start { machine: name.clone() }),
             Health::Silent => Some(Step::Revive { machine: name.clone() }),
-            Health::Outside => Some(Step::Join { machine: name.clone(), role: there.role }),
+            Health::Outside => Some(Step::Join { machine: name.clone(), role }),
             Health::Node => None,
         });
         steps.extend(there.is_due.then(|| Step::Renew { machine: name.clone() }));
         steps.extend(there.has_former.then_some(Step::ForgetFormer { machine: name }));
     }
+    // The quorum may need a manager that is removed afterwards.
+    let voters = found.machines.iter().filter(|(name, there)| {
+        let is_off = there.role == Role::Manager && there.health == Health::Off;
+        found.lacks_leader && is_off && !wanted.machines.contains_key(*name)
+    });
+    steps.extend(voters.map(|(name, _)| Step::Start { machine: name.clone() }));
     for port in wanted.publish.difference(&found.publish) {
         steps.push(Step::Publish { port: *port });
     }
@@ -142,7 +148,7 @@ pub(crate) fn steps(found: &ClusterState, wanted: &ClusterState) -> Vec<Step> {
     // New managers are promoted before others are demoted or removed.
     let roles = |role: Role| {
         wanted.machines.iter().filter(move |(name, machine)| {
-            let there = found.machines.get(*name);
+            let there = found.machines.get(*name).filter(|there| there.health != Health::Outside);
             machine.role == role && there.is_some_and(|there| there.role != role)
         })
     };

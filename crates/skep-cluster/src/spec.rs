@@ -146,6 +146,12 @@ impl ClusterSpec {
         }
     }
 
+    /// Returns the role with which a machine joins. Only a list of all nodes overrides the recorded role.
+    pub(crate) fn role_of(&self, machine: &MachineRecord) -> Option<Role> {
+        let Nodes::Exactly(nodes) = &self.nodes else { return machine.role };
+        nodes.iter().find(|node| node.name == machine.name).map(|node| node.role).or(machine.role)
+    }
+
     /// Changes the record of a cluster to the desired one.
     ///
     /// `made` are the existing machines: those that the driver knows, or that the journal lists as created.

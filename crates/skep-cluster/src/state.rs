@@ -33,6 +33,8 @@ use crate::{
 pub struct ClusterState {
     /// Whether all managers are lost and a new swarm is created.
     pub is_given_up: bool,
+    /// Whether no manager of an existing cluster can list the nodes.
+    pub lacks_leader: bool,
     pub driver: Option<DriverKind>,
     pub machines: BTreeMap<MachineName, Machine>,
     /// Deleted machines that the swarm or the store still lists.
@@ -141,6 +143,7 @@ impl ClusterSpec {
         }
         ClusterState {
             is_given_up: false,
+            lacks_leader: false,
             driver: self.driver,
             machines,
             leftovers: BTreeSet::new(),

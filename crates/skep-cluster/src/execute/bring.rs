@@ -244,7 +244,7 @@ async fn assemble(
             failures,
         });
     }
-    let record = remember(cluster, &membership)?;
+    let record = remember(cluster, spec, &membership)?;
     if unfinished::has_lost_swarm(home, name) {
         // From now on there is a new swarm to protect.
         unfinished::begin_up(home, name, false)?;
@@ -305,11 +305,19 @@ async fn endpoints(cluster: &Cluster, machines: &[&MachineRecord], cancel: &Canc
 }
 
 /// Records the node of each machine, so that its entry in the swarm's list is known when it leaves or is removed.
-fn remember(cluster: &Cluster, membership: &Membership<'_>) -> Result<ClusterRecord, ClusterError> {
+fn remember(
+    cluster: &Cluster,
+    spec: &ClusterSpec,
+    membership: &Membership<'_>,
+) -> Result<ClusterRecord, ClusterError> {
     let mut record = cluster.record().clone();
     let (swarm, members) = membership.members();
     record.swarm = swarm.or(record.swarm);
+    let newcomers = membership.newcomers();
     for machine in &mut record.machines {
+        if newcomers.contains(&machine.name) {
+            machine.role = spec.role_of(machine);
+        }
         if let Some(node) = members.get(&machine.name) {
             machine.node = Some(node.clone());
         }

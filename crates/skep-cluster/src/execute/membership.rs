@@ -134,7 +134,7 @@ impl<'a> Membership<'a> {
         self.progress().arrivals.insert(machine.name.clone(), here);
         self.standing.send_modify(|_| {});
         // A machine without a role does not join, but its engine's state counts for the decision.
-        let Some(role) = machine.role else { return Ok(()) };
+        let Some(role) = self.spec.role_of(machine) else { return Ok(()) };
         let entry = self.entry().await?;
         if entry.machine == machine.name {
             return Ok(());
@@ -304,11 +304,17 @@ impl<'a> Membership<'a> {
                 None => Seen::Awaited { existed },
                 Some(Arrival::Resumed) => Seen::Here(Part::Node),
                 Some(Arrival::GaveUp) => Seen::GaveUp { existed },
+                // A worker of a replaced swarm can initialize the new one.
+                Some(Arrival::Here { local: Some(local), .. })
+                    if machine.role == Some(Role::Worker) && self.is_given_up(machine, local) =>
+                {
+                    Seen::Here(Part::Outside)
+                }
                 Some(Arrival::Here { local, .. }) => {
                     Seen::Here(part(local.as_deref(), machine.role))
                 }
             };
-            (machine.name.clone(), machine.role == Some(Role::Manager), seen)
+            (machine.name.clone(), self.spec.role_of(machine) == Some(Role::Manager), seen)
         });
         machines.collect()
     }
@@ -343,7 +349,10 @@ impl<'a> Membership<'a> {
         let tokens = swarm.tokens(self.context.cancel).await?;
         let nodes = swarm.nodes(self.context.cancel).await?;
         if let Some(node) = local.node {
-            self.remains_manager(&swarm, &machine, &node, &nodes).await?;
+            // Its demotion was interrupted, and would take effect as soon as another manager has joined.
+            if nodes.iter().any(|own| own.id == node && own.is_being_demoted()) {
+                swarm.update(&node, &NodeUpdate::promote(), self.context.cancel).await?;
+            }
             self.progress().nodes.insert(machine.clone(), node);
         }
         // A manager that was set up with the docker CLI may listen at another address.
@@ -351,24 +360,6 @@ impl<'a> Membership<'a> {
         let address = SocketAddr::new(advertised, MANAGER_PORT);
         let entry = Entry { machine, engine, address, tokens, nodes, swarm: local.cluster };
         self.standing.send_replace(Standing::Ready(Arc::new(entry)));
-        Ok(())
-    }
-
-    /// Reverts an interrupted demotion of the manager through which the others join. Without others it was
-    /// pending, and the first of them would complete it.
-    async fn remains_manager(
-        &self,
-        swarm: &Swarm,
-        machine: &MachineName,
-        own: &NodeId,
-        nodes: &[Node],
-    ) -> Result<(), ClusterError> {
-        let is_being_demoted = nodes.iter().any(|node| node.id == *own && node.is_being_demoted());
-        let mut named = self.spec.named().iter();
-        let becomes_worker = named.any(|node| node.name == *machine && node.role == Role::Worker);
-        if is_being_demoted && !becomes_worker {
-            swarm.update(own, &NodeUpdate::promote(), self.context.cancel).await?;
-        }
         Ok(())
     }
 

@@ -20,8 +20,12 @@ fn done(state: &mut ClusterState, step: &Step, to: &ClusterState) {
         Step::Make { machine, role } => {
             state.machines.insert(machine, Machine { role, ..Machine::fresh() });
         }
-        Step::Start { machine } | Step::Revive { machine } | Step::Join { machine, .. } => {
+        Step::Start { machine } | Step::Revive { machine } => {
             state.machines.get_mut(&machine).unwrap().health = Health::Node;
+        }
+        Step::Join { machine, role } => {
+            let machine = state.machines.get_mut(&machine).unwrap();
+            (machine.health, machine.role) = (Health::Node, role);
         }
         Step::Renew { machine } => state.machines.get_mut(&machine).unwrap().is_due = false,
         Step::ForgetFormer { machine } => {
@@ -103,6 +107,7 @@ fn found() -> impl Strategy<Value = ClusterState> {
         .prop_map(|(machines, certificates, ports, (registry, autolock, history))| {
             ClusterState {
                 is_given_up: false,
+                lacks_leader: false,
                 driver: None,
                 leftovers: BTreeSet::new(),
                 machines: machines
@@ -180,7 +185,8 @@ proptest! {
     fn managers_come_before_others_go(from in found(), to in found()) {
         let to = wanted(to, &from);
         let managers = |state: &ClusterState| {
-            state.machines.values().filter(|machine| machine.role == Role::Manager).count()
+            let nodes = state.machines.values().filter(|machine| machine.health != Health::Outside);
+            nodes.filter(|machine| machine.role == Role::Manager).count()
         };
         let fewest = managers(&from).min(managers(&to));
         let mut state = from.clone();

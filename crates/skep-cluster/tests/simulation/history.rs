@@ -6,7 +6,7 @@ use skep_cluster::{
     Cluster, ClusterError, ClusterSpec,
     change::{self, SelectedNodes},
     execute::{Doubt, apply, up},
-    file::Node,
+    file::{Availability, Node},
     machines::{NewMachine, down::down, power::Power, standby::Rest},
     plan::{MachineAction, plan},
     spec::{Conflict, Nodes},
@@ -38,6 +38,11 @@ pub(crate) enum Command {
     },
     /// `up` with a cluster file.
     Apply {
+        managers: usize,
+        workers: usize,
+    },
+    /// As [`Command::Apply`], with a file in which managers have the names of workers, and the reverse.
+    Swap {
         managers: usize,
         workers: usize,
     },
@@ -141,7 +146,7 @@ pub(crate) fn history(random: &mut Random) -> Vec<Event> {
 fn event(random: &mut Random) -> Event {
     let (managers, workers) = (1 + random.below(3), random.below(3));
     let (machine, force) = (random.below(5), random.one_in(4));
-    let command = match random.below(17) {
+    let command = match random.below(18) {
         0..4 => Command::Up { managers, workers },
         4..6 => Command::Apply { managers, workers },
         6 => Command::Down,
@@ -151,6 +156,7 @@ fn event(random: &mut Random) -> Event {
         11 => Command::Create,
         12 | 13 => Command::Docker { machine, change: Change::ALL[random.below(4)] },
         14 | 15 => Command::Node { machine, change: Change::ALL[random.below(4)] },
+        16 => Command::Swap { managers, workers },
         _ => {
             let power = [Power::On, Power::Off, Power::Cut, Power::Again][random.below(4)];
             Command::Power { machine, power, force }
@@ -180,7 +186,7 @@ pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<(), String>
         is_loud,
         wrong_plan: Cell::default(),
     };
-    // The next command completes an interrupted removal, and `up` may then replace the swarm.
+    // The next `up` completes an interrupted removal, and may then replace the swarm.
     let mut is_abandoned = false;
     for event in history {
         player.say(&format!("## {event}"));
@@ -193,12 +199,18 @@ pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<(), String>
         let after = bench.world.managers();
         let is_lost =
             before.iter().zip(&after).any(|(was, is)| has_quorum(*was) && !has_quorum(*is));
-        is_abandoned |=
-            matches!(event.command, Command::Down | Command::Remove { force: true, .. });
         if is_lost && !is_abandoned && !event.may_lose_quorum() {
             return Err(format!("{event} has lost the quorum: {before:?}, then {after:?}"));
         }
-        is_abandoned &= !matches!(ended, Some(Ok(())));
+        let is_complete = matches!(ended, Some(Ok(())));
+        match event.command {
+            Command::Down => is_abandoned = !is_complete,
+            Command::Remove { force: true, .. } => is_abandoned |= !is_complete,
+            Command::Up { .. } | Command::Apply { .. } | Command::Swap { .. } => {
+                is_abandoned &= !is_complete;
+            }
+            _ => {}
+        }
     }
     player.say("## end");
     tokio::time::sleep(NOTICED).await;
@@ -218,6 +230,7 @@ impl Event {
             Command::Docker { change, .. } => change == Change::Leave,
             Command::Up { .. }
             | Command::Apply { .. }
+            | Command::Swap { .. }
             | Command::Start
             | Command::Create
             | Command::Node { .. } => false,
@@ -326,8 +339,11 @@ impl Player<'_> {
                 spec.remove_failed = true;
                 up(home, &self.name, &spec, context).await.map(drop)
             }
-            Command::Apply { managers, workers } => {
-                let spec = spec(managers, workers);
+            Command::Apply { managers, workers } | Command::Swap { managers, workers } => {
+                let spec = match event.command {
+                    Command::Swap { .. } => spec([("worker", managers), ("manager", workers)]),
+                    _ => spec([("manager", managers), ("worker", workers)]),
+                };
                 let plan = plan(home, &self.name, &spec, context).await?;
                 apply(home, &self.name, &spec, &plan, context).await
             }
@@ -437,7 +453,7 @@ impl Player<'_> {
     async fn settle(&self) -> Result<(), String> {
         let (home, events, cancel) = (&self.bench.home, self.events(), CancellationToken::new());
         let context = Context::new(&events, &cancel).within(PATIENCE);
-        let mut spec = spec(2, 1);
+        let mut spec = spec([("manager", 2), ("worker", 1)]);
         let reached = async |spec: &ClusterSpec| {
             let plan = plan(home, &self.name, spec, context).await?;
             self.say(&format!("## plan {:?}", plan.steps));
@@ -493,10 +509,13 @@ async fn docker(
     Ok(Swarm::new(&manager).update(&node, &update, cancel).await.map(drop)?)
 }
 
-/// Returns the spec of a cluster file with these nodes.
-fn spec(managers: usize, workers: usize) -> ClusterSpec {
-    let nodes = |role: Role, count: usize| {
-        (1..=count).map(move |number| Node::new(format!("{role}{number}").parse().unwrap(), role))
+/// Returns the spec of a cluster file with active managers and workers, each by their name and number.
+fn spec([managers, workers]: [(&'static str, usize); 2]) -> ClusterSpec {
+    let nodes = |role: Role, (name, count): (&'static str, usize)| {
+        (1..=count).map(move |number| Node {
+            availability: Some(Availability::Active),
+            ..Node::new(format!("{name}{number}").parse().unwrap(), role)
+        })
     };
     let nodes = nodes(Role::Manager, managers).chain(nodes(Role::Worker, workers));
     let mut spec = ClusterSpec::default();

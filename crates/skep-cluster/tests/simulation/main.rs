@@ -12,7 +12,7 @@ mod random;
 mod world;
 
 use std::{
-    thread,
+    panic, thread,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -26,7 +26,15 @@ use crate::{
 /// Histories in each test.
 const HISTORIES: u64 = 100;
 
+/// Failed histories after which a thread stops.
+const FAILURES: usize = 5;
+
 fn run(history: &[Event], is_loud: bool) -> Result<(), String> {
+    // A history that panics is shortened and shown, too.
+    panic::catch_unwind(|| simulate(history, is_loud)).unwrap_or(Err("it panics".to_owned()))
+}
+
+fn simulate(history: &[Event], is_loud: bool) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
@@ -58,14 +66,14 @@ fn shorten(mut history: Vec<Event>) -> Vec<Event> {
     history
 }
 
-fn check(seed: u64, is_loud: bool) {
+/// Returns the error and the shortest history if the history of a seed fails.
+fn failure(seed: u64, is_loud: bool) -> Option<String> {
     let history = history(&mut Random::new(seed));
-    if let Err(error) = run(&history, false) {
-        let shortest = shorten(history);
-        let error = run(&shortest, is_loud).err().unwrap_or(error);
-        let steps: Vec<_> = shortest.iter().map(|event| format!("\n  {event}")).collect();
-        panic!("seed {seed} fails: {error}\nafter{}", steps.concat());
-    }
+    let error = run(&history, false).err()?;
+    let shortest = shorten(history);
+    let error = run(&shortest, is_loud).err().unwrap_or(error);
+    let steps: Vec<_> = shortest.iter().map(|event| format!("\n  {event}")).collect();
+    Some(format!("seed {seed} fails: {error}\nafter{}", steps.concat()))
 }
 
 #[expect(clippy::disallowed_methods, reason = "a test is a program")]
@@ -75,19 +83,20 @@ fn variable(name: &str) -> Option<u64> {
 
 /// Plays one history per seed, beginning with `first`, on all processors.
 fn check_all(first: u64) {
-    match variable("SKEP_SEED") {
-        Some(seed) => check(seed, true),
-        None => {
-            let count = variable("SKEP_HISTORIES").unwrap_or(HISTORIES);
-            let threads = thread::available_parallelism().map_or(1, usize::from);
-            thread::scope(|scope| {
-                for offset in 0..threads {
-                    let seeds = (first..first + count).skip(offset).step_by(threads);
-                    scope.spawn(|| seeds.for_each(|seed| check(seed, false)));
-                }
-            });
-        }
-    }
+    let count = variable("SKEP_HISTORIES").unwrap_or(HISTORIES);
+    let threads = thread::available_parallelism().map_or(1, usize::from);
+    let share = |offset| -> Vec<_> {
+        let seeds = (first..first + count).skip(offset).step_by(threads);
+        seeds.filter_map(|seed| failure(seed, false)).take(FAILURES).collect()
+    };
+    let failures: Vec<_> = match variable("SKEP_SEED") {
+        Some(seed) => failure(seed, true).into_iter().collect(),
+        None => thread::scope(|scope| {
+            let shares: Vec<_> = (0..threads).map(|one| scope.spawn(move || share(one))).collect();
+            shares.into_iter().flat_map(|share| share.join().unwrap()).collect()
+        }),
+    };
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
 /// The shortest histories that have failed.
@@ -168,10 +177,55 @@ fn failed_histories_end_well() {
             Command::Create.into(),
             Remove { machine: 2, force: false }.with(Lose(1)),
         ],
+        // A lost manager is recreated as a worker.
+        vec![
+            Up { managers: 2, workers: 1 }.into(),
+            Command::Node { machine: 2, change: Change::Promote }.into(),
+            Up { managers: 3, workers: 0 }.into(),
+            Command::Create.with(Lose(2)),
+        ],
+        // The same, if its loss has cost the quorum.
+        vec![
+            Up { managers: 1, workers: 2 }.into(),
+            Command::Docker { machine: 4, change: Change::Promote }.into(),
+            Up { managers: 2, workers: 2 }.into(),
+            Command::Create.with(Lose(1)),
+        ],
+        // A lost machine inherits the availability of its node.
+        vec![
+            Up { managers: 2, workers: 1 }.into(),
+            Command::Node { machine: 2, change: Change::Drain }.into(),
+            Command::Create.with(Lose(2)),
+        ],
+        // The managers of a new swarm are workers of the lost one.
+        vec![
+            Command::Swap { managers: 1, workers: 2 }.into(),
+            Remove { machine: 2, force: true }.into(),
+        ],
+        // A worker becomes a manager while it is being removed.
+        vec![
+            Up { managers: 1, workers: 1 }.into(),
+            Command::Node { machine: 1, change: Change::Promote }.into(),
+            Remove { machine: 1, force: false }.with(Fault::Delay(0, Duration::from_secs(50))),
+        ],
+        // The only manager is being demoted, and should become a worker.
+        vec![
+            Command::Swap { managers: 1, workers: 2 }.into(),
+            Apply { managers: 3, workers: 1 }.into(),
+            Command::Create.with(Lose(0)),
+            Command::Node { machine: 1, change: Change::Leave }.with(Lose(1)),
+        ],
+        // The quorum needs a manager that is off, and that the plan removes.
+        vec![
+            Up { managers: 3, workers: 1 }.into(),
+            Command::Node { machine: 0, change: Change::Demote }.into(),
+            Command::Create.with(Cut(2)),
+        ],
     ];
-    for history in histories {
-        run(&history, false).unwrap_or_else(|error| panic!("{error}\nafter {history:#?}"));
-    }
+    let failure =
+        |history: &Vec<Event>| Some(format!("{}\n{history:?}", run(history, false).err()?));
+    let failures: Vec<_> = histories.iter().filter_map(failure).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
 #[test]

@@ -217,7 +217,10 @@ impl Machines for World {
                 Some(_) => "there".into(),
                 None => "absent".into(),
             },
-            "looking for the engine" | "watching the engine start" => String::new(),
+            "looking for the engine"
+            | "watching the engine start"
+            | "reading /etc/docker/daemon.json"
+            | "restarting the engine" => String::new(),
             other => panic!("the simulation does not know: {other}"),
         };
         Box::pin(async move {
