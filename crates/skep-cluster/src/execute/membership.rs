@@ -16,8 +16,8 @@ use skep_engine::Engine;
 use skep_machine::subnet::overlay_pools;
 use skep_model::{MachineName, Role};
 use skep_swarm::{
-    Expected, JoinOptions, Joined, LocalNodeState, LocalState, Node, NodeId, NodeState, NodeUpdate,
-    Quorum, Swarm, SwarmError, Tokens, options::MANAGER_PORT,
+    Cause, Expected, JoinOptions, Joined, LocalNodeState, LocalState, Node, NodeId, NodeState,
+    NodeUpdate, Quorum, Swarm, SwarmError, Tokens, options::MANAGER_PORT,
 };
 use tokio::sync::watch;
 
@@ -280,19 +280,36 @@ impl<'a> Membership<'a> {
     /// Selects or initializes the swarm, if the machines that have responded so far allow a decision.
     async fn found(&self) -> Result<(), ClusterError> {
         let _one_at_a_time = self.initialization.lock().await;
-        if !matches!(*self.standing.borrow(), Standing::Open) {
-            return Ok(());
-        }
-        match decide(&self.seen(), self.spec.replace_swarm) {
-            Decision::Wait => {}
-            Decision::Refuse(doubt) => {
-                self.standing.send_replace(Standing::Refused(doubt));
+        while matches!(*self.standing.borrow(), Standing::Open) {
+            let (place, opened) = match decide(&self.seen(), self.spec.replace_swarm) {
+                Decision::Wait => break,
+                Decision::Refuse(doubt) => {
+                    self.standing.send_replace(Standing::Refused(doubt));
+                    break;
+                }
+                Decision::Found(place) => return self.open(place, true).await,
+                Decision::Join(place) => (place, self.open(place, false).await),
+                Decision::AwaitQuorum(place) => (place, self.await_quorum(place).await),
+            };
+            match opened {
+                // A manager only learns of its demotion once there is a leader.
+                Err(ClusterError::Swarm(error)) if error.cause() == Some(Cause::NotAManager) => {
+                    self.note_demotion(place);
+                }
+                opened => opened?,
             }
-            Decision::Join(place) => self.open(place, false).await?,
-            Decision::AwaitQuorum(place) => self.await_quorum(place).await?,
-            Decision::Found(place) => self.open(place, true).await?,
         }
         Ok(())
+    }
+
+    /// Counts the manager at `place` as a worker in the next decision.
+    fn note_demotion(&self, place: usize) {
+        let name = &self.cluster.record().machines[place].name;
+        if let Some(Arrival::Here { local: Some(local), .. }) =
+            self.progress().arrivals.get_mut(name)
+        {
+            local.is_manager = false;
+        }
     }
 
     /// Returns the known state of each machine, in the record's order.
@@ -319,6 +336,12 @@ impl<'a> Membership<'a> {
         machines.collect()
     }
 
+    fn reachable_managers(&self) -> usize {
+        let is_manager =
+            |seen: &Seen| matches!(seen, Seen::Here(Part::NoQuorum | Part::Manager { .. }));
+        self.seen().iter().filter(|(_, _, seen)| is_manager(seen)).count()
+    }
+
     fn engine_at(&self, place: usize) -> Option<(MachineName, Engine)> {
         let name = &self.cluster.record().machines.get(place)?.name;
         match self.progress().arrivals.get(name)? {
@@ -327,7 +350,8 @@ impl<'a> Membership<'a> {
         }
     }
 
-    /// Lets all machines join through the manager at `place`, which first initializes the swarm if necessary.
+    /// Lets all machines join through the manager at `place`, which first initializes the swarm if necessary. Leaves the
+    /// decision open if that manager turns out to be demoted.
     async fn open(&self, place: usize, initializes: bool) -> Result<(), ClusterError> {
         let Some((machine, engine)) = self.engine_at(place) else { return Ok(()) };
         let swarm = Swarm::new(&engine);
@@ -349,8 +373,12 @@ impl<'a> Membership<'a> {
         let tokens = swarm.tokens(self.context.cancel).await?;
         let nodes = swarm.nodes(self.context.cancel).await?;
         if let Some(node) = local.node {
-            // Its demotion was interrupted, and would take effect as soon as another manager has joined.
-            if nodes.iter().any(|own| own.id == node && own.is_being_demoted()) {
+            if let Some(own) = nodes.iter().find(|own| own.id == node && own.role == Role::Worker) {
+                if !own.is_being_demoted() || self.reachable_managers() > 1 {
+                    self.note_demotion(place);
+                    return Ok(());
+                }
+                // The demotion of the only manager is pending, and the first one to join would complete it.
                 swarm.update(&node, &NodeUpdate::promote(), self.context.cancel).await?;
             }
             self.progress().nodes.insert(machine.clone(), node);
@@ -370,9 +398,7 @@ impl<'a> Membership<'a> {
         let seen = self.seen();
         let locked = seen.iter().filter(|(_, _, seen)| *seen == Seen::Here(Part::Locked));
         let locked: Vec<_> = locked.map(|(name, ..)| name.clone()).collect();
-        let is_reachable =
-            |seen: &Seen| matches!(seen, Seen::Here(Part::NoQuorum | Part::Manager { .. }));
-        let reachable = seen.iter().filter(|(_, _, seen)| is_reachable(seen)).count();
+        let reachable = self.reachable_managers();
         let members = swarm.local(self.context.cancel).await?.managers.len();
         // Without the unlock key, there can be no quorum.
         let quorum = Quorum { members, reachable };

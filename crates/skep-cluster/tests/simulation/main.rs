@@ -215,6 +215,12 @@ fn failed_histories_end_well() {
             Command::Create.with(Lose(0)),
             Command::Node { machine: 1, change: Change::Leave }.with(Lose(1)),
         ],
+        // A manager learns of its demotion when the quorum returns.
+        vec![
+            Apply { managers: 3, workers: 1 }.into(),
+            Command::Node { machine: 0, change: Change::Demote }.into(),
+            Command::Create.with(Prune(1)),
+        ],
         // The quorum needs a manager that is off, and that the plan removes.
         vec![
             Up { managers: 3, workers: 1 }.into(),
