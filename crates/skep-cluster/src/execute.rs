@@ -167,6 +167,9 @@ async fn execute(
             amend(home, name, context, |record| record.of_file.clone_from(&spec.of_file)).await?;
         }
         report = Some(made?);
+    } else if !plan.steps.is_empty() {
+        // Steps find nodes by their recorded IDs, and a machine may have joined again since.
+        amend(home, name, context, |record| observed.survey.update(record)).await?;
     }
     if one.is_none() {
         one = Some(only(home, name)?);

@@ -220,9 +220,16 @@ fn damage_is_repaired(project: &Project<'_>) {
     ] {
         assert!(damage.iter().any(|found| found == step), "{step} is not in {damage:?}");
     }
-    project.types("up -f skep.toml").succeeds();
-    assert_eq!(project.plan(), [""; 0]);
-    assert_eq!(count(lab), 6);
+    let repair = || {
+        project.types("up -f skep.toml").succeeds();
+        assert_eq!(project.plan(), [""; 0]);
+        assert_eq!(count(lab), 6);
+    };
+    repair();
+    // As the only damage, a new node is not recorded by the start of machines.
+    inside(lab, "manager2", &join).succeeds();
+    assert_eq!(count(lab), 7);
+    repair();
 }
 
 fn invalid_files_are_rejected(project: &Project<'_>) {

@@ -221,6 +221,12 @@ fn failed_histories_end_well() {
             Command::Node { machine: 0, change: Change::Demote }.into(),
             Command::Create.with(Prune(1)),
         ],
+        // A node that is not on record yet has the name of a stale one.
+        vec![
+            Up { managers: 2, workers: 0 }.into(),
+            Remove { machine: 0, force: false }.with(Fault::Silence(1)),
+            Apply { managers: 1, workers: 1 }.with(Kill(32)),
+        ],
         // The quorum needs a manager that is off, and that the plan removes.
         vec![
             Up { managers: 3, workers: 1 }.into(),
