@@ -1,6 +1,6 @@
 //! A headless browser, controlled through WebDriver.
 
-use std::{path::PathBuf, time::Duration};
+use std::{net::TcpListener, ops::Range, path::PathBuf, time::Duration};
 
 use fantoccini::{
     Client, ClientBuilder, Locator,
@@ -19,6 +19,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Window widths in pixels: phone and desktop.
 const WIDTHS: [u32; 2] = [500, 1280];
+
+/// Ports for the driver, below the ephemeral ones. With port 0 it takes a free one of IPv6, and exits if a connection
+/// of another test has that port in IPv4.
+const PORTS: Range<u16> = 9515..9615;
 
 /// Runs the accessibility checks.
 const CHECK: &str = "const [done] = arguments;
@@ -39,9 +43,10 @@ pub(crate) fn axe() -> PathBuf {
 
 impl Browser {
     pub(super) fn start() -> Self {
-        let driver = Beside::program("chromedriver", &["--port=0"]);
-        let said = driver.line(|line| line.contains("started successfully on port"));
-        let port = said.trim_end_matches('.').rsplit(' ').next().unwrap().to_owned();
+        let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
+        let port = PORTS.clone().find(is_free).expect("a port is free");
+        let driver = Beside::program("chromedriver", &[&format!("--port={port}")]);
+        driver.line(|line| line.contains("started successfully on port"));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         // Chromium's sandbox does not support root, and /dev/shm may be small.
         let args =
