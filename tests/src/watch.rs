@@ -26,6 +26,20 @@ pub struct Watched {
 /// # Panics
 /// If `skep` cannot be started, or exceeds the time limit.
 pub fn watch(lab: &Lab, words: &str, step: &str, mut act: impl FnMut(Pid)) -> Watched {
+    let mut happened = false;
+    let watched = each_step(lab, words, |begun, _, pid| {
+        if begun == step && !std::mem::replace(&mut happened, true) {
+            act(pid);
+        }
+    });
+    Watched { happened, ..watched }
+}
+
+/// As [`watch`], but calls `act` for every step, with its name, its subject and the process ID.
+///
+/// # Panics
+/// As [`watch`].
+pub fn each_step(lab: &Lab, words: &str, mut act: impl FnMut(&str, &str, Pid)) -> Watched {
     // `exec` keeps the process ID that the shell prints.
     let words: Vec<_> = words.split_whitespace().collect();
     let mut program = Program::new("sh")
@@ -43,10 +57,10 @@ pub fn watch(lab: &Lab, words: &str, step: &str, mut act: impl FnMut(Pid)) -> Wa
         lines.push(line.to_owned());
         pid = pid.or_else(|| Pid::from_raw(line.parse().ok()?));
         let event = serde_json::from_str::<Value>(line).unwrap_or_default();
-        let begins = event["event"] == "started" && event["step"] == step;
-        if let (true, false, Some(pid)) = (begins, happened, pid) {
+        let step = event["step"].as_str().filter(|_| event["event"] == "started");
+        if let (Some(step), Some(pid)) = (step, pid) {
             happened = true;
-            act(pid);
+            act(step, event["subject"].as_str().unwrap_or_default(), pid);
         }
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

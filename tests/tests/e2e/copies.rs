@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, thread, time::Duration};
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use skep_tests::{Lab, Run, watch};
 
 use crate::{
@@ -154,6 +154,25 @@ fn engines_answer_over_tls(lab: &Lab) {
     }
 }
 
+/// The manager gets no processor time until its first login has timed out, as on an overloaded host.
+fn a_stalled_copy_is_waited_for(lab: &Lab, up: &str) {
+    let machine = lab.store().join("clusters").join(lab.cluster()).join("machines/manager1");
+    let send = |signal| {
+        let pid = std::fs::read_to_string(machine.join("qemu/pid")).unwrap();
+        kill_process(Pid::from_raw(pid.trim().parse().unwrap()).unwrap(), signal).unwrap();
+    };
+    let watched = watch::each_step(lab, &format!("up {up}"), |step, machine, _| match step {
+        "connecting to the engine" if machine == "manager1" => send(Signal::STOP),
+        "waiting for SSH" if machine == "manager1" => send(Signal::CONT),
+        _ => {}
+    });
+    send(Signal::CONT);
+    let lines = watched.lines.join("\n");
+    assert!(watched.code == Some(0) && lines.contains("waiting for SSH"), "{lines}");
+    all_ready(lab, &MACHINES);
+    lab.down().succeeds();
+}
+
 /// `up` is killed while it saves a template and while it starts from one. A larger cluster extends the template.
 pub(crate) fn swarm_templates_survive_kills_and_grow_on_qemu() {
     let lab = Lab::with_machines("grow");
@@ -176,6 +195,7 @@ pub(crate) fn swarm_templates_survive_kills_and_grow_on_qemu() {
         all_ready(&lab, &MACHINES);
         lab.down().succeeds();
     }
+    a_stalled_copy_is_waited_for(&lab, &up);
     lab.up(&format!("{SHAPE} --workers 5")).succeeds().says(COPIED).says("worker5: joining");
     lab.skep("status").within(LONG).succeeds();
     lab.finish();

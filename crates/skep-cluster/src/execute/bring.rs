@@ -198,10 +198,10 @@ async fn assemble(
                 if let Some(template) = template.filter(|_| machine.node.is_some())
                     && template.start(machine).await?
                 {
-                    return provisioner
-                        .waiter(machine)
-                        .while_it_runs(membership.resume(machine))
-                        .await?;
+                    // Also for workers: it proves their new keys, and a first login during the rotation of the CA
+                    // takes seconds.
+                    let resume = membership.resume(machine, provisioner.connect(machine).await?);
+                    return provisioner.waiter(machine).while_it_runs(resume).await?;
                 }
                 let Provisioned { engine, restart_due } = provisioner.bring(machine, state).await?;
                 due = restart_due.then(|| machine.name.clone());

@@ -156,11 +156,12 @@ impl<'a> Membership<'a> {
     }
 
     /// Accepts a machine that has resumed as a node of a swarm template. Others join through its first manager.
-    pub(super) async fn resume(&self, machine: &MachineRecord) -> Result<(), ClusterError> {
+    pub(super) async fn resume(
+        &self,
+        machine: &MachineRecord,
+        engine: Engine,
+    ) -> Result<(), ClusterError> {
         let (record, cancel) = (self.cluster.record(), self.context.cancel);
-        // Also for workers: it proves their new keys, and a first login during the rotation of the CA takes seconds.
-        let step = self.context.events.step(&machine.name, "connecting to the engine");
-        let engine = step.end_with(self.cluster.engine(machine, cancel).await)?;
         if record.machines.iter().find(|one| one.role == Some(Role::Manager)) == Some(machine) {
             let swarm = Swarm::new(&engine);
             let entry = Entry {

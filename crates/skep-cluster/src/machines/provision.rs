@@ -150,6 +150,23 @@ impl<'a> MachineProvisioner<'a> {
         Ok(Provisioned { engine, restart_due })
     }
 
+    /// Connects to the engine of a machine that has resumed. It needs no checks of its readiness, which are slow under
+    /// emulation, unless an overloaded host lets the first login time out.
+    pub(crate) async fn connect(&self, machine: &MachineRecord) -> Result<Engine, ClusterError> {
+        let (Self { cluster, context, .. }, waiter) = (self, self.waiter(machine));
+        let step = context.events.step(&machine.name, "connecting to the engine");
+        let connected = async {
+            match waiter.while_it_runs(cluster.engine(machine, context.cancel)).await? {
+                Err(error) if !error.is_cancelled() => {
+                    waiter.ready(&cluster.access(machine)?).await?;
+                    cluster.engine(machine, context.cancel).await
+                }
+                connected => connected,
+            }
+        };
+        step.end_with(Box::pin(connected).await)
+    }
+
     /// Returns a waiter that stops waiting when the machine stops.
     pub(crate) fn waiter(&self, machine: &MachineRecord) -> Readiness<'a> {
         let Self { cluster, driver, context, .. } = *self;
