@@ -43,7 +43,7 @@ jobs:
           persist-credentials: false
       - run: cargo clippy --locked -p skep-machine --no-default-features --features ${{ matrix.driver }} -- -D warnings
 
-  # New random histories of simulated clusters. Optimized, one takes 16 ms.
+  # New random histories of simulated clusters.
   histories:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
