@@ -203,6 +203,10 @@ async fn assemble(
                     let resume = membership.resume(machine, provisioner.connect(machine).await?);
                     return provisioner.waiter(machine).while_it_runs(resume).await?;
                 }
+                if template.is_some() && machine.node.is_none() {
+                    // Emulated machines that start together spend their processor time on timers.
+                    membership.until_nodes_arrive().await;
+                }
                 let Provisioned { engine, restart_due } = provisioner.bring(machine, state).await?;
                 due = restart_due.then(|| machine.name.clone());
                 let join = membership.join(machine, engine);

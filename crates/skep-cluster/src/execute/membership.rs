@@ -180,6 +180,16 @@ impl<'a> Membership<'a> {
         Ok(())
     }
 
+    /// Waits until each machine with a node on record has responded or failed.
+    pub(super) async fn until_nodes_arrive(&self) {
+        let machines = &self.cluster.record().machines;
+        let is_awaited = |machine: &MachineRecord| {
+            machine.node.is_some() && !self.progress().arrivals.contains_key(&machine.name)
+        };
+        // The sender lives as long as `self`.
+        let _ = self.standing.subscribe().wait_for(|_| !machines.iter().any(is_awaited)).await;
+    }
+
     /// Returns an engine's state in its swarm. An engine that was just started is pending until it finds its managers.
     async fn observe(&self, swarm: &Swarm) -> Result<LocalState, ClusterError> {
         let polled = poll_until(self.context.cancel, INTERVAL, after(PENDING), async || {
