@@ -144,7 +144,7 @@ async fn execute(
         Box::pin(guests::revive(&Cluster::open(home, name)?, &silent, context)).await?;
     }
     let brings = !is_complete
-        || !observed.is_complete()
+        || observed.state.lacks_leader
         || observed.target.shares_secrets
         || observed.drops_machines()
         || plan.steps.iter().any(is_about_machines);
@@ -176,7 +176,7 @@ async fn execute(
     }
     // Machines that start or are recreated get roles, labels and availability from their former nodes.
     let has_changed = brings && observed.cluster.is_some() && !spec.named().is_empty();
-    let rest = match has_changed || !observed.is_complete() {
+    let rest = match has_changed || observed.state.lacks_leader {
         true => Some(replan(home, name, spec, plan, context).await?),
         false => None,
     };

@@ -47,11 +47,6 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
-    /// Returns whether everything is known. Only managers know the swarm of an existing cluster.
-    pub(crate) fn is_complete(&self) -> bool {
-        self.cluster.is_none() || self.manager.is_some()
-    }
-
     /// Returns whether the record has deleted machines that the desired one omits.
     pub(crate) fn drops_machines(&self) -> bool {
         let machines = self.cluster.iter().flat_map(|cluster| &cluster.record().machines);
