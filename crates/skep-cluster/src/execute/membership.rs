@@ -25,7 +25,8 @@ use crate::{
     Cluster, ClusterError, ClusterSpec, MachineFailure, MachineRecord,
     state::first_manager::{Decision, Part, Seen, decide},
     state::part::part,
-    state::{problems::set_clock, stale_nodes::leftovers, survey::ELECTION, swarms::Doubt},
+    state::stale_nodes::{former, leftovers},
+    state::{problems::set_clock, survey::ELECTION, swarms::Doubt},
 };
 
 /// The interval of queries whether an engine has reconnected to its swarm.
@@ -262,13 +263,14 @@ impl<'a> Membership<'a> {
             })
             .collect();
         // Before the wait, because a machine's old node counts as its new one until it is marked as down.
-        let (_, selves) = self.members();
-        for (machine, own) in &selves {
-            let replacing = self.cluster.replace_former_nodes(&swarm, machine, own, self.context);
-            replacing.await?;
-        }
+        let (record, (_, selves)) = (self.cluster.record(), self.members());
         let nodes = swarm.nodes(self.context.cancel).await?;
-        let mut stale = leftovers(self.cluster.record(), &nodes);
+        for (name, own) in &selves {
+            if !former(record, self.cluster.machine(name.as_str())?, &nodes, own).is_empty() {
+                self.cluster.replace_former_nodes(&swarm, name, own, self.context).await?;
+            }
+        }
+        let mut stale = leftovers(record, &nodes);
         // Their nodes may not be marked as down yet.
         let gone = nodes.iter().filter(|node| dropped.contains(&node.id));
         stale.extend(gone.filter(|node| node.state != NodeState::Down));
