@@ -16,13 +16,10 @@ use crate::{
     connect::engines::engine_release,
     state::{
         problems::{Ailment, ailments},
-        survey::{Found, Part, Survey, survey_with},
+        survey::{Found, Part, Survey, patience, survey_with},
         swarms::Doubt,
     },
 };
-
-/// The time limit for the swarm. An emulated machine on a busy host takes seconds.
-const PATIENCE: Duration = Duration::from_secs(15);
 
 /// The time limit for nodes to report to a new leader.
 const HEARD: Duration = Duration::from_secs(10);
@@ -104,7 +101,8 @@ pub async fn status(cluster: &Cluster, cancel: &CancellationToken) -> Result<Sta
         machine.system().has_login() && states.get(&machine.name) == Some(&MachineState::Running)
     };
     let ailments = join_all(record.machines.iter().filter(runs).map(|machine| async {
-        let found = tokio::time::timeout(PATIENCE, ailments(cluster, machine, cancel)).await;
+        let found =
+            tokio::time::timeout(patience(record), ailments(cluster, machine, cancel)).await;
         (machine.name.clone(), found.unwrap_or_default())
     }));
     let (survey, releases, ailments) =
@@ -174,18 +172,18 @@ async fn rows(
         Some((found, answers.then(engine)??))
     });
     if let Some((found, engine)) = asked {
-        let swarm = Swarm::new(engine);
+        let (swarm, patience) = (Swarm::new(engine), patience(record));
         let rows = async {
             if found.nodes.is_none() {
-                swarm.nodes_once_led(PATIENCE, cancel).await?;
+                swarm.nodes_once_led(patience, cancel).await?;
             }
             swarm.rows_once_heard(HEARD, cancel).await
         };
-        match tokio::time::timeout(2 * PATIENCE, rows).await {
+        match tokio::time::timeout(2 * patience, rows).await {
             // The managers have not elected a leader.
             Ok(Err(error)) if error.may_pass() => {}
             Ok(ended) => return Ok(ended?),
-            Err(_elapsed) => return Err(ClusterError::Silent { within: 2 * PATIENCE }),
+            Err(_elapsed) => return Err(ClusterError::Silent { within: 2 * patience }),
         }
     }
     let locked = survey.locked();

@@ -7,10 +7,11 @@
 //! The engine of a machine reports the ID of its node. While it responds, only that ID counts, because several
 //! nodes may have the same name.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, thread, time::Duration};
 
 use futures_util::future::join_all;
 use skep_engine::Engine;
+use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName, MachineState, Role};
 use skep_store::StoreError;
 use skep_swarm::{LocalNodeState, LocalState, Node, NodeId, Quorum, Swarm, quorum};
@@ -22,6 +23,9 @@ pub use crate::{connect::engines::role_in, state::swarms::Found};
 
 /// The time limit for one engine. An emulated machine on a busy host takes seconds.
 const PATIENCE: Duration = Duration::from_secs(15);
+
+/// The number of emulated machines per processor for which that limit is enough.
+const PER_PROCESSOR: usize = 2;
 
 /// Timeout for an election.
 pub(crate) const ELECTION: Duration = Duration::from_secs(60);
@@ -55,7 +59,19 @@ pub struct Survey {
     engines: BTreeMap<MachineName, Engine>,
 }
 
-/// Queries the engines of all running machines. An engine that does not respond within 15 s is [`Part::Silent`].
+/// Returns the time limit for one engine. Emulated machines share this host's processors, and all of them are busy at the
+/// same time while nodes join or renew their certificates.
+pub(crate) fn patience(record: &ClusterRecord) -> Duration {
+    if record.driver != DriverKind::Qemu {
+        return PATIENCE;
+    }
+    let processors = thread::available_parallelism().map_or(1, usize::from);
+    let turns = record.machines.len().div_ceil(PER_PROCESSOR * processors).max(1);
+    PATIENCE * u32::try_from(turns).unwrap_or(u32::MAX)
+}
+
+/// Queries the engines of all running machines. An engine that does not respond within 15 s is [`Part::Silent`]. QEMU
+/// machines have a multiple of that time if there are more than two per processor.
 ///
 /// # Errors
 /// [`ClusterError::Machine`] if the driver does not respond; [`ClusterError::Cancelled`].
@@ -144,9 +160,10 @@ async fn ask(
     machine: &MachineRecord,
     cancel: &CancellationToken,
 ) -> Result<(Engine, LocalState, Option<Vec<Node>>), ClusterError> {
-    let silent = |_| ClusterError::Silent { within: PATIENCE };
+    let within = patience(cluster.record());
+    let silent = |_| ClusterError::Silent { within };
     // The login has its own limit, because the first one to a machine that has just resumed takes as long as the rest.
-    let engine = timeout(PATIENCE, cluster.engine(machine, cancel)).await.map_err(silent)??;
+    let engine = timeout(within, cluster.engine(machine, cancel)).await.map_err(silent)??;
     let swarm = Swarm::new(&engine);
     let asked = async {
         let local = swarm.local(cancel).await?;
@@ -154,7 +171,7 @@ async fn ask(
         let nodes = if local.is_manager { swarm.nodes(cancel).await.ok() } else { None };
         Ok((engine, local, nodes))
     };
-    timeout(PATIENCE, asked).await.map_err(silent)?
+    timeout(within, asked).await.map_err(silent)?
 }
 
 impl Survey {

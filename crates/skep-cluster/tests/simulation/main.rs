@@ -9,6 +9,7 @@
 
 mod history;
 mod random;
+mod sizes;
 mod world;
 
 use std::{

@@ -57,6 +57,8 @@ struct State {
     silent: BTreeSet<String>,
     /// The additional response time of engines.
     delays: BTreeMap<MachineId, Duration>,
+    /// All requests to engines so far.
+    requests: Vec<String>,
     /// The SSH and engine sockets of each machine.
     sockets: BTreeMap<MachineId, [PathBuf; 2]>,
 }
@@ -111,6 +113,11 @@ impl World {
     /// Delays the responses of a machine's engine.
     pub(crate) fn delay(&self, machine: &MachineId, time: Duration) {
         self.lock().delays.insert(machine.clone(), time);
+    }
+
+    /// Returns how often engines have received a request, such as `GET /nodes`.
+    pub(crate) fn count(&self, request: &str) -> usize {
+        self.lock().requests.iter().filter(|one| *one == request).count()
     }
 
     /// Returns the number of managers of each swarm, and how many of them run.
@@ -178,6 +185,7 @@ impl Engines for World {
             "GET /_ping" => (200, json!("OK")),
             request => self.swarms.answer(&disk.to_string(), request, &asked.body),
         };
+        self.lock().requests.push(asked.request);
         let delay = self.lock().delays.get(&id).copied().unwrap_or_default();
         Box::pin(async move {
             tokio::time::sleep(REQUEST + delay).await;
