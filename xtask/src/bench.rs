@@ -86,13 +86,16 @@ const CLUSTER: &str = "bench";
 /// Number of runs for commands that take milliseconds.
 const REPEATS: usize = 21;
 
+/// Number of commands in each run for the shortest ones.
+const BATCH: usize = 10;
+
 const LONGEST: Duration = Duration::from_secs(10 * 60);
 
 /// Runs benchmarks, prints a table, and writes `target/bench.json`.
 pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     let bench = Bench {
         work,
-        binary: skep::build(work, Profile::Release).await?,
+        binary: skep::build(work, Profile::Shipped).await?,
         home: work.target().join("bench/home"),
     };
     fs::create_dir_all(&bench.home).context("cannot create the store")?;
@@ -236,9 +239,14 @@ impl Bench<'_> {
 
     /// Runs a command repeatedly. Returns milliseconds per run, and peak memory in megabytes.
     async fn repeated(&self, args: &[&str]) -> Result<(Vec<f64>, f64)> {
+        // Starting a process from here takes milliseconds, too, so a shell starts several.
+        let script = r#""$@" >/dev/null;"#.repeat(BATCH);
         let mut times = Vec::new();
         for _ in 0..REPEATS {
-            times.push(self.skep(args).await?.as_secs_f64() * 1000.0);
+            let shell =
+                Program::new("sh").args(["-ec", &script, "sh"]).arg(&self.binary).args(args);
+            let time = self.timed(self.with_store(shell)).await?;
+            times.push(time.as_secs_f64() * 1000.0 / BATCH as f64);
         }
         Ok((times, self.peak_memory(args).await?))
     }

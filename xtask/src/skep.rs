@@ -13,8 +13,8 @@ pub(crate) enum Profile {
     Dev,
     /// The same, with the examples that tests run.
     Tests,
-    /// Optimized, as `cargo install` builds it.
-    Release,
+    /// Optimized as in a release's packages.
+    Shipped,
 }
 
 /// Selecting the whole workspace gives the tests' features.
@@ -56,11 +56,11 @@ pub(crate) async fn build_with(
     let (selected, cargo_profile, folder) = match profile {
         Profile::Dev => (&DEV[..], "dev", "debug"),
         Profile::Tests => (&TESTS[..], "dev", "debug"),
-        Profile::Release => (&ALONE[..], "release", "release"),
+        Profile::Shipped => (&ALONE[..], "shipped", "shipped"),
     };
     let cargo = work.cargo(["build", "--locked", "--profile", cargo_profile]).args(selected);
     line(&format!("$ {}", short(&cargo.command_line())));
-    work.told(cargo, Duration::from_secs(30 * 60), line).await?;
+    work.told(cargo, Duration::from_secs(60 * 60), line).await?;
     let binary = work.target().join(folder).join("skep");
     if !binary.is_file() {
         bail!("cargo built skep, but {} is not there", binary.display());
