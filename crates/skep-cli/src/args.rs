@@ -18,6 +18,7 @@ pub mod snapshot;
 pub mod stack;
 pub mod swarm;
 pub mod tree;
+pub mod verbs;
 pub mod view;
 
 use std::{path::PathBuf, time::Duration};
@@ -33,25 +34,32 @@ use skep_swarm::Availability;
 pub use self::cert::{Cert, Target};
 use self::format::InspectFormat;
 pub use self::node::{DrainArgs, Node, NodeLsArgs, Nodes};
+use self::verbs::{Deferred, Eager, Verbs};
 pub use snapshot::Snapshot;
 
 use crate::progress::Progress;
 
+const ABOUT: &str = "Create and manage Docker Swarm clusters";
+const FIRST_STEP: &str = "Start with `skep up`: it creates one manager and three workers.";
+
 /// Create and manage Docker Swarm clusters
 #[derive(Debug, Parser)]
-#[command(
-    name = "skep",
-    version,
-    about = "Create and manage Docker Swarm clusters",
-    after_help = "Start with `skep up`: it creates one manager and three workers.",
-    infer_subcommands = false,
-    propagate_version = false
-)]
+#[command(name = "skep", version, about = ABOUT, after_help = FIRST_STEP)]
 pub struct Cli {
     #[command(flatten)]
     pub global: Global,
     #[command(subcommand)]
     pub command: Command,
+}
+
+/// The definition of [`Cli`] with [`Deferred`] verbs.
+#[derive(Debug, Parser)]
+#[command(name = "skep", version, about = ABOUT, after_help = FIRST_STEP)]
+pub(crate) struct Outline {
+    #[command(flatten)]
+    global: Global,
+    #[command(subcommand)]
+    command: Command<Deferred>,
 }
 
 /// Options that every command accepts.
@@ -163,14 +171,14 @@ pub struct DryRun {
 
 /// The commands.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub enum Command<V: Verbs = Eager> {
     /// Create the cluster, or resume an interrupted run
     Up(Up),
     /// Preview the changes `up` would make
     Plan(file::Plan),
     /// Manage the cluster file (skep.toml)
     #[command(subcommand, after_help = "Example: skep file init")]
-    File(file::File),
+    File(V::Of<file::File>),
     /// Delete the cluster with its machines and data
     Down(Down),
     /// Stop all machines
@@ -183,7 +191,7 @@ pub enum Command {
     Resume(Wake),
     /// Save and restore cluster snapshots (qemu)
     #[command(subcommand, after_help = "Example: skep snapshot save good")]
-    Snapshot(Snapshot),
+    Snapshot(V::Of<Snapshot>),
     /// Copy the running cluster (qemu)
     Clone(Clone),
     /// Show the status of the cluster
@@ -229,43 +237,43 @@ pub enum Command {
         subcommand,
         after_help = "Example: skep machine create -d ssh --ssh-host 192.0.2.10 web1"
     )]
-    Machine(machine::Machine),
+    Machine(V::Of<machine::Machine>),
     /// Manage CA certificates
     #[command(subcommand, after_help = "Example: skep cert install root.crt")]
-    Cert(Cert),
+    Cert(V::Of<Cert>),
     /// Manage the swarm
     #[command(subcommand, after_help = "Example: skep swarm join-token worker")]
-    Swarm(swarm::Swarm),
+    Swarm(V::Of<swarm::Swarm>),
     /// Manage nodes
     #[command(subcommand, after_help = "Example: skep node drain --wait worker1")]
-    Node(Node),
+    Node(V::Of<Node>),
     /// Manage services
     #[command(
         subcommand,
         after_help = "Example: skep service create --name web -p 8080:80 nginx:1.26"
     )]
-    Service(service::Service),
+    Service(V::Of<service::Service>),
     /// Manage secrets
     #[command(subcommand, after_help = "Example: skep secret create password password.txt")]
-    Secret(objects::Secret),
+    Secret(V::Of<objects::Secret>),
     /// Manage configs
     #[command(subcommand, after_help = "Example: skep config create site nginx.conf")]
-    Config(objects::Config),
+    Config(V::Of<objects::Config>),
     /// Manage networks
     #[command(subcommand, after_help = "Example: skep network create back")]
-    Network(network::Network),
+    Network(V::Of<network::Network>),
     /// Manage stacks (Compose files)
     #[command(subcommand, after_help = "Example: skep stack deploy -c compose.yaml shop")]
-    Stack(stack::Stack),
+    Stack(V::Of<stack::Stack>),
     /// Manage the cluster's registry
     #[command(subcommand, after_help = "Example: skep registry create")]
-    Registry(registry::Registry),
+    Registry(V::Of<registry::Registry>),
     /// Manage images on the machines
     #[command(subcommand, after_help = "Example: skep image load nginx:1.26")]
-    Image(image::Image),
+    Image(V::Of<image::Image>),
     /// Manage the machines' guest systems
     #[command(subcommand, after_help = "Example: skep os ls")]
-    Os(Os),
+    Os(V::Of<Os>),
     /// Show the versions of skep and the manager's engine
     Version {
         /// Output format: json, or a Go template

@@ -54,7 +54,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     args::{
-        Cli, Command,
+        Cli, Command, Outline,
         machine::{DockerMachine, Machine},
     },
     context::{Context, colors},
@@ -144,9 +144,9 @@ fn print_usage(error: &clap::Error) {
 /// Parses the command line, as skep or docker-machine.
 fn parse(persona: Persona, args: &[OsString]) -> Result<Cli, clap::Error> {
     if persona == Persona::Skep {
-        return read(args);
+        return read(args, Outline::command);
     }
-    let DockerMachine { mut global, old, verb } = read(args)?;
+    let DockerMachine { mut global, old, verb } = read(args, DockerMachine::command)?;
     global.home = global.home.or_else(|| context::docker_machine_store(old.storage_path));
     let verb = match verb {
         _ if old.version => Machine::Version { machine: Vec::new() },
@@ -154,7 +154,7 @@ fn parse(persona: Persona, args: &[OsString]) -> Result<Cli, clap::Error> {
         None => {
             // Treated like requested help.
             let asked = [OsString::from(persona.name()), "-h".into()];
-            read::<DockerMachine>(&asked)?;
+            read::<DockerMachine>(&asked, DockerMachine::command)?;
             return Err(clap::Error::new(ErrorKind::MissingSubcommand));
         }
     };
@@ -162,23 +162,26 @@ fn parse(persona: Persona, args: &[OsString]) -> Result<Cli, clap::Error> {
 }
 
 /// As [`Parser::try_parse_from`](clap::Parser::try_parse_from), with docker's rules, and without
-/// empty environment variables, which count as unset.
-fn read<T: CommandFactory + FromArgMatches>(args: &[OsString]) -> Result<T, clap::Error> {
-    let command = || match context::has_empty() {
-        true => without_empty_variables(T::command()),
-        false => T::command(),
-    };
+/// empty environment variables, which count as unset. `outline` is a definition of `T` that may defer its verbs.
+fn read<T: CommandFactory + FromArgMatches>(
+    args: &[OsString],
+    outline: fn() -> clap::Command,
+) -> Result<T, clap::Error> {
+    let command = || without_empty_variables(T::command());
+    let outline = || without_empty_variables(outline());
     // Freeing the tree would take a tenth of a short command.
     let matches_of = |tree: clap::Command| ManuallyDrop::new(tree).try_get_matches_from_mut(args);
-    // Each reading of the tree takes as long as a whole short command.
+    // Each reading of the whole tree takes as long as a short command.
     if let Some(words) = args::help::asked(args) {
-        match matches_of(args::help::arrange_one(command(), &words)) {
+        let tree = if words.is_empty() { outline() } else { command() };
+        match matches_of(args::help::arrange_one(tree, &words)) {
             Err(error) if error.kind() == ErrorKind::DisplayHelp => return Err(error),
             _ => {}
         }
     }
-    let mut matches = match matches_of(args::docker::reads_named(command(), args)) {
+    let mut matches = match matches_of(args::docker::reads_named(outline(), args)) {
         Ok(matches) => matches,
+        Err(error) if error.kind() == ErrorKind::DisplayVersion => return Err(error),
         Err(error) => {
             let shown = args::help::arrange(command());
             let plain = shown.clone().try_get_matches_from(args).err();
@@ -191,12 +194,15 @@ fn read<T: CommandFactory + FromArgMatches>(args: &[OsString]) -> Result<T, clap
 }
 
 fn without_empty_variables(command: clap::Command) -> clap::Command {
-    let command = command.mut_args(|arg| match arg.get_env() {
-        // clap cannot remove an argument's variable, so use one that is never set.
-        Some(name) if context::is_empty(name) => arg.env("SKEP_NO_SUCH_VARIABLE"),
-        _ => arg,
-    });
-    command.mut_subcommands(without_empty_variables)
+    fn without(command: clap::Command) -> clap::Command {
+        let command = command.mut_args(|arg| match arg.get_env() {
+            // clap cannot remove an argument's variable, so use one that is never set.
+            Some(name) if context::is_empty(name) => arg.env("SKEP_NO_SUCH_VARIABLE"),
+            _ => arg,
+        });
+        command.mut_subcommands(without)
+    }
+    if context::has_empty() { without(command) } else { command }
 }
 
 fn is_unknown_verb(error: &clap::Error) -> bool {

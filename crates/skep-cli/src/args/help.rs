@@ -58,7 +58,11 @@ pub(crate) fn arrange_one(command: Command, words: &[&str]) -> Command {
         }
     }
     let command = pointed(command, words);
-    if words.is_empty() { with_groups(command) } else { command }
+    if !words.is_empty() {
+        return command;
+    }
+    // clap would copy the global options to each subcommand.
+    with_groups(command).mut_args(|arg| arg.global(false))
 }
 
 fn with_groups(command: Command) -> Command {
@@ -133,7 +137,7 @@ mod tests {
     use clap::{Arg, CommandFactory as _};
 
     use super::*;
-    use crate::args::{Cli, machine::DockerMachine};
+    use crate::args::{Cli, Outline, machine::DockerMachine};
 
     #[test]
     fn documented_values_are_accepted() {
@@ -161,7 +165,9 @@ mod tests {
             let args: Vec<_> = format!("skep {line}").split(' ').map(OsString::from).collect();
             let help =
                 |command: Command| command.try_get_matches_from(&args).unwrap_err().to_string();
-            let one = arrange_one(Cli::command(), &asked(&args).unwrap());
+            let words = asked(&args).unwrap();
+            let tree = if words.is_empty() { Outline::command() } else { Cli::command() };
+            let one = arrange_one(tree, &words);
             assert_eq!(help(one), help(arrange(Cli::command())), "{line}");
         }
         let others = ["up", "--name -h", "--name a up --help", "help up"];
