@@ -10,7 +10,7 @@
 //! - QEMU: `program` (version and features), `arguments`, `devices`, `qmp`, `failure` (its messages)
 //! - Guest: `control` (commands on a serial port)
 //! - Host: `preflight`, `accel` and `trial` (whether hardware acceleration works), `capacity` and `boots`
-//!   (free processor time)
+//!   (free processor time), `priority` (of copies)
 //!
 //! `docs/qemu.md` describes the design.
 
@@ -31,6 +31,7 @@ mod monitor;
 pub(crate) mod options;
 mod ports;
 mod preflight;
+mod priority;
 mod process;
 mod program;
 mod qmp;

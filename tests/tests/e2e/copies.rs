@@ -1,9 +1,9 @@
 //! Clones, and clusters from one swarm template, which must be isolated from each other. Also tests machines
 //! that were suspended until their certificates expired.
 
-use std::{collections::BTreeSet, thread, time::Duration};
+use std::{collections::BTreeSet, fs, thread, time::Duration};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getpriority_process, kill_process};
 use skep_tests::{Lab, Run, watch};
 
 use crate::{
@@ -37,13 +37,7 @@ pub(crate) fn clones_are_isolated_on_qemu() {
         answers(&lab, swarm);
     }
     nothing_is_shared(&swarms.map(|swarm| identity(&lab, swarm, &MACHINES)));
-    let processes = Run::program("ps").args(["-eo", "ni=,args="]).succeeds();
-    let priority = |swarm: &str| {
-        let name = format!("{swarm}/manager1");
-        let line = processes.lines().into_iter().find(|line| line.contains(&name)).unwrap();
-        line.split_whitespace().next().unwrap().to_owned()
-    };
-    assert_eq!(swarms.map(priority), ["0", "5", "5", "5"]);
+    assert_eq!(swarms.map(|swarm| priority(&lab, swarm)), [0, 5, 5, 5]);
 
     // Changes in one swarm do not affect the others.
     let of = |swarm: &str, words: &str| lab.skep(words).args(["--name", swarm]).within(LONG);
@@ -60,6 +54,22 @@ pub(crate) fn clones_are_isolated_on_qemu() {
     }
     expired_certificates_are_reported(&lab);
     lab.finish();
+}
+
+/// The process of a cluster's first manager.
+fn qemu_of(lab: &Lab, swarm: &str) -> Pid {
+    let file = lab.store().join("clusters").join(swarm).join("machines/manager1/qemu/pid");
+    Pid::from_raw(fs::read_to_string(file).unwrap().trim().parse().unwrap()).unwrap()
+}
+
+/// Its nice value. If the kernel schedules sessions as groups, it only has an effect as that of its session.
+fn priority(lab: &Lab, swarm: &str) -> i32 {
+    let qemu = qemu_of(lab, swarm);
+    let nice = getpriority_process(Some(qemu)).unwrap();
+    if let Ok(group) = fs::read_to_string(format!("/proc/{}/autogroup", qemu.as_raw_nonzero())) {
+        assert!(group.ends_with(&format!(" nice {nice}\n")), "{swarm} has {nice}, but {group}");
+    }
+    nice
 }
 
 /// Values to compare between machines, one per line.
@@ -156,11 +166,7 @@ fn engines_answer_over_tls(lab: &Lab) {
 
 /// The manager gets no processor time until its first login has timed out, as on an overloaded host.
 fn a_stalled_copy_is_waited_for(lab: &Lab, up: &str) {
-    let machine = lab.store().join("clusters").join(lab.cluster()).join("machines/manager1");
-    let send = |signal| {
-        let pid = std::fs::read_to_string(machine.join("qemu/pid")).unwrap();
-        kill_process(Pid::from_raw(pid.trim().parse().unwrap()).unwrap(), signal).unwrap();
-    };
+    let send = |signal| kill_process(qemu_of(lab, lab.cluster()), signal).unwrap();
     let watched = watch::each_step(lab, &format!("up {up}"), |step, machine, _| match step {
         "connecting to the engine" if machine == "manager1" => send(Signal::STOP),
         "waiting for SSH" if machine == "manager1" => send(Signal::CONT),

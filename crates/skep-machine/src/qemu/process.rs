@@ -71,6 +71,10 @@ fn holder(pid_file: &Path) -> io::Result<Option<Option<Pid>>> {
 }
 
 impl Process {
+    pub(super) fn pid(&self) -> Pid {
+        self.pid
+    }
+
     /// Reads the machine's devices from the arguments of the process, whichever release of skep
     /// started it.
     pub(super) fn devices(&self, host: &HostRoot) -> io::Result<Devices> {

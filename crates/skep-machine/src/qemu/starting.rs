@@ -16,7 +16,7 @@ use super::{
     failure::{Failure, explain},
     life::{MEMORY, Place, end, end_by_force, look_for_room, port_error},
     monitor::{self, MonitorError, RunState},
-    processors, program,
+    priority, processors, program,
     record::{Cluster, Machine, Wire},
     saved::Saved,
     signal::SCRIPT,
@@ -30,9 +30,6 @@ const ENDING: Duration = Duration::from_secs(10);
 /// Limits how many machines start from memory in parallel, in this process: two per processor. Emulated machines share
 /// those, and a guest with too little processor time does not respond in time.
 static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * processors()));
-
-/// The nice value of copies. A busy copy gets a third of the processor time of a busy original.
-const PRIORITY_OF_COPIES: &str = "5";
 
 /// How a machine came to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -182,13 +179,20 @@ impl QemuDriver {
     ) -> Result<bool, MachineError> {
         let binary = self.binary(Some(cluster));
         let program = match launch.yields {
-            true => Program::new("nice").args(["-n", PRIORITY_OF_COPIES]).arg(binary),
+            true => Program::new("nice").args(["-n", priority::OF_COPIES]).arg(binary),
             false => Program::new(binary),
         };
         let program = program.args(launch.arguments());
         // QEMU continues in the background. Its first process exits when the setup is complete.
         match program.directory("/").run(cancel).await {
-            Ok(_) => Ok(true),
+            Ok(_) => {
+                if launch.yields
+                    && let Some(process) = place.process("start")?
+                {
+                    priority::lower_session(&self.host, process.pid(), cancel).await;
+                }
+                Ok(true)
+            }
             Err(ProcessError::Cancelled { .. }) => Err(MachineError::Cancelled),
             Err(ProcessError::Failed { stderr, .. }) => {
                 self.not_started(place, cluster, explain(&stderr)).map(|()| false)
