@@ -205,9 +205,10 @@ impl Bench<'_> {
             Figure::ratio("four machines: skep up / the script", &four, &reference, 0.55),
             Figure::ratio("skep up: ten machines / four", &ten, &four, 3.0),
         ];
-        figures.extend(self.small().await?);
         figures.extend(self.certificates(runs).await?);
         figures.extend(self.images(runs).await?);
+        // Not directly after `up`, when new nodes keep the processors busy with their networks.
+        figures.extend(self.small().await?);
         self.skep(&["down"]).await?;
         figures.extend(self.certificates_with_services().await?);
         figures.extend(self.plan(runs).await?);
