@@ -91,6 +91,7 @@ impl Status {
 /// not respond are part of the [`Status`].
 pub async fn status(cluster: &Cluster, cancel: &CancellationToken) -> Result<Status, ClusterError> {
     let record = cluster.record();
+    let patience = patience(record);
     let states = cluster.home().provider(record.driver).states(&record.name).await?;
     let urls = record.machines.iter().filter(|one| !one.system().has_login());
     let releases = join_all(urls.map(|machine| async {
@@ -101,15 +102,14 @@ pub async fn status(cluster: &Cluster, cancel: &CancellationToken) -> Result<Sta
         machine.system().has_login() && states.get(&machine.name) == Some(&MachineState::Running)
     };
     let ailments = join_all(record.machines.iter().filter(runs).map(|machine| async {
-        let found =
-            tokio::time::timeout(patience(record), ailments(cluster, machine, cancel)).await;
+        let found = tokio::time::timeout(patience, ailments(cluster, machine, cancel)).await;
         (machine.name.clone(), found.unwrap_or_default())
     }));
     let (survey, releases, ailments) =
         tokio::join!(survey_with(cluster, &states, cancel), releases, ailments);
     let survey = survey?;
     let main = survey.swarm_of_cluster(record);
-    let (mut nodes, swarm) = match rows(record, &survey, main, cancel).await {
+    let (mut nodes, swarm) = match rows(record, &survey, main, patience, cancel).await {
         Ok(nodes) => (nodes, Ok(())),
         Err(error) => (Vec::new(), Err(error)),
     };
@@ -163,6 +163,7 @@ async fn rows(
     record: &ClusterRecord,
     survey: &Survey,
     main: Option<&Found>,
+    patience: Duration,
     cancel: &CancellationToken,
 ) -> Result<Vec<NodeRow>, ClusterError> {
     // A quorum of managers without a list is electing a leader, which takes seconds.
@@ -172,7 +173,7 @@ async fn rows(
         Some((found, answers.then(engine)??))
     });
     if let Some((found, engine)) = asked {
-        let (swarm, patience) = (Swarm::new(engine), patience(record));
+        let swarm = Swarm::new(engine);
         let rows = async {
             if found.nodes.is_none() {
                 swarm.nodes_once_led(patience, cancel).await?;

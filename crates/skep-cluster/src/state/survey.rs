@@ -121,12 +121,13 @@ pub(crate) async fn survey_with(
     states: &BTreeMap<MachineName, MachineState>,
     cancel: &CancellationToken,
 ) -> Result<Survey, ClusterError> {
+    let within = patience(cluster.record());
     let asked = join_all(cluster.record().machines.iter().map(|machine| async move {
         let state = states.get(&machine.name).copied().unwrap_or(MachineState::Absent);
         if state != MachineState::Running || !machine.system().has_login() {
             return (machine.name.clone(), Part::Off(state), None, None);
         }
-        match ask(cluster, machine, cancel).await {
+        match ask(cluster, machine, within, cancel).await {
             Ok((engine, local, nodes)) => {
                 (machine.name.clone(), Part::Known(Box::new(local)), Some(engine), nodes)
             }
@@ -158,9 +159,9 @@ pub(crate) async fn survey_with(
 async fn ask(
     cluster: &Cluster,
     machine: &MachineRecord,
+    within: Duration,
     cancel: &CancellationToken,
 ) -> Result<(Engine, LocalState, Option<Vec<Node>>), ClusterError> {
-    let within = patience(cluster.record());
     let silent = |_| ClusterError::Silent { within };
     // The login has its own limit, because the first one to a machine that has just resumed takes as long as the rest.
     let engine = timeout(within, cluster.engine(machine, cancel)).await.map_err(silent)??;
