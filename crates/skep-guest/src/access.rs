@@ -127,9 +127,9 @@ impl Access {
         Ok(args)
     }
 
-    /// The private key's path, escaped for `ssh`.
-    pub(crate) fn identity(&self) -> Result<String, GuestError> {
-        plain_path(&self.key)
+    /// The options for the private key.
+    pub(crate) fn identity(&self) -> Result<Vec<OsString>, GuestError> {
+        plain_path(&self.key).map(|_| key_options(&self.key))
     }
 
     /// The path of the pinned host key, escaped for `ssh`.
@@ -154,7 +154,7 @@ impl Access {
             options.push(format!("-oProxyCommand=ssh {}", words.join(" ")).into());
         }
         options.extend(["-F".into(), "none".into()]);
-        options.extend(["-i".into(), plain_path(&self.key)?.into()]);
+        options.extend(self.identity()?);
         options.extend(["-S".into(), plain_path(&self.control)?.into()]);
         options.extend(["-p".into(), self.port.to_string().into()]);
         options.extend(["-l".into(), OsString::from(&self.user)]);
@@ -245,6 +245,18 @@ pub fn through(jump: &str, target: &str) -> Vec<String> {
     words
 }
 
+/// The options that name a private key. `-i` reports a missing file, but cannot name one with `%`: `ssh` looks for it as it is
+/// written, and reads it with its tokens expanded.
+pub(crate) fn key_options(key: &Path) -> Vec<OsString> {
+    match key.to_str().filter(|text| text.contains('%')) {
+        Some(text) => {
+            let text = text.replace('%', "%%").replace('\\', "\\\\").replace('"', "\\\"");
+            vec![format!("-oIdentityFile=\"{text}\"").into()]
+        }
+        None => vec!["-i".into(), key.into()],
+    }
+}
+
 /// Escapes `%` in a path for `ssh`. Rejects characters that `ssh` expands or unquotes and that
 /// cannot be escaped.
 fn plain_path(path: &Path) -> Result<String, GuestError> {
@@ -290,7 +302,7 @@ pub(crate) mod tests {
     #[test]
     fn the_path_of_every_file_survives_expansion_by_ssh() {
         let args = text(access("/s p/50%:x").master_args(600).unwrap());
-        assert!(args.contains(&"/s p/50%%:x/id_ed25519".to_owned()), "{args:?}");
+        assert!(args.contains(&"-oIdentityFile=\"/s p/50%%:x/id_ed25519\"".to_owned()), "{args:?}");
         assert!(args.contains(&"/s p/50%%\\:x/eng:/run/docker.sock".to_owned()), "{args:?}");
         let hosts = "-oUserKnownHostsFile=\"/s p/50%%:x/known_hosts\"".to_owned();
         assert!(args.contains(&hosts), "{args:?}");

@@ -226,8 +226,9 @@ fn shared(options: Vec<OsString>) -> Vec<OsString> {
         match word.to_str() {
             Some("-p" | "-l") => drop(words.next()),
             Some("-S") => {
-                let mut option = OsString::from("-oControlPath=");
+                let mut option = OsString::from("-oControlPath=\"");
                 option.push(words.next().unwrap_or_default());
+                option.push("\"");
                 argv.push(option);
             }
             _ => argv.push(word),
@@ -239,21 +240,18 @@ fn shared(options: Vec<OsString>) -> Vec<OsString> {
 /// The options for two machines at once: both private keys, both pinned host keys, and no master.
 fn both(one: &Access, other: &Access) -> Result<Vec<OsString>, GuestError> {
     let mut argv = Vec::new();
-    let mut words = shared(one.options()?).into_iter();
-    while let Some(word) = words.next() {
+    for word in shared(one.options()?) {
         let text = word.to_string_lossy().into_owned();
         if text.starts_with("-oControlPath=") {
             argv.push("-oControlPath=none".into());
         } else if let Some(file) = text.strip_prefix("-oUserKnownHostsFile=") {
             let second = other.pinned()?;
             argv.push(format!("-oUserKnownHostsFile={file} \"{second}\"").into());
-        } else if text == "-i" {
-            argv.extend([word, words.next().unwrap_or_default()]);
-            argv.extend(["-i".into(), other.identity()?.into()]);
         } else {
             argv.push(word);
         }
     }
+    argv.extend(other.identity()?);
     Ok(argv)
 }
 
@@ -282,7 +280,7 @@ mod tests {
         assert_eq!(argv[0], "scp");
         let tail = &argv[argv.len() - 3..];
         assert_eq!(tail, ["--", "scp://docker@10.1.2.3:22//etc/a%20b%25", "-x"]);
-        assert!(argv.contains(&"-oControlPath=/s p/ctl".to_owned()), "{argv:?}");
+        assert!(argv.contains(&"-oControlPath=\"/s p/ctl\"".to_owned()), "{argv:?}");
         assert!(argv.contains(&"-oBatchMode=yes".to_owned()), "{argv:?}");
         assert!(!argv.iter().any(|word| ["-S", "-l", "-p", "-3"].contains(&word.as_str())));
     }

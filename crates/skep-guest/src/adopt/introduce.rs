@@ -127,7 +127,8 @@ fn arguments(access: &Access, key: Option<&Path>) -> Result<Vec<OsString>, Guest
         words.push(format!("-oProxyCommand=ssh {}", way.join(" ")).into());
     }
     if let Some(key) = key {
-        words.extend(["-oIdentitiesOnly=yes".into(), "-i".into(), key.into()]);
+        words.push("-oIdentitiesOnly=yes".into());
+        words.extend(crate::access::key_options(key));
     }
     words.push(format!("-p{}", access.port).into());
     words.push(format!("-l{}", access.user).into());

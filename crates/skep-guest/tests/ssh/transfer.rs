@@ -39,3 +39,17 @@ async fn a_directory_goes_from_one_machine_to_another() {
     run(scp(there(&one, &from), there(&other, &to), how).unwrap(), &one).await;
     assert_eq!(std::fs::read_to_string(to.join("file")).unwrap(), "honey");
 }
+
+#[tokio::test]
+async fn paths_of_keys_and_sockets_may_have_spaces_and_percent_signs() {
+    let (sshd, _guest) = Sshd::connected().await;
+    let (key, control) = (sshd.path("a key 5%h"), sshd.path("c 5%h"));
+    std::fs::copy(&sshd.access.key, &key).unwrap();
+    let access = &skep_guest::Access { key, control, ..sshd.access.clone() };
+    let (here, far) = (sshd.path("here"), sshd.path("far"));
+    std::fs::write(&here, "honey").unwrap();
+    let target = End::There { access, user: None, path: far.to_str().unwrap() };
+    let copy = scp(End::Here(here.as_os_str()), target, Copying::default());
+    run(copy.unwrap(), &sshd).await;
+    assert_eq!(std::fs::read_to_string(&far).unwrap(), "honey");
+}
