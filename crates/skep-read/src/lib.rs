@@ -23,8 +23,10 @@
 
 pub mod limit;
 mod plain;
+mod spaces;
 
 pub use plain::plain;
+pub use spaces::describe_odd_space;
 
 use std::{
     fs::{File, FileType, OpenOptions},

@@ -1,12 +1,13 @@
-//! Converts text files from Windows.
+//! Converts text files from other systems.
 
 /// Converts text from PowerShell and Windows editors (UTF-16 with a byte order mark, UTF-8 with
-/// one, and `\r\n`) to UTF-8 without a byte order mark and with `\n`. Other data is returned
+/// one, and `\r\n`), and lines that end in `\r` or `\r\r\n`, to UTF-8 without a byte order mark and with `\n`. Other data is returned
 /// unchanged.
 ///
 /// ```
 /// let script = "\u{feff}#!/bin/sh\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
 /// assert_eq!(skep_read::plain(script), b"#!/bin/sh\n");
+/// assert_eq!(skep_read::plain(b"A=1\rB=2\r".to_vec()), b"A=1\nB=2\n");
 /// ```
 pub fn plain(bytes: Vec<u8>) -> Vec<u8> {
     let text = match bytes.as_slice() {
@@ -18,9 +19,15 @@ pub fn plain(bytes: Vec<u8>) -> Vec<u8> {
         all => std::str::from_utf8(all).ok().map(str::to_owned),
     };
     match text {
-        Some(text) if !text.contains('\0') => text.replace("\r\n", "\n").into_bytes(),
+        Some(text) if !text.contains('\0') => unify_line_endings(&text).into_bytes(),
         _ => bytes,
     }
+}
+
+fn unify_line_endings(text: &str) -> String {
+    let text = text.replace("\r\r\n", "\n").replace("\r\n", "\n");
+    // Between other lines, a `\r` may be part of a value. A final `\n` is often added by a program.
+    if text.trim_end_matches('\n').contains('\n') { text } else { text.replace('\r', "\n") }
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {

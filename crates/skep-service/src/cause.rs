@@ -2,6 +2,9 @@
 
 use std::{fmt, time::Duration};
 
+use serde_json::Value;
+use skep_engine::{Engine, filters_json};
+use skep_model::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -58,6 +61,23 @@ impl Cause {
         image.split_whitespace().next()
     }
 
+    /// Adds what only the engine of the task's node knows: that the task was killed at its memory limit, or the output of
+    /// its last health check. Does nothing if that engine does not have its container.
+    pub async fn add_details(&mut self, node: &Engine, cancel: &CancellationToken) {
+        let inspect = async {
+            let label = format!("com.docker.swarm.task.id={}", self.id);
+            let filters = filters_json(&[("label", &label)]);
+            let query = [("all", "true"), ("filters", filters.as_str())];
+            let found: Value = node.get_json("/containers/json", &query, cancel).await.ok()?;
+            let path = format!("/containers/{}/json", found[0]["Id"].as_str()?);
+            node.get_json::<Value>(&path, &[], cancel).await.ok()
+        };
+        let container = tokio::time::timeout(PATIENCE, inspect).await.ok().flatten();
+        if let Some(details) = container.as_ref().and_then(describe_container) {
+            self.error = format!("{}; {details}", self.error);
+        }
+    }
+
     /// The cause for a global service without a suitable node.
     pub(crate) fn without_a_task(service: &Service, sites: Vec<Site>) -> Self {
         Self { task: service.spec.name.clone(), sites, ..Self::default() }
@@ -99,6 +119,26 @@ impl fmt::Display for Cause {
             write!(f, "\nits log is unavailable: {reason}")?;
         }
         Ok(())
+    }
+}
+
+/// Why a container has ended or is unhealthy, from `GET /containers/ID/json`.
+fn describe_container(container: &Value) -> Option<String> {
+    if container["State"]["OOMKilled"] == true {
+        return Some(match container["HostConfig"]["Memory"].as_u64() {
+            Some(limit @ 1..) => format!("killed at its memory limit of {}", Bytes(limit)),
+            _ => "killed because its node ran out of memory".to_owned(),
+        });
+    }
+    let checks = container["State"]["Health"]["Log"].as_array()?;
+    // A check that the container's end has interrupted has no output.
+    let failed = checks.iter().rev().take_while(|check| check["ExitCode"] != 0);
+    let output = |check: &Value| Some(check["Output"].as_str()?.trim().replace('\n', " "));
+    match failed.clone().filter_map(output).find(|output| !output.is_empty()) {
+        Some(output) => Some(format!("its health check printed \"{output}\"")),
+        None => {
+            failed.last().map(|check| format!("its health check exited with {}", check["ExitCode"]))
+        }
     }
 }
 

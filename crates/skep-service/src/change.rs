@@ -138,6 +138,26 @@ pub(crate) fn changes(old: &Value, new: &Value) -> Vec<Change> {
     fields.into_iter().filter_map(change).collect()
 }
 
+/// Makes an update replace all tasks.
+pub(crate) fn force_update(spec: &mut Value) {
+    let count = &mut spec["TaskTemplate"]["ForceUpdate"];
+    *count = (count.as_u64().unwrap_or_default() + 1).into();
+}
+
+/// Whether an update changes the distribution of tasks, but would replace none. If only the placement differs, Swarm keeps
+/// all tasks that satisfy its constraints (swarmkit, `IsTaskDirty`).
+pub(crate) fn is_ignored_placement(changes: &[Change]) -> bool {
+    let mut of_tasks = changes.iter().filter(|one| one.field.starts_with("TaskTemplate."));
+    let limit = |value: &Option<Value>| value.as_ref().and_then(Value::as_u64).unwrap_or(u64::MAX);
+    let moves_tasks = |one: &Change| match one.field.strip_prefix("TaskTemplate.Placement.") {
+        Some("MaxReplicas") => limit(&one.new) < limit(&one.old),
+        Some(field) => field.starts_with("Preferences") && one.new.is_some(),
+        None => false,
+    };
+    of_tasks.clone().all(|one| one.field.starts_with("TaskTemplate.Placement."))
+        && of_tasks.any(moves_tasks)
+}
+
 /// A spec without empty values, the engine's defaults, and IDs of secrets and configs, whose names
 /// remain.
 fn normal(field: &str, value: &Value) -> Value {

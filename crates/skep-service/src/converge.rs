@@ -14,6 +14,7 @@
 //! The wait ends before the deadline when:
 //! - an update or a rollback was paused, or what was there before runs again;
 //! - a task is over and its restart policy allows no other, for `EXHAUSTED`;
+//! - a task of a server had completed before the watch began, and is not replaced;
 //! - `FAILURES` tasks of one slot have failed since the watch began, unless an update is under way
 //!   that the engine pauses or rolls back, or another service is starting that they may need;
 //! - no node can take a task, and no task of any service is ending that could make room, for `NO_ROOM`;
@@ -24,6 +25,7 @@ mod answers;
 mod judge;
 mod observe;
 mod others;
+mod pulls;
 mod show;
 
 use std::{
@@ -41,7 +43,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::judge::{Picture, RolloutState, Slot, is_refused, judge};
 pub(crate) use self::{answers::Silent, observe::Overview};
-use self::{observe::Known, others::Others, show::Show};
+use self::{observe::Known, others::Others, pulls::Pulls, show::Show};
 use crate::{
     Services,
     api::{FailureAction, Id, Mode, Service, Task, TaskState, UpdateState, UpdateStatus},
@@ -173,8 +175,7 @@ pub type Verdict = RolloutState;
 pub(crate) struct Memory {
     /// The time of the service's last change. Only later failures count.
     since: Option<Timestamp>,
-    /// Tasks that failed before the watch began. They are ignored, because their cause may be
-    /// fixed.
+    /// Tasks that ended before the watch began. Their failures are ignored, because the cause may be fixed.
     old: HashSet<Id>,
     /// Tasks of each slot that have failed during the watch.
     failed: HashMap<Slot, HashSet<Id>>,
@@ -207,7 +208,7 @@ impl Services {
         let mut memory = Memory::new();
         let mut known: Option<Known> = None;
         let mut show: Option<Show> = None;
-        let mut heard = Instant::now();
+        let (mut heard, mut pulls) = (Instant::now(), Pulls::default());
         loop {
             let asked = Instant::now();
             let looked = match self.look(service, known.as_ref(), cancel).await {
@@ -222,6 +223,7 @@ impl Services {
             match looked {
                 Ok(Some((now, judged, show))) => {
                     heard = Instant::now();
+                    self.warn_of_slow_pulls(&mut pulls, &now, events, cancel).await;
                     let late = Instant::now() >= deadline;
                     let ended = judged.or_else(|| late.then_some(Err(Reason::Late(timeout))));
                     match ended {
@@ -323,7 +325,8 @@ impl Services {
         let Known { service, tasks, nodes, .. } = known;
         let (good, wanted) = {
             let picture = judge(service, tasks, nodes);
-            (picture.good, picture.wanted)
+            let stopped = picture.stopped_servers(service).count() as u64;
+            (picture.good.saturating_sub(stopped), picture.wanted)
         };
         let mut short =
             Shortfall { service: service.spec.name.clone(), reason, good, wanted, cause: None };
@@ -384,8 +387,11 @@ impl Memory {
             let has_ended =
                 matches!(state, UpdateState::Completed | UpdateState::RollbackCompleted);
             self.old_update = update.filter(|_| has_ended).cloned();
-            self.old =
-                tasks.iter().filter(|task| has_failed(task)).map(|task| task.id.clone()).collect();
+            self.old = tasks
+                .iter()
+                .filter(|task| task.status.state.is_over())
+                .map(|task| task.id.clone())
+                .collect();
         }
         // Only the message distinguishes a requested rollback from one after a failure.
         if state == UpdateState::RollbackStarted
@@ -427,6 +433,12 @@ impl Memory {
             RolloutState::Stable => self.stable.or(Some(now)),
             _ => None,
         };
+        let is_complete = matches!(verdict, RolloutState::Done | RolloutState::Stable);
+        if is_complete && picture.stopped_servers(service).any(|task| self.old.contains(&task.id)) {
+            let has_waited = verdict == RolloutState::Done
+                || self.stable.is_some_and(|since| since.elapsed() >= monitor(service));
+            return has_waited.then_some(Err(Reason::Exhausted));
+        }
         match verdict {
             RolloutState::Done => return Some(Ok(())),
             RolloutState::RolledBack => return Some(Err(Reason::RolledBack(message()))),

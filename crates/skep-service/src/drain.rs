@@ -320,7 +320,7 @@ impl Services {
             return Ok(Some(DrainOutcome::Drained));
         }
         whole.progress(format!(
-            "{} tasks left, {} services incomplete",
+            "tasks left: {}, incomplete services: {}",
             stays.len(),
             lacking.len()
         ));

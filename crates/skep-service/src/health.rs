@@ -39,6 +39,8 @@ pub enum Trouble {
     Lacking { good: u64, wanted: u64 },
     /// All tasks run, but one has just replaced a failed task.
     Restarted,
+    /// Tasks of a server have exited with 0, and their restart policy does not replace them.
+    Ended { running: u64, wanted: u64 },
 }
 
 impl fmt::Display for Trouble {
@@ -49,6 +51,12 @@ impl fmt::Display for Trouble {
             Trouble::Updating => return f.write_str("its update is in progress"),
             Trouble::Lacking { good, wanted } => {
                 return write!(f, "{good} out of {wanted} tasks");
+            }
+            Trouble::Ended { running, wanted } => {
+                return write!(
+                    f,
+                    "{running} out of {wanted} tasks; the others have ended and are not restarted"
+                );
             }
             Trouble::Restarted => return f.write_str("a task has failed and was just restarted"),
         };
@@ -70,12 +78,17 @@ impl Trouble {
 
     fn of(service: &Service, tasks: &[Task], nodes: &[Node], now: Timestamp) -> Option<Self> {
         let picture = judge(service, tasks, nodes);
+        let stopped = picture.stopped_servers(service).count() as u64;
         match picture.verdict {
             RolloutState::Paused => Self::paused(service),
             RolloutState::Going if is_updating(service) => Some(Self::Updating),
             RolloutState::Going => {
                 Some(Self::Lacking { good: picture.good, wanted: picture.wanted })
             }
+            _ if stopped > 0 => Some(Self::Ended {
+                running: picture.good.saturating_sub(stopped),
+                wanted: picture.wanted,
+            }),
             RolloutState::Stable | RolloutState::Done | RolloutState::RolledBack => {
                 is_unsettled(service, &picture, tasks, now).then_some(Self::Restarted)
             }

@@ -35,6 +35,7 @@ pub mod cause;
 mod change;
 pub mod converge;
 pub mod drain;
+mod ended;
 pub mod error;
 pub mod find;
 pub mod follow;

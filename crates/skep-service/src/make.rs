@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Services,
     api::{Id, PublishedPort, Service, Version},
+    change::{changes, force_update, is_ignored_placement},
     error::ServiceError,
     kind::Kind,
     objects::ObjectKind,
@@ -126,10 +127,14 @@ impl Services {
             pinned = Some((task["ContainerSpec"]["Image"].clone(), platforms));
         }
         let mut change = |spec: &mut Value| {
+            let before = spec.clone();
             update.apply(spec, &resolved)?;
             self.swapping.write(spec);
             if let Some((image, platforms)) = &pinned {
                 set_image(spec, image, platforms);
+            }
+            if is_ignored_placement(&changes(&before, spec)) {
+                force_update(spec);
             }
             Ok(())
         };
@@ -344,6 +349,9 @@ impl Services {
         let image = image.to_owned();
         let action = "look up the image at its registry";
         let warning = Some(image::digest_warning(&image));
+        if image::is_id(&image) {
+            return Ok(None);
+        }
         if !fits_a_path(&image) {
             // An invalid image name, which the engine will report.
             return Ok(warning);
@@ -361,6 +369,14 @@ impl Services {
                 Ok(None)
             }
             Err(error @ EngineError::Cancelled { .. }) => Err(ServiceError::of(action)(error)),
+            Err(error) if is_timeout(&error) => {
+                let registry = image::registry(&image);
+                let advice = self.advise_image_id(&image, cancel).await;
+                Ok(Some(format!(
+                    "registry {registry} does not respond, so {image} has no digest, and each task waits for it{}",
+                    advice.map(|advice| format!("; {advice}")).unwrap_or_default()
+                )))
+            }
             Err(error) => {
                 let Some((message, denied)) = refusal(&error) else { return Ok(warning) };
                 let here = format!("/images/{image}/json");
@@ -440,6 +456,12 @@ fn warnings(answer: &Value) -> Vec<String> {
 fn is_out_of_sequence(error: &ServiceError) -> bool {
     let ServiceError::Engine { source, .. } = error else { return false };
     source.api().is_some_and(|(_, message)| message.contains("update out of sequence"))
+}
+
+/// Whether the engine's request to the registry has timed out.
+fn is_timeout(error: &EngineError) -> bool {
+    let words = ["Client.Timeout", "TLS handshake timeout", "context deadline exceeded"];
+    error.api().is_some_and(|(_, message)| words.iter().any(|word| message.contains(word)))
 }
 
 /// The registry's message, if the registry rejected the request, and whether credentials may help.

@@ -14,6 +14,7 @@ mod apply;
 mod config;
 mod deploy;
 mod fault;
+mod hints;
 mod interpolate;
 mod last;
 mod merge;

@@ -36,7 +36,11 @@ pub const DIFFERENCES: &[(&[&str], &str)] = &[
     (&["--publish-rm"], "`--publish-rm` that matches nothing"),
     (&["--constraint-add", "--group-add"], "`--constraint-add` and `--group-add`"),
     (&["update -d --no-resolve-image --endpoint-mode DNSRR"], "`--endpoint-mode DNSRR`"),
+    (&["--placement-pref-add", "--replicas-max-per-node"], FORCED),
 ];
+
+/// The row for updates that skep forces. They must not differ otherwise.
+const FORCED: &str = "A lower `--replicas-max-per-node`";
 
 impl Twins {
     /// Compares two results. The engine rejects the services of commands in `refused`.
@@ -59,7 +63,10 @@ impl Twins {
             (Outcome::Sent(_), Outcome::Refused(why)) => format!("skep refuses: {}", first(why)),
             (Outcome::Refused(why), Outcome::Sent(_)) => format!("docker refuses: {}", first(why)),
         };
-        let is_known = |(words, _): &&(&[&str], _)| words.iter().any(|words| line.contains(words));
+        let is_forced = difference == ".TaskTemplate.ForceUpdate: null and 1.0";
+        let is_known = |(words, row): &&(&[&str], &str)| {
+            words.iter().any(|words| line.contains(words)) && (*row != FORCED || is_forced)
+        };
         match DIFFERENCES.iter().find(is_known) {
             Some((_, row)) => Verdict::Documented(row),
             None => Verdict::Undocumented(difference),

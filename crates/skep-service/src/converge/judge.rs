@@ -76,6 +76,19 @@ impl Picture<'_> {
         self.slots.values().copied().filter(over)
     }
 
+    /// Completed tasks of a server, which are not replaced. A service counts as a server if it publishes a port, or while
+    /// other tasks of it run. Other services may have done their work, as a migration does.
+    pub(crate) fn stopped_servers<'s>(
+        &'s self,
+        service: &'s Service,
+    ) -> impl Iterator<Item = &'s Task> {
+        let tasks = self.slots.values().copied();
+        let is_server = !service.spec.mode.is_job()
+            && (!service.ports().is_empty()
+                || tasks.clone().any(|task| task.status.state == TaskState::Running));
+        tasks.filter(move |task| is_server && has_ended_well(service, task))
+    }
+
     /// Unplaced tasks, if no other task is stopping that could free resources.
     pub(crate) fn without_a_node(&self) -> Vec<&Task> {
         let tasks = || self.slots.values().copied();

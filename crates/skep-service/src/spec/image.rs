@@ -157,6 +157,11 @@ pub(crate) fn digest_warning(image: &str) -> String {
     )
 }
 
+/// Whether it is an image's ID, which no registry knows.
+pub(crate) fn is_id(image: &str) -> bool {
+    is_identifier(image.strip_prefix("sha256:").unwrap_or(image))
+}
+
 fn is_identifier(image: &str) -> bool {
     image.len() == 64 && image.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

@@ -53,7 +53,7 @@ pub fn config_with(
     let (faults, notes) = faults.into_parts();
     warnings.extend(notes);
     let Some(whole) = whole.filter(|_| faults.is_empty()) else {
-        return Err(faulty(faults, &unset));
+        return Err(faulty(faults, &unset, sources));
     };
     let mut text = String::new();
     write(&mut text, &whole, 0, variables);

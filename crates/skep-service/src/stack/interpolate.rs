@@ -2,7 +2,10 @@
 //! message, as in docker's `cli/compose/template`; `$$` is a dollar sign. Defaults and messages may
 //! contain variables, as in `compose-go/template`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use super::{
     fault::{Fault, Place},
@@ -10,12 +13,37 @@ use super::{
     yaml::{Content, Node, is_null_word},
 };
 
+/// Maximum total size of the values that variables contribute to a stack, in bytes.
+const MAX_VALUES: usize = 64 << 20;
+
+/// The variables for a stack, with a limit on their use: a short file can refer to a long value many times.
+#[derive(Debug)]
+pub(super) struct Environment<'e> {
+    values: &'e BTreeMap<String, String>,
+    /// `None` once the limit is exceeded.
+    budget: Cell<Option<usize>>,
+}
+
+impl<'e> Environment<'e> {
+    pub(super) fn new(values: &'e BTreeMap<String, String>) -> Self {
+        Self { values, budget: Cell::new(Some(MAX_VALUES)) }
+    }
+
+    /// Returns a value, and counts its size. Only the first use above the limit is an error; later ones are empty.
+    pub(super) fn use_value(&self, name: &str) -> Result<Option<&'e str>, Unknown> {
+        let Some(value) = self.values.get(name) else { return Ok(None) };
+        let Some(budget) = self.budget.get() else { return Ok(Some(&value[..0])) };
+        self.budget.set(budget.checked_sub(value.len()));
+        self.budget.get().map(|_| Some(value.as_str())).ok_or(Unknown::TooMuch)
+    }
+}
+
 /// Replaces variables in the values below `node`, but not in keys. Unset variables become empty,
 /// and are added to `unset` with their place.
 pub(super) fn interpolate(
     node: &mut Node,
     path: &str,
-    environment: &BTreeMap<String, String>,
+    environment: &Environment<'_>,
     unset: &mut BTreeSet<(String, Place)>,
     faults: &mut Vec<Fault>,
 ) {
@@ -30,6 +58,9 @@ pub(super) fn interpolate(
                 Ok(new) => {
                     let is_text = is_null_word(&new) || truth(&new).is_some() && !is_truth_at(path);
                     (*text, *plain) = (new, *plain && !is_text);
+                }
+                Err(error @ Unknown::TooMuch) => {
+                    faults.push(Fault::at(&node.place, error.to_string()).of(path));
                 }
                 Err(unknown) => {
                     faults.push(Fault::at(&node.place, unknown.to_string()).of(path).with_fix(
@@ -74,7 +105,9 @@ const MAX_NESTED: usize = 32;
 
 /// Errors in variable references. They do not quote the value, which may be a secret.
 #[derive(Debug, thiserror::Error)]
-enum Unknown {
+pub(super) enum Unknown {
+    #[error("the values of variables exceed the limit of {} MiB for a stack", MAX_VALUES >> 20)]
+    TooMuch,
     #[error("`${{` is not closed")]
     Open,
     #[error("more than {max} nested braces", max = MAX_NESTED)]
@@ -91,7 +124,7 @@ enum Unknown {
 
 fn substitute(
     text: &str,
-    environment: &BTreeMap<String, String>,
+    environment: &Environment<'_>,
     unset: &mut BTreeSet<String>,
 ) -> Result<String, Unknown> {
     let mut out = String::new();
@@ -111,7 +144,7 @@ fn substitute(
                 return Err(Unknown::NoName);
             }
             let (name, after) = after.split_at(length);
-            out.push_str(&value_of(name, environment, unset));
+            out.push_str(&value_of(name, environment, unset)?);
             rest = after;
         }
     }
@@ -143,19 +176,18 @@ fn name_length(text: &str) -> usize {
 
 fn value_of(
     name: &str,
-    environment: &BTreeMap<String, String>,
+    environment: &Environment<'_>,
     unset: &mut BTreeSet<String>,
-) -> String {
-    environment.get(name).cloned().unwrap_or_else(|| {
-        unset.insert(name.to_owned());
-        String::new()
-    })
+) -> Result<String, Unknown> {
+    let value = environment.use_value(name)?;
+    unset.extend(value.is_none().then(|| name.to_owned()));
+    Ok(value.unwrap_or_default().to_owned())
 }
 
 /// The text between `${` and `}`.
 fn braced(
     inner: &str,
-    environment: &BTreeMap<String, String>,
+    environment: &Environment<'_>,
     unset: &mut BTreeSet<String>,
 ) -> Result<String, Unknown> {
     let (name, rest) = inner.split_at(name_length(inner));
@@ -163,15 +195,15 @@ fn braced(
         return Err(Unknown::Nameless);
     }
     if rest.is_empty() {
-        return Ok(value_of(name, environment, unset));
+        return value_of(name, environment, unset);
     }
     // With a colon, an empty value counts as unset.
     let (form, has_colon) = rest.strip_prefix(':').map_or((rest, false), |form| (form, true));
-    let value = environment.get(name).filter(|value| !(has_colon && value.is_empty()));
+    let value = environment.values.get(name).filter(|value| !(has_colon && value.is_empty()));
     let (default, why) = (form.strip_prefix('-'), form.strip_prefix('?'));
     match (value, default, why) {
         (_, None, None) => Err(Unknown::Form(name.to_owned())),
-        (Some(value), ..) => Ok(value.clone()),
+        (Some(_), ..) => value_of(name, environment, unset),
         (None, Some(default), _) => substitute(default, environment, unset),
         (None, None, Some(why)) => {
             let why = substitute(why, environment, unset)?;
@@ -189,7 +221,7 @@ mod tests {
     fn with(text: &str) -> Result<String, Unknown> {
         let environment = [("A", "one"), ("EMPTY", "")];
         let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        substitute(text, &environment.into(), &mut BTreeSet::new())
+        substitute(text, &Environment::new(&environment.into()), &mut BTreeSet::new())
     }
 
     #[test]

@@ -16,6 +16,7 @@ use skep_read::limit;
 use self::volume::{is_of_windows, volume};
 use super::{
     fault::{Fault, Place},
+    interpolate::{Environment, Unknown},
     last::LastOfEach,
     reader::{Faults, Spot, unknown},
     yaml::{Content, Entry, Node},
@@ -25,6 +26,9 @@ use crate::spec::{Ports, Words, port::MAX_PORTS};
 /// Maximum total size of all files that Compose files refer to, in bytes. A secret has at most 500
 /// kB, but a file may be named a thousand times.
 const MAX_FILES: usize = 256 << 20;
+
+/// Maximum number of lines in the env files of all services. A shared file counts for each service.
+const MAX_ENV_LINES: usize = 1_000_000;
 
 /// How to treat keys that swarm services do not support, for example `privileged`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -41,6 +45,7 @@ pub enum Unsupported {
 pub(super) struct World<'w> {
     pub(super) directory: &'w Path,
     pub(super) environment: &'w BTreeMap<String, String>,
+    pub(super) variables: Environment<'w>,
     pub(super) faults: &'w Faults,
     pub(super) unsupported: Unsupported,
     /// Whether values keep their variables, and so cannot be taken apart.
@@ -49,6 +54,8 @@ pub(super) struct World<'w> {
     budget: Cell<usize>,
     /// Remaining number of published ports.
     ports: Cell<usize>,
+    /// Remaining number of lines of env files.
+    env_lines: Cell<usize>,
 }
 
 /// Errors in a file that a Compose file refers to.
@@ -56,6 +63,10 @@ pub(super) struct World<'w> {
 pub(super) enum FileProblem {
     #[error("the env files exceed the limit of {} bytes", MAX_FILES)]
     TooMuch,
+    #[error("the env files of all services exceed the limit of {} lines", MAX_ENV_LINES)]
+    TooManyLines,
+    #[error(transparent)]
+    Variable(#[from] Unknown),
     #[error("cannot read {}: {source}", .path.display())]
     Unreadable { path: PathBuf, source: std::io::Error },
     #[error("{}:{line}: invalid variable name `{key}`", .path.display())]
@@ -70,7 +81,18 @@ impl<'w> World<'w> {
         unsupported: Unsupported,
     ) -> Self {
         let (budget, ports) = (Cell::new(MAX_FILES), Cell::new(MAX_PORTS));
-        Self { directory, environment, faults, unsupported, keeps_variables: false, budget, ports }
+        let (variables, env_lines) = (Environment::new(environment), Cell::new(MAX_ENV_LINES));
+        Self {
+            directory,
+            environment,
+            variables,
+            faults,
+            unsupported,
+            keeps_variables: false,
+            budget,
+            ports,
+            env_lines,
+        }
     }
 
     /// Counts the bytes read.
@@ -352,10 +374,12 @@ fn variables(entries: &mut Vec<Entry>, path: &str, world: &World<'_>) {
     let Some(place) = place.or_else(|| Some(all.first()?.place.clone())) else { return };
     for entry in &mut all {
         let empty = matches!(&entry.value.content, Content::Scalar { text, .. } if text.is_empty());
-        if let (true, Some(value)) =
-            (empty || entry.value.is_null(), world.environment.get(&entry.key))
-        {
-            entry.value = Node::text(&entry.place, value.as_str());
+        if empty || entry.value.is_null() {
+            match world.variables.use_value(&entry.key) {
+                Ok(Some(value)) => entry.value = Node::text(&entry.place, value),
+                Ok(None) => {}
+                Err(error) => world.wrong(&entry.place, path, error.to_string(), ""),
+            }
         }
     }
     let value = Node { place: place.clone(), content: Content::Map(all) };
@@ -388,12 +412,20 @@ fn env_file(
     required: bool,
     world: &World<'_>,
 ) -> Result<Vec<(String, String)>, FileProblem> {
+    // The limit is reported once.
+    if world.env_lines.get() == 0 {
+        return Ok(Vec::new());
+    }
     let text = match skep_read::lines(path, limit::ENV_FILE, limit::ENV_LINE) {
         Err(error) if error.kind() == ErrorKind::NotFound && !required => return Ok(Vec::new()),
         Err(source) => return Err(FileProblem::Unreadable { path: path.to_owned(), source }),
         Ok(text) => text,
     };
     world.spend(text.len())?;
+    world.env_lines.set(world.env_lines.get().saturating_sub(text.lines().count()));
+    if world.env_lines.get() == 0 {
+        return Err(FileProblem::TooManyLines);
+    }
     let mut found = Vec::new();
     for (number, line) in text.lines().enumerate() {
         let line = line.trim_start();
@@ -402,7 +434,9 @@ fn env_file(
         }
         let (key, value) = match line.split_once('=') {
             Some((key, value)) => (key, Some(value.to_owned())),
-            None => (line.trim_end(), world.environment.get(line.trim_end()).cloned()),
+            None => {
+                (line.trim_end(), world.variables.use_value(line.trim_end())?.map(str::to_owned))
+            }
         };
         if key.is_empty() || key.contains(char::is_whitespace) {
             let (path, line) = (path.to_owned(), number + 1);

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     Kind, ServiceError,
     api::Id,
-    change::{Change, PAUSED, changes},
+    change::{Change, PAUSED, changes, force_update, is_ignored_placement},
     spec::image,
 };
 
@@ -156,9 +156,9 @@ impl Stacks {
         };
         let stack = &project.stack;
         let mut obstacles = Vec::new();
-        let mut steps = Vec::new();
+        let (mut steps, mut notes) = (Vec::new(), Vec::new());
         for network in &project.networks {
-            steps.extend(networks::step_of(stack, network, &found, &mut obstacles));
+            steps.extend(networks::step_of(stack, network, &found, &mut obstacles, &mut notes));
         }
         for (kind, objects) in [(Kind::Secret, &project.secrets), (Kind::Config, &project.configs)]
         {
@@ -176,8 +176,9 @@ impl Stacks {
             ports::conflicts(project, &found, self.prunes);
         obstacles.extend(taken);
         obstacles.extend(self.unknown_to_engine(project));
-        let (specs, warnings) =
+        let (specs, mut warnings) =
             self.images(project, &found, resolve, &mut obstacles, cancel).await?;
+        warnings.extend(notes);
         let names: BTreeSet<_> =
             project.services.iter().map(|wanted| wanted.name.as_str()).collect();
         let (mut first, mut last) = (Vec::new(), Vec::new());
@@ -415,6 +416,27 @@ fn step(kind: Kind, name: &str, action: Action, known: Option<&Value>, desired: 
     Step { kind, name: name.into(), action, id, version, desired, frees_port: false }
 }
 
+/// A named volume whose driver settings differ. An engine only applies them when it creates the volume.
+fn find_changed_volume<'s>(old: &Value, new: &'s Value) -> Option<&'s str> {
+    fn named_volumes(spec: &Value) -> impl Iterator<Item = (&str, Value)> {
+        let mounts =
+            spec["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array().into_iter().flatten();
+        let named =
+            mounts.filter(|mount| mount["Type"] == "volume" && !text(mount, "/Source").is_empty());
+        named.map(|mount| {
+            let driver = Some(text(mount, "/VolumeOptions/DriverConfig/Name"))
+                .filter(|name| *name != "local");
+            let options = &mount["VolumeOptions"]["DriverConfig"]["Options"];
+            (text(mount, "/Source"), json!({ "Driver": driver, "Options": options }))
+        })
+    }
+    let old: BTreeMap<_, _> = named_volumes(old).collect();
+    let differs = |(name, driver): &(&str, Value)| {
+        old.get(name).is_some_and(|old| !changes(old, driver).is_empty())
+    };
+    named_volumes(new).find(differs).map(|(name, _)| name)
+}
+
 fn service_step(
     stack: &str,
     wanted: &StackService,
@@ -447,12 +469,20 @@ fn service_step(
         let problem = format!("service {name} has another mode, which cannot be changed");
         return Err(obstacle(problem, Advice::RemoveService(name.to_string())));
     }
+    if let Some(volume) = find_changed_volume(&old, &spec) {
+        let problem = format!(
+            "volume {volume} has another driver or other `driver_opts`, and nodes keep the volume they have"
+        );
+        return Err(obstacle(problem, format!("use another `name`, such as {volume}_v2")));
+    }
     let mut changes = changes(&old, &spec);
+    if is_ignored_placement(&changes) {
+        force_update(&mut spec);
+    }
     let update = text(known, "/UpdateStatus/State");
     if changes.is_empty() && ["paused", "rollback_paused"].contains(&update) {
         // A paused update only resumes if the specification changes.
-        let force = &mut spec["TaskTemplate"]["ForceUpdate"];
-        *force = (force.as_u64().unwrap_or_default() + 1).into();
+        force_update(&mut spec);
         changes.push(Change {
             field: PAUSED.into(),
             old: Some(update.into()),

@@ -10,6 +10,7 @@ use std::{
 use super::{
     DEFAULT_NETWORK,
     fault::{Fault, Place, StackError},
+    hints::add_hint,
     interpolate::interpolate,
     merge::merge,
     normal::{self, Unsupported, World},
@@ -85,7 +86,7 @@ impl Project {
         warnings.extend(notes);
         match project {
             Some(project) if faults.is_empty() => Ok(Project { warnings, ..project }),
-            _ => Err(faulty(faults, &unset)),
+            _ => Err(faulty(faults, &unset, sources)),
         }
     }
 }
@@ -124,7 +125,7 @@ pub(super) fn merged(
 }
 
 /// The errors, sorted by line. Only the first one of each value, because others are consequences.
-pub(super) fn faulty(mut faults: Vec<Fault>, unset: &Unset) -> StackError {
+pub(super) fn faulty(mut faults: Vec<Fault>, unset: &Unset, sources: &[ComposeFile]) -> StackError {
     let mut seen = BTreeSet::new();
     faults.retain(|fault| {
         fault.path.is_empty() || seen.insert((fault.place.clone(), fault.path.clone()))
@@ -133,6 +134,11 @@ pub(super) fn faulty(mut faults: Vec<Fault>, unset: &Unset) -> StackError {
         for (name, _) in unset.iter().filter(|(_, place)| *place == fault.place) {
             fault.problem.push_str(&format!("; the variable {name} is not set"));
         }
+    }
+    for source in sources {
+        let lines: Vec<_> = source.text.lines().collect();
+        let own = faults.iter_mut().filter(|fault| *fault.place.file == source.name);
+        own.for_each(|fault| add_hint(fault, &lines));
     }
     faults.sort_by(|one, other| one.place.cmp(&other.place));
     StackError::Files { faults }
@@ -210,7 +216,7 @@ fn file(
     for Entry { key, value, .. } in entries {
         let mut found = Vec::new();
         if let Some(unset) = unset.as_deref_mut() {
-            interpolate(value, key, world.environment, unset, &mut found);
+            interpolate(value, key, &world.variables, unset, &mut found);
         }
         found.into_iter().for_each(|fault| world.faults.add(fault));
         let Content::Map(members) = &mut value.content else { continue };

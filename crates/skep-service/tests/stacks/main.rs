@@ -3,6 +3,7 @@
 mod deploying;
 mod fake;
 mod files;
+mod input;
 mod merging;
 mod redeploying;
 mod single;

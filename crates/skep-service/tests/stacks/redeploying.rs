@@ -170,3 +170,56 @@ async fn a_stack_is_removed_without_waiting_for_nodes_that_are_down() {
     let wait = Some(std::time::Duration::from_secs(5));
     fake.stacks.remove("s", &parts, wait, |_, _| {}, &cancel()).await.unwrap();
 }
+
+/// Plans the text `new` for a swarm that runs `old`.
+async fn replan(old: &str, new: &str, networks: Value) -> (Fake, Result<Plan, StackError>) {
+    let services = listed(&load(&[old]).unwrap());
+    let fake = Fake::start(&[
+        ("GET /services", &[(200, json!(services))]),
+        ("GET /services/s_web", &[(200, services[0].clone())]),
+        ("GET /networks", &[(200, networks)]),
+        ("POST /services/s_web/update", &[(200, json!({"Warnings": null}))]),
+    ])
+    .await;
+    let plan = fake.stacks.plan(&load(&[new]).unwrap(), ResolveImage::Never, &cancel()).await;
+    (fake, plan)
+}
+
+#[tokio::test]
+async fn a_placement_that_swarm_would_ignore_replaces_the_tasks() {
+    let with = |placement| {
+        format!("services: {{web: {{image: a, deploy: {{placement: {{{placement}}}}}}}}}")
+    };
+    for (placement, forced) in [
+        ("max_replicas_per_node: 1", 4),
+        ("max_replicas_per_node: 2, preferences: [{spread: node.labels.zone}]", 4),
+        ("max_replicas_per_node: 3", 3),
+        ("max_replicas_per_node: 2, constraints: [node.role == worker]", 3),
+    ] {
+        let (fake, plan) =
+            replan(&with("max_replicas_per_node: 2"), &with(placement), networks()).await;
+        apply(&fake, &plan.unwrap()).await;
+        assert_eq!(
+            fake.bodies().last().unwrap().1["TaskTemplate"]["ForceUpdate"],
+            forced,
+            "{placement}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn changes_of_volumes_and_networks_that_would_have_no_effect_are_refused() {
+    let web = "services: {web: {image: a, volumes: ['data:/data']}}";
+    let with = |options| format!("{web}\nvolumes: {{data: {{driver_opts: {{o: '{options}'}}}}}}");
+    assert!(replan(&with("addr=a"), &with("addr=a"), networks()).await.1.unwrap().is_done());
+    let refused = replan(&with("addr=a"), &with("addr=b"), networks()).await.1.unwrap_err();
+    assert!(refused.to_string().contains("volume s_data has another driver"), "{refused}");
+
+    let mut encrypted = networks();
+    encrypted[0]["Options"] = json!({"encrypted": "true"});
+    let refused = replan(&with("addr=a"), &with("addr=a"), encrypted).await.1.unwrap_err();
+    assert!(
+        refused.to_string().contains("network s_default differs in `driver_opts`"),
+        "{refused}"
+    );
+}

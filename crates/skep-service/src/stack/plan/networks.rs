@@ -56,6 +56,7 @@ pub(super) fn step_of(
     network: &Network,
     found: &Found,
     obstacles: &mut Vec<Obstacle>,
+    notes: &mut Vec<String>,
 ) -> Option<Step> {
     let name = &network.name;
     let is_named =
@@ -114,6 +115,11 @@ pub(super) fn step_of(
         ));
         return None;
     }
+    if known["Labels"] != create["Labels"] {
+        notes.push(format!(
+            "network {name} keeps its old labels, because networks cannot be changed"
+        ));
+    }
     Some(step(Kind::Network, name, Action::Keep, Some(known), desired))
 }
 
@@ -131,8 +137,15 @@ fn differences(known: &Value, create: &Value) -> Vec<&'static str> {
         }
     }
     let options = create["Options"].as_object().into_iter().flatten();
-    if options.into_iter().any(|(key, value)| known["Options"][key] != *value) {
+    // Of the options that were removed, only this one is certain not to be a default of the engine.
+    let is_encrypted = |network: &Value| !network["Options"]["encrypted"].is_null();
+    if options.into_iter().any(|(key, value)| known["Options"][key] != *value)
+        || is_encrypted(known) != is_encrypted(create)
+    {
         different.push("`driver_opts`");
+    }
+    if flag(create, "EnableIPv6") && !flag(known, "EnableIPv6") {
+        different.push("`enable_ipv6`");
     }
     let subnets = |value: &Value| -> BTreeSet<String> {
         let pools = value["IPAM"]["Config"].as_array().map(Vec::as_slice).unwrap_or_default();

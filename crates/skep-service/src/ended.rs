@@ -1,0 +1,108 @@
+//! Starts tasks again that have ended and that their restart policy does not replace.
+//!
+//! An engine that restarts stops its containers. A server then exits with 0, which `on-failure` takes for its end.
+//! Swarm has no request to restart one task, and a forced update may begin with the last one that runs. So a service
+//! that still has running tasks is scaled up and down again: the scheduler fills the node that has lost tasks, and the
+//! orchestrator removes from the fullest node, ended tasks first (swarmkit, `orchestrator/replicated/services.go`).
+
+use std::{collections::BTreeSet, time::Duration};
+
+use serde_json::Value;
+use skep_context::{Context, poll_until, when};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    ServiceError, Services,
+    api::{Id, Mode, TaskState},
+    change::force_update,
+    converge::{PRESENT, judge},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Attempts to scale before an update is forced. On uneven nodes, the first may remove a running task instead.
+const ROUNDS: usize = 3;
+
+/// The number of a service's slots by the state of their tasks.
+struct Slots {
+    mode: Mode,
+    all: u64,
+    running: u64,
+    ended: u64,
+}
+
+impl Services {
+    /// Starts those of `tasks` again that have ended without a replacement. Returns whether there were any. Tasks that run
+    /// keep running, except those of a global service, which is updated by its update settings.
+    ///
+    /// # Errors
+    /// As [`Services::scale`].
+    pub async fn replace_ended_tasks(
+        &self,
+        service: &Id,
+        tasks: &BTreeSet<Id>,
+        context: Context<'_>,
+    ) -> Result<bool, ServiceError> {
+        let mut slots = self.count_slots(service, tasks, context.cancel).await?;
+        if slots.ended == 0 {
+            return Ok(false);
+        }
+        for _ in 0..ROUNDS {
+            let (Mode::Replicated { replicas }, 1..) = (&slots.mode, slots.running) else { break };
+            let replicas = replicas.unwrap_or(1);
+            self.scale(service, replicas + slots.ended, context.cancel).await?;
+            let running = slots.running + slots.ended;
+            let grown =
+                self.until_slots(service, tasks, |now| now.running >= running, context).await;
+            // Also after an interruption, so that the service keeps its number of replicas.
+            self.scale(service, replicas, &CancellationToken::new()).await?;
+            grown?;
+            self.until_slots(service, tasks, |now| now.all <= replicas, context).await?;
+            slots = self.count_slots(service, tasks, context.cancel).await?;
+            if slots.ended == 0 {
+                return Ok(true);
+            }
+        }
+        let mut force = |spec: &mut Value| {
+            force_update(spec);
+            Ok(())
+        };
+        self.change(service, &mut force, context.cancel).await.map(|_| true)
+    }
+
+    async fn until_slots(
+        &self,
+        service: &Id,
+        tasks: &BTreeSet<Id>,
+        is_met: impl Fn(&Slots) -> bool,
+        context: Context<'_>,
+    ) -> Result<(), ServiceError> {
+        let polled = poll_until(context.cancel, POLL_INTERVAL, context.deadline(), async || {
+            Ok(when(is_met(&self.count_slots(service, tasks, context.cancel).await?)))
+        });
+        polled.await.map(drop)
+    }
+
+    async fn count_slots(
+        &self,
+        service: &Id,
+        ended: &BTreeSet<Id>,
+        cancel: &CancellationToken,
+    ) -> Result<Slots, ServiceError> {
+        let filters = [("service", service.as_str()), PRESENT];
+        let (service, tasks, nodes) = tokio::try_join!(
+            self.service(service.as_str(), cancel),
+            self.tasks(&filters, cancel),
+            self.nodes(cancel)
+        )?;
+        let mut slots = Slots { mode: service.spec.mode.clone(), all: 0, running: 0, ended: 0 };
+        for task in judge(&service, &tasks, &nodes).slots.values() {
+            let is_over = task.desired_state > TaskState::Running && task.status.state.is_over();
+            let was_stopped = ended.contains(&task.id);
+            slots.all += 1;
+            slots.running += u64::from(task.status.state == TaskState::Running && !was_stopped);
+            slots.ended += u64::from(is_over && was_stopped);
+        }
+        Ok(slots)
+    }
+}
