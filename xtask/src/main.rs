@@ -24,6 +24,7 @@ mod images;
 mod leftovers;
 mod record;
 mod run;
+mod scripts;
 mod setup;
 mod skep;
 mod snapshots;

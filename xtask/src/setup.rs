@@ -143,6 +143,11 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// Installs a program from the package of the same name, if it is missing.
+pub(crate) async fn install_program(work: &Work, name: &str) -> Result<()> {
+    if is_here(name) { Ok(()) } else { apt::install(work, &[name], QEMU.package).await }
+}
+
 /// Whether a program or file exists on this machine.
 fn is_here(what: &str) -> bool {
     if what.starts_with('/') { Path::new(what).exists() } else { find_program(what).is_some() }

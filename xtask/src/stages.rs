@@ -13,6 +13,7 @@ use crate::{
     counts::{Counts, Runner},
     dist, e2e, images, leftovers,
     run::{LIMIT, Work, human},
+    scripts,
     setup::{self, Tool},
     skep, snapshots, tidy,
 };
@@ -47,6 +48,8 @@ enum Stage {
     Fmt,
     /// The compiler and clippy have no warnings
     Clippy,
+    /// ShellCheck and ESLint have no warnings
+    Scripts,
     /// The project follows its own rules
     Tidy,
     /// Dependencies have accepted licences, sources and no advisories
@@ -177,6 +180,7 @@ impl Stage {
                     ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
                 cargo(work, &args, 20 * MINUTE).await
             }
+            Self::Scripts => scripts::lint_scripts(work).await,
             Self::Tidy => tidy::perform(work, &tidy::Options::default()).await,
             Self::Deny => deny(work).await,
             Self::Typos => {

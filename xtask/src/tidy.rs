@@ -13,7 +13,7 @@ mod hosts;
 mod packages;
 mod reading;
 mod sources;
-mod tree;
+pub(crate) mod tree;
 mod words;
 
 use std::{fmt, path::PathBuf};

@@ -9,10 +9,10 @@ const LEFT_OUT: [&str; 2] = ["target", ".git"];
 
 /// One text file.
 #[derive(Debug)]
-pub(super) struct File {
+pub(crate) struct File {
     /// Path from the root, with `/`.
-    pub(super) path: String,
-    pub(super) text: String,
+    pub(crate) path: String,
+    pub(crate) text: String,
 }
 
 impl File {
@@ -38,13 +38,13 @@ impl File {
 
 /// All text files of a checkout, by path.
 #[derive(Debug, Default)]
-pub(super) struct Tree {
-    pub(super) files: Vec<File>,
+pub(crate) struct Tree {
+    pub(crate) files: Vec<File>,
 }
 
 impl Tree {
     /// Reads all text files below `root`.
-    pub(super) fn read(root: &Path) -> Result<Self> {
+    pub(crate) fn read(root: &Path) -> Result<Self> {
         let mut files = Vec::new();
         read_folder(root, "", &mut files)?;
         files.sort_by(|a, b| a.path.cmp(&b.path));
