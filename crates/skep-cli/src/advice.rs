@@ -1,6 +1,7 @@
 //! Converts the libraries' [`Advice`] to commands. Only this module names commands for it.
 
 mod flags;
+mod selectors;
 
 use std::error::Error;
 
@@ -10,12 +11,12 @@ use skep_machine::MachineError;
 use skep_model::{Advice, Advise, MachineName, Reason, Setting};
 use skep_os::{OsError, import::ImportError};
 
-pub(crate) use self::flags::Flags;
-use crate::{cluster_name::worked_on, persona::Persona};
+pub(crate) use self::{flags::Flags, selectors::Selectors};
+use crate::persona::Persona;
 
 /// Advice as text, with commands.
 pub(crate) fn words(advice: &Advice, persona: Persona) -> String {
-    with_cluster(&phrase(advice, persona, Flags::of_this_command()).1, &worked_on())
+    Selectors::of_this_command().add_to(&phrase(advice, persona, Flags::of_this_command()).1)
 }
 
 /// The error with its fix, in one sentence.
@@ -32,44 +33,7 @@ pub(crate) fn after(text: &str, advice: Option<&Advice>, persona: Persona) -> St
         }
         None => text.to_owned(),
     };
-    with_cluster(&text, &worked_on())
-}
-
-/// Commands that do not take `--name`.
-const ABOUT_NONE: [&str; 5] = ["use", "ls", "os", "doctor", "file"];
-
-/// Of these, the commands with subcommands.
-const GROUPS: [&str; 12] = [
-    "cert", "config", "image", "machine", "network", "node", "registry", "secret", "service",
-    "snapshot", "stack", "swarm",
-];
-
-/// Adds the cluster's name to the commands in a text where needed: every cluster has a `worker1`, and users follow
-/// advice literally. `option` is ` --name NAME`, or empty.
-fn with_cluster(text: &str, option: &str) -> String {
-    if option.is_empty() {
-        return text.to_owned();
-    }
-    let named = |(place, part): (usize, &str)| {
-        // Commands are quoted with backticks.
-        let command = part.strip_prefix("skep ").filter(|_| place % 2 == 1);
-        let Some(command) = command else { return part.to_owned() };
-        let words: Vec<&str> = command.split(' ').collect();
-        let is_named =
-            |word: &&str| ["--name", "--cluster", "-n"].contains(word) || word.contains('/');
-        if words.iter().any(is_named) || ABOUT_NONE.contains(&words[0]) {
-            return part.to_owned();
-        }
-        let verbs = if GROUPS.contains(&words[0]) { words.len().min(2) } else { 1 };
-        // There, `--name` is the service's name.
-        let option = match words[0] {
-            "service" => option.replace("--name", "--cluster"),
-            _ => option.to_owned(),
-        };
-        let rest: String = words[verbs..].iter().map(|word| format!(" {word}")).collect();
-        format!("skep {}{option}{rest}", words[..verbs].join(" "))
-    };
-    text.split('`').enumerate().map(named).collect::<Vec<_>>().join("`")
+    Selectors::of_this_command().add_to(&text)
 }
 
 /// An error's own text, without its causes, and its advice.
@@ -378,7 +342,7 @@ fn phrase(advice: &Advice, persona: Persona, flags: &Flags) -> (&'static str, St
         ),
         Advice::UseVirtualMachines => (
             "; ",
-            "use virtual machines (`skep up --driver qemu`) or publish ports with mode=host"
+            "use virtual machines (`skep up --driver qemu`) or publish ports with mode=host and use the endpoint mode dnsrr"
                 .to_owned(),
         ),
     }
@@ -389,23 +353,6 @@ mod tests {
     use skep_model::{ClusterName, Role};
 
     use super::*;
-
-    #[test]
-    fn commands_name_the_cluster_that_is_worked_on() {
-        let named = |text| with_cluster(text, " --name lab");
-        assert_eq!(
-            named(
-                "`up` fails: `skep machine rm worker1` removes it, `skep up` resumes; see `skep ls`"
-            ),
-            "`up` fails: `skep machine rm --name lab worker1` removes it, `skep up --name lab` resumes; \
-             see `skep ls`"
-        );
-        assert_eq!(named("`skep service rm web`"), "`skep service rm --cluster lab web`");
-        for own in ["`skep up --name other`", "`skep machine rm other/worker1`", "skep up"] {
-            assert_eq!(named(own), own);
-        }
-        assert_eq!(with_cluster("`skep up`", ""), "`skep up`");
-    }
 
     #[test]
     fn advice_has_the_words_of_its_persona() {

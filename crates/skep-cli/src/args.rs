@@ -68,7 +68,7 @@ pub(crate) struct Outline {
 pub struct Global {
     /// Cluster to use [env: SKEP_CLUSTER]
     ///
-    /// Default: the cluster chosen with `skep use`, or the only one. `skep up` creates one called `skep`.
+    /// Default: the cluster of skep.toml, the one chosen with `skep use`, or the only one. `skep up` creates one called `skep`.
     // The environment is read in `context`: there an empty variable is none, as for every shell.
     #[arg(
         id = "cluster",
@@ -117,7 +117,7 @@ pub struct Global {
 pub struct OtherName {
     /// Cluster to use [env: SKEP_CLUSTER]
     ///
-    /// Default: the cluster chosen with `skep use`, or the only one.
+    /// Default: the cluster of skep.toml, the one chosen with `skep use`, or the only one.
     #[arg(
         id = "cluster",
         long = "cluster",
@@ -172,7 +172,7 @@ pub struct DryRun {
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command<V: Verbs = Eager> {
-    /// Create the cluster, or resume an interrupted run
+    /// Create, change or repair the cluster
     Up(Up),
     /// Preview the changes `up` would make
     Plan(file::Plan),

@@ -26,6 +26,7 @@ mod rest;
 mod service;
 mod snapshot;
 mod stack;
+mod status;
 mod support;
 mod swarm;
 mod ui;
@@ -39,7 +40,7 @@ use skep_model::ClusterName;
 use skep_process::Program;
 
 use crate::{
-    advice::Flags,
+    advice::{Flags, Selectors},
     args::{Cli, Command, format::TemplateListing},
     context::{self, Context},
     failure::Failure,
@@ -53,6 +54,7 @@ use crate::{
 /// A [`Failure`] with the exit code.
 pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failure> {
     Flags::note(&context.command_line);
+    Selectors::note(&context.global, &command);
     match command {
         Command::Up(args) => lifecycle::up(context, args).await,
         Command::Plan(args) => file::show(context, &args).await,
@@ -63,7 +65,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
         Command::Clone(args) => clone::run(context, args).await,
         Command::Suspend(dry) => rest::rest(context, Rest::Suspended, dry).await,
         Command::Start(args) | Command::Resume(args) => rest::wake(context, &args).await,
-        Command::Status(args) => lifecycle::status(context, args).await,
+        Command::Status(args) => status::status(context, args).await,
         Command::Ui => ui::ui(context).await,
         Command::Dashboard(args) => dashboard::dashboard(context, &args).await,
         Command::Ls(listing) => clusters::ls(context, listing).await,

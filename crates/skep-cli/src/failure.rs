@@ -11,7 +11,7 @@ use self::{
 };
 pub(crate) use self::{
     causes::{line_of, machine_line},
-    ways_out::{REPORT, of_cause, stays, way_out_of, without_managers},
+    ways_out::{REPORT, of_cause, stays, way_out_of, way_out_of_broken_managers, without_managers},
 };
 use crate::{advice, cluster_name::name_option, persona::Persona, visible};
 use skep_cluster::{ClusterError, MachineFailure, execute::Doubt, snapshots::SnapshotError};
@@ -19,7 +19,7 @@ use skep_machine::MachineError;
 use skep_model::{Advice, MachineName, Reason};
 use skep_service::{ServiceError, stack::StackError};
 use skep_store::{Damage, StoreError};
-use skep_swarm::{Cause, LocalNodeState, SwarmError};
+use skep_swarm::{LocalNodeState, SwarmError};
 
 /// The exit codes, as `docs/exit-codes.md` publishes them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -337,12 +337,14 @@ fn no_manager_fix(tried: &[MachineFailure], option: &str) -> String {
     if !locked.is_empty() {
         return way_out_of(&Doubt::Locked(locked), option);
     }
-    let has_expired = tried.iter().any(|failure| {
-        let expired = Some(Cause::CertificatesExpired);
-        matches!(&failure.error, ClusterError::NotManager { local, .. } if Cause::of(&local.error) == expired)
+    let states = tried.iter().filter_map(|failure| match &failure.error {
+        ClusterError::NotManager { local, .. } => Some(&**local),
+        _ => None,
     });
-    if has_expired {
-        return Cause::CertificatesExpired.fix().to_owned();
+    // A machine that does not respond may be a manager that works.
+    let broken = states.clone().filter(|local| local.is_broken());
+    if broken.clone().next().is_some() && states.count() == tried.len() {
+        return way_out_of_broken_managers(broken, option);
     }
     let ill = [with(LocalNodeState::Error), with(LocalNodeState::Pending)].concat();
     if !ill.is_empty() {

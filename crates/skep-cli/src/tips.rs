@@ -28,7 +28,10 @@ pub(crate) fn keep_near(error: &mut clap::Error) {
 fn is_near(typed: &str, tip: &str) -> bool {
     let (typed, tip) = (typed.trim_start_matches('-'), tip.trim_start_matches('-'));
     let slips = (typed.len().max(tip.len()) / 3).max(1);
-    (typed.len() > 1 && tip.starts_with(typed)) || strsim::damerau_levenshtein(typed, tip) <= slips
+    // `top` is not a misspelling of `stop`, and following that tip would end all tasks.
+    let is_other_word = typed.len() <= 3 && tip.len() > typed.len() && tip.ends_with(typed);
+    (typed.len() > 1 && tip.starts_with(typed))
+        || !is_other_word && strsim::damerau_levenshtein(typed, tip) <= slips
 }
 
 #[cfg(test)]

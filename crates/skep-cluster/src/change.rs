@@ -24,9 +24,10 @@ use futures_util::future::BoxFuture;
 pub use self::{
     certificates::{install_certificates, remove_certificates},
     machines::{create_machine, dissolve, down, machines, remove_machines, start, stop},
-    nodes::{SelectedNodes, enforce},
+    nodes::SelectedNodes,
     registry::{create_registry, remove_registry},
 };
+pub use crate::guard::enforce;
 use crate::{ClusterError, planner::ActionPlan};
 
 type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;

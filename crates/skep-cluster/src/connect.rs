@@ -1,7 +1,8 @@
 //! Connections to machines, their engines, and a manager of their swarm.
 
 pub mod answers;
-mod demotion;
+pub(crate) mod demotion;
+mod diagnosis;
 pub mod engines;
 pub mod environment;
 pub mod find;

@@ -6,7 +6,10 @@
 
 use futures_util::future::join_all;
 use skep_context::Context;
-use skep_machine::{DriverKind, DriverOptions, Request, container::IPVS};
+use skep_machine::{
+    DriverKind, DriverOptions, Request,
+    container::{ESP, IPVS},
+};
 use skep_model::{Check, Events, Reason, Verdict};
 use tokio_util::sync::CancellationToken;
 
@@ -70,7 +73,11 @@ pub(crate) fn passed(
 
 /// Returns the warnings among a driver's checks.
 pub(crate) fn warnings(checks: &[Check]) -> impl Iterator<Item = Reason> {
-    checks.iter().filter(|check| check.verdict == Verdict::Warn).map(Check::reason)
+    // A deployment warns of ESP if it needs it.
+    checks
+        .iter()
+        .filter(|check| check.verdict == Verdict::Warn && check.what != ESP)
+        .map(Check::reason)
 }
 
 /// Emits a driver's warnings.

@@ -130,10 +130,7 @@ pub enum ClusterError {
     #[error("cluster {cluster} has a swarm: {} in it", is_are(.members))]
     SwarmExists { cluster: ClusterName, machine: MachineName, members: Vec<MachineName> },
     /// No swarm can be joined, and none was initialized, because a node may still be in one.
-    #[error(
-        "cluster {cluster} has no swarm to join, and none was created{}: {doubt}",
-        if *.untouched { "; nothing was changed" } else { "" }
-    )]
+    #[error(fmt = no_swarm)]
     NoSwarm {
         cluster: ClusterName,
         doubt: Doubt,
@@ -329,6 +326,21 @@ fn leftovers(name: &ClusterName, left: &[Leftover], f: &mut Formatter<'_>) -> fm
 
 fn no_manager(name: &ClusterName, tried: &[MachineFailure], f: &mut Formatter<'_>) -> fmt::Result {
     with_reasons(f, format_args!("no manager of cluster {name} responds"), tried.iter().map(line))
+}
+
+fn no_swarm(
+    cluster: &ClusterName,
+    doubt: &Doubt,
+    untouched: &bool,
+    _: &[MachineFailure],
+    f: &mut Formatter<'_>,
+) -> fmt::Result {
+    let problem = match (doubt, untouched) {
+        (Doubt::NoQuorum { .. }, true) => "cannot be managed",
+        _ => "has no swarm to join, and none was created",
+    };
+    let unchanged = if *untouched { "; nothing was changed" } else { "" };
+    write!(f, "cluster {cluster} {problem}{unchanged}: {doubt}")
 }
 
 fn certificates(wrong: &[CertificateError], f: &mut Formatter<'_>) -> fmt::Result {

@@ -18,6 +18,7 @@
 //! Each step checks the current state first, so an interrupted run is continued by the next one.
 
 mod bring;
+mod broken;
 mod failed;
 mod guests;
 mod hosts;
@@ -94,21 +95,6 @@ async fn begin(
     Ok((spec, observed))
 }
 
-/// Returns whether a step needs [`bring()`], which changes all machines at once.
-fn is_about_machines(step: &Step) -> bool {
-    matches!(
-        step,
-        Step::NewSwarm
-            | Step::Make { .. }
-            | Step::Start { .. }
-            | Step::Revive { .. }
-            | Step::Join { .. }
-            | Step::Publish { .. }
-            | Step::Trust { .. }
-            | Step::Distrust { .. }
-    )
-}
-
 async fn execute(
     home: &Home,
     name: &ClusterName,
@@ -147,7 +133,7 @@ async fn execute(
         || observed.state.lacks_leader
         || observed.target.shares_secrets
         || observed.drops_machines()
-        || plan.steps.iter().any(is_about_machines);
+        || plan.steps.iter().any(Step::is_about_machines);
     let mut report = None;
     if brings {
         let missing = plan.machines(|step| match step {
@@ -198,7 +184,7 @@ async fn execute(
     let cluster = Cluster::open(home, name)?;
     let mut broken = Box::pin(steps::outside(&cluster, spec, plan, context)).await?;
     let cluster = Cluster::open(home, name)?;
-    if is_complete {
+    if is_complete || spec.stacks.is_some() {
         let others = services::settle_others(&cluster, spec, &before, &broken, context);
         broken.extend(others.await?);
     }

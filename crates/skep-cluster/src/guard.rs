@@ -5,6 +5,7 @@
 //! swarm cannot be queried counts as needed.
 //!
 //! ```text
+//!  a promotion or demotion of one of them ───────────────────────────► waited for; refused if it does not end
 //!  no manager among them, or only former ones ───────────────────────► allowed
 //!  a swarm that cannot be queried (off, silent, locked, no quorum) ──► refused, with what to do first;
 //!                                                                      a restart is allowed
@@ -15,6 +16,7 @@
 //! With `--force`, [`guard`] only warns of what it would refuse.
 
 mod one_by_one;
+mod roles;
 mod standing;
 mod tasks;
 mod unasked;
@@ -24,21 +26,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_context::Context;
 use skep_machine::System;
-use skep_model::{Advice, MachineName, Reason};
+use skep_model::{Advice, Events, MachineName, Reason};
 use skep_swarm::{
     Change, Judgement, Node, NodeId, Quorum,
     quorum::{judge as judge_change, needed},
 };
 
-use self::verdict::SWARM_GONE;
 pub use self::verdict::{GuardDecision, Loss};
 pub(crate) use self::{
     one_by_one::one_by_one,
+    roles::survey_after_role_changes,
     standing::{Standing, corrected, standing},
 };
+use self::{standing::worst_case, verdict::SWARM_GONE};
 use crate::{
     Cluster, ClusterError, ClusterRecord, MachineRecord,
-    state::survey::{self, Part, Survey},
+    state::{
+        survey::{self, Part, Survey},
+        swarms::list,
+    },
 };
 
 #[doc(hidden)]
@@ -55,6 +61,14 @@ pub struct Cleared {
 }
 
 impl Cleared {
+    /// The nodes of the machines that a manager lists.
+    pub(crate) fn nodes(&self) -> Vec<NodeId> {
+        self.machines
+            .iter()
+            .filter_map(|name| Some(self.survey.node_of(name)?.id.clone()))
+            .collect()
+    }
+
     /// Whether a manager is among the machines.
     pub(crate) fn takes_managers(&self, record: &ClusterRecord) -> bool {
         let is_manager = |machine: &MachineRecord| match standing(record, &self.survey, machine) {
@@ -89,21 +103,79 @@ pub async fn guard(
     if loss == Loss::Remove && !force {
         keep_registry(cluster.record(), &machines)?;
     }
-    let survey = match survey::survey_once_led(cluster, cancel).await {
-        Ok(survey) => survey,
-        Err(error) if force && !error.is_cancelled() => Survey::default(),
+    let (survey, changing) = match survey_after_role_changes(cluster, &machines, cancel).await {
+        Ok(found) => found,
+        Err(error) if force && !error.is_cancelled() => Default::default(),
         Err(error) => return Err(error),
     };
-    match judge(cluster.record(), &survey, loss, &machines) {
-        GuardDecision::Fine => {}
-        GuardDecision::Refuse { reason, fix } if !force => {
-            return Err(ClusterError::Guarded { reason, fix });
-        }
-        GuardDecision::Warn(text) | GuardDecision::Refuse { reason: text, .. } => {
-            events.warn("", text);
-        }
-    }
+    let decision = judge(cluster.record(), &survey, loss, &machines);
+    refuse_role_changes(&changing).and(decision).enforce(force, events)?;
     Ok(Cleared { survey, machines, effects_are_known: false })
+}
+
+/// As [`guard`], for machines that leave their swarm without being demoted. Without a quorum there is no list to judge
+/// by; the engine of a manager then refuses by itself.
+///
+/// # Errors
+/// [`ClusterError::Guarded`] unless forced; [`ClusterError::NoMachine`]; as [`survey::survey`].
+pub async fn guard_leaving(
+    cluster: &Cluster,
+    names: &[MachineName],
+    force: bool,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let (survey, changing) = survey_after_role_changes(cluster, names, context.cancel).await?;
+    refuse_role_changes(&changing).enforce(force, context.events)?;
+    let nodes = names.iter().filter_map(|name| survey.local(name)?.node.clone());
+    let judgements = judge_nodes(cluster.record(), &survey, Change::Leave, &Vec::from_iter(nodes));
+    judgements.into_iter().try_for_each(|one| enforce(one, force, context.events))
+}
+
+/// Refuses demotions that leave no quorum of managers whose machines respond. A manager lists a frozen one as reachable
+/// for some seconds.
+pub(crate) async fn guard_demotion(
+    cluster: &Cluster,
+    targets: &[NodeId],
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let survey = survey::survey(cluster, context.cancel).await?;
+    let judgements = judge_nodes(cluster.record(), &survey, Change::Demote, targets).into_iter();
+    let mut refusals = judgements.filter(|one| matches!(one, Judgement::Refuse { .. }));
+    refusals.try_for_each(|one| enforce(one, false, context.events))
+}
+
+/// Judges a change of nodes in each swarm, because machines may be in different ones.
+fn judge_nodes(
+    record: &ClusterRecord,
+    survey: &Survey,
+    change: Change,
+    targets: &[NodeId],
+) -> Vec<Judgement> {
+    let judge = |place| judge_change(&worst_case(record, survey, place, targets), change, targets);
+    (0..survey.swarms.len()).map(judge).collect()
+}
+
+/// Reports a judgement about the quorum: as a warning, or as a refusal.
+///
+/// # Errors
+/// [`ClusterError::Guarded`] for a refusal that is not forced, or cannot be.
+pub fn enforce(judgement: Judgement, force: bool, events: &Events) -> Result<(), ClusterError> {
+    let (decision, force_helps) = match judgement {
+        Judgement::Fine => return Ok(()),
+        Judgement::Warn { text } => (GuardDecision::Warn(text.into()), true),
+        Judgement::Refuse { text, force_helps } => (GuardDecision::refuse(text, ""), force_helps),
+    };
+    decision.enforce(force && force_helps, events)
+}
+
+fn refuse_role_changes(changing: &[MachineName]) -> GuardDecision {
+    if changing.is_empty() {
+        return GuardDecision::Fine;
+    }
+    GuardDecision::refuse(
+        format!("the role of {} is still changing, so the quorum may depend on it", list(changing)),
+        Advice::First(vec!["wait for the change to complete".into()]),
+    )
 }
 
 /// Returns an error if a registry's machine would be removed, but not the whole cluster.
@@ -148,7 +220,7 @@ pub(crate) fn judge(
     let is_everything = record.machines.iter().all(|machine| targets.contains(&machine.name));
     let mut verdict = GuardDecision::Fine;
     for (place, ids) in listed {
-        let nodes = corrected(record, survey, place);
+        let nodes = worst_case(record, survey, place, &ids);
         let mut managers = survey.swarms[place].managers.iter();
         let locks = managers.any(|name| survey.local(name).is_some_and(|local| local.auto_lock));
         verdict = verdict.and(match loss {

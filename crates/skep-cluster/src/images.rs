@@ -11,6 +11,7 @@ mod input;
 mod layers;
 mod names;
 mod program;
+mod prune;
 pub mod registry;
 mod services;
 mod sieve;
@@ -23,17 +24,22 @@ use skep_engine::{Engine, EngineError, image::ImageSummary};
 use skep_model::MachineName;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::source::{find, host_engine};
 pub use self::{
     error::ImageError,
     program::of_program,
+    prune::prune,
     services::copy_for_services,
     source::{HostImage, ImageSource, open},
 };
 use self::{names::is_same, source::Wanted};
+pub(crate) use self::{
+    services::{copy_for_drain, plan_for_drain},
+    source::{find, host_engine},
+};
 use crate::{
     ClusterError,
     connect::answers::{Answer, Scope},
+    error::with_causes,
     store::locks,
 };
 
@@ -172,6 +178,8 @@ pub async fn load(
         }
         machines.push((name, node, Vec::new()));
     }
+    // Smaller images may still fit.
+    let mut too_large: HashMap<MachineName, Vec<&ImageSource>> = HashMap::new();
     for source in sources {
         let lacking = machines.iter().filter_map(|(name, node, _)| {
             let node = node.as_ref().ok()?;
@@ -196,14 +204,41 @@ pub async fn load(
             };
             match named {
                 Ok(done) => puts.extend(done),
+                Err(error) if with_causes(&error).contains("no space left on device") => {
+                    too_large.entry(name.clone()).or_default().push(source);
+                }
                 Err(error) => *node = Err(error),
             }
         }
     }
-    let answer = |(machine, node, puts): (MachineName, Result<Node, ClusterError>, Vec<Put>)| {
-        Answer { machine, result: node.map(|_| puts) }
+    let mut answers = Vec::new();
+    for (machine, node, puts) in machines {
+        let result = match (node, too_large.get(&machine)) {
+            (Ok(_), Some(sources)) => {
+                Err(explain_full_disk(scope, &machine, sources, &puts).await.into())
+            }
+            (node, _) => node.map(|_| puts),
+        };
+        answers.push(Answer { machine, result });
+    }
+    Ok(answers)
+}
+
+async fn explain_full_disk(
+    Scope { cluster, context, .. }: Scope<'_>,
+    machine: &MachineName,
+    sources: &[&ImageSource],
+    puts: &[Put],
+) -> ImageError {
+    let vitals = async {
+        let guest = cluster.guest(cluster.machine(machine.as_str()).ok()?, context.cancel).await;
+        guest.ok()?.vitals(context.cancel).await.ok()
     };
-    Ok(machines.into_iter().map(answer).collect())
+    ImageError::NoSpace {
+        images: sources.iter().map(|source| (source.label(), source.size())).collect(),
+        free: vitals.await.map(|vitals| vitals.free),
+        loaded: puts.iter().map(|put| put.image.clone()).collect(),
+    }
 }
 
 /// Returns the files of a source that no machine needs. A machine whose layers are unknown needs all.

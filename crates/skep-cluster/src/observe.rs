@@ -1,6 +1,7 @@
 //! Observes a cluster before anything is changed: its record, driver, engines and swarm.
 
 pub(crate) mod hosts;
+pub(crate) mod quorum;
 pub(crate) mod refusal;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +27,7 @@ use crate::{
     state::{
         ClusterState, Health, Machine, Script,
         stale_nodes::{former, leftovers},
-        survey::{Part, Survey, survey_with},
+        survey::{Part, Survey},
     },
     store::{existing, marks},
 };
@@ -85,7 +86,7 @@ pub(crate) async fn observe(
     let unknown = BTreeMap::new();
     let known = states.as_ref().unwrap_or(&unknown);
     let survey = match &cluster {
-        Some(cluster) => survey_with(cluster, known, cancel).await?,
+        Some(cluster) => quorum::survey_after_election(cluster, known, cancel).await?,
         None => Survey::default(),
     };
     if let Some(cluster) = &cluster {
@@ -202,6 +203,7 @@ async fn look(
     let engine = swarm.and_then(|swarm| swarm.managers.iter().find_map(|name| survey.engine(name)));
     let settings = async {
         let Some(engine) = engine else {
+            quorum::refuse_lost_quorum(cluster, survey).await?;
             let is_lost = refusal::lost_swarm(cluster, target, survey, spec).await?;
             return Ok((Settings::default(), is_lost));
         };
@@ -271,7 +273,11 @@ fn machine(
         // The engine of a machine that is only a URL is not queried.
         Some(Part::Off(MachineState::Running)) => Health::Node,
         Some(Part::Off(_)) | None => Health::Off,
-        Some(Part::Known(_)) if nodes.is_some() && survey.node_of(&own.name).is_none() => {
+        Some(Part::Known(local))
+            if nodes.is_some()
+                && (local.state != LocalNodeState::Active
+                    || survey.node_of(&own.name).is_none()) =>
+        {
             Health::Outside
         }
         Some(Part::Known(local)) if local.state == LocalNodeState::Inactive => Health::Outside,

@@ -88,6 +88,17 @@ impl Plan {
         self.steps.iter().filter_map(of).collect()
     }
 
+    /// Returns the names of the services that the plan updates.
+    pub fn updated_services(&self) -> Vec<&str> {
+        let changes = self.steps.iter().flat_map(|step| match step {
+            Step::Stack { changes, .. } => &changes[..],
+            _ => &[],
+        });
+        changes
+            .filter_map(|change| change.strip_prefix("update service ")?.split(':').next())
+            .collect()
+    }
+
     /// Returns whether the plan loses data, a machine or all services.
     pub fn loses(&self) -> bool {
         self.stops_services || self.steps.iter().any(|step| step.cost() == Cost::Loss)

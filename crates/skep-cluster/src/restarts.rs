@@ -10,29 +10,26 @@
 //!
 //! Each wave begins when all nodes are ready again and every affected service has as many tasks as
 //! before, and is planned from the current tasks of each node. So a service on several nodes is
-//! never completely down. After a failure, the remaining engines are not restarted. With `drain`,
+//! never completely down. Tasks that their restart policy does not replace are started again. After a failure, the remaining engines are not restarted. With `drain`,
 //! tasks first move to other nodes, one node after the other, and the node's availability is
 //! restored afterwards in any case.
 
 mod drained;
+mod ended;
 mod picture;
 mod plan;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::ControlFlow,
-    time::Duration,
-};
+use std::{ops::ControlFlow, time::Duration};
 
 use futures_util::future::join_all;
 use skep_context::{Context, Polled, after, poll_until};
 use skep_guest::certificate::restart_engine;
-use skep_model::{Advice, MachineName, Reason};
-use skep_service::{Services, api::Id};
+use skep_model::{MachineName, Reason};
 use skep_swarm::Expected;
 
 pub use self::drained::put_back;
 pub(crate) use self::drained::try_to_restore;
+pub(crate) use self::ended::Ended;
 pub use self::plan::How;
 use self::{
     picture::{Load, World},
@@ -42,9 +39,6 @@ use crate::{Cluster, ClusterError, MachineRecord, connect::answers::Answer};
 
 /// Timeout for nodes to be ready after their engines have restarted.
 const READY_AGAIN: Duration = Duration::from_secs(60);
-
-/// Timeout for services to have as many tasks as before.
-const WHOLE_AGAIN: Duration = Duration::from_secs(120);
 
 const READY_STEP: &str = "waiting for all nodes to be ready";
 
@@ -159,13 +153,6 @@ fn expected(world: &World, name: &str) -> Option<Expected> {
     Some(if load.is_manager { expected.as_manager() } else { expected })
 }
 
-/// The tasks that restarts have stopped, and their services, each with its total number of tasks before.
-#[derive(Default)]
-struct Ended {
-    services: BTreeMap<Id, usize>,
-    ids: BTreeSet<Id>,
-}
-
 impl Restart<'_> {
     /// Runs `work` for the machines of one wave, and waits until nodes and tasks have recovered.
     async fn together<'m, T, F: Future<Output = Result<T, ClusterError>>>(
@@ -184,7 +171,7 @@ impl Restart<'_> {
                 ended.services.extend(load.services.clone());
                 ended.ids.extend(load.ids.iter().cloned());
             }
-            if let Err(error) = self.see_tasks_back(&ended).await {
+            if let Err(error) = ended.until_running_again(self.cluster, self.context).await {
                 // Missing tasks cannot be attributed to one of several machines.
                 let reason = Reason::of(&error);
                 for one in done.iter_mut().filter(|one| matches!(one, Ok((_, Some(_))))) {
@@ -314,65 +301,5 @@ impl Restart<'_> {
         let (end, cancel) = (after(READY_AGAIN), self.context.cancel);
         // Managers whose engines have just been started elect a leader first.
         self.cluster.wait_until_ready(expected, LOOK, end, cancel).await
-    }
-
-    /// Waits until every service that had tasks on the nodes has as many tasks as before. Tasks
-    /// that the restarts have stopped do not count: managers learn of their end from the nodes, a
-    /// moment later.
-    async fn see_tasks_back(&self, ended: &Ended) -> Result<(), ClusterError> {
-        let cancel = self.context.cancel;
-        if ended.services.is_empty() {
-            return Ok(());
-        }
-        let step = self.context.events.step("", "waiting for the tasks to run again");
-        let back = poll_until(cancel, LOOK, after(WHOLE_AGAIN), async || {
-            let missing = match self.missing(ended).await {
-                Ok(missing) if missing.is_empty() => return Ok(ControlFlow::Break(())),
-                Ok(missing) => missing.join(", "),
-                Err(error) if error.is_cancelled() => return Err(ClusterError::Cancelled),
-                // The manager that was queried may be the one that restarted.
-                Err(error) => error.to_string(),
-            };
-            step.progress(&missing);
-            Ok(ControlFlow::Continue(missing))
-        });
-        let back = back.await.and_then(|polled| match polled {
-            Polled::Met(()) => Ok(()),
-            Polled::Cancelled(_) => Err(ClusterError::Cancelled),
-            Polled::Late(missing) => {
-                let seconds = WHOLE_AGAIN.as_secs();
-                let text = format!("some tasks are not running again after {seconds} s: {missing}");
-                Err(ClusterError::Request { reason: Reason::new(text, Advice::ShowTasks) })
-            }
-        });
-        step.end_with(back)
-    }
-
-    /// Returns the services that lack tasks, each with its number of tasks.
-    async fn missing(&self, ended: &Ended) -> Result<Vec<String>, ClusterError> {
-        let cancel = self.context.cancel;
-        let (engine, _) = self.cluster.manager(cancel).await?;
-        let services = Services::new(&engine);
-        let (all, tasks) = (services.list(cancel).await, services.tasks(&[], cancel).await);
-        let (all, tasks) = (all.map_err(picture::error)?, tasks.map_err(picture::error)?);
-        let counts: BTreeMap<&Id, usize> = picture::running(&tasks)
-            .filter(|task| !ended.ids.contains(&task.id))
-            .fold(BTreeMap::new(), |mut counts, task| {
-                *counts.entry(&task.service_id).or_default() += 1;
-                counts
-            });
-        let mut missing = Vec::new();
-        for service in &all {
-            let Some(before) = ended.services.get(&service.id) else { continue };
-            // A service that was scaled down meanwhile needs fewer tasks.
-            let wanted = (*before).min(picture::replicas(service).unwrap_or(*before));
-            let there = counts.get(&service.id).copied().unwrap_or_default();
-            if there < wanted {
-                let waits = picture::waits(&tasks, &service.id);
-                let name = &service.spec.name;
-                missing.push(format!("service {name}: {there} of {wanted} tasks{waits}"));
-            }
-        }
-        Ok(missing)
     }
 }

@@ -54,7 +54,7 @@ use self::{
 };
 pub use self::{
     image::{GuestImage, images, remove_image},
-    options::{IPVS, Socket},
+    options::{ESP, IPVS, Socket},
 };
 use crate::{
     GuestSystems, Inventory, MachineError, MachineId, MachinePlan, Request, Work,

@@ -56,7 +56,7 @@ pub mod container {
     //! The options of the driver `container`, which this build does not have.
     pub(crate) mod options;
 
-    pub use self::options::{IPVS, Socket};
+    pub use self::options::{ESP, IPVS, Socket};
 }
 pub mod driver {
     //! The parameters and results of drivers' [`roles`](crate::roles).

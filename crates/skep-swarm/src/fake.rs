@@ -61,6 +61,8 @@ struct Member {
     /// Whether it has found its managers since it was switched on.
     is_ready: bool,
     managers: Vec<(String, String)>,
+    /// Whether it was removed from the Raft group, and still has a manager's certificate.
+    is_between_roles: bool,
 }
 
 #[derive(Debug)]
@@ -84,6 +86,8 @@ struct Node {
     version: u64,
     /// Whether it is in the Raft group.
     is_member: bool,
+    /// Whether it is in the Raft group without running a manager.
+    never_votes: bool,
     /// When its role was changed.
     changed: Instant,
 }
@@ -160,9 +164,17 @@ impl FakeSwarms {
         let state = &*state;
         let count = |cluster: &Cluster| {
             let members = cluster.nodes.iter().filter(|node| node.is_member);
-            (members.clone().count(), members.filter(|node| state.runs(node)).count())
+            (members.clone().count(), members.filter(|node| state.votes(node)).count())
         };
         state.swarms.iter().map(count).collect()
+    }
+
+    /// Whether a machine was switched off between its demotion and its new certificate, which may cost the quorum when
+    /// it starts.
+    pub fn has_interrupted_demotion(&self) -> bool {
+        let state = self.lock();
+        let mut members = state.hosts.values().filter_map(|host| host.member.as_ref());
+        members.any(|member| member.is_between_roles && !member.is_ready)
     }
 
     /// The role in the certificate of a machine's node, if it has one.
@@ -254,13 +266,17 @@ impl State {
         host.and_then(|host| host.member.as_ref()).is_some_and(|member| member.node == node.id)
     }
 
+    fn votes(&self, node: &Node) -> bool {
+        self.runs(node) && !node.never_votes
+    }
+
     /// Lets pass what happens without requests: elections, role changes, and what engines learn of
     /// them.
     fn settle(&mut self) {
         let now = Instant::now();
         for place in 0..self.swarms.len() {
             let running: Vec<bool> =
-                self.swarms[place].nodes.iter().map(|node| self.runs(node)).collect();
+                self.swarms[place].nodes.iter().map(|node| self.votes(node)).collect();
             let cluster = &mut self.swarms[place];
             let members = cluster.nodes.iter().zip(&running).filter(|(node, _)| node.is_member);
             let alive: Vec<String> = members
@@ -288,7 +304,8 @@ impl State {
                 }
                 if node.is_member {
                     if cluster.spares(at, &running) {
-                        cluster.nodes[at].is_member = false;
+                        (cluster.nodes[at].is_member, cluster.nodes[at].never_votes) =
+                            (false, false);
                         // A leader hands over before it goes.
                         let id = &cluster.nodes[at].id;
                         if cluster.leader.as_ref() == Some(id) {
@@ -305,21 +322,26 @@ impl State {
 
     /// Tells the engines of a swarm that has a leader.
     fn tell(&mut self, place: usize, now: Instant) {
-        let cluster = &self.swarms[place];
+        let cluster = &mut self.swarms[place];
         let members = cluster.nodes.iter().filter(|node| node.is_member);
         let managers: Vec<_> =
             members.map(|node| (node.id.clone(), format!("{}:2377", node.address))).collect();
-        for node in &cluster.nodes {
+        for node in &mut cluster.nodes {
             let own = self.hosts.get_mut(&node.host).filter(|host| host.is_on);
             let Some(member) = own.and_then(|host| host.member.as_mut()) else { continue };
             if member.node != node.id {
                 continue;
             }
+            if member.is_between_roles && !member.is_ready && !node.is_meant_to_manage() {
+                // It starts as a manager, joins the group, and then learns that it is a worker.
+                (node.is_member, node.never_votes, node.changed) = (true, true, now);
+            }
             member.is_ready = true;
             member.managers.clone_from(&managers);
             if node.is_member || now >= node.changed + DEMOTED {
-                member.is_manager = node.is_member;
+                member.is_manager = node.is_member && !node.never_votes;
             }
+            member.is_between_roles = member.is_manager && !node.is_member;
         }
     }
 
@@ -402,7 +424,7 @@ impl State {
     fn force(&mut self, own: Member) -> Reply {
         let cluster = &mut self.swarms[own.swarm];
         for node in &mut cluster.nodes {
-            node.is_member = node.id == own.node;
+            (node.is_member, node.never_votes) = (node.id == own.node, false);
             if !node.is_member {
                 node.spec["Role"] = "worker".into();
             }
@@ -463,6 +485,7 @@ impl State {
             is_manager: role == "manager",
             is_ready: true,
             managers: Vec::new(),
+            is_between_roles: false,
         });
         let (hostname, address) = (own.name.clone(), own.address.clone());
         self.swarms[swarm].nodes.push(Node {
@@ -474,6 +497,7 @@ impl State {
             version: 1,
             // An engine answers once its manager takes part.
             is_member: role == "manager",
+            never_votes: false,
             changed: Instant::now(),
         });
         id

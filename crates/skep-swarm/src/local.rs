@@ -94,6 +94,26 @@ impl LocalState {
         }
     }
 
+    /// Whether its node cannot start, because its certificate has expired or its Raft log is damaged. Other nodes in the
+    /// state `error` may recover by themselves.
+    pub fn is_broken(&self) -> bool {
+        // A manager that cannot reach the others fails at the same place.
+        let is_damaged =
+            self.error.contains("can't initialize raft node") && Cause::of(&self.error).is_none();
+        self.state == LocalNodeState::Error && (is_damaged || self.has_expired())
+    }
+
+    /// Whether the engine reports that its node's certificate has expired.
+    pub fn has_expired(&self) -> bool {
+        self.expiry().is_some() || Cause::of(&self.error) == Some(Cause::CertificatesExpired)
+    }
+
+    /// The time in `error while loading TLS certificate in …: … not valid after TIME, and it is currently …`.
+    fn expiry(&self) -> Option<&str> {
+        let (_, rest) = self.error.split_once("error while loading TLS certificate")?;
+        Some(rest.split_once("not valid after ")?.1.split_once(", and it is")?.0)
+    }
+
     /// Whether it can be queried about the swarm. A recently demoted engine still considers itself a manager, but the
     /// managers reject its request for this data (`Info` in `daemon/cluster/swarm.go` of moby).
     pub fn answers_for_swarm(&self) -> bool {
@@ -103,8 +123,9 @@ impl LocalState {
     /// The engine's error without its advice, because that may suggest leaving the swarm in any
     /// state. Empty without an error.
     pub fn problem(&self) -> String {
-        match Cause::of(&self.error) {
-            Some(cause @ Cause::CertificatesExpired) => cause.to_string(),
+        match (self.expiry(), Cause::of(&self.error)) {
+            (Some(time), _) => format!("the node's certificate expired on {time}"),
+            (_, Some(cause @ Cause::CertificatesExpired)) => cause.to_string(),
             _ => self.error.clone(),
         }
     }
@@ -187,5 +208,27 @@ mod tests {
             "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state.",
         );
         assert!(demoted.is_manager && !demoted.answers_for_swarm());
+    }
+
+    #[test]
+    fn only_errors_that_last_make_a_node_broken() {
+        let with = |error: &str| -> LocalState {
+            serde_json::from_value(serde_json::json!({"LocalNodeState": "error", "Error": error}))
+                .unwrap()
+        };
+        let expired = with(
+            "error while loading TLS certificate in /var/lib/docker/swarm/certificates/swarm-node.crt: \
+             certificate (1 - rep5d9kd69k62jj9f1gw5l9w0) not valid after Fri, 27 Nov 2026 00:34:42 UTC, and it \
+             is currently Sun, 27 Dec 2026 00:34:48 UTC: x509: certificate has expired or is not yet valid: ",
+        );
+        assert!(expired.is_broken());
+        assert_eq!(
+            expired.problem(),
+            "the node's certificate expired on Fri, 27 Nov 2026 00:34:42 UTC"
+        );
+        let raft = "manager stopped: can't initialize raft node";
+        assert!(with(&format!("{raft}: irreparable WAL error: walpb: crc mismatch")).is_broken());
+        assert!(!with(&format!("{raft}: rpc error: code = Unavailable")).is_broken());
+        assert!(!with("no route").is_broken());
     }
 }

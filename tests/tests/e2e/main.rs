@@ -31,6 +31,7 @@ mod needs;
 mod outages;
 mod probe;
 mod released;
+mod reliability;
 mod seen;
 mod services_made;
 mod stacks;
@@ -140,6 +141,9 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, DockerCli], jobs::{
         a_job_creates_machines_and_reports_them_without_secrets,
     }));
+    tests.extend(
+        tests!(&[Engine, DockerCli], reliability::{commands_keep_the_quorum_and_the_services}),
+    );
     tests.extend(tests!(&[Engine], released::{a_program_makes_a_cluster}));
     tests.extend(tests!(&[Engine], by_hand::{a_swarm_made_by_hand_is_the_clusters}));
     tests.extend(tests!(&[Engine, DockerCli], advice::{followed_to_the_letter_it_costs_no_swarm}));

@@ -60,6 +60,8 @@ pub enum Image {
         machine: Vec<String>,
     },
     /// Remove unused images without a name
+    ///
+    /// Images that services or their rollbacks name stay on all machines.
     Prune {
         /// Also remove unused images with a name
         #[arg(long, short)]

@@ -139,9 +139,18 @@ impl Found {
         parent.unwrap_or(Path::new(".")).to_owned()
     }
 
-    /// The desired state, with the content of referenced files.
-    async fn spec(&self, context: &Context, home: &Home) -> Result<ClusterSpec, Failure> {
+    /// The desired state of the cluster `name`, with the content of referenced files.
+    async fn spec(
+        &self,
+        context: &Context,
+        home: &Home,
+        name: &ClusterName,
+    ) -> Result<ClusterSpec, Failure> {
         let file = &self.file;
+        let record = ClusterRecord::load(home, name).ok().flatten();
+        let has_nodes =
+            |record: &ClusterRecord| record.machines.iter().any(|one| one.role.is_some());
+        let keeps_nodes = file.node.is_empty() && record.as_ref().is_some_and(has_nodes);
         let at = |path: &PathBuf| self.directory().join(path);
         let certificates = match &file.ca_certificates {
             None => None,
@@ -167,7 +176,8 @@ impl Found {
             let path = self.directory().join(text);
             if path.is_file() { path.display().to_string() } else { text.clone() }
         };
-        let mut nodes = file.nodes().map_err(|error| Failure::usage(error.to_string()))?;
+        let mut nodes =
+            file.nodes_for(record.as_ref()).map_err(|error| Failure::usage(error.to_string()))?;
         let mut scripts = BTreeMap::new();
         for node in &mut nodes {
             node.key = node.key.as_ref().map(at);
@@ -182,7 +192,7 @@ impl Found {
         let mut spec = ClusterSpec::default();
         spec.driver = file.driver;
         spec.subnet = file.subnet;
-        spec.nodes = Nodes::Exactly(nodes);
+        spec.nodes = if keeps_nodes { Nodes::Including(nodes) } else { Nodes::Exactly(nodes) };
         spec.publish.clone_from(&file.publish);
         spec.certificates = certificates.map_or_else(Certificates::default, Certificates::Exactly);
         spec.swarm = file.swarm.clone();
@@ -245,8 +255,13 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
             Ok(())
         }
         args::file::File::Show(which) => {
-            let Found { mut file, ignoring, .. } = Found::must(&which)?;
-            let nodes = file.nodes().map_err(|error| Failure::usage(error.to_string()))?;
+            let found = Found::must(&which)?;
+            let load = |home| ClusterRecord::load(&home, &found.cluster(context, &home)).ok()?;
+            let record = context.existing_home().and_then(load);
+            let Found { mut file, ignoring, .. } = found;
+            let nodes = file
+                .nodes_for(record.as_ref())
+                .map_err(|error| Failure::usage(error.to_string()))?;
             file.node = nodes.into_iter().map(files::Nodes::from).collect();
             file.machine = files::Machine::default();
             hand_on(
@@ -258,9 +273,9 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
         args::file::File::Validate(which) => {
             let found = Found::must(&which)?;
             let home = context.home()?;
-            let spec = found.spec(context, &home).await?;
-            images::open(&home, &spec.images, context.operation()).await?;
             let name = found.cluster(context, &home);
+            let spec = found.spec(context, &home, &name).await?;
+            images::open(&home, &spec.images, context.operation()).await?;
             look_at_hosts(&home, &name, &spec, context.operation()).await?;
             context.say(&format!("{} is valid.", found.path.display()));
             Ok(())
@@ -329,7 +344,7 @@ pub(super) async fn show(context: &Context, args: &args::file::Plan) -> Result<(
     let found = Found::must(&args.which)?;
     let home = context.home()?;
     let name = found.cluster(context, &home);
-    let spec = found.spec(context, &home).await?;
+    let spec = found.spec(context, &home, &name).await?;
     let preview = plan::preview(&home, &name, &spec, context.operation()).await?;
     preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
     interruptions::warn_of_removals(context, &home, &preview.plan).await?;
@@ -340,7 +355,9 @@ pub(super) async fn show(context: &Context, args: &args::file::Plan) -> Result<(
     let steps = &preview.plan.steps;
     if args.detailed_exitcode && steps.is_empty() && !preview.is_empty() {
         let text = format!("some services of cluster {name} have not converged");
-        return Err(Failure::new(Exit::NotConverged, text).with_fix("`skep up` waits for them"));
+        return Err(Failure::new(Exit::NotConverged, text).with_fix(
+            "`skep up` waits for them; `skep service update --force SERVICE` starts ended tasks again",
+        ));
     }
     if args.detailed_exitcode && !steps.is_empty() {
         let text = format!("cluster {name} differs from {}", found.path.display());
@@ -364,11 +381,13 @@ pub(super) async fn up(context: &Context, args: &args::Up) -> Result<bool, Failu
         return Err(Failure::usage(format!("{flag} conflicts with {}", found.path.display()))
             .with_fix("set it in the file, or run the command in another directory"));
     }
-    let mut spec = found.spec(context, &home).await?;
+    let operation = context.operation().within(args.timeout);
+    let mut spec = found.spec(context, &home, &name).await?;
     (spec.replace_swarm, spec.remove_failed) = (args.new_swarm, !args.keep_failed);
     spec.of_file = found.file.name.clone().filter(|of| *of != name);
     spec.qemu = machine_options::spec(&args.machines)?.qemu;
     let before = ClusterRecord::load(&home, &name).ok().flatten();
+    let before_is_lost = before.is_none();
     // An interrupted copy can lack only its own CA, which is not a step of the plan.
     let shares_secrets = before.as_ref().is_some_and(|record| record.shares_secrets);
     // Without a driver in the file, the driver of a new cluster is only known afterwards.
@@ -376,9 +395,12 @@ pub(super) async fn up(context: &Context, args: &args::Up) -> Result<bool, Failu
     if let Some(driver) = driver {
         machine_options::warn_of_ignored(context, driver, &args.machines);
     }
-    let operation = context.operation().within(args.timeout);
+    // A rebuilt record may have machines that a file without nodes keeps.
     if !args.dry_run {
         rebuild(&home, &name, operation).await?;
+    }
+    if before_is_lost && found.file.node.is_empty() {
+        spec.nodes = found.spec(context, &home, &name).await?.nodes;
     }
     let preview = plan::preview(&home, &name, &spec, operation).await?;
     interruptions::warn_of_removals(context, &home, &preview.plan).await?;
@@ -410,7 +432,7 @@ pub(super) async fn up(context: &Context, args: &args::Up) -> Result<bool, Failu
     }
     let applied = apply(&home, &name, &spec, plan, operation).await;
     if let Err(error) = applied {
-        return Err(not_applied(context, &home, &name, error).await);
+        return Err(not_applied(context, &home, plan, error).await);
     }
     let cluster = Cluster::open(&home, &name)?;
     if driver.is_none() {
@@ -432,14 +454,16 @@ pub(super) async fn up(context: &Context, args: &args::Up) -> Result<bool, Failu
 async fn not_applied(
     context: &Context,
     home: &Home,
-    name: &ClusterName,
+    plan: &plan::Plan,
     error: ClusterError,
 ) -> Failure {
-    let error = match Cluster::open(home, name) {
-        Ok(cluster) => match unconverged(context, &cluster, error).await {
-            Ok(failure) => return failure,
-            Err(error) => error,
-        },
+    let error = match Cluster::open(home, &plan.cluster) {
+        Ok(cluster) => {
+            match unconverged(context, &cluster, &plan.updated_services(), error).await {
+                Ok(failure) => return failure,
+                Err(error) => error,
+            }
+        }
         Err(_) => error,
     };
     // The machines already exist at this point. A stack may need a secret that can only be created

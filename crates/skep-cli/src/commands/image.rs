@@ -189,15 +189,13 @@ async fn prune(
 ) -> Result<(), Failure> {
     let cluster = context.cluster_with(machines)?;
     let which = if all { "all images" } else { "all untagged images" };
-    let question = format!("Remove {which} that no container uses? [y/N] ");
+    let question = format!("Remove {which} that no container or service uses? [y/N] ");
     match force || ask(context, &question).await?.ok_or_else(|| unanswered("removed", "--force"))? {
         true => {}
         false => return Ok(()),
     }
     let scope = scope(context, &cluster, machines);
-    let prune = async |engine: &Engine| engine.prune_images(all, &context.cancel).await;
-    let (pruned, failed) =
-        sort(scope.engines("removing images", prune).await?, "could not remove them");
+    let (pruned, failed) = sort(images::prune(scope, all).await?, "could not remove them");
     let mut table = Table::new(["MACHINE", "RECLAIMED"]);
     pruned.iter().for_each(|(machine, bytes)| table.row([machine.to_string(), human(*bytes)]));
     print(&table.to_string())?;

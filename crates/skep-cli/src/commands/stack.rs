@@ -167,16 +167,22 @@ async fn apply(
     }
     forward(context, stacks.services(), deployed.iter().map(|service| &service.id)).await;
     let changing = changing(context, stacks.services(), plan, &deployed, &args.wait).await?;
-    watch::all_converged(context, stacks.services(), &changing, &args.wait).await.map_err(
-        |mut failure| {
-            let left: Vec<_> = plan.pruned().map(|step| step.name.as_str()).collect();
-            if args.prune && !left.is_empty() {
-                let text = format!("nothing was pruned; {} still running", left.join(", "));
-                failure.causes.push(text.into());
-            }
-            failure
-        },
-    )?;
+    if let Err(mut failure) =
+        watch::all_converged(context, stacks.services(), &changing, &args.wait).await
+    {
+        let left: Vec<_> = plan.pruned().map(|step| step.name.as_str()).collect();
+        if args.prune && !left.is_empty() {
+            let text = format!("nothing was pruned; {} still running", left.join(", "));
+            failure.causes.push(text.into());
+        }
+        let is_updated =
+            |step: &&Step| step.kind == Kind::Service && matches!(step.action, Action::Update(_));
+        let updated: Vec<_> =
+            plan.steps.iter().filter(is_updated).map(|step| &*step.name).collect();
+        return Err(
+            watch::note_updated_services(context, stacks.services(), &updated, failure).await
+        );
+    }
     if args.prune {
         stacks.prune(plan, &mut say, &context.cancel).await?;
     }

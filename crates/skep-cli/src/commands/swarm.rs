@@ -9,15 +9,10 @@ mod status;
 use secrecy::ExposeSecret as _;
 use serde_json::json;
 use skep_cluster::{
-    Cluster, ClusterError, MachineRecord,
-    change::enforce,
-    state::survey::{remember, survey},
+    Cluster, ClusterError, MachineRecord, guard::guard_leaving, state::survey::remember,
 };
 use skep_model::Role;
-use skep_swarm::{
-    Change, JoinOptions, LocalNodeState, LocalState, Swarm as Member, options::MANAGER_PORT,
-    quorum::judge,
-};
+use skep_swarm::{JoinOptions, LocalNodeState, LocalState, Swarm as Member, options::MANAGER_PORT};
 
 use super::{joining, print, print_json_with};
 use crate::{
@@ -186,16 +181,7 @@ async fn leave(context: &Context, names: &[String], force: bool) -> Result<(), F
             return Err(keeps(&cluster, machine, local));
         }
     }
-    // Each machine is judged by its own swarm's node list, because they may be in different swarms.
-    // Without a quorum there is no list; then the engine rejects a manager without --force.
-    let found = survey(&cluster, &context.cancel).await?;
-    for swarm in &found.swarms {
-        let Some(nodes) = &swarm.nodes else { continue };
-        let is_here = |machine: &MachineRecord| swarm.machines.contains(&machine.name);
-        let leaving = members.iter().filter(|(machine, ..)| is_here(machine));
-        let targets: Vec<_> = leaving.filter_map(|(_, _, local)| local.node.clone()).collect();
-        enforce(judge(nodes, Change::Leave, &targets), force, &context.events)?;
-    }
+    guard_leaving(&cluster, &cluster.machine_names(names)?, force, context.operation()).await?;
     let mut changed = 0;
     for (machine, member, _) in members {
         let left = member.leave(force, &context.cancel).await;

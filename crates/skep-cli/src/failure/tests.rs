@@ -141,7 +141,7 @@ fn no_advice_for_a_manager_that_cannot_be_asked_lets_it_go() {
       fix: start the swarm's other managers with `skep machine start`; `skep status --name lab` shows the state of each machine
     error: no manager of cluster lab responds
       because: manager1 failed to take part in its swarm: the node's certificates have expired
-      fix: set the node's clock to a time before the expiry and restart its engine, which then renews them; if other managers respond, remove the node there and recreate its machine
+      fix: to keep the swarm, renew the certificates as the manual describes (troubleshooting.md#no-manager-starts); `skep up --name lab --new-swarm` replaces it with an empty one
     ");
 }
 

@@ -15,7 +15,7 @@ use skep_guest::{GuestError, adopt::AdoptError};
 use skep_machine::MachineError;
 use skep_model::{MachineName, MachineState, Role};
 use skep_service::stack::StackError;
-use skep_swarm::{Cause, LocalNodeState};
+use skep_swarm::{Cause, LocalNodeState, LocalState};
 
 use super::{Exit, Failure, causes::find};
 
@@ -99,6 +99,21 @@ pub(crate) fn without_managers(status: &Status, are_own: bool, option: &str) -> 
              `skep up{option} --new-swarm`; this stops all tasks of the old one"
         )
     }
+}
+
+/// The fix if no manager's node can start. The repair that keeps the swarm comes first.
+pub(crate) fn way_out_of_broken_managers<'a>(
+    mut states: impl Iterator<Item = &'a LocalState>,
+    option: &str,
+) -> String {
+    let repair = match states.any(LocalState::has_expired) {
+        true => "renew the certificates",
+        false => "restore a backup of the swarm's state",
+    };
+    format!(
+        "to keep the swarm, {repair} as the manual describes (troubleshooting.md#no-manager-starts); \
+         `skep up{option} --new-swarm` replaces it with an empty one"
+    )
 }
 
 /// Advice if the engine reports that the swarm has no quorum, whatever the request.

@@ -1,15 +1,17 @@
 //! Changes of nodes, in any swarm: roles, availability, labels and removal.
 
 use skep_context::Context;
-use skep_model::{Events, Role};
+use skep_model::Role;
 use skep_swarm::{
-    Availability, Change as Membership, Judgement, Node, NodeId, NodeUpdate, Swarm, quorum::judge,
+    Availability, Change as Membership, Node, NodeId, NodeRole, NodeUpdate, Swarm, quorum::judge,
     select::find,
 };
 
 use super::Change;
 use crate::{
     Cluster, ClusterError,
+    guard::{enforce, guard_demotion},
+    images::{copy_for_drain, plan_for_drain},
     planner::{ActionPlan, MOVES_CONSTRAINED, MOVES_TASKS},
 };
 
@@ -99,7 +101,8 @@ impl SelectedNodes {
         &self.selected
     }
 
-    /// Returns a change for each node, to execute in order. Each results in whether the node was different.
+    /// Returns a change for each node, to execute in order. Each results in whether the node was different. Before
+    /// a drain, the images of the nodes' tasks are copied to the nodes that lack them.
     ///
     /// # Errors
     /// [`ClusterError::Guarded`] if the swarm would lose its last manager or, unless forced, its quorum.
@@ -114,22 +117,67 @@ impl SelectedNodes {
             Some(Role::Worker) => self.guard(Membership::Demote, force, context)?,
             None => {}
         }
-        let (cancel, mut previous) = (context.cancel, None);
-        let change = |(_, node): &'a (String, Node)| {
-            // The quorum was judged for one change of a role at a time.
-            let pending = previous.replace(&node.id).filter(|_| update.role.is_some());
-            let plan = ActionPlan { steps: steps(node, update), ..ActionPlan::default() };
-            Change::planned(plan, async move {
-                if let Some(pending) = pending {
-                    self.swarm.until_role_settled(pending, cancel).await?;
+        let change = |(place, (_, node)): (usize, &'a (String, Node))| {
+            // The first change checks and prepares all of them.
+            let cluster = self.cluster.as_ref().filter(|_| place == 0);
+            let drained = cluster.filter(|_| update.availability == Some(Availability::Drain));
+            let check = move || async move {
+                match cluster.filter(|_| self.demotes(update)) {
+                    Some(cluster) => guard_demotion(cluster, &self.targets(), context).await,
+                    None => Ok(()),
                 }
-                if let (Some(cluster), Some(Role::Manager)) = (&self.cluster, update.role) {
-                    cluster.until_demoted(std::slice::from_ref(node), cancel).await;
+            };
+            let plan = move || async move {
+                check().await?;
+                let mut plan = ActionPlan::default();
+                if let Some(cluster) = drained {
+                    plan.steps = plan_for_drain(cluster, &self.targets(), context).await?;
                 }
-                Ok(self.swarm.update(&node.id, update, cancel).await?)
+                plan.steps.extend(steps(node, update));
+                Ok(plan)
+            };
+            Change::new(plan, async move {
+                check().await?;
+                if let Some(cluster) = drained {
+                    copy_for_drain(cluster, &self.targets(), force, context).await?;
+                }
+                self.update_node(node, update, context).await
             })
         };
-        Ok(self.selected.iter().map(change).collect())
+        Ok(self.selected.iter().enumerate().map(change).collect())
+    }
+
+    /// Updates a node. A change of its role is waited for, because the quorum was judged for one at a time, and a node
+    /// must not stop in between.
+    async fn update_node(
+        &self,
+        node: &Node,
+        update: &NodeUpdate,
+        Context { cancel, .. }: Context<'_>,
+    ) -> Result<bool, ClusterError> {
+        if let (Some(cluster), Some(Role::Manager)) = (&self.cluster, update.role) {
+            cluster.until_demoted(std::slice::from_ref(node), cancel).await;
+        }
+        let has_changed = self.swarm.update(&node.id, update, cancel).await?;
+        if update.role.is_some() {
+            self.swarm.until_role_settled(&node.id, cancel).await?;
+        }
+        if let (Some(cluster), Some(Role::Worker)) = (&self.cluster, update.role)
+            && node.is_reachable_manager()
+        {
+            let demoted = Node { role: NodeRole::Worker, ..node.clone() };
+            cluster.until_demoted(&[demoted], cancel).await;
+        }
+        Ok(has_changed)
+    }
+
+    fn demotes(&self, update: &NodeUpdate) -> bool {
+        update.role == Some(Role::Worker)
+            && self.selected.iter().any(|(_, node)| node.manager.is_some())
+    }
+
+    fn targets(&self) -> Vec<NodeId> {
+        self.selected.iter().map(|(_, node)| node.id.clone()).collect()
     }
 
     /// Returns a change for each node that removes it from the swarm's list.
@@ -158,24 +206,8 @@ impl SelectedNodes {
         force: bool,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let targets: Vec<_> = self.selected.iter().map(|(_, node)| node.id.clone()).collect();
-        enforce(judge(&self.all, change, &targets), force, context.events)
+        enforce(judge(&self.all, change, &self.targets()), force, context.events)
     }
-}
-
-/// Reports a judgement about the quorum: as a warning, or as a refusal.
-///
-/// # Errors
-/// [`ClusterError::Guarded`] for a refusal that is not forced, or cannot be.
-pub fn enforce(judgement: Judgement, force: bool, events: &Events) -> Result<(), ClusterError> {
-    match judgement {
-        Judgement::Fine => {}
-        Judgement::Refuse { text, force_helps } if !(force && force_helps) => {
-            return Err(ClusterError::Guarded { reason: text.into(), fix: "".into() });
-        }
-        Judgement::Warn { text } | Judgement::Refuse { text, .. } => events.warn("", text),
-    }
-    Ok(())
 }
 
 /// The steps of an update of one node; none for what it has already.

@@ -1,4 +1,4 @@
-//! Waits for the end of a demotion, before the node is promoted again.
+//! Waits for the end of a demotion, before the node is promoted again or stops.
 //!
 //! The managers apply a demotion at once. The node's engine then stops its manager and requests a worker's
 //! certificate, which takes one to two seconds. If the node is promoted in that time, the engine waits for a worker's
@@ -10,16 +10,15 @@ use std::{convert::Infallible, time::Duration};
 
 use futures_util::future::join_all;
 use skep_context::{after, poll_until, when};
-use skep_guest::{Command, Guest};
 use skep_model::Role;
 use skep_swarm::{Cause, Node, NodeState, Swarm};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cluster, ClusterError, MachineRecord, connect::identity::node_certificate};
+use crate::{Cluster, ClusterError, MachineRecord};
 
 /// The time limit for an engine, which itself stops waiting after two rounds of 16 s.
-const PATIENCE: Duration = Duration::from_secs(40);
-const INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const ROLE_CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
     /// Returns a manager, and the swarm's nodes without pending demotions. The first manager may be the one
@@ -49,36 +48,18 @@ impl Cluster {
             nodes.iter().filter(|node| node.role == Role::Worker && node.state != NodeState::Down);
         let machines = workers.filter_map(|node| self.machine_of(node));
         join_all(machines.map(|machine| async move {
-            let Ok((guest, look)) = self.certificate(machine, cancel).await else { return };
-            let Ok(_) = poll_until(cancel, INTERVAL, after(PATIENCE), async || {
-                Ok::<_, Infallible>(when(!is_managers(&guest, &look, cancel).await))
+            let Ok(_) = poll_until(cancel, POLL_INTERVAL, after(ROLE_CHANGE_TIMEOUT), async || {
+                Ok::<_, Infallible>(when(!self.has_manager_certificate(machine, cancel).await))
             })
             .await;
         }))
         .await;
     }
 
-    fn machine_of(&self, node: &Node) -> Option<&MachineRecord> {
+    /// Returns the machine of a node, if it is one of the cluster's.
+    pub(crate) fn machine_of(&self, node: &Node) -> Option<&MachineRecord> {
         let machines = &self.record().machines;
         let by_id = machines.iter().find(|machine| machine.node.as_ref() == Some(&node.id));
         by_id.or_else(|| machines.iter().find(|machine| machine.name.as_str() == node.hostname))
     }
-
-    /// Returns the guest of a machine, and the command that prints the subject of its node's certificate.
-    async fn certificate(
-        &self,
-        machine: &MachineRecord,
-        cancel: &CancellationToken,
-    ) -> Result<(Guest, Command), ClusterError> {
-        let engine = self.engine(machine, cancel).await?;
-        let file = node_certificate(&engine, cancel).await?;
-        let look = Command::new("openssl").args(["x509", "-noout", "-subject", "-in"]).arg(file);
-        Ok((self.guest(machine, cancel).await?, look.as_root()))
-    }
-}
-
-async fn is_managers(guest: &Guest, look: &Command, cancel: &CancellationToken) -> bool {
-    // docs.docker.com, "Manage swarm security with PKI": the organizational unit is the role.
-    let subject = guest.run(look, cancel).await;
-    subject.is_ok_and(|subject| subject.text().contains("swarm-manager"))
 }

@@ -113,13 +113,15 @@ impl Cluster {
     }
 
     /// Publishes the ports of services, including those that the swarm chooses. Only warns about ports that cannot be
-    /// opened, because the services run without them.
+    /// opened, and about kernels that cannot route to the services, because these run nevertheless.
     pub async fn publish_services(
         &self,
         services: &Services,
         ids: impl IntoIterator<Item = &Id>,
         context: Context<'_>,
     ) {
+        let ids = Vec::from_iter(ids);
+        self.warn_of_kernels(services, &ids, context).await;
         if !self.record().driver.features().forwards_ports {
             return;
         }

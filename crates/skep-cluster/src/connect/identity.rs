@@ -39,4 +39,43 @@ impl Cluster {
         let look = Command::new("sh").args(["-c", script, &path]).as_root().deadline(LOOK);
         Ok(guest.run(&look, cancel).await?.text().trim() != "absent")
     }
+
+    /// Returns the subject of the certificate of a machine's node, if it can be read. It has the swarm's ID, the role and
+    /// the node's ID (docs.docker.com, "Manage swarm security with PKI").
+    pub(crate) async fn node_subject(
+        &self,
+        machine: &MachineRecord,
+        cancel: &CancellationToken,
+    ) -> Option<String> {
+        let file =
+            node_certificate(&self.engine(machine, cancel).await.ok()?, cancel).await.ok()?;
+        let read = Command::new("openssl").args(["x509", "-noout", "-subject", "-in", &file]);
+        let guest = self.guest(machine, cancel).await.ok()?;
+        Some(guest.run(&read.as_root().deadline(LOOK), cancel).await.ok()?.text())
+    }
+
+    /// Returns whether a machine's node is known to have the certificate of a manager.
+    pub(crate) async fn has_manager_certificate(
+        &self,
+        machine: &MachineRecord,
+        cancel: &CancellationToken,
+    ) -> bool {
+        let subject = self.node_subject(machine, cancel).await;
+        subject.is_some_and(|subject| subject.contains("swarm-manager"))
+    }
+
+    /// Saves the swarm's directory of a machine beside it, for root only. Returns the archive's path in the machine.
+    pub(crate) async fn save_swarm_state(
+        &self,
+        machine: &MachineRecord,
+        cancel: &CancellationToken,
+    ) -> Result<String, ClusterError> {
+        let root = self.engine(machine, cancel).await?.info(cancel).await?.data_root;
+        let archive = format!("{root}/swarm-replaced.tar.gz");
+        // The engine keeps restarting the node, so tar may see files change, and exits with 1 then.
+        let script = r#"umask 077; tar -C "$1" -czf "$2" swarm || [ $? = 1 ]"#;
+        let save = Command::script("saving the swarm's state", script).args([&root, &archive]);
+        self.guest(machine, cancel).await?.run(&save.as_root(), cancel).await?;
+        Ok(archive)
+    }
 }

@@ -21,10 +21,11 @@ use skep_swarm::{
 };
 use tokio::sync::watch;
 
+use super::broken::BrokenNode;
 use crate::{
     Cluster, ClusterError, ClusterSpec, MachineFailure, MachineRecord,
     state::first_manager::{Decision, Part, Seen, decide},
-    state::part::part,
+    state::part::{is_on_its_way, part},
     state::stale_nodes::{former, leftovers},
     state::{problems::set_clock, survey::ELECTION, swarms::Doubt},
 };
@@ -334,9 +335,10 @@ impl<'a> Membership<'a> {
                 None => Seen::Awaited { existed },
                 Some(Arrival::Resumed) => Seen::Here(Part::Node),
                 Some(Arrival::GaveUp) => Seen::GaveUp { existed },
-                // A worker of a replaced swarm can initialize the new one.
+                // A worker or a broken node of a replaced swarm can initialize the new one.
                 Some(Arrival::Here { local: Some(local), .. })
-                    if machine.role == Some(Role::Worker) && self.is_given_up(machine, local) =>
+                    if machine.role == Some(Role::Worker) && self.is_given_up(machine, local)
+                        || self.is_broken_and_replaced(machine, local) =>
                 {
                     Seen::Here(Part::Outside)
                 }
@@ -467,9 +469,26 @@ impl<'a> Membership<'a> {
         swarm: &Swarm,
         machine: &MachineRecord,
         role: Role,
-        local: Option<LocalState>,
+        mut local: Option<LocalState>,
         entry: &Entry,
     ) -> Result<Joined, ClusterError> {
+        if let Some(own) = local.as_ref().filter(|local| local.is_broken())
+            && let Some(id) = &entry.swarm
+        {
+            let node = BrokenNode {
+                cluster: self.cluster,
+                machine,
+                swarm,
+                local: own,
+                context: self.context,
+            };
+            if node.leave_to_rejoin(id).await? {
+                local = None;
+            } else if self.is_broken_and_replaced(machine, own) {
+                node.leave_replaced_swarm().await?;
+                local = None;
+            }
+        }
         let token = entry.tokens.of(role).clone();
         let mut options = JoinOptions::new(entry.address, token, self.address_of(&machine.name)?);
         let is_member = |id: &NodeId| entry.nodes.iter().any(|node| node.id == *id);
@@ -525,18 +544,26 @@ impl<'a> Membership<'a> {
             && (is_recorded || local.managers.iter().all(|manager| is_ours(&manager.address)))
     }
 
+    fn is_broken_and_replaced(&self, machine: &MachineRecord, local: &LocalState) -> bool {
+        self.spec.replace_swarm && machine.node.is_some() && local.is_broken()
+    }
+
     /// Lets the new swarm's first manager leave the replaced swarm, if it is still a node of it.
     async fn leave_what_is_gone(
         &self,
         machine: &MachineName,
         swarm: &Swarm,
     ) -> Result<(), ClusterError> {
-        if !self.existed.contains(machine) {
-            return Ok(());
-        }
         let record = self.cluster.machine(machine.as_str())?;
-        let local = swarm.local(self.context.cancel).await?;
-        if local.node.is_some() && self.is_given_up(record, &local) {
+        // The state at its arrival counts, because a broken node is pending during each attempt to start.
+        let arrival = self.progress().arrivals.get(machine).cloned();
+        let Some(Arrival::Here { local: Some(local), .. }) = arrival else { return Ok(()) };
+        if self.is_broken_and_replaced(record, &local) {
+            let (cluster, context) = (self.cluster, self.context);
+            BrokenNode { cluster, machine: record, swarm, local: &local, context }
+                .leave_replaced_swarm()
+                .await?;
+        } else if local.node.is_some() && self.is_given_up(record, &local) {
             self.context.events.warn(machine, "leaving a swarm without managers");
             swarm.leave(true, self.context.cancel).await?;
         }
@@ -545,19 +572,5 @@ impl<'a> Membership<'a> {
 
     fn address_of(&self, machine: &MachineName) -> Result<IpAddr, ClusterError> {
         self.cluster.address(self.cluster.machine(machine.as_str())?)
-    }
-}
-
-/// Returns whether an engine is still starting: it looks for its managers, or it is the only manager of its swarm
-/// and does not act as one yet.
-fn is_on_its_way(local: &LocalState) -> bool {
-    let is_own =
-        |address: &str| address.rsplit_once(':').is_some_and(|(host, _)| host == local.address);
-    match local.state {
-        LocalNodeState::Pending => true,
-        LocalNodeState::Active => {
-            !local.is_manager && local.managers.iter().all(|manager| is_own(&manager.address))
-        }
-        LocalNodeState::Inactive | LocalNodeState::Locked | LocalNodeState::Error => false,
     }
 }

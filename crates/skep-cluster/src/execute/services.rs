@@ -39,6 +39,7 @@ pub(super) async fn deploy(
     })
     .await?;
     let warn = |text: String| events.warn("", text);
+    plan.warnings.iter().for_each(|text| warn(text.trim_end().to_owned()));
     let deployed = stacks.apply(&plan, |_| {}, warn, cancel).await?;
     let services: Vec<_> = deployed.into_iter().map(|one| one.id).collect();
     cluster.publish_services(stacks.services(), services.iter(), context).await;

@@ -136,8 +136,7 @@ struct Doing<'a> {
 impl Doing<'_> {
     async fn node(&self, machine: &MachineName, update: NodeUpdate) -> Result<(), ClusterError> {
         let Self { cluster, context, .. } = *self;
-        let (selected, node) =
-            SelectedNodes::of_machine(cluster, machine.as_str(), context).await?;
+        let (selected, _) = SelectedNodes::of_machine(cluster, machine.as_str(), context).await?;
         let changes = selected.update(&update, false, context)?;
         let step = match update.role {
             Some(role) => context.events.step(machine, format!("changing its role to {role}")),
@@ -148,7 +147,6 @@ impl Doing<'_> {
                 change.execute().await?;
             }
             if update.role.is_some() {
-                selected.swarm().until_role_settled(&node, context.cancel).await?;
                 // The next step reads from the record which machines are managers.
                 survey::remember(cluster, context.cancel).await?;
             }

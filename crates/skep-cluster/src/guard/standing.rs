@@ -87,22 +87,48 @@ pub(crate) fn entries(
     entries
 }
 
-/// Returns a swarm's nodes, with managers on machines that are off marked as unreachable. The other
-/// managers only notice that some seconds later.
+/// Returns a swarm's nodes, with managers marked as unreachable whose machines are off, or whose engines no longer run
+/// them. The other managers only notice that some seconds later.
 pub(crate) fn corrected(record: &ClusterRecord, survey: &Survey, place: usize) -> Vec<Node> {
-    let Some(mut nodes) = survey.swarms.get(place).and_then(|swarm| swarm.nodes.clone()) else {
-        return Vec::new();
-    };
-    let off = record.machines.iter().filter(|machine| {
-        matches!(survey.part(&machine.name), Some(Part::Off(_))) && machine.system().has_login()
-    });
-    for machine in off {
-        let gone = entries(record, machine, None, &nodes);
-        for node in nodes.iter_mut().filter(|node| gone.contains(&node.id)) {
-            if let Some(manager) = &mut node.manager {
-                manager.reachability = Reachability::Unreachable;
+    let mut nodes = survey.swarms.get(place).and_then(|one| one.nodes.clone()).unwrap_or_default();
+    for machine in record.machines.iter().filter(|machine| machine.system().has_login()) {
+        let is_gone = match survey.part(&machine.name) {
+            Some(Part::Off(_)) => true,
+            Some(Part::Known(local)) => {
+                local.state == LocalNodeState::Inactive || local.is_broken()
             }
+            Some(Part::Silent(_)) | None => false,
+        };
+        if is_gone {
+            let gone = entries(record, machine, None, &nodes);
+            mark_unreachable(&mut nodes, &gone);
         }
     }
     nodes
+}
+
+/// As [`corrected`], for a change of `targets`. A machine that does not respond to this host may still vote: the quorum
+/// cannot rely on it, but may need it if it is a target.
+pub(super) fn worst_case(
+    record: &ClusterRecord,
+    survey: &Survey,
+    place: usize,
+    targets: &[NodeId],
+) -> Vec<Node> {
+    let mut nodes = corrected(record, survey, place);
+    for machine in &record.machines {
+        if let Some(Part::Silent(_)) = survey.part(&machine.name) {
+            let mut silent = entries(record, machine, None, &nodes);
+            silent.retain(|id| !targets.contains(id));
+            mark_unreachable(&mut nodes, &silent);
+        }
+    }
+    nodes
+}
+
+fn mark_unreachable(nodes: &mut [Node], ids: &[NodeId]) {
+    let nodes = nodes.iter_mut().filter(|node| ids.contains(&node.id));
+    for manager in nodes.filter_map(|node| node.manager.as_mut()) {
+        manager.reachability = Reachability::Unreachable;
+    }
 }

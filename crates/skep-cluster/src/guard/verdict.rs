@@ -1,6 +1,8 @@
 //! Decisions of the guard.
 
-use skep_model::{Advice, Reason};
+use skep_model::{Advice, Events, Reason};
+
+use crate::ClusterError;
 
 /// How machines become unavailable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -44,6 +46,20 @@ impl GuardDecision {
                 fix: if fix == other_fix { fix } else { Advice::All(vec![fix, other_fix]) },
             },
         }
+    }
+
+    /// Returns a refusal as an error. Warns of one that is forced.
+    pub(super) fn enforce(self, force: bool, events: &Events) -> Result<(), ClusterError> {
+        match self {
+            GuardDecision::Fine => {}
+            GuardDecision::Refuse { reason, fix } if !force => {
+                return Err(ClusterError::Guarded { reason, fix });
+            }
+            GuardDecision::Warn(text) | GuardDecision::Refuse { reason: text, .. } => {
+                events.warn("", text);
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn refuse(reason: impl Into<Reason>, fix: impl Into<Advice>) -> Self {

@@ -1,6 +1,6 @@
 //! Errors of loading images onto machines.
 
-use std::{io, path::PathBuf, sync::Arc, time::Duration};
+use std::{fmt, io, path::PathBuf, sync::Arc, time::Duration};
 
 use skep_engine::EngineError;
 use skep_model::MachineName;
@@ -28,6 +28,16 @@ pub enum ImageError {
     Unreadable { path: PathBuf, source: io::Error },
     #[error("{} was truncated while it was read", .path.display())]
     Shortened { path: PathBuf },
+    /// The disk of a machine is too full for some images.
+    #[error(fmt = no_space)]
+    NoSpace {
+        /// Each image with its size in bytes.
+        images: Vec<(String, u64)>,
+        /// In bytes, if the machine has reported it.
+        free: Option<u64>,
+        /// The images that the machine has nevertheless.
+        loaded: Vec<String>,
+    },
     #[error("its engine accepted no data for {} s", .within.as_secs())]
     Stalled { within: Duration },
     #[error("its engine received all data but did not finish within {} s", .within.as_secs())]
@@ -41,6 +51,27 @@ pub enum ImageError {
     Source(Arc<ImageError>),
     #[error("interrupted")]
     Cancelled,
+}
+
+fn no_space(
+    images: &[(String, u64)],
+    free: &Option<u64>,
+    loaded: &[String],
+    f: &mut fmt::Formatter<'_>,
+) -> fmt::Result {
+    // An engine keeps the archive while it unpacks it.
+    let needs = |(image, size): &(String, u64)| {
+        format!("{image} needs {} MB while it is loaded", (2 * size).div_ceil(1_000_000))
+    };
+    write!(
+        f,
+        "no space left on device: {}",
+        images.iter().map(needs).collect::<Vec<_>>().join(", ")
+    )?;
+    if let Some(free) = free {
+        write!(f, "; {} MB are free", free / 1_000_000)?;
+    }
+    if loaded.is_empty() { Ok(()) } else { write!(f, "; it has {}", loaded.join(", ")) }
 }
 
 impl ImageError {

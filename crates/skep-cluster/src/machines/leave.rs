@@ -20,6 +20,7 @@ use skep_swarm::{
 use crate::{
     Cluster, ClusterError, MachineFailure, MachineRecord,
     guard::{Cleared, Standing, corrected, has_quorum, standing},
+    images::copy_for_drain,
     state::stale_nodes,
     store::locks,
 };
@@ -135,6 +136,7 @@ impl Departure<'_> {
         let (mut managers, workers): (Vec<_>, Vec<_>) = leaving.into_iter().partition(is_manager);
         // An unreachable manager only counts against the quorum: once it is removed, others may be allowed to leave.
         managers.sort_by_key(is_heard);
+        copy_for_drain(self.cluster, &self.cleared.nodes(), true, self.context).await?;
         let mut left = Left::default();
         let mut note = |one: &Leaving<'_>, result| match result {
             Ok(true) => {}

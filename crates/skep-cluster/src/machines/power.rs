@@ -6,16 +6,22 @@ use futures_util::future::join_all;
 use skep_context::{Context, pause};
 use skep_guest::{Command, Guest, GuestError, Requirement, wait_until_ready};
 use skep_machine::{MachineError, Provider, System};
-use skep_model::{Events, MachineName, Reason};
+use skep_model::{Events, MachineName, MachineState, Reason, Role};
+use skep_swarm::LocalState;
 use tokio::time::Instant;
 
 use crate::{
     Cluster, ClusterError, MachineRecord,
     certificates::machine as ca_certificates,
-    connect::answers::{Answer, all},
+    connect::{
+        answers::{Answer, all},
+        engines::swarm_part,
+    },
     guard::{Cleared, Loss, guard, one_by_one},
-    images::registry,
+    images::{copy_for_drain, registry},
     machines::incomplete,
+    restarts::Ended,
+    state::status::states,
     store::locks,
 };
 
@@ -83,9 +89,27 @@ pub async fn power(
         // Saved now, because machines that are off cannot be queried.
         cleared.survey.save_in(cluster.home(), &record.name, |_| {})?;
     }
+    if power == Power::Off {
+        copy_for_drain(cluster, &cleared.nodes(), true, context).await?;
+    }
     if !cleared.takes_managers(record) {
         drop(lock.take());
     }
+    // A machine that was stopped a moment ago still has tasks in the swarm's list.
+    let starting = match power {
+        Power::Again => machines.clone(),
+        Power::On => {
+            let is_off = |one: &(MachineRecord, MachineState)| one.1 != MachineState::Running;
+            let (off, on): (Vec<_>, Vec<_>) = states(cluster).await?.into_iter().partition(is_off);
+            let has_manager = on.iter().any(|(one, _)| one.role == Some(Role::Manager));
+            let starts = |machine: &&MachineRecord| {
+                has_manager && off.iter().any(|(one, _)| one == *machine)
+            };
+            machines.iter().copied().filter(starts).collect()
+        }
+        Power::Off | Power::Cut => Vec::new(),
+    };
+    let ended = Ended::find_at_risk(cluster, &starting, context.cancel).await;
     let work = |machine| switch(cluster, machine, power, driver, context);
     let failures = one_by_one(cluster, &cleared.survey, power.loss(), &machines, context, work);
     let failures = failures.await;
@@ -94,6 +118,14 @@ pub async fn power(
         return Err(ClusterError::Cancelled);
     }
     if failures.is_empty() {
+        if matches!(power, Power::On | Power::Again) {
+            check_nodes(cluster, &machines, context).await?;
+        }
+        // A manager that has restarted may need its unlock key first.
+        let locks = |name| cleared.survey.local(name).is_some_and(|local| local.auto_lock);
+        if !cleared.machines.iter().any(locks) {
+            ended.until_running_again(cluster, context).await?;
+        }
         return incomplete::keep(cluster, machines);
     }
     Err(ClusterError::Partly { failures, of: machines.len() })
@@ -148,6 +180,23 @@ pub(crate) async fn switch(
         events.warn(&machine.name, Reason::about(text, &error));
     }
     ca_certificates::catch_up(cluster, machine, &guest, context).await
+}
+
+/// Returns an error with the machines whose nodes cannot start. Managers list them as ready for some seconds.
+pub(crate) async fn check_nodes(
+    cluster: &Cluster,
+    machines: &[&MachineRecord],
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    all_at_once(machines, context, async |machine| {
+        if machine.node.is_none() {
+            return Ok(());
+        }
+        let local = swarm_part(cluster, machine.name.as_str(), context.cancel).await;
+        let Some(local) = local.ok().filter(LocalState::is_broken) else { return Ok(()) };
+        Err(ClusterError::NotManager { machine: machine.name.clone(), local: Box::new(local) })
+    })
+    .await
 }
 
 /// Runs `work` for a machine as a step. Nothing happens to a machine that is only an engine's URL, so no step is shown.

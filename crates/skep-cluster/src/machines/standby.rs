@@ -12,10 +12,11 @@ use skep_swarm::{Expected, LocalNodeState};
 
 use crate::{
     Cluster, ClusterError, ClusterRecord, MachineRecord,
+    guard::survey_after_role_changes,
     machines::{
         clone_secrets::renew_secrets,
         incomplete,
-        power::{Power, all_at_once, at, switch},
+        power::{Power, all_at_once, at, check_nodes, switch},
     },
     state::{status::states, survey::survey},
     store::{locks, marks},
@@ -84,7 +85,8 @@ pub(crate) async fn put_to_rest(
         return Ok(step.end_with(driver.suspend(&ids, context).await)?);
     }
     // Saved now, because machines that are off cannot be queried for their roles.
-    if let Ok(survey) = survey(cluster, context.cancel).await {
+    let names: Vec<_> = record.machines.iter().map(|machine| machine.name.clone()).collect();
+    if let Ok((survey, _)) = survey_after_role_changes(cluster, &names, context.cancel).await {
         survey.save_in(home, &record.name, |_| {})?;
     }
     let all: Vec<_> = record.machines.iter().collect();
@@ -119,6 +121,7 @@ pub async fn wake(cluster: &Cluster, context: Context<'_>) -> Result<bool, Clust
     all_at_once(&saved, context, resume).await?;
     let start = |machine| switch(cluster, machine, Power::On, driver.as_ref(), context);
     all_at_once(&others, context, start).await?;
+    check_nodes(cluster, &others, context).await?;
     if record.machines.iter().any(|machine| machine.role.is_some()) {
         let step = context.events.step("", "waiting for all nodes to be ready");
         step.end_with(members_ready(cluster, context).await)?;

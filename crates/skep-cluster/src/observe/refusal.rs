@@ -110,7 +110,11 @@ pub(crate) async fn lost_swarm(
         return Ok(false);
     }
     match is_lost(cluster, target, survey).await {
-        Err(ClusterError::NoSwarm { .. }) if spec.replace_swarm => Ok(true),
+        Err(ClusterError::NoSwarm { .. } | ClusterError::NotManager { .. })
+            if spec.replace_swarm =>
+        {
+            Ok(true)
+        }
         other => other.map(|()| false),
     }
 }

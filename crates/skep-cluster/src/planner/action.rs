@@ -8,6 +8,7 @@ use super::step::{DELETES_DISK, MOVES_TASKS};
 use crate::{
     Cluster, ClusterError, MachineRecord,
     guard::{Cleared, Loss, guard},
+    images::plan_for_drain,
     machines::{
         power::Power,
         standby::{Rest, can_rest},
@@ -69,7 +70,9 @@ impl ActionPlan {
         let effects = cleared.effects(record, context.cancel).await.unwrap_or_default();
         let is_last = cleared.machines.len() == record.machines.len();
         let step = |name| MachineAction::Remove.step(name, MachineState::Absent, is_last);
-        Self { effects, ..Self::of(&record.name, cleared.machines.iter().filter_map(step)) }
+        let copies = plan_for_drain(cluster, &cleared.nodes(), context).await.unwrap_or_default();
+        let steps = copies.into_iter().chain(cleared.machines.iter().filter_map(step));
+        Self { effects, ..Self::of(&record.name, steps) }
     }
 }
 
@@ -98,19 +101,23 @@ impl MachineAction {
         if self.loss() == Some(Loss::Stop) {
             can_stop(cluster)?;
         }
-        let mut effects = DrainPlan::default();
+        let (mut effects, mut copies) = (DrainPlan::default(), Vec::new());
         if let Some(loss) = self.loss() {
             let mut cleared = guard(cluster, &names, loss, force, context).await?;
             if loss != Loss::Restart {
                 effects =
                     cleared.effects(cluster.record(), context.cancel).await.unwrap_or_default();
             }
+            if matches!(self, Self::Remove | Self::Power(Power::Off)) {
+                copies =
+                    plan_for_drain(cluster, &cleared.nodes(), context).await.unwrap_or_default();
+            }
         }
         let is_last = names.len() == cluster.record().machines.len();
         let step = |(machine, state): (MachineRecord, _)| {
             self.step(&machine.name, state, is_last).filter(|_| names.contains(&machine.name))
         };
-        let steps = states(cluster).await?.into_iter().filter_map(step);
+        let steps = copies.into_iter().chain(states(cluster).await?.into_iter().filter_map(step));
         Ok(ActionPlan { effects, ..ActionPlan::of(&cluster.record().name, steps) })
     }
 

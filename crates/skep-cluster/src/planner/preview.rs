@@ -20,7 +20,8 @@ use crate::{
     drivers,
     guard::keep_registry,
     images,
-    observe::{Observed, observe},
+    observe::{Observed, observe, quorum::without_leader},
+    recovery::unfinished::is_unfinished,
     state::ClusterState,
 };
 
@@ -41,7 +42,7 @@ pub async fn plan(
 ///
 /// # Errors
 /// [`ClusterError::Conflict`] if existing machines cannot be changed as `spec` requires; [`ClusterError::Preflight`] if
-/// its driver cannot create or start them; [`ClusterError::NoSwarm`] if the swarm lost its managers;
+/// its driver cannot create or start them; [`ClusterError::NoSwarm`] if the swarm lost its managers or their quorum;
 /// [`ClusterError::Image`], [`ClusterError::Stack`]; errors of the driver and the engines.
 pub async fn preview(
     home: &Home,
@@ -66,7 +67,15 @@ pub(crate) async fn preview_of(
     let meant = spec.state(target, found);
     let mut steps = steps(found, &meant);
     if let Some(cluster) = cluster {
-        refuse_lost_registry(cluster.record(), &steps)?;
+        let (record, survey) = (cluster.record(), &observed.survey);
+        refuse_lost_registry(record, &steps)?;
+        // Nodes and services cannot be compared without a leader, and no step would bring one back.
+        if let Some(swarm) = without_leader(record, survey)
+            && !steps.iter().any(Step::is_about_machines)
+            && !is_unfinished(home, name)
+        {
+            return Err(ClusterError::no_swarm(name, survey.doubt(swarm)));
+        }
     }
     let lacking = images(home, cluster.as_ref(), spec, &meant, context).await?;
     let mut services = Vec::new();
@@ -84,9 +93,9 @@ pub(crate) async fn preview_of(
                 .iter()
                 .any(|step| matches!(step, Step::Stack { stack: own, .. } if own == stack))
     };
-    let unhealthy = match manager {
-        Some(manager) if !stacks.is_empty() => {
-            unhealthy(home, manager, kept, context.cancel).await?
+    let unhealthy = match (cluster, manager) {
+        (Some(cluster), Some(manager)) if !stacks.is_empty() => {
+            unhealthy(cluster, manager, kept, context.cancel).await?
         }
         _ => Vec::new(),
     };
@@ -161,7 +170,7 @@ async fn images(
 
 /// Returns the unhealthy services of the selected stacks, each with its cause.
 async fn unhealthy(
-    home: &Home,
+    cluster: &Cluster,
     engine: &Engine,
     is_meant: impl Fn(&String) -> bool,
     cancel: &CancellationToken,
@@ -169,9 +178,12 @@ async fn unhealthy(
     let services = Services::new(engine);
     let is_meant =
         |service: &Service| service.spec.labels.get(NAMESPACE_LABEL).is_some_and(&is_meant);
-    let unhealthy = services.unhealthy(is_meant, home.now(), cancel).await?;
+    let unhealthy = services.unhealthy(is_meant, cluster.home().now(), cancel).await?;
     let steps = unhealthy.iter().map(async |one| {
-        let cause = services.cause_of(one, cancel).await?;
+        let mut cause = services.cause_of(one, cancel).await?;
+        if let Some(cause) = &mut cause {
+            cluster.add_details(cause, cancel).await;
+        }
         Ok(UnhealthyService {
             service: one.service.spec.name.clone(),
             trouble: one.trouble.to_string(),

@@ -167,6 +167,21 @@ impl Step {
         }
     }
 
+    /// Returns whether the step needs all machines to be started and joined.
+    pub(crate) fn is_about_machines(&self) -> bool {
+        matches!(
+            self,
+            Self::NewSwarm
+                | Self::Make { .. }
+                | Self::Start { .. }
+                | Self::Revive { .. }
+                | Self::Join { .. }
+                | Self::Publish { .. }
+                | Self::Trust { .. }
+                | Self::Distrust { .. }
+        )
+    }
+
     /// Describes the effect on running tasks; empty if there is none.
     pub fn consequence(&self) -> &'static str {
         match self {

@@ -1,7 +1,7 @@
 //! The membership of a machine in a swarm, from the state that its engine reports.
 
 use skep_model::Role;
-use skep_swarm::{Cause, LocalNodeState, LocalState};
+use skep_swarm::{LocalNodeState, LocalState};
 
 use super::first_manager::{Decision, Part, Seen, decide};
 use crate::{
@@ -24,17 +24,14 @@ pub(crate) fn look_ahead(record: &ClusterRecord, found: &Survey) -> Result<(), C
         };
         (machine.name.clone(), machine.role == Some(Role::Manager), seen)
     });
-    let expired = record.machines.iter().find_map(|machine| match found.part(&machine.name) {
-        Some(Asked::Known(local))
-            if machine.role == Some(Role::Manager)
-                && Cause::of(&local.error) == Some(Cause::CertificatesExpired) =>
-        {
+    let broken = record.machines.iter().find_map(|machine| match found.part(&machine.name) {
+        Some(Asked::Known(local)) if machine.role == Some(Role::Manager) && local.is_broken() => {
             Some((machine.name.clone(), local.clone()))
         }
         _ => None,
     });
-    match (decide(&seen.collect::<Vec<_>>(), false), expired) {
-        // The managers still exist, and need valid certificates instead of a new swarm.
+    match (decide(&seen.collect::<Vec<_>>(), false), broken) {
+        // The managers still exist, and need a repair instead of a new swarm.
         (Decision::Refuse(_), Some((machine, local))) => {
             Err(ClusterError::NotManager { machine, local })
         }
@@ -66,5 +63,19 @@ pub(crate) fn part(local: Option<&LocalState>, role: Option<Role>) -> Part {
             Part::Outside
         }
         (LocalNodeState::Active | LocalNodeState::Pending | LocalNodeState::Error, _) => Part::Node,
+    }
+}
+
+/// Returns whether an engine is still starting: it looks for its managers, or it is the only manager of its swarm
+/// and does not act as one yet.
+pub(crate) fn is_on_its_way(local: &LocalState) -> bool {
+    let is_own =
+        |address: &str| address.rsplit_once(':').is_some_and(|(host, _)| host == local.address);
+    match local.state {
+        LocalNodeState::Pending => true,
+        LocalNodeState::Active => {
+            !local.is_manager && local.managers.iter().all(|manager| is_own(&manager.address))
+        }
+        LocalNodeState::Inactive | LocalNodeState::Locked | LocalNodeState::Error => false,
     }
 }

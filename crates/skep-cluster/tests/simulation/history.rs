@@ -188,6 +188,8 @@ pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<(), String>
     };
     // The next `up` completes an interrupted removal, and may then replace the swarm.
     let mut is_abandoned = false;
+    // The host or a forced command has switched off a node during its demotion.
+    let mut is_harmed = false;
     for event in history {
         player.say(&format!("## {event}"));
         let before = bench.world.managers();
@@ -199,7 +201,11 @@ pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<(), String>
         let after = bench.world.managers();
         let is_lost =
             before.iter().zip(&after).any(|(was, is)| has_quorum(*was) && !has_quorum(*is));
-        if is_lost && !is_abandoned && !event.may_lose_quorum() {
+        if bench.world.swarms.has_interrupted_demotion() && !is_harmed {
+            is_harmed =
+                event.fault.is_some() || event.command != Command::Stop && event.may_lose_quorum();
+        }
+        if is_lost && !is_abandoned && !is_harmed && !event.may_lose_quorum() {
             return Err(format!("{event} has lost the quorum: {before:?}, then {after:?}"));
         }
         let is_complete = matches!(ended, Some(Ok(())));

@@ -228,6 +228,26 @@ fn failed_histories_end_well() {
             Remove { machine: 0, force: false }.with(Fault::Silence(1)),
             Apply { managers: 1, workers: 1 }.with(Kill(32)),
         ],
+        // A node stops right after its demotion.
+        vec![
+            Up { managers: 2, workers: 0 }.into(),
+            Command::Node { machine: 1, change: Change::Demote }.into(),
+            Command::Power { machine: 1, power: Power::Off, force: false }.into(),
+            Command::Power { machine: 1, power: Power::On, force: false }.into(),
+        ],
+        // The same after a demotion with the docker CLI.
+        vec![
+            Up { managers: 2, workers: 0 }.into(),
+            Command::Docker { machine: 1, change: Change::Demote }.into(),
+            Command::Power { machine: 1, power: Power::Again, force: false }.into(),
+        ],
+        // A node stops right after its promotion.
+        vec![
+            Up { managers: 1, workers: 1 }.into(),
+            Command::Docker { machine: 1, change: Change::Promote }.into(),
+            Command::Power { machine: 1, power: Power::Off, force: false }
+                .with(Fault::Delay(1, Duration::from_millis(400))),
+        ],
         // The quorum needs a manager that is off, and that the plan removes.
         vec![
             Up { managers: 3, workers: 1 }.into(),

@@ -1,7 +1,9 @@
-//! Detects IPVS in the host's kernel, which the routing mesh and service VIPs need.
+//! Detects IPVS in the host's kernel, which the routing mesh and service VIPs need, and ESP.
 //!
 //! Without IPVS, a swarm still looks healthy, but published ports and VIPs refuse connections, and
 //! only the engine's log shows why.
+
+use flate2::read::GzDecoder;
 
 use crate::host::HostRoot;
 
@@ -29,6 +31,16 @@ pub(super) fn find_ipvs(host: &HostRoot, release: &str) -> Ipvs {
     } else {
         Ipvs::Absent
     }
+}
+
+/// Returns whether the kernel's configuration shows that it lacks ESP, which encrypted overlay networks need.
+pub(super) fn lacks_esp(host: &HostRoot, release: &str) -> bool {
+    let running = || {
+        let packed = GzDecoder::new(skep_read::open(host.path("/proc/config.gz"))?);
+        skep_read::utf8(skep_read::to_end(packed, skep_read::limit::SYSTEM)?)
+    };
+    let config = running().or_else(|_| host.text(&format!("/boot/config-{release}")));
+    config.is_ok_and(|config| config.contains("# CONFIG_INET_ESP is not set"))
 }
 
 /// Returns whether a list of modules, one path per line, has `ip_vs` itself, not only a scheduler.

@@ -9,6 +9,9 @@ use crate::features::{Features, System};
 /// The name of the check for IPVS.
 pub const IPVS: &str = "IPVS in the kernel";
 
+/// The name of the check for ESP, which only encrypted networks need.
+pub const ESP: &str = "ESP in the kernel";
+
 /// The Unix socket of the host's engine, or the reason why the configured engine cannot be used.
 /// The driver returns that error only when it needs the engine.
 pub type Socket = Result<PathBuf, EndpointError>;

@@ -8,7 +8,7 @@ use skep_engine::EngineInfo;
 use skep_model::{Advice, Check, Setting};
 
 use super::{
-    ContainerDriver, IPVS, engine_host, image, kernel, objects, own, privileges::Privileges,
+    ContainerDriver, ESP, IPVS, engine_host, image, kernel, objects, own, privileges::Privileges,
 };
 use crate::{
     MachineError, Request, host,
@@ -67,6 +67,14 @@ pub(super) async fn look(driver: &ContainerDriver, request: &Request) -> Vec<Che
     checks.extend(user_namespaces(&security.unwrap_or_default()));
     let release = &info.kernel_version;
     checks.push(ipvs(driver.find_ipvs(release).await, release));
+    if kernel::lacks_esp(&driver.host, release) {
+        let found = format!("missing in {release}: encrypted overlay networks carry nothing");
+        checks.push(Check::warn(
+            ESP,
+            found,
+            "omit the option `encrypted`, or use virtual machines",
+        ));
+    }
     let mut needed = request.new_machines as u64 * DISK_PER_MACHINE;
     match (driver.os)() {
         Err(error) => {
@@ -186,8 +194,8 @@ fn ipvs(found: kernel::Ipvs, release: &str) -> Check {
         kernel::Ipvs::Loadable => Check::pass(WHAT, "loaded when needed"),
         kernel::Ipvs::Absent => Check::warn(
             WHAT,
-            format!("kernel {release} has none: published ports and service VIPs do not work"),
-            "publish with mode=host, or use a kernel with ip_vs",
+            format!("missing in {release}: published ports and service VIPs do not work"),
+            "publish with mode=host and use the endpoint mode dnsrr, or use a kernel with ip_vs",
         ),
     }
 }

@@ -51,7 +51,7 @@ impl State {
             "Status": { "State": state, "Addr": node.address },
         });
         if node.is_member {
-            let is_heard = off.is_none_or(|off| off < UNREACHABLE);
+            let is_heard = !node.never_votes && off.is_none_or(|off| off < UNREACHABLE);
             json["ManagerStatus"] = json!({
                 "Leader": self.swarms[place].leader.as_ref() == Some(&node.id),
                 "Reachability": if is_heard { "reachable" } else { "unreachable" },
@@ -70,7 +70,7 @@ impl State {
 
     pub(super) fn update(&mut self, place: usize, id: &str, query: &str, body: &Value) -> Reply {
         let nodes = &self.swarms[place].nodes;
-        let running: Vec<bool> = nodes.iter().map(|node| self.runs(node)).collect();
+        let running: Vec<bool> = nodes.iter().map(|node| self.votes(node)).collect();
         let cluster = &mut self.swarms[place];
         let Some(at) = cluster.nodes.iter().position(|node| node.id == id) else {
             return refuse(404, format!("node {id} not found"));

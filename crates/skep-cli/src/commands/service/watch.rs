@@ -8,7 +8,7 @@ use skep_cluster::{Cluster, ClusterError};
 use skep_model::Events;
 use skep_service::{
     Services,
-    api::{Id, Service},
+    api::{Id, Service, UpdateState},
     cause::Cause,
     converge::{Convergence, Reason, Shortfall},
     health::Trouble,
@@ -111,6 +111,7 @@ pub(in crate::commands) fn together(mut failures: Vec<Failure>) -> Result<(), Fa
 pub(in crate::commands) async fn unconverged(
     context: &Context,
     cluster: &Cluster,
+    updated: &[&str],
     error: ClusterError,
 ) -> Result<Failure, ClusterError> {
     let all = match error {
@@ -121,7 +122,8 @@ pub(in crate::commands) async fn unconverged(
     let services = Services::new(&cluster.manager(&context.cancel).await?.0);
     let failures = all.iter().map(|short| fallen_short(context, &services, short));
     let failures = futures_util::future::join_all(failures).await;
-    together(failures).err().ok_or(ClusterError::SeveralNotConverged(all))
+    let failure = together(failures).err().ok_or(ClusterError::SeveralNotConverged(all))?;
+    Ok(note_updated_services(context, &services, updated, failure).await)
 }
 
 async fn converge(
@@ -145,7 +147,9 @@ async fn converge(
 /// A service that has not converged, as a failure.
 async fn fallen_short(context: &Context, services: &Services, short: &Shortfall) -> Failure {
     let mut failure = Failure::new(Exit::NotConverged, short.to_string());
-    failure.causes.extend(short.cause.as_ref().map(|cause| cause.to_string().into()));
+    if let Some(cause) = &short.cause {
+        failure.causes.push(describe_cause(context, services, cause).await.into());
+    }
     let option = options(context);
     let name = &short.service;
     let lacking = short.cause.as_ref().and_then(Cause::missing_image);
@@ -176,12 +180,65 @@ async fn fallen_short(context: &Context, services: &Services, short: &Shortfall)
             "a network may have no free addresses: `skep network inspect{option} NAME` shows its \
              subnet; the leader's engine log names the network"
         )),
-        Reason::Failing | Reason::Exhausted | Reason::NoNode => failure.with_fix(format!(
+        Reason::Exhausted => failure.with_fix(format!(
+            "correct the cause above, if any; {}",
+            restart_advice(context, name)
+        )),
+        Reason::Failing | Reason::NoNode => failure.with_fix(format!(
             "correct the cause above; `skep service ps{option} {name}` shows the tasks, and `skep \
-             service watch{option} {name}` waits again{}",
-            if short.reason == Reason::Exhausted { "" } else { ": the swarm keeps trying" }
+             service watch{option} {name}` waits again: the swarm keeps trying"
         )),
     }
+}
+
+/// How to start tasks that their restart policy does not replace.
+fn restart_advice(context: &Context, name: &str) -> String {
+    format!("`skep service update{} --force {name}` starts the tasks again", options(context))
+}
+
+/// A task's problem, with the details that its node has. With `--engine`, only the manager can be queried.
+pub(in crate::commands) async fn describe_cause(
+    context: &Context,
+    services: &Services,
+    cause: &Cause,
+) -> String {
+    let mut cause = cause.clone();
+    if context.global.engine.is_some() {
+        cause.add_details(services.engine(), &context.cancel).await;
+    } else if let Ok(cluster) = context.cluster() {
+        cluster.add_details(&mut cause, &context.cancel).await;
+    }
+    cause.to_string()
+}
+
+/// Adds to the failure of a deployment which of its `updated` services keep their new version. Swarm rolls back each
+/// service on its own.
+pub(in crate::commands) async fn note_updated_services(
+    context: &Context,
+    services: &Services,
+    updated: &[&str],
+    mut failure: Failure,
+) -> Failure {
+    if failure.exit != Exit::NotConverged || updated.len() < 2 {
+        return failure;
+    }
+    let is_updated = |service: &Service| {
+        let state = service.update_status.as_ref().map(|update| &update.state);
+        updated.contains(&service.spec.name.as_str())
+            && matches!(state, None | Some(UpdateState::None | UpdateState::Completed))
+    };
+    let all = services.list(&context.cancel).await.unwrap_or_default();
+    let mut kept: Vec<_> = all.into_iter().filter(is_updated).map(|one| one.spec.name).collect();
+    kept.sort();
+    if let Some(first) = kept.first() {
+        let text = format!(
+            "the new version stays deployed for {}; `skep service rollback{} {first}` restores a previous one",
+            kept.join(", "),
+            options(context)
+        );
+        failure.causes.push(text.into());
+    }
+    failure
 }
 
 /// The commands that continue a paused update, or roll it back if that changes the tasks.
@@ -213,6 +270,37 @@ pub(in crate::commands) async fn warn_of_paused(
             let ways = ways_on(context, services, name).await;
             context.events.warn("", format!("service {name}: {trouble}; {ways}"));
         }
+    }
+    Ok(())
+}
+
+/// Warns of services that do not run as they should, each with its cause.
+pub(in crate::commands) async fn warn_of_unhealthy(
+    context: &Context,
+    services: &Services,
+) -> Result<(), Failure> {
+    /// Each cause needs several requests.
+    const WITH_CAUSE: usize = 20;
+    let mut all = services.unhealthy(|_| true, context.now(), &context.cancel).await?;
+    all.retain(|one| one.trouble != Trouble::Updating);
+    all.sort_by(|one, other| one.service.spec.name.cmp(&other.service.spec.name));
+    let texts = all.iter().enumerate().map(async |(place, one)| {
+        let (name, trouble) = (&one.service.spec.name, &one.trouble);
+        let mut text = format!("service {name}: {trouble}");
+        if Trouble::paused(&one.service).is_some() {
+            text = format!("{text}; {}", ways_on(context, services, name).await);
+        }
+        if let Trouble::Ended { .. } = trouble {
+            text = format!("{text}; {}", restart_advice(context, name));
+        } else if place < WITH_CAUSE
+            && let Ok(Some(cause)) = services.cause_of(one, &context.cancel).await
+        {
+            text = format!("{text}\n{}", describe_cause(context, services, &cause).await);
+        }
+        text
+    });
+    for text in futures_util::future::join_all(texts).await {
+        context.events.warn("", text);
     }
     Ok(())
 }

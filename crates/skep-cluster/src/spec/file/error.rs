@@ -27,7 +27,11 @@ impl FileError {
         let before = text.get(..span.start).unwrap_or(text);
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
-        Self::At { line, column, text: message }
+        let text = match text.lines().nth(line - 1).and_then(skep_read::describe_odd_space) {
+            Some(space) => format!("{message}; the line has {space}"),
+            None => message,
+        };
+        Self::At { line, column, text }
     }
 }
 

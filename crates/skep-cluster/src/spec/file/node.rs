@@ -11,6 +11,8 @@ use skep_machine::{DriverKind, subnet::MAX_MACHINES};
 use skep_model::{Bytes, MachineName, Mount, Role, Size};
 
 use super::{Address, Engine, File, FileError, Machine, written};
+use crate::{ClusterRecord, MachineRecord};
+use skep_machine::DriverOptions;
 
 /// The default number of managers.
 pub(crate) const DEFAULT_MANAGERS: usize = 1;
@@ -226,6 +228,24 @@ impl File {
     }
 
     /// Checks that all nodes are different hosts with the driver ssh, and that none is a host with other drivers.
+    /// Returns the nodes for a cluster that may exist. Without `[[node]]`, such a cluster keeps its machines and their
+    /// roles, and `[machine]` applies to them.
+    ///
+    /// # Errors
+    /// As [`File::nodes`].
+    pub fn nodes_for(&self, record: Option<&ClusterRecord>) -> Result<Vec<Node>, FileError> {
+        let entry = |machine: &MachineRecord| {
+            let mut entry = Nodes::new(machine.name.as_str(), machine.role?);
+            if let DriverOptions::Ssh(Some(host)) = &machine.options {
+                entry.host = Some(Address::At(host.clone()));
+            }
+            Some(entry)
+        };
+        let Some(record) = record.filter(|_| self.node.is_empty()) else { return self.nodes() };
+        let node = record.machines.iter().filter_map(entry).collect();
+        Self { node, driver: self.driver.or(Some(record.driver)), ..self.clone() }.nodes()
+    }
+
     fn check_hosts(&self, nodes: &[Node]) -> Result<(), FileError> {
         let is_ssh = self.driver == Some(DriverKind::Ssh);
         for (place, node) in nodes.iter().enumerate() {

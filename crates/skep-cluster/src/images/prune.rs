@@ -1,0 +1,81 @@
+//! Removes unused images. An engine only knows its own containers, but any node may get the tasks of a service.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use skep_engine::{Engine, EngineError};
+use skep_swarm::LocalNodeState;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    Cluster, ClusterError, MachineFailure,
+    connect::answers::{Answer, Scope},
+};
+
+/// Removes images that no container uses and no service names: those without a name, or `all`. Returns the bytes that each
+/// machine has reclaimed.
+///
+/// # Errors
+/// [`ClusterError::NoManager`] if the services of a swarm cannot be listed, before anything is removed;
+/// [`ClusterError::NoMachine`]. The errors of single machines are in their answers.
+pub async fn prune(scope: Scope<'_>, all: bool) -> Result<Vec<Answer<u64>>, ClusterError> {
+    let cancel = scope.context.cancel;
+    let named = list_service_images(scope.cluster, cancel).await?;
+    scope
+        .engines("removing images", async |engine| prune_engine(engine, all, &named, cancel).await)
+        .await
+}
+
+/// Returns the images of all services, and those that their rollbacks need.
+async fn list_service_images(
+    cluster: &Cluster,
+    cancel: &CancellationToken,
+) -> Result<BTreeSet<String>, ClusterError> {
+    let is_outside = |failure: &MachineFailure| match &failure.error {
+        ClusterError::NotManager { local, .. } => local.state == LocalNodeState::Inactive,
+        _ => cluster.machine(failure.machine.as_str()).is_ok_and(|one| one.node.is_none()),
+    };
+    let manager = match cluster.manager(cancel).await {
+        Err(ClusterError::NoManager { tried, .. }) if tried.iter().all(is_outside) => {
+            return Ok(BTreeSet::new());
+        }
+        found => found?.0,
+    };
+    let services: Vec<Value> = manager.get_json("/services", &[], cancel).await?;
+    let specs = services.iter().flat_map(|service| [&service["Spec"], &service["PreviousSpec"]]);
+    let images = specs.filter_map(|spec| spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str());
+    Ok(images.map(str::to_owned).collect())
+}
+
+async fn prune_engine(
+    engine: &Engine,
+    all: bool,
+    named: &BTreeSet<String>,
+    cancel: &CancellationToken,
+) -> Result<u64, EngineError> {
+    let mut kept = BTreeSet::new();
+    for name in named {
+        kept.extend(engine.image(name, cancel).await?.map(|image| image.id));
+    }
+    if kept.is_empty() {
+        return engine.prune_images(all, cancel).await;
+    }
+    let containers: Vec<Value> =
+        engine.get_json("/containers/json", &[("all", "true")], cancel).await?;
+    kept.extend(containers.iter().filter_map(|one| one["ImageID"].as_str().map(str::to_owned)));
+    let before = engine.size_of_images(cancel).await?;
+    // Engines list the newest first, so an image goes before the one it is built on.
+    for image in engine.images(cancel).await? {
+        let has_name = image.repo_tags.iter().any(|name| name != "<none>:<none>");
+        if kept.contains(&image.id) || has_name && !all {
+            continue;
+        }
+        // Forced, because it may have several names.
+        match engine.remove_image(&image.id, true, cancel).await {
+            // Another image is built on it, or a container has just started.
+            Err(error) if error.api().is_some_and(|(status, _)| status == 409) => {}
+            removed => drop(removed?),
+        }
+    }
+    Ok(before.saturating_sub(engine.size_of_images(cancel).await?))
+}
