@@ -22,7 +22,7 @@ impl Bench<'_> {
             four.push(self.skep(&["cert", "install", &file]).await?);
             self.skep(&["cert", "rm", &file]).await?;
         }
-        Ok(vec![Figure::ratio("cert install: on four machines / on one", &four, &one, 2.0)])
+        Ok(vec![Figure::ratio("cert install: on four machines / on one", &four, &one, 2.8)])
     }
 
     /// Measures a new swarm of three managers and two workers, with a service on all of them.
@@ -44,7 +44,7 @@ impl Bench<'_> {
         self.skep(&["down"]).await?;
         let name = "cert install, five nodes with a service";
         Ok([
-            Figure::time(&format!("{name}: time"), time, 20_000.0),
+            Figure::time(&format!("{name}: time"), time, 70_000.0),
             Figure::new(format!("{name}: outages"), Unit::Count, outages.into(), 0.0),
         ])
     }

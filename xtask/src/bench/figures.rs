@@ -1,4 +1,4 @@
-//! Measurements and their targets.
+//! Measurements and their limits.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ impl Unit {
     }
 }
 
-/// A measurement and its target.
+/// A measurement and its limit.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(super) struct Figure {
     name: String,
@@ -59,7 +59,7 @@ impl Figure {
         Self::new(name.into(), Unit::Ratio, seconds(ours) / seconds(theirs), limit)
     }
 
-    /// Whether the target was met. Missing measurements count as missed.
+    /// Whether the figure is within its limit. A missing measurement is not.
     pub(super) fn kept(&self) -> bool {
         self.measured <= self.limit
     }

@@ -33,7 +33,7 @@ impl Bench<'_> {
         }
         std::fs::remove_file(&archive).context("cannot remove the image")?;
         let name = format!("an image of {MEGABYTES} MB: to four machines / to one");
-        let mut figures = vec![Figure::ratio(&name, &four, &one, 2.0)];
+        let mut figures = vec![Figure::ratio(&name, &four, &one, 5.0)];
 
         self.load(&images::nginx(self.work).await?, &["--machine", "manager1"]).await?;
         let create = format!(

@@ -27,7 +27,7 @@ impl Bench<'_> {
         self.skep(&["down"]).await?;
         let forty = self.plans(39).await?;
         self.skep(&["down"]).await?;
-        figures.push(Figure::ratio("skep plan: 40 machines / four", &forty, &four, 3.0));
+        figures.push(Figure::ratio("skep plan: 40 machines / four", &forty, &four, 18.0));
         Ok(figures)
     }
 

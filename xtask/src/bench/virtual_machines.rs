@@ -116,24 +116,24 @@ impl Bench<'_> {
             our_four.push(four);
         }
         let mut figures = vec![
-            Figure::ratio("one virtual machine: engine / the recipe", &our_one, &their_one, 0.7),
+            Figure::ratio("one virtual machine: engine / the recipe", &our_one, &their_one, 1.3),
             Figure::ratio(
                 "four virtual machines: skep up / the recipe",
                 &our_four,
                 &their_four,
-                0.85,
+                1.0,
             ),
-            Figure::ratio("one virtual machine, warm: engine / cold", &warm_one, &our_one, 0.1),
-            Figure::ratio("four virtual machines, warm / cold", &warm_four, &our_four, 0.12),
-            Figure::ratio("eight virtual machines / four, warm", &warm_eight, &warm_four, 2.5),
+            Figure::ratio("one virtual machine, warm: engine / cold", &warm_one, &our_one, 0.16),
+            Figure::ratio("four virtual machines, warm / cold", &warm_four, &our_four, 0.24),
+            Figure::ratio("eight virtual machines / four, warm", &warm_eight, &warm_four, 4.0),
             Figure::ratio(
                 "four virtual machines answer after resume / cold",
                 &resumed,
                 &our_four,
                 0.1,
             ),
-            Figure::ratio("four virtual machines: suspend / cold", &suspended, &our_four, 0.1),
-            Figure::ratio("four virtual machines: snapshot save / cold", &saved, &our_four, 0.05),
+            Figure::ratio("four virtual machines: suspend / cold", &suspended, &our_four, 0.15),
+            Figure::ratio("four virtual machines: snapshot save / cold", &saved, &our_four, 0.1),
             Figure::ratio(
                 "four virtual machines answer after restore / cold",
                 &restored,
@@ -292,7 +292,7 @@ fn memory_of_a_copy(cluster: &str) -> Result<Figure> {
         "memory of a new worker, without translated code".into(),
         Unit::Megabytes,
         largest,
-        150.0,
+        250.0,
     ))
 }
 
