@@ -44,7 +44,11 @@ fn follow(driver: &str, words: &str, text: &str) {
     let (last, keep) = (told("SKEP_CHAPTER"), told("SKEP_KEEP").is_some());
     let has_mesh = driver == "qemu" || Path::new("/proc/net/ip_vs").exists();
     let (mut hub, mut report, mut wrong) = (None, Vec::new(), String::new());
-    let all = chapters(text);
+    let mut all = chapters(text);
+    // Behind the proxy, a reader needs this chapter before the first service.
+    if let Some(place) = all.iter().position(|chapter| chapter.title.starts_with("Trust a proxy")) {
+        all[1..=place].rotate_right(1);
+    }
     for (place, chapter) in all.iter().enumerate() {
         if place + 1 == all.len() {
             // The registry uses the cluster's network, which the next step removes.
