@@ -482,10 +482,10 @@ impl<'a> Membership<'a> {
                 local: own,
                 context: self.context,
             };
-            if node.leave_to_rejoin(id).await? {
+            if Box::pin(node.leave_to_rejoin(id)).await? {
                 local = None;
             } else if self.is_broken_and_replaced(machine, own) {
-                node.leave_replaced_swarm().await?;
+                Box::pin(node.leave_replaced_swarm()).await?;
                 local = None;
             }
         }
@@ -560,9 +560,8 @@ impl<'a> Membership<'a> {
         let Some(Arrival::Here { local: Some(local), .. }) = arrival else { return Ok(()) };
         if self.is_broken_and_replaced(record, &local) {
             let (cluster, context) = (self.cluster, self.context);
-            BrokenNode { cluster, machine: record, swarm, local: &local, context }
-                .leave_replaced_swarm()
-                .await?;
+            let node = BrokenNode { cluster, machine: record, swarm, local: &local, context };
+            Box::pin(node.leave_replaced_swarm()).await?;
         } else if local.node.is_some() && self.is_given_up(record, &local) {
             self.context.events.warn(machine, "leaving a swarm without managers");
             swarm.leave(true, self.context.cancel).await?;
