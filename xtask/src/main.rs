@@ -54,7 +54,7 @@ enum Task {
     Test(stages::Options),
     /// Run only the tests on real machines
     E2e(e2e::Options),
-    /// Measure skep against a hand-written script and its performance targets
+    /// Measure skep against hand-written scripts and its limits
     Bench(bench::Options),
     /// Compare the service commands of docker and skep
     Differences,

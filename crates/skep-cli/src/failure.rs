@@ -354,7 +354,10 @@ fn no_manager_fix(tried: &[MachineFailure], option: &str) -> String {
         );
     }
     // The fix depends on whether the managers are off, slow or lost.
-    format!("`skep status{option}` shows the state of each machine and how to repair it")
+    format!(
+        "if the cluster is stopped, run `skep start{option}`; `skep status{option}` shows the state of each machine \
+         and how to repair it"
+    )
 }
 
 impl From<StoreError> for Failure {
@@ -382,6 +385,9 @@ impl From<ServiceError> for Failure {
                 let said = source.api().map(|(_, said)| said).unwrap_or_default();
                 let message = format!("{error}: {said}").into();
                 Failure { message, causes: Vec::new(), ..Failure::of(Exit::Failed, &error) }
+            }
+            ServiceError::NoLog { .. } => {
+                Failure::of(Exit::Failed, &error).with_fix("`skep service ls` lists the services")
             }
             ServiceError::PortInUse { service, .. } => {
                 Failure::of(Exit::Usage, &error).with_fix(format!(

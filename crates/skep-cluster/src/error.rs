@@ -315,7 +315,7 @@ fn lines_text(lines: &[String]) -> String {
 
 fn preflight(driver: &str, checks: &[Check], f: &mut Formatter<'_>) -> fmt::Result {
     let failed = checks.iter().filter(|check| check.verdict == Verdict::Fail);
-    let text = format_args!("driver {driver} is not ready on this host; nothing was changed");
+    let text = format_args!("checks of driver {driver} failed; nothing was changed");
     with_reasons(f, text, failed.map(|check| check.reason().text))
 }
 

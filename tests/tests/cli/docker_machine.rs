@@ -135,7 +135,7 @@ fn the_machine_called_default_is_meant_if_none_is_named() {
     assert_eq!(docker_machine(&lab, &["status"]).succeeds().stdout, "Running\n");
     assert_eq!(lab.bare(["machine", "url"]).succeeds().stdout, "tcp://127.0.0.1:1\n");
     let lab = with_engines(&[]);
-    lab.bare(["machine", "url"]).exits(2).says("there is no machine `default`");
+    lab.bare(["machine", "url"]).exits(2).says("missing machine name");
 }
 
 #[test]

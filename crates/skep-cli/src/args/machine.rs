@@ -64,7 +64,7 @@ pub enum Machine {
     },
     /// Print docker's connection options for a machine
     Config {
-        /// Machine [default: default]
+        /// Machine [default: the one named "default"]
         machine: Vec<String>,
         /// Rejected: Docker Swarm is part of the engine
         #[arg(long, hide = true)]
@@ -76,7 +76,7 @@ pub enum Machine {
     Env(EnvArgs),
     /// Print details of machines as JSON
     Inspect {
-        /// Machines [default: default]
+        /// Machines [default: the one named "default"]
         machines: Vec<String>,
         /// Go template, such as '{{.Driver.IPAddress}}'
         #[arg(long, short, value_name = "TEMPLATE")]
@@ -84,7 +84,7 @@ pub enum Machine {
     },
     /// Print the addresses of machines
     Ip {
-        /// Machines [default: default]
+        /// Machines [default: the one named "default"]
         machines: Vec<String>,
     },
     /// Power off machines without shutting them down
@@ -105,7 +105,7 @@ pub enum Machine {
     Provision(Take),
     /// Renew the engines' TLS certificates
     RegenerateCerts {
-        /// Machines [default: default]
+        /// Machines [default: the one named "default"]
         machines: Vec<String>,
         /// Skip confirmation, and allow losing the swarm's quorum
         #[arg(long, short)]
@@ -145,7 +145,7 @@ pub enum Machine {
     Start(Switch),
     /// Print a machine's state
     Status {
-        /// Machine [default: default]
+        /// Machine [default: the one named "default"]
         machine: Vec<String>,
     },
     /// Shut down machines
@@ -154,7 +154,7 @@ pub enum Machine {
     Upgrade(Take),
     /// Print the URL of a machine's engine
     Url {
-        /// Machine [default: default]
+        /// Machine [default: the one named "default"]
         machine: Vec<String>,
     },
     /// Print the version of skep or of a machine's engine
@@ -213,7 +213,7 @@ pub struct Scp {
 /// Machines to start or stop.
 #[derive(Debug, Args)]
 pub struct Switch {
-    /// Machines [default: default]
+    /// Machines [default: the one named "default"]
     pub machines: Vec<String>,
     /// Timeout for each machine
     #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME")]

@@ -51,8 +51,10 @@ pub enum Node {
         dry: DryRun,
     },
     /// Move tasks to other nodes and accept no new ones
+    #[command(mut_arg("force", |force| force.help("Drain even if images cannot be copied to other nodes")))]
     Drain(DrainArgs),
     /// Accept tasks again
+    #[command(mut_arg("force", |force| force.hide(true)))]
     Activate(Nodes),
     /// Promote workers to managers
     Promote(Nodes),
@@ -60,6 +62,7 @@ pub enum Node {
     Demote(Nodes),
     /// Remove nodes from the swarm
     #[command(visible_alias = "remove")]
+    #[command(mut_arg("force", |force| force.help("Allow removing a running node")))]
     Rm(Nodes),
 }
 
@@ -79,7 +82,7 @@ pub struct Nodes {
     /// Node names, IDs or self
     #[arg(required = true)]
     pub nodes: Vec<String>,
-    /// Allow losing the quorum, or removing a running node
+    /// Allow losing the swarm's quorum
     #[arg(long, short)]
     pub force: bool,
     #[command(flatten)]

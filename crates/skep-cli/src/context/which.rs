@@ -68,7 +68,7 @@ impl Context {
             ))
             .with_fix(format!("select one with --name {name} or --name {here}")));
         }
-        self.show(format!("cluster {name} is selected by SKEP_CLUSTER"));
+        self.show(format!("cluster {name} is selected by SKEP_CLUSTER; --name overrides it"));
         Ok(())
     }
 
@@ -84,7 +84,7 @@ impl Context {
             ))
             .with_fix(format!("select one with --engine {engine} or --name {here}")));
         }
-        self.show(format!("engine {engine} is selected by SKEP_ENGINE"));
+        self.show(format!("engine {engine} is selected by SKEP_ENGINE; --engine overrides it"));
         Ok(())
     }
 

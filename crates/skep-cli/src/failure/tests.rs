@@ -68,7 +68,7 @@ fn a_refused_preflight_names_each_fix() {
     let failure = Failure::from(error);
     assert_eq!(failure.exit, Exit::Preflight);
     insta::assert_snapshot!(failure.render(Persona::Skep, false), @r"
-    error: driver container is not ready on this host; nothing was changed
+    error: checks of driver container failed; nothing was changed
       because: Docker Engine: connection refused
           fix: start it
     ");

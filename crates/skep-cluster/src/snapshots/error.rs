@@ -14,7 +14,7 @@ pub const BEFORE: &str = "before-restore";
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
-    #[error("snapshots need the qemu driver, not {driver}")]
+    #[error("snapshots and clones need the qemu driver, not {driver}")]
     Driver { driver: String },
     #[error("cluster {cluster} has no snapshot {name}{}", there_are(.known))]
     Missing { cluster: ClusterName, name: String, known: Vec<String> },

@@ -54,7 +54,7 @@ pub async fn count(
         let mut all = Tally::default();
         workers.into_iter().for_each(|tally| all.merge(tally));
         match all.answered {
-            0 => step.failed("no answer"),
+            0 => step.failed("all requests failed"),
             _ => step.done(),
         }
         all

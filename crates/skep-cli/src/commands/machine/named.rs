@@ -26,8 +26,9 @@ pub(crate) fn named(context: &Context, machines: &[String]) -> Result<Vec<String
     let text = "Error: No machine name(s) specified and no \"default\" machine exists";
     Err(match context.persona {
         Persona::DockerMachine => Failure::failed(text),
-        Persona::Skep => Failure::usage("missing machine name, and there is no machine `default`")
-            .with_fix("`skep machine ls` lists the machines"),
+        Persona::Skep => {
+            Failure::usage("missing machine name").with_fix("`skep machine ls` lists the machines")
+        }
     })
 }
 
