@@ -60,6 +60,7 @@ use crate::{
     GuestSystems, Inventory, MachineError, MachineId, MachinePlan, Request, Work,
     host::HostRoot,
     roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
+    shutdown::SHUTDOWN_TIMEOUT,
 };
 
 /// Timeout for a connection to the host's engine.
@@ -68,9 +69,6 @@ const GREETING: Duration = Duration::from_secs(10);
 const REQUEST: Duration = Duration::from_secs(60);
 /// Interval between checks whether the engine has finished the request of an interrupted command.
 const POLL: Duration = Duration::from_millis(50);
-/// Time for the guest to shut down before it is killed. Its engine gives each container ten
-/// seconds, and stops dependent containers in sequence.
-const GRACE_SECONDS: i32 = 30;
 
 /// The `container` driver.
 pub struct ContainerDriver {
@@ -391,7 +389,8 @@ impl PowerControl for ContainerDriver {
         cancellable(context.cancel, async {
             let container = self.must_find(id, "stop").await?;
             let docker = self.docker(id, "stop").await?;
-            let options = StopContainerOptions { t: Some(GRACE_SECONDS), ..Default::default() };
+            let seconds = SHUTDOWN_TIMEOUT.as_secs().try_into().ok();
+            let options = StopContainerOptions { t: seconds, ..Default::default() };
             let stopped = docker.stop_container(&container, Some(options)).await;
             stopped.map_err(|error| refused(id, "stop", api("stop")(error)))
         })

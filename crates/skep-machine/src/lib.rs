@@ -99,6 +99,7 @@ mod ready;
 mod record;
 pub mod roles;
 mod shelf;
+mod shutdown;
 #[cfg(feature = "ssh")]
 pub mod ssh;
 #[cfg(not(feature = "ssh"))]

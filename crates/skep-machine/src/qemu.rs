@@ -25,6 +25,7 @@ mod devices;
 mod failure;
 #[cfg(test)]
 mod fake;
+mod kvmclock;
 mod life;
 mod making;
 mod monitor;
@@ -424,7 +425,7 @@ impl PowerControl for QemuDriver {
     }
 
     async fn stop(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
-        cancellable(context.cancel, self.power_off(&self.place(id))).await
+        cancellable(context.cancel, self.power_off(&self.place(id), context)).await
     }
 
     async fn kill(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {

@@ -87,8 +87,9 @@ pub trait PowerControl: Send + Sync {
     /// Starts a machine, reconnected to its cluster's network if necessary. Does not wait for its guest.
     async fn start(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError>;
 
-    /// Shuts the guest down, and powers the machine off if that takes longer than half a minute. A
-    /// suspended machine remains suspended.
+    /// Shuts the guest down, and powers the machine off if that takes longer than 75 s. A virtual
+    /// machine gets the context's time limit, if that is longer and finite. A suspended machine
+    /// remains suspended.
     async fn stop(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError>;
 
     /// Powers a machine off immediately. A suspended machine loses its saved memory.

@@ -239,7 +239,7 @@ impl PowerControl for VirtualBoxDriver {
     }
 
     async fn stop(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
-        cancellable(context.cancel, Box::pin(self.power_off(&self.place(id), context.cancel))).await
+        cancellable(context.cancel, Box::pin(self.power_off(&self.place(id), context))).await
     }
 
     async fn kill(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {

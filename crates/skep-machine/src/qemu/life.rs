@@ -2,6 +2,7 @@
 
 use std::{io, path::PathBuf, time::Duration};
 
+use skep_context::Context;
 use skep_model::{MachineState, Port, Protocol};
 
 use super::{
@@ -13,10 +14,11 @@ use super::{
     record::{Machine, PID},
     saved::Saved,
 };
-use crate::{MachineError, MachineId, console, host::HostRoot, record::Wanted, shelf::Files};
+use crate::{
+    MachineError, MachineId, console, host::HostRoot, record::Wanted, shelf::Files,
+    shutdown::await_shutdown,
+};
 
-/// How long the guest has to power off before QEMU is ended.
-const GRACE: Duration = Duration::from_secs(30);
 /// How often the power button is pressed: a booting guest ignores it.
 const PRESS: Duration = Duration::from_secs(1);
 const END: Duration = Duration::from_secs(5);
@@ -138,7 +140,11 @@ pub(super) fn held(status: RunState) -> Option<String> {
 
 impl QemuDriver {
     /// Asks the guest to power off, and ends QEMU if it does not.
-    pub(super) async fn power_off(&self, place: &Place) -> Result<(), MachineError> {
+    pub(super) async fn power_off(
+        &self,
+        place: &Place,
+        context: Context<'_>,
+    ) -> Result<(), MachineError> {
         let mut record = place.record()?;
         let process = place.process("stop")?;
         if process.is_none() && place.saved().is_some() {
@@ -148,10 +154,10 @@ impl QemuDriver {
         place.note(&mut record, Wanted::Off)?;
         let Some(process) = process else { return Ok(()) };
         let has_booted = process.has_booted(&self.host).unwrap_or(false);
-        let gone = tokio::time::timeout(GRACE, ask_until_gone(place, &process, has_booted)).await;
-        match gone {
-            Ok(true) => Ok(()),
-            Ok(false) | Err(_) => end(place, &process, "stop").await,
+        let shutdown = ask_until_gone(place, &process, has_booted);
+        match await_shutdown(&place.id.machine, context, shutdown).await {
+            Some(true) => Ok(()),
+            Some(false) | None => end(place, &process, "stop").await,
         }
     }
 

@@ -9,6 +9,7 @@ use super::{
     QemuDriver,
     arguments::{Begin, Launch},
     devices::Devices,
+    kvmclock::copy_clock,
     monitor::{self, Memory},
     saved::{MEMORY, STATE, Saved},
     template::TemplateError,
@@ -45,6 +46,7 @@ impl QemuDriver {
             Ok(monitor::quit(&launch.monitor).await?)
         };
         self.attached(binary, &launch, cancel, share).await?;
+        copy_clock(&saved.state, &state)?;
         devices.append_to(&state)?;
         for (part, name) in [(&memory, MEMORY), (&state, STATE)] {
             skep_read::open(part)?.sync_all()?;

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::try_join_all;
+use skep_context::Context;
 use skep_model::{ClusterName, MachineName, MachineState};
 use tokio_util::sync::CancellationToken;
 
@@ -17,11 +18,10 @@ use crate::{
     Built, Inventory, MachineError, MachineId, console,
     record::Wanted,
     shelf::Files,
+    shutdown::await_shutdown,
     vbox_error::{Cause, VBoxError},
 };
 
-/// Time for the guest to shut down before it is powered off.
-const GRACE: Duration = Duration::from_secs(30);
 /// Interval between presses of the power button, which a guest ignores while it boots.
 const PRESS: Duration = Duration::from_secs(5);
 /// Interval between checks of a machine's state.
@@ -214,8 +214,9 @@ impl VirtualBoxDriver {
     pub(super) async fn power_off(
         &self,
         place: &Place,
-        cancel: &CancellationToken,
+        context: Context<'_>,
     ) -> Result<(), MachineError> {
+        let cancel = context.cancel;
         let mut record = place.record()?;
         let vm = self.settled(place, &record, "stop", cancel).await?;
         place.note(&mut record, Wanted::Off)?;
@@ -231,9 +232,9 @@ impl VirtualBoxDriver {
             Power::Running | Power::Changing => {}
         }
         let asked = self.ask_until_off(place, &record, cancel);
-        match tokio::time::timeout(GRACE, asked).await {
-            Ok(done) => done,
-            Err(_) => self.end(place, &record.uuid, "stop", cancel).await,
+        match await_shutdown(&place.id.machine, context, asked).await {
+            Some(done) => done,
+            None => self.end(place, &record.uuid, "stop", cancel).await,
         }
     }
 
