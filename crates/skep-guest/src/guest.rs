@@ -74,7 +74,7 @@ impl Guest {
     }
 
     /// Waits until a login succeeds, at most until the context's deadline. Retries a closed port
-    /// every 20 ms.
+    /// every 20 ms at first, and less often later.
     ///
     /// The wait is reported as a step, with the obstacle as its progress.
     ///
@@ -117,13 +117,15 @@ impl Guest {
         let mut rejected = 0;
         let mut speechless = 0;
         loop {
-            let left = deadline.saturating_sub(begin.elapsed());
+            // The longer a machine takes, the slower it is: limits and intervals grow with the wait.
+            let waited = begin.elapsed();
+            let left = deadline.saturating_sub(waited);
             // An open but silent port may be a forwarder for a booting machine, or a slow sshd:
             // wait longer each time, because every abandoned attempt slows it further.
-            let patience = Duration::from_secs(1 << speechless.min(2)).min(left);
+            let patience = Duration::from_secs(1 << speechless.min(2)).max(waited / 10).min(left);
             let attempt = async {
                 probe_way(access, patience).await.map_err(Attempt::Obstacle)?;
-                Ok(master::start(access, silent, left.min(LOGIN), cancel).await?)
+                Ok(master::start(access, silent, LOGIN.max(waited).min(left), cancel).await?)
             };
             let attempt = cancel.run_until_cancelled(attempt).await;
             let obstacle = match attempt.ok_or_else(cancelled)? {
@@ -141,7 +143,7 @@ impl Guest {
             }
             let time = match obstacle {
                 Obstacle::KeyRejected | Obstacle::Ssh(_) | Obstacle::NotSsh(_) => REFUSED,
-                _ => POLL,
+                _ => POLL.max(waited / 200),
             };
             last = Some(obstacle);
             pause(cancel, time.min(deadline.saturating_sub(begin.elapsed()))).await;

@@ -23,7 +23,7 @@ use std::{
 use openssh_mux_client::Connection;
 use rustix::process::{Pid, Signal, kill_process};
 use skep_context::{Polled, after, poll_until, when};
-use skep_process::Program;
+use skep_process::{ProcessError, Program};
 use tokio::{
     net::UnixStream,
     time::{Instant, timeout},
@@ -69,20 +69,17 @@ pub(crate) async fn start(
     }
     remove_sockets(access)?;
     let left = deadline.saturating_sub(begin.elapsed()).max(Duration::from_millis(100));
-    let run = Program::new("ssh").args(args).deadline(left).run_any(cancel).await;
-    let (status, output) = run.map_err(|source| match source {
-        skep_process::ProcessError::Cancelled { .. } => cancelled(access),
-        source => GuestError::Ssh { machine: access.machine.clone(), source },
-    })?;
-    if status.success() {
-        return Ok(());
-    }
-    Err(GuestError::Unreachable {
-        machine: access.machine.clone(),
-        address: access.address(),
-        obstacle: Obstacle::from_ssh(&String::from_utf8_lossy(&output.stderr)),
-        waited: None,
-    })
+    let machine = access.machine.clone();
+    let obstacle = match Program::new("ssh").args(args).deadline(left).run_any(cancel).await {
+        Ok((status, _)) if status.success() => return Ok(()),
+        Ok((_, output)) => Obstacle::from_ssh(&String::from_utf8_lossy(&output.stderr)),
+        Err(ProcessError::Deadline { .. }) => {
+            Obstacle::Ssh(format!("the login did not finish within {:.0} s", left.as_secs_f32()))
+        }
+        Err(ProcessError::Cancelled { .. }) => return Err(cancelled(access)),
+        Err(source) => return Err(GuestError::Ssh { machine, source }),
+    };
+    Err(GuestError::Unreachable { machine, address: access.address(), obstacle, waited: None })
 }
 
 /// Stops the master, if there is one, and removes both sockets.

@@ -7,7 +7,7 @@ use skep_guest::{Command, Guest, GuestError, KeyPair, Obstacle, known_hosts_line
 use skep_process::Program;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{UnixListener, UnixStream},
+    net::{TcpListener, UnixListener, UnixStream},
 };
 
 use crate::sshd::{SOON, Sshd, write};
@@ -84,6 +84,25 @@ async fn a_wait_says_at_its_deadline_what_stood_in_the_way() {
     assert!(text.contains("worker1") && text.contains("TCP refused after 0.1"), "{text}");
     let error = Guest::connect(&sshd.access, &sshd.cancel).await;
     assert_eq!(obstacle(error), Obstacle::Refused);
+}
+
+#[tokio::test]
+async fn a_slow_login_is_an_obstacle() {
+    let sshd = Sshd::prepared().await;
+    let server = TcpListener::bind(sshd.access.address()).await.unwrap();
+    let greet = async {
+        let mut silent = Vec::new();
+        while let Ok((mut client, _)) = server.accept().await {
+            client.write_all(b"SSH-2.0-slow\r\n").await.unwrap();
+            silent.push(client);
+        }
+    };
+    let waited = tokio::select! {
+        waited = sshd.wait(Duration::from_secs(2)) => waited,
+        () = greet => panic!("the server has ended"),
+    };
+    let obstacle = obstacle(waited).to_string();
+    assert!(obstacle.contains("the login did not finish within"), "{obstacle}");
 }
 
 #[tokio::test]

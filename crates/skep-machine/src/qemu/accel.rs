@@ -112,10 +112,11 @@ impl Host<'_> {
     fn key(&self) -> String {
         let boot = self.root.text("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let kvm = self.root.path(KVM);
+        // Not its time, which udev changes whenever a virtual machine starts or ends.
         let device = fs_err::metadata(&kvm).map_or(0, |meta| meta.rdev());
         let parts = [
             format!("{} {} {}", self.binary.display(), self.version, stamp(self.binary)),
-            format!("{device} {} {}", stamp(&kvm), is_open(&kvm)),
+            format!("{device} {}", is_open(&kvm)),
             boot.trim().to_owned(),
         ];
         parts.join("; ")
@@ -283,8 +284,11 @@ mod tests {
         let host = Host { root, record: record.clone(), binary: &binary, version: "10.0.2" };
         let [one, other] = ["1", "2"].map(|digest| guest_system(home.path(), digest));
         assert_eq!(host.known(&one), None);
+        fs_err::create_dir(root.path("/dev")).unwrap();
+        let device = fs_err::File::create(root.path(KVM)).unwrap();
         host.remember(&one, &Native::Works).unwrap();
         host.remember(&other, &fails()).unwrap();
+        device.file().set_modified(std::time::UNIX_EPOCH).unwrap();
         // Each guest system has its own result.
         assert_eq!(host.known(&one), Some(Native::Works));
         assert_eq!(host.known(&other), Some(fails()));

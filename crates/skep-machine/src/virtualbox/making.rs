@@ -95,8 +95,13 @@ impl VirtualBoxDriver {
         let drives = [Some(("dvddrive", iso)), Some(("hdd", disk)), config.map(|it| ("hdd", it))];
         let mut calls = vec![
             settings.modify(),
-            Call::new(["storagectl", &uuid, "--name", CONTROLLER, "--add", "sata"])
-                .words(["--hostiocache", "on"]),
+            // The default is 30 ports, and the guest waits for each empty one when it boots.
+            Call::new(["storagectl", &uuid, "--name", CONTROLLER, "--add", "sata"]).words([
+                "--hostiocache",
+                "on",
+                "--portcount",
+                &drives.len().to_string(),
+            ]),
         ];
         for (port, (kind, medium)) in drives.into_iter().flatten().enumerate() {
             let call = Call::new(["storageattach", &uuid, "--storagectl", CONTROLLER])
