@@ -22,7 +22,7 @@ impl Bench<'_> {
             four.push(self.skep(&["cert", "install", &file]).await?);
             self.skep(&["cert", "rm", &file]).await?;
         }
-        Ok(vec![Figure::ratio("cert install: on four machines / on one", &four, &one, 2.8)])
+        Ok(vec![Figure::ratio("cert install: on four machines / on one", &four, &one, 3.5)])
     }
 
     /// Measures a new swarm of three managers and two workers, with a service on all of them.

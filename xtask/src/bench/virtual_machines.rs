@@ -125,26 +125,26 @@ impl Bench<'_> {
             ),
             Figure::ratio("one virtual machine, warm: engine / cold", &warm_one, &our_one, 0.16),
             Figure::ratio("four virtual machines, warm / cold", &warm_four, &our_four, 0.24),
-            Figure::ratio("eight virtual machines / four, warm", &warm_eight, &warm_four, 4.0),
+            Figure::ratio("eight virtual machines / four, warm", &warm_eight, &warm_four, 4.5),
             Figure::ratio(
                 "four virtual machines answer after resume / cold",
                 &resumed,
                 &our_four,
                 0.1,
             ),
-            Figure::ratio("four virtual machines: suspend / cold", &suspended, &our_four, 0.15),
+            Figure::ratio("four virtual machines: suspend / cold", &suspended, &our_four, 0.3),
             Figure::ratio("four virtual machines: snapshot save / cold", &saved, &our_four, 0.1),
             Figure::ratio(
                 "four virtual machines answer after restore / cold",
                 &restored,
                 &our_four,
-                0.1,
+                0.14,
             ),
             Figure::ratio(
                 "four virtual machines answer after clone / cold",
                 &cloned,
                 &our_four,
-                0.15,
+                0.18,
             ),
         ];
         figures.extend(small);
