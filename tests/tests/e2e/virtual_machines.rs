@@ -197,7 +197,12 @@ pub(crate) fn power_that_fails_on_the_way_up() {
         // Machines with a saved memory state start so fast that one may not have begun when
         // another one is ready.
         let up = "up --driver qemu --cold --workers 1";
-        let watched = watch::watch(&lab, up, step, |_| pull_plugs(&lab, ""));
+        let watched = watch::watch(&lab, up, step, |_| {
+            // The first machine may reach the step before the other one has started.
+            let runs = |machine: &&str| !qemu_processes(&lab, machine).is_empty();
+            until("both machines", || ["manager1", "worker1"].iter().all(runs).then_some(()));
+            pull_plugs(&lab, "");
+        });
         assert!(watched.happened, "{step} never came: {:#?}", watched.lines);
         assert_ne!(watched.code, Some(0), "{step}: {:#?}", watched.lines);
         let status = lab.skep("status").exits(4);
@@ -276,25 +281,27 @@ fn address(lab: &Lab, machine: &str) -> IpAddr {
     lab.skep("machine ip").args([machine]).succeeds().text().parse().unwrap()
 }
 
-/// Kills a machine's QEMU, or all of the lab if the name is empty, and waits for the end.
-fn pull_plugs(lab: &Lab, machine: &str) {
+/// Returns the QEMU processes of a machine, or all of the lab if the name is empty.
+fn qemu_processes(lab: &Lab, machine: &str) -> Vec<String> {
     let directory = format!("clusters/{}/machines/{machine}", lab.cluster());
     let mut text = lab.store().join(directory).display().to_string();
     if !machine.is_empty() {
         text.push('/');
     }
-    let qemu = || {
-        let found = host::processes_with(&text).into_iter();
-        found.filter(|line| line.contains("qemu-system")).collect::<Vec<_>>()
-    };
-    let found = qemu();
-    assert!(!found.is_empty(), "no QEMU runs for {text}");
+    let found = host::processes_with(&text).into_iter();
+    found.filter(|line| line.contains("qemu-system")).collect()
+}
+
+/// Kills the [`qemu_processes`], and waits for their end.
+fn pull_plugs(lab: &Lab, machine: &str) {
+    let found = qemu_processes(lab, machine);
+    assert!(!found.is_empty(), "no QEMU runs for `{machine}`");
     for line in found {
         let pid = line.split(' ').next().and_then(|pid| pid.parse().ok()).unwrap();
         // While QEMU daemonizes, there are two processes.
         let _ = kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL);
     }
-    until("the end of QEMU", || qemu().is_empty().then_some(()));
+    until("the end of QEMU", || qemu_processes(lab, machine).is_empty().then_some(()));
 }
 
 /// No skep process may run with the cluster. SSH masters belong to OpenSSH and end by themselves.
