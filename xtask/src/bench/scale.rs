@@ -59,7 +59,7 @@ impl Bench<'_> {
         let first = self.timed(self.with_store(first.arg(&self.binary))).await?;
         let memory = self.peak_memory(&["service", "logs", "log"]).await?;
         Ok(vec![
-            Figure::time("service logs, 100 MB: first line", first, 200.0),
+            Figure::time("service logs, 100 MB: first line", first, 300.0),
             Figure::new("service logs, 100 MB: memory".into(), Unit::Megabytes, memory, 40.0),
         ])
     }

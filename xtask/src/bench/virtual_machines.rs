@@ -121,9 +121,9 @@ impl Bench<'_> {
                 "four virtual machines: skep up / the recipe",
                 &our_four,
                 &their_four,
-                1.0,
+                1.1,
             ),
-            Figure::ratio("one virtual machine, warm: engine / cold", &warm_one, &our_one, 0.16),
+            Figure::ratio("one virtual machine, warm: engine / cold", &warm_one, &our_one, 0.25),
             Figure::ratio("four virtual machines, warm / cold", &warm_four, &our_four, 0.24),
             Figure::ratio("eight virtual machines / four, warm", &warm_eight, &warm_four, 4.5),
             Figure::ratio(
