@@ -67,7 +67,7 @@ impl Bench<'_> {
             ours.push(made);
         }
         let name = "four VirtualBox machines: skep up / docker-machine's calls";
-        Ok(vec![Figure::ratio(name, &ours, &theirs, 0.45)])
+        Ok(vec![Figure::ratio(name, &ours, &theirs, 0.65)])
     }
 
     /// Creates a new fake VirtualBox.
