@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::install::install;
 pub use self::{error::ArchiveError, export::Exported};
-use crate::{Builder, Release, Source, source, vm::FILES};
+use crate::{Builder, Release, Source, cache::is_digest, definition::REVISION, source, vm::FILES};
 
 /// The newest format this program knows.
 pub(crate) const SCHEMA: u64 = 1;
@@ -72,6 +72,9 @@ pub(crate) struct Manifest {
     pub(crate) kind: Kind,
     /// The digest of its definition, under which it lies in the cache.
     pub(crate) digest: String,
+    /// The revision of its definition; 0 for the first archives, which have none.
+    #[serde(default)]
+    pub(crate) revision: u32,
     /// The release it was built from: `Debian trixie`.
     pub(crate) release: String,
     /// Its architecture, in Debian's words.
@@ -103,7 +106,12 @@ impl Manifest {
         self.files.iter().fold(0, |sum, file| sum.saturating_add(file.size))
     }
 
-    /// Whether this host's machines can use it, and this program has defined it.
+    /// Whether an earlier release of skep has defined it.
+    fn is_earlier(&self) -> bool {
+        self.revision < REVISION && is_digest(&self.digest)
+    }
+
+    /// Whether this host's machines can use it, and this program or an earlier release has defined it.
     ///
     /// # Errors
     /// [`ArchiveError::Architecture`], [`ArchiveError::OtherVersion`].
@@ -121,7 +129,7 @@ impl Manifest {
                 Kind::Vm => builder.vm_digest(),
             }
         });
-        if expected.as_ref() != Some(&self.digest) {
+        if expected.as_ref() != Some(&self.digest) && !self.is_earlier() {
             return Err(ArchiveError::OtherVersion { origin: origin.to_owned() });
         }
         Ok(())

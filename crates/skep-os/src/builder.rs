@@ -41,15 +41,23 @@ pub(crate) enum Otherwise {
     Unsupported(Arc<SourceError>),
 }
 
+/// The digests of cached guest systems of an earlier release, which machines get instead of this program's.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Earlier {
+    pub(crate) rootfs: Option<String>,
+    pub(crate) vm: Option<String>,
+}
+
 /// Builds guest systems and stores them in a cache.
 #[derive(Debug, Clone)]
 pub struct Builder {
     pub(crate) cache: PathBuf,
     pub(crate) source: Source,
     definition: Definition,
-    digest: String,
+    pub(crate) digest: String,
+    pub(crate) earlier: Earlier,
     pub(crate) mmdebstrap: PathBuf,
-    path: Vec<PathBuf>,
+    pub(crate) path: Vec<PathBuf>,
     pub(crate) prebuilt: Option<Arc<Prebuilt>>,
     pub(crate) otherwise: Otherwise,
     pub(crate) scratch: PathBuf,
@@ -71,6 +79,7 @@ impl Builder {
             source,
             digest: definition.digest(),
             definition,
+            earlier: Earlier::default(),
             mmdebstrap: "mmdebstrap".into(),
             path: ["/usr/local/bin", "/usr/bin", "/bin"].map(PathBuf::from).to_vec(),
             prebuilt: None,
@@ -108,7 +117,7 @@ impl Builder {
 
     /// The digest of the definition: 64 hex digits.
     pub fn digest(&self) -> &str {
-        &self.digest
+        self.earlier.rootfs.as_ref().unwrap_or(&self.digest)
     }
 
     /// The directory for results.
@@ -131,7 +140,7 @@ impl Builder {
     /// # Errors
     /// [`OsError::Io`], [`OsError::Store`].
     pub fn cached(&self) -> Result<Option<Image>, OsError> {
-        self.place().image()
+        Place::new(&self.cache, self.digest()).image()
     }
 
     /// The host's prerequisites for [`Builder::ensure`], with the findings. Changes nothing.
@@ -169,11 +178,24 @@ impl Builder {
         events: &Events,
         cancel: &CancellationToken,
     ) -> Result<Image, OsError> {
-        if let Some(image) = self.cached()? {
+        match self.cached()? {
+            Some(image) => Ok(image),
+            None => self.ensure_current(events, cancel).await,
+        }
+    }
+
+    /// The same, never with the guest system of an earlier release.
+    pub(crate) async fn ensure_current(
+        &self,
+        events: &Events,
+        cancel: &CancellationToken,
+    ) -> Result<Image, OsError> {
+        let place = self.place();
+        if let Some(image) = place.image()? {
             return Ok(image);
         }
         if self.take_rootfs(events, cancel).await?
-            && let Some(image) = self.cached()?
+            && let Some(image) = place.image()?
         {
             return Ok(image);
         }
@@ -181,7 +203,6 @@ impl Builder {
             return Box::pin(own.ensure(events, cancel)).await;
         }
         let span = events.step("", "building the guest system");
-        let place = self.place();
         let build = self.build(&place, &span, cancel);
         let built = self.once(&place, &span, cancel, || place.image(), build).await;
         ended(span, built)

@@ -203,7 +203,7 @@ pub fn remove(cache: &Path, prefix: &str) -> Result<String, OsError> {
     Ok(digest)
 }
 
-fn is_digest(name: &str) -> bool {
+pub(crate) fn is_digest(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 

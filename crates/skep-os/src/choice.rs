@@ -2,16 +2,18 @@
 
 use std::{path::Path, sync::Arc};
 
-use skep_model::{Check, Events, Reason};
+use skep_model::{Check, Events, Reason, Verdict};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     Builder, Entry, Import, OsError, Release, Source, SourceError,
     archive::Kind,
-    builder::Otherwise,
+    builder::{Earlier, Otherwise},
     cache,
     import::{Digest, ImportError, Origin},
+    place::Place,
     prebuilt::Prebuilt,
+    preflight,
     source::{self, DEBIAN_SUITE, Distribution},
 };
 
@@ -20,7 +22,8 @@ const WHAT: &str = "guest system";
 
 impl Builder {
     /// The builder for a host whose packages come from `source`. It prefers the newest guest system in `cache`, if this
-    /// program has defined it, wherever that was built; then `prebuilt`, and builds one if both are missing.
+    /// program has defined it, wherever that was built; then `prebuilt`, and builds one if both are missing. The guest
+    /// system of an earlier release is used if it was imported, or if this host cannot get another.
     ///
     /// # Errors
     /// [`OsError::Source`]: no guest system runs on this host's processors.
@@ -32,7 +35,9 @@ impl Builder {
         let architecture = source::architecture()?;
         let debian = Release { distribution: Distribution::Debian, suite: DEBIAN_SUITE.to_owned() };
         let own = source.as_ref().ok().map(|source| source.release.clone());
-        let newest = newest(cache, &architecture);
+        // One that cannot be read is reported when it is used.
+        let entries = cache::list(cache).unwrap_or_default();
+        let newest = newest(cache, &entries, &architecture);
         let release = newest.or_else(|| prebuilt.is_some().then(|| debian.clone())).or(own);
         let release = release.unwrap_or_else(|| debian.clone());
         // Releases come with this one only.
@@ -49,7 +54,32 @@ impl Builder {
             Err(error) => foreign(release, Otherwise::Unsupported(error.into())),
         };
         builder.prebuilt = prebuilt;
+        builder.earlier = Earlier {
+            rootfs: builder.find_earlier(Kind::Container, &builder.digest, &entries),
+            vm: builder.find_earlier(Kind::Vm, &builder.current_vm_digest(), &entries),
+        };
         Ok(builder)
+    }
+
+    /// The digest of the guest system of an earlier release that replaces the missing one, `current`.
+    fn find_earlier(&self, kind: Kind, current: &str, entries: &[Entry]) -> Option<String> {
+        let of_kind = entries.iter().filter_map(|entry| match (kind, entry) {
+            (Kind::Container, Entry::Whole(image)) => Some((image.built, &image.digest)),
+            (Kind::Vm, Entry::Vm(image)) => Some((image.built, &image.digest)),
+            _ => None,
+        });
+        let found: Vec<_> = of_kind.collect();
+        if found.iter().any(|(_, digest)| *digest == current) {
+            return None;
+        }
+        let is_imported = |digest: &str| Place::new(&self.cache, digest).import_mark().exists();
+        let cannot_build = || match self.otherwise {
+            Otherwise::Unsupported(_) => true,
+            _ => preflight::installed(&self.mmdebstrap, &self.path).verdict == Verdict::Fail,
+        };
+        let has_no_other = || self.archive(kind).is_none() && cannot_build();
+        let usable = found.into_iter().filter(|(_, digest)| is_imported(digest) || has_no_other());
+        usable.max().map(|(_, digest)| digest.clone())
     }
 
     /// Brings the release's root file system into the cache. Returns whether there was one.
@@ -120,11 +150,9 @@ impl Builder {
 }
 
 /// The release of the newest guest system in the cache that this program has defined.
-fn newest(cache: &Path, architecture: &str) -> Option<Release> {
-    // One that cannot be read is reported when it is used.
-    let entries = cache::list(cache).unwrap_or_default().into_iter();
-    let defined = entries.filter_map(|entry| {
-        let (release, built) = match &entry {
+fn newest(cache: &Path, entries: &[Entry], architecture: &str) -> Option<Release> {
+    let defined = entries.iter().filter_map(|entry| {
+        let (release, built) = match entry {
             Entry::Whole(image) => (&image.release, image.built),
             Entry::Vm(image) => (&image.release, image.built),
             _ => return None,

@@ -4,6 +4,10 @@ use sha2::{Digest, Sha256};
 
 use crate::source::{Distribution, Release};
 
+/// Counts the releases of skep that changed the guest system. Archives of earlier revisions are accepted, so skep must
+/// keep working with their guests.
+pub(crate) const REVISION: u32 = 1;
+
 /// Packages of every guest, besides the essential ones and apt.
 const PACKAGES: [&str; 13] = [
     "ca-certificates",
@@ -64,7 +68,7 @@ macro_rules! guest_file {
 /// The program in the guest that completes the file system after the installation.
 pub(crate) const SETUP: &str = "/usr/lib/skep/setup";
 
-const FILES: [GuestFile; 30] = [
+const FILES: [GuestFile; 32] = [
     guest_file!(0o755, "/usr/sbin/skep-init", "skep-init"),
     guest_file!(0o755, "/usr/lib/skep/apply-seed", "apply-seed"),
     guest_file!(0o644, "/usr/lib/skep/boot-settings", "boot-settings"),
@@ -72,7 +76,9 @@ const FILES: [GuestFile; 30] = [
     guest_file!(0o644, "/usr/lib/skep/devices", "devices"),
     guest_file!(0o755, "/usr/lib/skep/await-socket", "await-socket"),
     guest_file!(0o755, "/usr/lib/skep/forward-dns", "forward-dns"),
+    guest_file!(0o644, "/usr/lib/skep/host-modules", "host-modules"),
     guest_file!(0o644, "/usr/lib/skep/identity", "identity"),
+    guest_file!(0o644, "/usr/lib/skep/inherit-mtu", "inherit-mtu"),
     guest_file!(0o644, "/usr/lib/skep/open-tls", "open-tls"),
     guest_file!(0o755, "/usr/lib/skep/setup", "setup"),
     guest_file!(0o755, "/etc/sv/containerd/run", "sv/containerd/run"),

@@ -115,7 +115,9 @@ impl Kernel {
     /// machines of this architecture are not supported.
     pub(crate) fn for_virtual_machines(release: &Release, architecture: &str) -> Option<Self> {
         let package = package(release, architecture, "linux-image-virtual")?;
-        Some(Self { package, modules: MODULES.to_vec() })
+        // QEMU's ARM machine has no ACPI without firmware: its power button is a GPIO line.
+        let button = (architecture == "arm64").then_some("drivers/input/keyboard/gpio_keys");
+        Some(Self { package, modules: MODULES.into_iter().chain(button).collect() })
     }
 
     /// A kernel for physical hardware, and for virtual machines that emulate it, with these

@@ -40,7 +40,7 @@ impl Builder {
     ) -> Result<Image, OsError> {
         match preflight::obstacle(checks) {
             Some(check) => Err(OsError::Preflight(check)),
-            None => self.ensure(events, cancel).await,
+            None => self.ensure_current(events, cancel).await,
         }
     }
 

@@ -43,6 +43,11 @@ impl Place {
         self.directory().join("template.json")
     }
 
+    /// An empty file that marks an imported guest system of an earlier release.
+    pub(crate) fn import_mark(&self) -> PathBuf {
+        self.directory().join("imported")
+    }
+
     /// The file with the path of the build's temporary directory.
     pub(crate) fn scratch_note(&self) -> PathBuf {
         self.directory().join("scratch")

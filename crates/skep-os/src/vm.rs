@@ -72,10 +72,11 @@ pub const EMULATED_OPTIONS: &str = "mitigations=off highres=off preempt=none ske
 
 /// The value of QEMU's `-cpu` for an emulated machine (`x86_64`, `aarch64`): all features that QEMU
 /// can emulate, except fast string instructions. Go and the kernel use these if available, but they
-/// are slow under emulation.
+/// are slow under emulation. So is ARM's own algorithm of pointer authentication.
 pub fn emulated_cpu(architecture: &str) -> &'static str {
     match architecture {
         "x86_64" => "max,-erms,-fsrm,-fsrs,-fzrm",
+        "aarch64" => "max,pauth-impdef=on",
         _ => "max",
     }
 }

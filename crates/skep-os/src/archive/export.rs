@@ -16,6 +16,7 @@ use super::{File, Kind, MANIFEST, Manifest, SCHEMA};
 use crate::{
     Builder, OsError,
     builder::ended,
+    definition::REVISION,
     pack::run,
     preflight::{self, Tool, ZSTD},
     seed, vm,
@@ -95,6 +96,7 @@ impl Builder {
         let manifest = Manifest {
             schema: SCHEMA,
             kind: Kind::Container,
+            revision: revision(self.earlier.rootfs.as_ref()),
             digest: image.digest,
             release: image.release,
             architecture: image.architecture,
@@ -117,6 +119,7 @@ impl Builder {
         let manifest = Manifest {
             schema: SCHEMA,
             kind: Kind::Vm,
+            revision: revision(self.earlier.vm.as_ref()),
             digest: image.digest,
             release: image.release,
             architecture: image.architecture,
@@ -208,6 +211,12 @@ async fn digest(path: PathBuf) -> Result<String, OsError> {
     let work = tokio::task::spawn_blocking(move || vm::digest(&path));
     // The task ends early only with the runtime.
     work.await.unwrap_or(Err(OsError::Cancelled))
+}
+
+/// Returns the revision for a manifest. That of an `earlier` guest system is not recorded, and any lower one has the
+/// same effect.
+fn revision(earlier: Option<&String>) -> u32 {
+    if earlier.is_some() { 0 } else { REVISION }
 }
 
 fn parent(path: &Path) -> PathBuf {

@@ -49,11 +49,14 @@ pub(crate) async fn install(
     }
     let to = existing.is_none().then_some(&*directory);
     let unpacked = unpack(Packed { path, origin }, rest, &manifest, to, span, cancel).await;
-    if let Some(existing) = existing {
-        return unpacked.map(|()| existing);
-    }
-    let installed = unpacked.and_then(|()| Ok(complete(&place, &manifest)?));
-    if installed.is_err() {
+    let is_new = existing.is_none();
+    let installed = unpacked.and_then(|()| {
+        if manifest.is_earlier() {
+            skep_store::write_private(&place.import_mark(), b"")?;
+        }
+        Ok(existing.map_or_else(|| complete(&place, &manifest), Ok)?)
+    });
+    if installed.is_err() && is_new {
         place.clear()?;
     }
     installed

@@ -175,16 +175,8 @@ impl Builder {
         let texts = [&*modules, GATHER, INIT, PACK, MENU, DISKS, LAYER, GRUB_MODULES];
         let files: Vec<_> = FILES.iter().flat_map(|file| [file.path, file.content]).collect();
         definition::digest(
-            [
-                &["iso", self.digest()],
-                &*packages,
-                &[FORMATTER],
-                &texts,
-                &SQUASHFS,
-                &MODULES,
-                &files,
-            ]
-            .concat(),
+            [&["iso", &self.digest], &*packages, &[FORMATTER], &texts, &SQUASHFS, &MODULES, &files]
+                .concat(),
         )
     }
 

@@ -24,7 +24,7 @@ use crate::{
 
 /// Modules for the disks, and those that every machine needs immediately, which load faster here
 /// than later. Built-in ones are skipped. The kernel loads all others on demand.
-const MODULES: [&str; 10] = [
+const MODULES: [&str; 11] = [
     "virtio_pci",
     "virtio_blk",
     // ext4 loads it through an alias, which `modules.dep` does not contain.
@@ -35,6 +35,7 @@ const MODULES: [&str; 10] = [
     "overlay",
     "virtio_net",
     "button",
+    "gpio_keys",
     "evdev",
 ];
 
@@ -49,10 +50,15 @@ const BYTES: u64 = 700 << 20;
 impl Builder {
     /// The digest of what [`Builder::ensure_vm`] builds: 64 hex digits.
     pub fn vm_digest(&self) -> String {
+        self.earlier.vm.clone().unwrap_or_else(|| self.current_vm_digest())
+    }
+
+    /// The digest of this program's definition for virtual machines.
+    pub(crate) fn current_vm_digest(&self) -> String {
         let kernel = self.kernel();
         let modules = kernel.as_ref().map_or(String::new(), Kernel::modules);
         let packages = kernel.as_ref().map_or(Vec::new(), |kernel| kernel.packages().to_vec());
-        let kind = ["vm, modules without signatures", self.digest()];
+        let kind = ["vm, modules without signatures", &self.digest];
         let texts = [&*modules, GATHER, INIT, PACK];
         definition::digest([&kind, &*packages, &texts, &SQUASHFS, &MODULES].concat())
     }
@@ -63,7 +69,7 @@ impl Builder {
     /// [`OsError::Damaged`] if a file has changed since the build; [`OsError::Io`],
     /// [`OsError::Store`].
     pub fn cached_vm(&self) -> Result<Option<VmImage>, OsError> {
-        self.vm_place().vm_image()
+        Place::new(&self.cache, &self.vm_digest()).vm_image()
     }
 
     /// The host's prerequisites for [`Builder::ensure_vm`], with the findings. Changes nothing.
@@ -93,7 +99,7 @@ impl Builder {
             return Ok(image);
         }
         if self.take_vm(events, cancel).await?
-            && let Some(image) = self.cached_vm()?
+            && let Some(image) = self.vm_place().vm_image()?
         {
             return Ok(image);
         }
@@ -121,7 +127,8 @@ impl Builder {
         skep_store::file::create_private_dir(&directory)?;
         // The kernel is downloaded while the root file system is built.
         let layer = Box::pin(self.layer(self.kernel(), &[], Vec::new(), place, span, cancel));
-        let (rootfs, path) = tokio::try_join!(Box::pin(self.ensure(events, cancel)), layer)?;
+        let (rootfs, path) =
+            tokio::try_join!(Box::pin(self.ensure_current(events, cancel)), layer)?;
         kernel::remove_signatures(&path)?;
         let layer = Layer::read(&path)?;
 
@@ -146,7 +153,7 @@ impl Builder {
     }
 
     fn vm_place(&self) -> Place {
-        Place::new(&self.cache, &self.vm_digest())
+        Place::new(&self.cache, &self.current_vm_digest())
     }
 }
 

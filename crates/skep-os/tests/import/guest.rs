@@ -294,3 +294,29 @@ async fn without_the_releases_guest_system_one_is_built_or_the_reason_is_told() 
     assert_eq!(image.digest, host.builder().digest());
     assert_eq!(server.asked().len(), 2);
 }
+
+#[tokio::test]
+async fn the_guest_system_of_an_earlier_release_is_used_once_imported() {
+    let (maker, host) = (Host::new(), Host::new());
+    let (cache, earlier) = (host.path("cache"), "8".repeat(64));
+    // The first archives of format 1 have no revision.
+    let archive = with_manifest(&maker.archive().await, |manifest| {
+        manifest.as_object_mut().unwrap().remove("revision").unwrap();
+        manifest["digest"] = json!(earlier);
+    });
+    fs::write(host.path("earlier.tar.zst"), archive).unwrap();
+    import(&cache, &host.path("earlier.tar.zst").to_string_lossy(), None).await.unwrap();
+    let prebuilt = release(&maker, &maker.root.path().to_string_lossy()).await;
+    let chosen = |prebuilt| Builder::of_host(&cache, fedora(), prebuilt).unwrap();
+    let (events, cancel) = (Events::none(), CancellationToken::new());
+    let image = chosen(Some(prebuilt.clone())).ensure(&events, &cancel).await.unwrap();
+    assert_eq!(image.digest, earlier);
+
+    // If the earlier release has cached it, it only serves a host that cannot get the current one.
+    fs::remove_file(cache.join(&earlier).join("imported")).unwrap();
+    assert_eq!(chosen(None).digest(), earlier);
+    assert_eq!(chosen(Some(prebuilt)).digest(), maker.builder().digest());
+
+    import(&cache, &maker.path("guest.tar.zst").to_string_lossy(), None).await.unwrap();
+    assert_eq!(chosen(None).digest(), maker.builder().digest());
+}
