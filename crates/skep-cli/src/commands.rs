@@ -80,7 +80,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
         }
         Command::Doctor(args) => doctor::doctor(context, &args).await,
         Command::Env(args) => env::env(context, &args).await,
-        Command::ShellInit { shell } => env::shell_init(context, shell.as_deref()),
+        Command::ShellInit { shell } => env::shell_init(shell.as_deref()),
         Command::Machine(verb) => machine::run(context, verb).await,
         Command::Cert(command) => cert::run(context, command).await,
         Command::Swarm(command) => swarm::run(context, command).await,

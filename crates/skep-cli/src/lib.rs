@@ -292,14 +292,13 @@ fn run_command(
 
 /// The first signal requests a clean shutdown, the second exits immediately.
 async fn interrupted(cancel: &CancellationToken) {
-    // Check this before installing a handler.
-    let outlives_terminal = context::is_hangup_ignored();
     let (Ok(mut interrupt), Ok(mut terminate)) =
         (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
     else {
         return std::future::pending().await;
     };
-    // SIGHUP: the terminal was closed, or its connection lost.
+    // SIGHUP: the terminal was closed, or its connection lost. Check for `nohup` before installing a handler.
+    let outlives_terminal = skep_process::platform::is_hangup_ignored().await;
     let mut hangup = if outlives_terminal { None } else { signal(SignalKind::hangup()).ok() };
     let hung_up = async |hangup: &mut Option<Signal>| match hangup {
         Some(hangup) => hangup.recv().await,

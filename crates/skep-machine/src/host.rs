@@ -7,6 +7,7 @@ use std::{
 };
 
 use skep_model::Check;
+use skep_process::platform;
 
 use crate::subnet;
 
@@ -31,14 +32,14 @@ impl HostRoot {
 
     /// Returns the networks that the host has routes to; empty if the system does not show them.
     pub(crate) fn routes(&self) -> Vec<subnet::Taken> {
-        subnet::parse_routes(&self.text("/proc/net/route").unwrap_or_default())
+        platform::list_routes(&self.0).into_iter().filter_map(subnet::reserve_route).collect()
     }
 
     /// Checks whether `needed` bytes of memory are available; `remedy` is the fix if not. Too
     /// little memory is only a warning, because a machine takes memory as its guest uses it. `None`
     /// if the system does not show it.
     pub(crate) fn memory(&self, needed: u64, remedy: &str) -> Option<Check> {
-        let available = self.meminfo("MemAvailable:")?;
+        let available = platform::read_available_memory(&self.0)?;
         let found = format!("{} available", megabytes(available));
         Some(if available >= needed {
             Check::pass("memory", found)
@@ -80,14 +81,7 @@ impl HostRoot {
 
     /// Returns the host's total memory in bytes; `None` if the system does not show it.
     pub(crate) fn total_memory(&self) -> Option<u64> {
-        self.meminfo("MemTotal:")
-    }
-
-    /// Reads an amount from Linux's `/proc/meminfo`, in bytes.
-    fn meminfo(&self, field: &str) -> Option<u64> {
-        let text = self.text("/proc/meminfo").ok()?;
-        let line = text.lines().find_map(|line| line.strip_prefix(field))?;
-        line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok().map(|kilobytes| kilobytes << 10)
+        platform::read_total_memory(&self.0)
     }
 }
 
@@ -135,6 +129,8 @@ mod tests {
         let meminfo = "MemTotal:  2048 kB\nMemAvailable:  1024 kB\n";
         fs_err::write(host.path("/proc/meminfo"), meminfo).unwrap();
         let routes = "Iface Destination Gateway Flags RefCnt Use Metric Mask\n\
+                      eth0 00000000 010200C0 0003 0 0 0 00000000\n\
+                      tun0 00000000 010200C0 0003 0 0 0 00000080\n\
                       eth7 0012A8C0 00000000 0001 0 0 0 00FFFFFF\n";
         fs_err::write(host.path("/proc/net/route"), routes).unwrap();
         assert_eq!(host.total_memory(), Some(2 << 20));
@@ -144,7 +140,8 @@ mod tests {
         let little = host.memory(1 << 30, "wait").unwrap();
         assert_eq!(little.verdict, Verdict::Warn);
         assert_eq!(little.fix.words(), Some("wait: 1024 MB needed"));
-        let by: Vec<_> = host.routes().into_iter().map(|net| net.by).collect();
-        assert_eq!(by, ["the host's route through eth7"]);
+        let (subnet, by) =
+            ("192.168.18.0/24".parse().unwrap(), "the host's route through eth7".into());
+        assert_eq!(host.routes(), [subnet::Taken { subnet, by }], "default routes are omitted");
     }
 }

@@ -11,6 +11,7 @@ mod unusable;
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
+use skep_process::platform::Route;
 
 use self::unusable::OVERLAY_POOL;
 pub(crate) use self::unusable::not_allowed;
@@ -82,26 +83,12 @@ fn overlap(a: Ipv4Net, b: Ipv4Net) -> bool {
     a.contains(&b.network()) || b.contains(&a.network())
 }
 
-/// Parses the host's routes from Linux's `/proc/net/route` (addresses and masks in little-endian
-/// hexadecimal). Omits default routes, and the two halves of one that VPNs add, because they
-/// overlap every network. Ignores invalid lines.
-pub(crate) fn parse_routes(text: &str) -> Vec<Taken> {
-    text.lines().skip(1).filter_map(parse_route).collect()
-}
-
-fn parse_route(line: &str) -> Option<Taken> {
-    let mut fields = line.split_whitespace();
-    let interface = fields.next()?;
-    let number = |field: Option<&str>| {
-        field.and_then(|hex| u32::from_str_radix(hex, 16).ok()).map(u32::swap_bytes)
-    };
-    let destination = number(fields.next())?;
-    let mask = number(fields.nth(5))?;
-    if mask.count_ones() < 8 {
-        return None;
-    }
-    let subnet = Ipv4Net::with_netmask(destination.into(), mask.into()).ok()?;
-    Some(Taken { subnet, by: format!("the host's route through {interface}") })
+/// Returns the network that a route of the host takes. Omits default routes, and the two halves of one that VPNs add,
+/// because they overlap every network.
+pub(crate) fn reserve_route(route: Route) -> Option<Taken> {
+    let subnet = Ipv4Net::with_netmask(route.network, route.netmask).ok()?;
+    let by = format!("the host's route through {}", route.interface);
+    (subnet.prefix_len() >= 8).then_some(Taken { subnet, by })
 }
 
 #[cfg(test)]
@@ -110,32 +97,22 @@ mod tests {
 
     use super::*;
 
-    const ROUTES: &str = "\
-Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT
-eth0\t00000000\t010200C0\t0003\t0\t0\t0\t00000000\t0\t0\t0
-eth0\t0063A8C0\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0
-tun0\t00000000\t010200C0\t0003\t0\t0\t0\t00000080\t0\t0\t0
-docker0\t000011AC\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0
-";
+    fn routes() -> [Taken; 1] {
+        [Taken { subnet: net("192.168.99.0/24"), by: "the host's route through eth0".into() }]
+    }
 
     fn net(text: &str) -> Ipv4Net {
         text.parse().unwrap()
     }
 
     fn refusal(text: &str) -> String {
-        accept(net(text), &parse_routes(ROUTES)).unwrap_err().to_string()
-    }
-
-    #[test]
-    fn routes_are_read_without_the_default() {
-        let subnets: Vec<_> = parse_routes(ROUTES).into_iter().map(|taken| taken.subnet).collect();
-        assert_eq!(subnets, [net("192.168.99.0/24"), net("172.17.0.0/16")]);
+        accept(net(text), &routes()).unwrap_err().to_string()
     }
 
     #[test]
     fn a_taken_network_is_passed_over() {
         assert_eq!(choose(None, &[]).unwrap(), net("192.168.99.0/24"));
-        assert_eq!(choose(None, &parse_routes(ROUTES)).unwrap(), net("192.168.100.0/24"));
+        assert_eq!(choose(None, &routes()).unwrap(), net("192.168.100.0/24"));
     }
 
     #[test]
@@ -172,11 +149,6 @@ docker0\t000011AC\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0
                 .collect();
             let chosen = choose(None, &taken).unwrap();
             prop_assert!(taken.iter().all(|other| !overlap(chosen, other.subnet)));
-        }
-
-        #[test]
-        fn any_text_is_survived(text in "\\PC{0,200}") {
-            parse_routes(&format!("header\n{text}"));
         }
     }
 }

@@ -21,6 +21,10 @@ use crate::OsError;
 /// [`OsError::Mounted`]; [`OsError::Store`], also for files of a build without root, which belong
 /// to subordinate users.
 pub(crate) fn remove(path: &Path) -> Result<(), OsError> {
+    if !path.exists() {
+        return Ok(());
+    }
+    // Only Linux builds guest systems. Without its mount table, the directory stays.
     let table = Path::new("/proc/self/mountinfo");
     let mountinfo =
         skep_read::bytes(table, skep_read::limit::SYSTEM).map_err(OsError::io("read", table))?;

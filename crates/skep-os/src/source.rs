@@ -12,6 +12,7 @@ use std::{
 };
 
 use fs_err as fs;
+use skep_process::platform;
 
 use self::{apt::Repository, os_release::OsRelease};
 
@@ -185,6 +186,9 @@ fn default_keyring(root: &Path, distribution: Distribution) -> PathBuf {
 }
 
 fn host_release(root: &Path) -> Result<Release, SourceError> {
+    if !platform::IS_LINUX {
+        return Err(SourceError::NotSupported { found: platform::NAME.to_owned() });
+    }
     let text = read(&root.join("etc/os-release"))?.or(read(&root.join("usr/lib/os-release"))?);
     let host = text.as_deref().map(OsRelease::parse).unwrap_or_default();
     host.release().ok_or_else(|| SourceError::NotSupported { found: host.name() })

@@ -20,13 +20,15 @@
 //!
 //! A [`Program`] has a deadline and a cancellation token. It runs in its own process group, which
 //! is killed when either fires or the future is dropped. Errors contain the command line, the exit
-//! status and the end of standard error. Interactive programs run in a [`Terminal`].
+//! status and the end of standard error. Interactive programs run in a [`Terminal`]. [`platform`] has what
+//! differs between Linux and macOS.
 //!
 //! **Never here:** knowledge of particular programs, shells, secrets in arguments. Pass secrets in
 //! the environment or on standard input, and register them for masking.
 //!
 //! **Start reading** at [`Program::run`].
 
+pub mod platform;
 mod terminal;
 
 use std::{
@@ -51,6 +53,12 @@ const TAIL: usize = 4096;
 /// Maximum size of each output stream, in bytes. The longest known output, of a guest system's
 /// build, has about 100 KB.
 const LARGEST_OUTPUT: usize = 64 << 20;
+
+/// Runs its arguments beside a watcher, which kills their process group at the end of standard input. Linux's
+/// `PR_SET_PDEATHSIG` would need unsafe code or util-linux, and macOS has nothing like it.
+const WATCH_PARENT: &str = r#"exec 3<&0 </dev/null
+{ read -r _ <&3; kill -KILL 0; } >/dev/null 2>&1 &
+exec "$@" 3<&-"#;
 
 /// Why a program failed.
 #[derive(Debug, thiserror::Error)]
@@ -112,6 +120,7 @@ pub struct Program {
     stdin: Option<Vec<u8>>,
     deadline: Duration,
     secrets: Vec<String>,
+    is_tied: bool,
 }
 
 impl Program {
@@ -125,6 +134,7 @@ impl Program {
             stdin: None,
             deadline: Duration::from_secs(60),
             secrets: Vec::new(),
+            is_tied: false,
         }
     }
 
@@ -174,6 +184,14 @@ impl Program {
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
+        self
+    }
+
+    /// Kills the program and its children when this process ends, even by SIGKILL. The program gets no standard input,
+    /// and fails with exit status 127 if it is missing.
+    #[must_use]
+    pub fn tie_to_parent(mut self) -> Self {
+        self.is_tied = true;
         self
     }
 
@@ -266,6 +284,8 @@ impl Program {
         stderr: &mut Vec<u8>,
         line: &mut impl FnMut(&str),
     ) -> io::Result<ExitStatus> {
+        // The watcher's pipe stays open until the program has ended.
+        let _watched = child.child.stdin.take_if(|_| self.is_tied);
         let mut input = child.child.stdin.take();
         let (out, err) = (child.child.stdout.take(), child.child.stderr.take());
         let feed = async {
@@ -299,8 +319,12 @@ impl Program {
     }
 
     fn spawn(&self) -> Result<Armed, ProcessError> {
+        let first = if self.is_tied { OsStr::new("/bin/sh") } else { &self.program };
         #[expect(clippy::disallowed_methods, reason = "this crate is where programs are started")]
-        let mut command = tokio::process::Command::new(&self.program);
+        let mut command = tokio::process::Command::new(first);
+        if self.is_tied {
+            command.args(["-c", WATCH_PARENT, "sh"]).arg(&self.program);
+        }
         command.args(&self.args);
         for (name, value) in &self.env {
             match value {
@@ -311,7 +335,8 @@ impl Program {
         if let Some(directory) = &self.directory {
             command.current_dir(directory);
         }
-        let stdin = if self.stdin.is_some() { Stdio::piped() } else { Stdio::null() };
+        let stdin =
+            if self.stdin.is_some() || self.is_tied { Stdio::piped() } else { Stdio::null() };
         command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
         // With its own process group, the program does not receive Ctrl-C from the terminal: skep
         // handles that. And its children can be killed with it.
@@ -412,86 +437,4 @@ impl Drop for Group {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn sh(script: &str) -> Program {
-        Program::new("sh").arg("-c").arg(script)
-    }
-
-    #[tokio::test]
-    async fn output_and_input_pass_through() {
-        let cancel = CancellationToken::new();
-        let program = sh("cat; echo two >&2").stdin("one\n");
-        let mut lines = Vec::new();
-        let output = program.run_with(&cancel, |line| lines.push(line.to_owned())).await.unwrap();
-        assert_eq!(output.text(), "one");
-        assert_eq!(output.stderr, b"two\n");
-        lines.sort();
-        assert_eq!(lines, ["one", "two"]);
-    }
-
-    #[tokio::test]
-    async fn variables_are_set_and_removed() {
-        let name = sh("echo $SKEP_ONE ${CARGO_PKG_NAME-none}").env("SKEP_ONE", "one");
-        let said =
-            async |program: Program| program.run(&CancellationToken::new()).await.unwrap().text();
-        assert_eq!(said(name.clone()).await, "one skep-process");
-        assert_eq!(said(name.env_remove("CARGO_PKG_NAME")).await, "one none");
-    }
-
-    #[tokio::test]
-    async fn errors_have_the_command_and_mask_secrets() {
-        let error = sh("echo the token is hunter2 >&2; exit 3")
-            .secret("hunter2")
-            .run(&CancellationToken::new())
-            .await
-            .unwrap_err()
-            .to_string();
-        assert!(error.contains("exit status: 3"), "{error}");
-        assert!(error.contains("the token is •••"), "{error}");
-        assert!(!error.contains("hunter2"), "{error}");
-    }
-
-    #[tokio::test]
-    async fn missing_programs_are_named() {
-        let error =
-            Program::new("no-such-program").run(&CancellationToken::new()).await.unwrap_err();
-        assert!(
-            matches!(error, ProcessError::NotFound { ref program } if program == "no-such-program")
-        );
-    }
-
-    #[tokio::test]
-    async fn the_deadline_kills_the_whole_group() {
-        let directory = tempfile::tempdir().unwrap();
-        let fifo = directory.path().join("held");
-        // `cat` keeps the pipe open, so reading ends only when `cat` was killed.
-        let script = format!("mkfifo {0}; (exec 3<>{0}; exec cat {0}) & wait", fifo.display());
-        let error = sh(&script)
-            .deadline(Duration::from_millis(300))
-            .run(&CancellationToken::new())
-            .await
-            .unwrap_err();
-        assert!(matches!(error, ProcessError::Deadline { .. }), "{error}");
-        // Without a reader, opening the pipe for writing fails with ENXIO.
-        let gone = async {
-            loop {
-                let flags = rustix::fs::OFlags::WRONLY | rustix::fs::OFlags::NONBLOCK;
-                if rustix::fs::open(&fifo, flags, rustix::fs::Mode::empty()).is_err() {
-                    break;
-                }
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(10), gone).await.expect("the group is killed");
-    }
-
-    #[tokio::test]
-    async fn cancelling_kills_the_program() {
-        let cancel = CancellationToken::new();
-        cancel.cancel();
-        let error = sh("cat").run(&cancel).await.unwrap_err();
-        assert!(matches!(error, ProcessError::Cancelled { .. }), "{error}");
-    }
-}
+mod tests;

@@ -31,7 +31,7 @@ pub(super) async fn env(context: &Context, args: &EnvArgs) -> Result<(), Failure
     if let (true, Some(found)) = (args.swarm, &found) {
         return Err(no_swarm_master(found, "Error checking TLS connection"));
     }
-    let shell = which_shell(context, args.shell.as_deref())?;
+    let shell = which_shell(args.shell.as_deref())?;
     let (lower, upper) = context.no_proxy();
     let no_proxy = |address: &str| {
         args.no_proxy.then(|| shell::no_proxy(lower.as_deref(), upper.as_deref(), address))
@@ -60,8 +60,8 @@ pub(super) async fn env(context: &Context, args: &EnvArgs) -> Result<(), Failure
     hand_on(&text)
 }
 
-pub(super) fn shell_init(context: &Context, shell: Option<&str>) -> Result<(), Failure> {
-    let shell = which_shell(context, shell)?;
+pub(super) fn shell_init(shell: Option<&str>) -> Result<(), Failure> {
+    let shell = which_shell(shell)?;
     hand_on(&shell::shell_init(shell, "skep"))
 }
 
@@ -73,11 +73,11 @@ fn text(path: std::path::PathBuf) -> Result<String, Failure> {
     })
 }
 
-fn which_shell(context: &Context, named: Option<&str>) -> Result<Shell, Failure> {
+fn which_shell(named: Option<&str>) -> Result<Shell, Failure> {
     let found = match named {
         Some(name) => name.parse(),
         None => {
-            let parent = context.parent_program();
+            let parent = skep_process::platform::read_parent_name();
             Shell::detect(parent.as_deref(), variable("SHELL").as_deref())
         }
     };

@@ -3,13 +3,14 @@
 use std::{
     fs::File,
     io::{self, BufWriter, Read as _, Seek as _, Write as _},
+    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
 };
 
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use skep_context::Context;
-use skep_process::Program;
+use skep_process::{Program, platform};
 use tar::{Builder, EntryType, Header};
 
 use super::{
@@ -26,17 +27,23 @@ const LIBRARIES: &str = "lib";
 /// Creates an image called `name`, with a program of this host and a directory for temporary files. Sends nothing.
 ///
 /// # Errors
-/// [`ClusterError::Image`] if the program cannot be read, or there is no space for a copy.
+/// [`ClusterError::Image`] if this host is not Linux, the program cannot be read, or there is no space for a copy.
 pub async fn of_program(
     home: &Home,
     program: &Path,
     name: &str,
     context: Context<'_>,
 ) -> Result<ImageSource, ClusterError> {
-    // `ldd` fails for a program without libraries.
-    let linked = Program::new("ldd").arg(program).run_any(context.cancel).await?;
+    if !platform::IS_LINUX {
+        let (image, os) = (name.to_owned(), platform::NAME.to_owned());
+        return Err(ImageError::System { image, os }.into());
+    }
     let mut files = vec![("program".to_owned(), program.to_owned())];
-    files.extend(libraries(&linked.1.text()));
+    // `ldd` does the same, but BusyBox does not have it.
+    if let Some(loader) = find_loader(program) {
+        let listed = Program::new(loader).arg("--list").arg(program).run(context.cancel).await?;
+        files.extend(libraries(&listed.text()));
+    }
     let (directory, called) = (home.layout().root().to_owned(), name.to_owned());
     let (path, shown) = (program.to_owned(), PathBuf::from(name));
     let made = tokio::task::spawn_blocking(move || {
@@ -48,7 +55,32 @@ pub async fn of_program(
     Ok(ImageSource::File(archive))
 }
 
-/// Returns the files that `ldd` lists, with their paths in the image: `libc.so.6 => /lib/…/libc.so.6 (0x…)`, and the
+/// Returns the dynamic loader of a 64-bit program (`PT_INTERP` in elf(5)); `None` for a static one and other files.
+fn find_loader(program: &Path) -> Option<PathBuf> {
+    const PT_INTERP: u64 = 3;
+    const PATH_MAX: u64 = 4096;
+    let file = skep_read::open(program).ok()?;
+    let read_bytes = |offset: u64, length: u64| {
+        let mut bytes = vec![0; length.min(PATH_MAX) as usize];
+        file.read_exact_at(&mut bytes, offset).ok().map(|()| bytes)
+    };
+    let read_number = |offset, length| {
+        let bytes = read_bytes(offset, length)?.into_iter();
+        Some(bytes.rev().fold(0, |number, byte| number << 8 | u64::from(byte)))
+    };
+    // 64 bits, little-endian.
+    if read_bytes(0, 6)? != b"\x7fELF\x02\x01" {
+        return None;
+    }
+    let (table, size, count) =
+        (read_number(0x20, 8)?, read_number(0x36, 2)?, read_number(0x38, 2)?);
+    let mut headers = (0..count).map(|index| table.saturating_add(index * size));
+    let header = headers.find(|header| read_number(*header, 4) == Some(PT_INTERP))?;
+    let path = read_bytes(read_number(header + 0x08, 8)?, read_number(header + 0x20, 8)?)?;
+    Some(String::from_utf8(path).ok()?.trim_end_matches('\0').into())
+}
+
+/// Returns the files that the loader lists, with their paths in the image: `libc.so.6 => /lib/…/libc.so.6 (0x…)`, and the
 /// loader, which programs find by its path.
 fn libraries(said: &str) -> Vec<(String, PathBuf)> {
     let file = |line: &str| {
@@ -137,6 +169,17 @@ mod tests {
         let expected = expected.map(|(inside, path)| (inside.to_owned(), PathBuf::from(path)));
         assert_eq!(libraries(said), expected);
         assert_eq!(libraries("\tstatically linked\n"), []);
+    }
+
+    #[tokio::test]
+    async fn the_loader_lists_what_ldd_lists() {
+        let (program, cancel) = (Path::new("/bin/sh"), tokio_util::sync::CancellationToken::new());
+        let list = async |lister: Program| {
+            libraries(&lister.arg(program).run(&cancel).await.unwrap().text())
+        };
+        let listed = list(Program::new(find_loader(program).unwrap()).arg("--list")).await;
+        assert_eq!(listed, list(Program::new("ldd")).await);
+        assert_eq!(find_loader(Path::new("/etc/passwd")), None);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use skep_model::{Check, Size};
-use skep_process::ProcessError;
+use skep_process::{ProcessError, platform};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -40,6 +40,12 @@ pub(super) async fn look(
     request: &Request,
     cancel: &CancellationToken,
 ) -> Vec<Check> {
+    if !platform::IS_LINUX {
+        // Only Linux answers at all of 127.0.0.0/8, where each machine has its address on the host.
+        let found =
+            format!("not supported on {}: its machines' networks need Linux", platform::NAME);
+        return vec![Check::fail("QEMU", found, "use the driver container or virtualbox")];
+    }
     let cluster = driver.cluster(&request.cluster).ok();
     let binary = driver.binary(cluster.as_ref());
     let asked = driver.asked(cluster.as_ref());

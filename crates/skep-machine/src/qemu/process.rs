@@ -2,30 +2,25 @@
 //!
 //! QEMU writes its process ID to a file, and keeps that file locked while it runs. The lock, not
 //! the number in the file, shows whether QEMU runs, and as which process: the number may belong to
-//! another process by now. Signals are sent through a file descriptor of the process (pidfd), and
-//! cannot reach another one.
+//! another process by now. Signals are sent through a handle of the process, and cannot reach another one.
 //!
 //! A QEMU that exits normally removes the file; one that is killed, or crashes, leaves it.
 
-use std::{fs::OpenOptions, io, os::fd::OwnedFd, path::Path, time::Duration};
+use std::{fs::OpenOptions, io, path::Path, time::Duration};
 
-use rustix::{
-    event::{PollFd, PollFlags, Timespec, poll},
-    process::{
-        Flock, FlockType, Pid, PidfdFlags, Signal, fcntl_getlk, pidfd_open, pidfd_send_signal,
-    },
-};
+use rustix::process::{Flock, FlockType, Pid, fcntl_getlk};
+use skep_process::platform::ProcessHandle;
 
 use super::devices::Devices;
 use crate::host::HostRoot;
 
 /// How often to check whether a process has exited.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A QEMU that runs, or has just exited.
 #[derive(Debug)]
 pub(super) struct Process {
-    handle: OwnedFd,
+    handle: ProcessHandle,
     pid: Pid,
 }
 
@@ -44,11 +39,7 @@ pub(super) fn find(pid_file: &Path) -> io::Result<Option<Process>> {
                 return Err(io::Error::other("it runs in another container: run skep there"));
             }
         };
-        let handle = match pidfd_open(pid, PidfdFlags::empty()) {
-            Ok(handle) => handle,
-            Err(rustix::io::Errno::SRCH) => continue,
-            Err(error) => return Err(error.into()),
-        };
+        let Some(handle) = ProcessHandle::open(pid.as_raw_nonzero().get())? else { continue };
         // The process held the lock before and holds it now, so the handle is not of a later
         // process with the same ID.
         if holder(pid_file)? == Some(Some(pid)) {
@@ -94,18 +85,13 @@ impl Process {
     }
 
     pub(super) fn kill(&self) -> io::Result<()> {
-        match pidfd_send_signal(&self.handle, Signal::KILL) {
-            Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        self.handle.kill()
     }
 
     /// Waits until the process has exited, which also releases its locks and sockets.
     pub(super) async fn ended(&self) -> io::Result<()> {
-        let mut handles = [PollFd::new(&self.handle, PollFlags::IN)];
-        // The handle becomes readable when the process exits.
-        while poll(&mut handles, Some(&Timespec::default()))? == 0 {
-            tokio::time::sleep(POLL).await;
+        while !self.handle.has_exited()? {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

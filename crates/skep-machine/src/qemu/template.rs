@@ -242,9 +242,8 @@ impl QemuDriver {
     ) -> Result<(), TemplateError> {
         skep_store::file::create_private_dir(&self.sockets)?;
         // QEMU must not outlive skep, even if skep is killed.
-        let program = Program::new("setpriv")
-            .args(["--pdeathsig", "KILL", "--"])
-            .arg(binary)
+        let program = Program::new(binary)
+            .tie_to_parent()
             .args(launch.arguments())
             .directory("/")
             .deadline(WHOLE);

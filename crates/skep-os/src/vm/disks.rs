@@ -1,9 +1,19 @@
 //! A machine's own disks: its data and its configuration.
 
-use std::{io, path::Path, time::Duration};
+use std::{
+    fs::{File, FileTimes},
+    io::{self, Read as _, Seek as _},
+    os::unix::fs::OpenOptionsExt as _,
+    path::Path,
+    time::Duration,
+};
 
 use fs_err::{self as fs, os::unix::fs::OpenOptionsExt as _};
-use skep_process::{ProcessError, Program};
+use rustix::{
+    fs::{SeekFrom, seek},
+    io::Errno,
+};
+use skep_process::{ProcessError, Program, platform};
 use tokio_util::sync::CancellationToken;
 
 use crate::{OsError, preflight};
@@ -17,8 +27,8 @@ pub const DATA_LABEL: &str = "skep-data";
 /// Timeout for formatting: an empty file system takes a few megabytes.
 const FORMAT: Duration = Duration::from_secs(120);
 
-/// Timeout for a copy. Without copy-on-write, a disk can have hundreds of gigabytes.
-const COPY: Duration = Duration::from_secs(12 * 60 * 60);
+/// Bytes that are copied between two checks for cancellation.
+const COPY_CHUNK: u64 = 16 << 20;
 
 /// Creates a machine's data disk at `path`: a sparse file of `bytes` bytes with an empty ext4,
 /// readable by its owner only. It must not exist; errors leave no file.
@@ -59,15 +69,50 @@ pub(crate) fn create_sparse(path: &Path, bytes: u64) -> Result<(), OsError> {
 /// # Errors
 /// [`OsError::Io`]; [`OsError::Cancelled`].
 pub async fn copy_disk(from: &Path, to: &Path, cancel: &CancellationToken) -> Result<(), OsError> {
-    let program = Program::new("cp")
-        .args(["--reflink=auto", "--sparse=auto", "--preserve=mode,timestamps", "--"])
-        .args([from, to])
-        .deadline(COPY);
-    match program.run(cancel).await {
-        Ok(_) => Ok(()),
-        Err(ProcessError::Cancelled { .. }) => Err(OsError::Cancelled),
-        Err(error) => Err(OsError::io("copy", from)(io::Error::other(error))),
+    let (source, target, stop) = (from.to_owned(), to.to_owned(), cancel.child_token());
+    // The thread also stops if this future is dropped.
+    let _guard = stop.clone().drop_guard();
+    match tokio::task::spawn_blocking(move || copy_file(&source, &target, &stop)).await {
+        Ok(copied) if !cancel.is_cancelled() => copied.map_err(OsError::io("copy", from)),
+        _ => Err(OsError::Cancelled),
     }
+}
+
+/// Copies a file with its holes, permissions and times. Blocks the thread.
+fn copy_file(from: &Path, to: &Path, cancel: &CancellationToken) -> io::Result<()> {
+    let source = skep_read::open(from)?;
+    let metadata = source.metadata()?;
+    let is_clone = platform::clone_file(&source, to).is_ok();
+    let target =
+        File::options().write(true).create(true).truncate(!is_clone).mode(0o600).open(to)?;
+    if !is_clone {
+        target.set_len(metadata.len())?;
+        copy_extents(&source, &target, cancel)?;
+    }
+    target.set_permissions(metadata.permissions())?;
+    target.set_times(
+        FileTimes::new().set_accessed(metadata.accessed()?).set_modified(metadata.modified()?),
+    )
+}
+
+/// Copies the parts of a file that are not holes. A file system without holes reports one such part (lseek(2)).
+fn copy_extents(
+    mut source: &File,
+    mut target: &File,
+    cancel: &CancellationToken,
+) -> io::Result<()> {
+    let mut position = 0;
+    while !cancel.is_cancelled() {
+        let start = match seek(source, SeekFrom::Data(position)) {
+            Err(Errno::NXIO) => return Ok(()),
+            start => start?,
+        };
+        position = seek(source, SeekFrom::Hole(start))?.min(start + COPY_CHUNK);
+        source.seek(io::SeekFrom::Start(start))?;
+        target.seek(io::SeekFrom::Start(start))?;
+        io::copy(&mut source.take(position - start), &mut target)?;
+    }
+    Err(io::ErrorKind::Interrupted.into())
 }
 
 /// The configuration disk of a machine: its seed from [`crate::Seed::to_tar`], padded to blocks of
@@ -107,17 +152,39 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_copy_has_hours_and_its_failure_names_the_disk() {
+    async fn a_copy_keeps_content_holes_mode_and_time() {
+        use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
         let home = tempfile::tempdir().unwrap();
-        let path = home.path().join("data");
+        let (from, to) = (home.path().join("data"), home.path().join("copy"));
+        let file = File::create(&from).unwrap();
+        file.set_len(4 * COPY_CHUNK).unwrap();
+        file.write_all_at(b"first", 1 << 20).unwrap();
+        file.write_all_at(&vec![7; COPY_CHUNK as usize + 5], 2 * COPY_CHUNK - 3).unwrap();
+        file.set_permissions(std::fs::Permissions::from_mode(0o640)).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH + Duration::from_secs(1234)).unwrap();
+        // The second copy replaces a file, which is never a clone.
+        for _ in 0..2 {
+            copy_disk(&from, &to, &CancellationToken::new()).await.unwrap();
+            assert!(fs::read(&from).unwrap() == fs::read(&to).unwrap());
+            let copy = fs::metadata(&to).unwrap();
+            assert_eq!((copy.mode() & 0o777, copy.mtime()), (0o640, 1234));
+            assert!(copy.blocks() * 512 < 2 * COPY_CHUNK, "{} blocks", copy.blocks());
+            fs::write(&to, "older content").unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_copy_names_a_missing_disk_and_can_be_canceled() {
+        let home = tempfile::tempdir().unwrap();
+        let (from, to) = (home.path().join("data"), home.path().join("copy"));
         let cancel = CancellationToken::new();
-        // A pipe without a writer: the copy waits, and the paused clock jumps to its deadline.
-        Program::new("mkfifo").arg(&path).run(&cancel).await.unwrap();
-        tokio::time::pause();
-        let begun = tokio::time::Instant::now();
-        let error = copy_disk(&path, &home.path().join("copy"), &cancel).await.unwrap_err();
-        assert!(begun.elapsed() > Duration::from_secs(60 * 60), "{:?}", begun.elapsed());
-        assert_eq!(error.to_string(), format!("cannot copy {}", path.display()));
+        let error = copy_disk(&from, &to, &cancel).await.unwrap_err();
+        assert_eq!(error.to_string(), format!("cannot copy {}", from.display()));
+        fs::write(&from, "content").unwrap();
+        fs::write(&to, "").unwrap();
+        cancel.cancel();
+        assert!(matches!(copy_disk(&from, &to, &cancel).await, Err(OsError::Cancelled)));
+        assert_ne!(fs::read(&to).unwrap(), b"content");
     }
 
     #[tokio::test]
