@@ -129,6 +129,10 @@ fn phrase(advice: &Advice, persona: Persona, flags: &Flags) -> (&'static str, St
     };
     let forced = |text: &str| if flags.take("--force") { text.to_owned() } else { String::new() };
     match advice {
+        // `Advice` is released, and cannot get a variant for this.
+        Advice::Words(words) if words.ends_with(skep_os::IMPORT_ADVICE) => {
+            ("; ", format!("{words} with `skep os import FILE`"))
+        }
         Advice::Words(words) => ("; ", words.to_string()),
         Advice::All(list) => ("; ", all(list, "; ")),
         Advice::First(list) => {

@@ -522,6 +522,9 @@ pub enum Os {
         /// Export the image for virtual machines
         #[arg(long)]
         vm: bool,
+        /// Export the bootable ISO, for VirtualBox
+        #[arg(long, conflicts_with = "vm")]
+        iso: bool,
         /// File to write, usually named .tar.zst
         file: PathBuf,
     },

@@ -19,7 +19,7 @@ use skep_engine::Engine;
 use skep_environment as environment;
 pub(crate) use skep_environment::{docker_config, path as variable_path, variable, variables};
 use skep_model::{ClusterName, Events};
-use skep_os::Prebuilt;
+use skep_os::{Prebuilt, import::Netrc};
 use skep_store::Layout;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
@@ -310,6 +310,13 @@ impl Context {
         }
     }
 
+    /// The logins for downloads, from `$NETRC` or `~/.netrc`. An unreadable file has none, as with curl.
+    pub(crate) fn read_netrc(&self) -> Netrc {
+        let path = variable_path("NETRC").or_else(|| environment::in_home(".netrc"));
+        let text = path.and_then(|path| skep_read::text(path, skep_read::limit::ENV_FILE).ok());
+        Netrc::parse(&text.unwrap_or_default())
+    }
+
     /// The guest systems of this program's release. `$SKEP_RELEASES` is another place for them: a directory or a URL.
     /// In builds for development `$SKEP_RELEASE_GUESTS` lists them.
     fn prebuilt(&self) -> Option<Prebuilt> {
@@ -317,30 +324,8 @@ impl Context {
         let listed = listed.or_else(|| option_env!("SKEP_RELEASE_GUESTS").map(str::to_owned))?;
         let place = variable("SKEP_RELEASES");
         let place = place.as_deref().or(option_env!("SKEP_RELEASE_URL"))?;
-        Prebuilt::new(&listed, place, self.network())
+        Some(Prebuilt::new(&listed, place, self.network())?.with_netrc(self.read_netrc()))
     }
-
-    /// The parent process's name; only available on Linux.
-    pub fn parent_program(&self) -> Option<String> {
-        let parent = rustix::process::getppid()?.as_raw_nonzero();
-        let name =
-            skep_read::text(format!("/proc/{parent}/comm"), skep_read::limit::SYSTEM).ok()?;
-        Some(name.trim_end().to_owned())
-    }
-}
-
-/// Whether this program should survive a closed terminal, as with `nohup`. Only detected on Linux.
-pub fn is_hangup_ignored() -> bool {
-    let status = skep_read::text("/proc/self/status", skep_read::limit::SYSTEM);
-    status.is_ok_and(|status| ignores_hangup(&status))
-}
-
-/// Parses `/proc/self/status`: signals are the bits of a number, from 1.
-fn ignores_hangup(status: &str) -> bool {
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    ignored
-        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .is_some_and(|mask| mask & 1 == 1)
 }
 
 /// The command line up to [`PORTS_VERB`]; empty if this program's file is gone.
@@ -380,13 +365,6 @@ mod tests {
         assert!(said(store, 0).contains(&format!("`sudo chown -R 1000 {store}`")));
         assert!(said("/home/me/my store", 0).contains("-R 1000 '/home/me/my store'`"));
         assert!(said(store, 1001).contains("run skep as that user"));
-    }
-
-    #[test]
-    fn who_was_started_by_nohup_is_told_by_the_system() {
-        assert!(ignores_hangup("Name:\tskep\nSigIgn:\t0000000000001001\nSigCgt:\t00\n"));
-        assert!(!ignores_hangup("Name:\tskep\nSigIgn:\t0000000000001000\nSigCgt:\t01\n"));
-        assert!(!ignores_hangup(""));
     }
 
     #[test]

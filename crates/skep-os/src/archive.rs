@@ -4,7 +4,7 @@
 //! skep-guest-vm-x86_64.tar.zst     a tar in one zstd frame
 //!   manifest.json                  first; see `Manifest`
 //!   kernel, initramfs,             the files that it lists, in its order, as they are in the cache
-//!   base.squashfs                  (of a container image: rootfs.tar)
+//!   base.squashfs                  (of a container image: rootfs.tar; of an ISO: skep.iso)
 //! ```
 //!
 //! The same guest system gives the same bytes: no entry has a time, an owner or a name of the host.
@@ -43,6 +43,8 @@ pub enum Kind {
     Container,
     /// A kernel, an initramfs and a base disk.
     Vm,
+    /// A bootable ISO, which VirtualBox needs.
+    Iso,
 }
 
 impl Kind {
@@ -51,6 +53,7 @@ impl Kind {
         match self {
             Self::Container => &["rootfs.tar"],
             Self::Vm => &FILES,
+            Self::Iso => &[crate::iso::ISO],
         }
     }
 
@@ -59,6 +62,7 @@ impl Kind {
         let kind = match self {
             Self::Container => "container",
             Self::Vm => "vm",
+            Self::Iso => "iso",
         };
         format!("skep-guest-{kind}-{architecture}.tar.zst")
     }
@@ -125,6 +129,7 @@ impl Manifest {
             let source = Source { release, architecture: host, mirrors: Vec::new() };
             let builder = Builder::new("", source);
             match self.kind {
+                Kind::Iso => builder.iso_digest(),
                 Kind::Container => builder.digest().to_owned(),
                 Kind::Vm => builder.vm_digest(),
             }

@@ -157,7 +157,7 @@ impl Builder {
             Otherwise::Build => {}
             Otherwise::Other(own) => return own.preflight_build(),
             Otherwise::Unsupported(error) => {
-                let fix = "run skep on Debian or Ubuntu, or import a guest system that was exported there";
+                let fix = crate::IMPORT_ADVICE;
                 return vec![Check::fail("guest system", error.to_string(), fix)];
             }
         }

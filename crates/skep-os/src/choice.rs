@@ -100,7 +100,7 @@ impl Builder {
         self.take(Kind::Vm, events, cancel).await
     }
 
-    async fn take(
+    pub(crate) async fn take(
         &self,
         kind: Kind,
         events: &Events,
@@ -109,7 +109,8 @@ impl Builder {
         let Some((digest, origin, prebuilt)) = self.archive(kind) else { return Ok(false) };
         let import = Import::new(&self.cache, origin)
             .with_digest(Some(digest))
-            .with_network(prebuilt.network.clone());
+            .with_network(prebuilt.network.clone())
+            .with_netrc(prebuilt.netrc.clone());
         match Box::pin(import.take(events, cancel)).await {
             Ok(_) => Ok(true),
             Err(ImportError::Cancelled) => Err(OsError::Cancelled),
@@ -143,7 +144,7 @@ impl Builder {
         self.check_archive(Kind::Vm)
     }
 
-    fn check_archive(&self, kind: Kind) -> Option<Check> {
+    pub(crate) fn check_archive(&self, kind: Kind) -> Option<Check> {
         let (_, origin, _) = self.archive(kind)?;
         Some(Check::pass(WHAT, format!("prebuilt, from {origin}")))
     }
@@ -155,6 +156,7 @@ fn newest(cache: &Path, entries: &[Entry], architecture: &str) -> Option<Release
         let (release, built) = match entry {
             Entry::Whole(image) => (&image.release, image.built),
             Entry::Vm(image) => (&image.release, image.built),
+            Entry::Iso(image) => (&image.release, image.built),
             _ => return None,
         };
         let release = Release::parse(release)?;
@@ -162,7 +164,8 @@ fn newest(cache: &Path, entries: &[Entry], architecture: &str) -> Option<Release
         let source = Source { release: release.clone(), architecture, mirrors };
         let builder = Builder::new(cache, source);
         let digest = entry.digest();
-        (digest == builder.digest() || digest == builder.vm_digest()).then_some((built, release))
+        let defined = [builder.digest().to_owned(), builder.vm_digest(), builder.iso_digest()];
+        defined.iter().any(|one| one == digest).then_some((built, release))
     });
     defined.max_by_key(|(built, _)| *built).map(|(_, release)| release)
 }

@@ -30,7 +30,7 @@ use sha2::{Digest as _, Sha256};
 use skep_model::{Events, event::Span};
 use tokio_util::sync::CancellationToken;
 
-pub use crate::prebuilt::Network;
+pub use crate::{netrc::Netrc, prebuilt::Network};
 
 use self::{
     download::{Download, Fetched},
@@ -75,12 +75,20 @@ pub struct Import {
     digest: Option<Digest>,
     name: Option<Name>,
     network: Network,
+    netrc: Netrc,
 }
 
 impl Import {
     /// Creates an import into `cache` (see [`skep_store::Layout::os`]) from a file or a URL.
     pub fn new(cache: impl Into<PathBuf>, origin: Origin) -> Self {
-        Self { cache: cache.into(), origin, digest: None, name: None, network: Network::default() }
+        Self {
+            cache: cache.into(),
+            origin,
+            digest: None,
+            name: None,
+            network: Network::default(),
+            netrc: Netrc::default(),
+        }
     }
 
     /// Sets the expected digest. An existing image with it is not downloaded again.
@@ -101,6 +109,13 @@ impl Import {
     #[must_use]
     pub fn with_network(mut self, network: Network) -> Self {
         self.network = network;
+        self
+    }
+
+    /// Sets the logins for servers that need one.
+    #[must_use]
+    pub fn with_netrc(mut self, netrc: Netrc) -> Self {
+        self.netrc = netrc;
         self
     }
 
@@ -202,7 +217,7 @@ impl Import {
                 copied?;
             }
             Origin::Url(url) => {
-                let download = Download::new(url, &self.network, shelf, &key)?;
+                let download = Download::new(url, &self.network, &self.netrc, shelf, &key);
                 if let Fetched::Known(known) = download.run(span, cancel).await? {
                     self.check_digest(&known.digest)?;
                     return self.rename(shelf, known).map(Taken::Iso);

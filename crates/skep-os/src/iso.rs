@@ -13,13 +13,13 @@ use std::{path::PathBuf, time::SystemTime};
 use serde::{Deserialize, Serialize};
 use skep_store::StoreError;
 
-use crate::{Image, OsError, place::Place, vm::image::File};
+use crate::{OsError, place::Place, vm::image::File};
 
 /// The newest supported schema of `iso.json`.
 const SCHEMA: u64 = 1;
 
 /// The image's file name in the directory of its digest.
-const ISO: &str = "skep.iso";
+pub(crate) const ISO: &str = "skep.iso";
 
 /// A bootable ISO.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,15 +80,15 @@ impl IsoImage {
     }
 
     /// Records the image in `place` as complete.
-    fn complete(place: &Place, rootfs: &Image, kernel: String) -> Result<(), OsError> {
-        let record = Record {
-            schema: SCHEMA,
-            release: rootfs.release.clone(),
-            architecture: rootfs.architecture.clone(),
-            kernel,
-            engine: rootfs.engine.clone(),
-            iso: File::of(place, ISO)?,
-        };
+    pub(crate) fn write_record(
+        place: &Place,
+        release: String,
+        architecture: String,
+        kernel: String,
+        engine: Option<String>,
+    ) -> Result<(), OsError> {
+        let iso = File::of(place, ISO)?;
+        let record = Record { schema: SCHEMA, release, architecture, kernel, engine, iso };
         Ok(skep_store::write_json(&place.iso_record(), &record)?)
     }
 }

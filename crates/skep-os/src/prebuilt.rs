@@ -1,5 +1,7 @@
 //! The guest systems that come with a release, and where they are.
 
+use crate::netrc::Netrc;
+
 /// How an address is reached: proxies, as the environment names them, and CAs to trust besides the
 /// roots of this host.
 #[derive(Debug, Clone, Default)]
@@ -22,6 +24,7 @@ pub struct Prebuilt {
     /// The directory or the URL that they are in, without a slash at its end.
     place: String,
     pub(crate) network: Network,
+    pub(crate) netrc: Netrc,
 }
 
 impl Prebuilt {
@@ -35,7 +38,14 @@ impl Prebuilt {
         let archives: Vec<_> = archives.lines().filter_map(line).collect();
         let place = if place.len() > 1 { place.trim_end_matches('/') } else { place };
         let usable = !archives.is_empty() && !place.is_empty();
-        usable.then(|| Self { archives, place: place.to_owned(), network })
+        usable.then(|| Self { archives, place: place.to_owned(), network, netrc: Netrc::default() })
+    }
+
+    /// Sets the logins for servers that need one.
+    #[must_use]
+    pub fn with_netrc(mut self, netrc: Netrc) -> Self {
+        self.netrc = netrc;
+        self
     }
 
     /// The sha256 of a file, and its path or URL.

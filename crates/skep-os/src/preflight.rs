@@ -4,6 +4,9 @@ use std::path::{Path, PathBuf};
 
 use skep_model::{Check, Verdict};
 
+/// The end of the advice for a host that cannot build a guest system. A program can append its command for imports.
+pub const IMPORT_ADVICE: &str = "import the guest system from a release or from another host";
+
 /// Space for unpacking in the scratch directory, in bytes: the root file system and its packages,
 /// with a margin.
 pub(crate) const SCRATCH_BYTES: u64 = 800 << 20;
@@ -81,7 +84,8 @@ pub(crate) fn installed(program: &Path, path: &[std::path::PathBuf]) -> Check {
     if found {
         Check::pass(what, "installed")
     } else {
-        Check::fail(what, "it is not installed", "install it with `apt-get install mmdebstrap`")
+        let fix = format!("install it with `apt-get install mmdebstrap`, or {IMPORT_ADVICE}");
+        Check::fail(what, "it is not installed", fix)
     }
 }
 

@@ -60,8 +60,12 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
             let rows: Vec<_> = built.chain(imported).chain(others.iter().map(Row::other)).collect();
             ls(&rows, listing)
         }
-        Os::Export { vm, file } => {
-            let kind = if vm { Kind::Vm } else { Kind::Container };
+        Os::Export { vm, iso, file } => {
+            let kind = match (vm, iso) {
+                (true, _) => Kind::Vm,
+                (_, true) => Kind::Iso,
+                _ => Kind::Container,
+            };
             let os = home.os()?;
             let exported = os.export(kind, &file, &context.events, &context.cancel).await?;
             print(&format!("{}\n", exported.sha256))
@@ -70,7 +74,8 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
             let import = Import::new(directory, origin)
                 .with_digest(sha256)
                 .with_name(name)
-                .with_network(context.network());
+                .with_network(context.network())
+                .with_netrc(context.read_netrc());
             let taken = import.take(&context.events, &context.cancel).await.map_err(failure)?;
             print(&format!("{}\n", taken.digest()))
         }

@@ -65,7 +65,7 @@ impl Builder {
     /// Writes the guest system to the file `to` as one archive, and builds it first if it is missing.
     ///
     /// # Errors
-    /// As [`Builder::ensure`] and [`Builder::ensure_vm`]; [`OsError::Program`], [`OsError::Io`].
+    /// As [`Builder::ensure`], [`Builder::ensure_vm`] and [`Builder::ensure_iso`]; [`OsError::Program`], [`OsError::Io`].
     pub async fn export(
         &self,
         kind: Kind,
@@ -81,6 +81,7 @@ impl Builder {
         let content = match kind {
             Kind::Container => self.content(events, cancel).await?,
             Kind::Vm => self.vm_content(events, cancel).await?,
+            Kind::Iso => Box::pin(self.iso_content(events, cancel)).await?,
         };
         let span = events.step("", format!("exporting the guest system to {}", to.display()));
         let written = Box::pin(write(content, to, &span, cancel)).await;
@@ -129,6 +130,24 @@ impl Builder {
             packages: packages(&status),
         };
         Ok(Content { manifest, directory: parent(&image.base) })
+    }
+
+    async fn iso_content(
+        &self,
+        events: &Events,
+        cancel: &CancellationToken,
+    ) -> Result<Content, OsError> {
+        let image = self.ensure_iso(events, cancel).await?;
+        // The packages are those of the root file system, which is much easier to read than the ISO.
+        let manifest = Manifest {
+            kind: Kind::Iso,
+            digest: image.digest,
+            release: image.release,
+            engine: image.engine,
+            kernel: Some(image.kernel_release),
+            ..self.content(events, cancel).await?.manifest
+        };
+        Ok(Content { manifest, directory: parent(&image.iso) })
     }
 }
 

@@ -11,7 +11,7 @@ use super::{
     unpack::{Decoder, Packed},
 };
 use crate::{
-    Entry, OsError,
+    Entry, IsoImage, OsError,
     cache::Record,
     lock::{BUILD, lock},
     meter::Meter,
@@ -97,6 +97,10 @@ fn entry(place: &Place, kind: Kind) -> Result<Option<Entry>, OsError> {
             Err(OsError::Damaged { .. }) => Ok(None),
             other => Ok(other?.map(Entry::Vm)),
         },
+        Kind::Iso => match IsoImage::read(place) {
+            Err(OsError::Damaged { .. }) => Ok(None),
+            other => Ok(other?.map(Entry::Iso)),
+        },
     }
 }
 
@@ -113,6 +117,13 @@ fn complete(place: &Place, manifest: &Manifest) -> Result<Entry, OsError> {
             vm::Record::of_unpacked(place, release, architecture, kernel, engine, digests)?
                 .write(place)?;
         }
+        Kind::Iso => IsoImage::write_record(
+            place,
+            release,
+            architecture,
+            kernel.unwrap_or_default(),
+            engine,
+        )?,
     }
     entry(place, manifest.kind)?.ok_or_else(|| {
         let gone = std::io::Error::other("it disappeared right after it was unpacked");

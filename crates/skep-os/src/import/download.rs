@@ -6,9 +6,11 @@ use std::{io::Write as _, path::Path, sync::Arc, time::Duration};
 use fs_err as fs;
 use reqwest::{
     Client, NoProxy, Proxy, Response, StatusCode, Url,
-    header::{CONTENT_RANGE, ETAG, HeaderMap, IF_RANGE, LAST_MODIFIED, RANGE},
+    header::{CONTENT_RANGE, ETAG, HeaderMap, IF_RANGE, LAST_MODIFIED, LOCATION, RANGE},
+    redirect::Policy,
 };
 use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::CertificateDer};
+use secrecy::ExposeSecret as _;
 use skep_model::event::Span;
 use tokio_util::sync::CancellationToken;
 
@@ -17,7 +19,7 @@ use super::{
     shelf::{Notes, Shelf},
     volume::{self, Content, RECOGNIZED},
 };
-use crate::{meter::Meter, prebuilt::Network};
+use crate::{meter::Meter, netrc::Netrc, prebuilt::Network};
 
 /// Timeout for connecting.
 const CONNECT: Duration = Duration::from_secs(30);
@@ -25,7 +27,11 @@ const CONNECT: Duration = Duration::from_secs(30);
 /// Timeout for the next data from the server.
 const SILENCE: Duration = Duration::from_secs(60);
 
+/// The most redirects of one request, as in browsers.
+const MAX_REDIRECTS: usize = 20;
+
 impl Network {
+    /// A client for one URL. It follows no redirects: their targets can need other roots, proxies and credentials.
     fn client(&self, url: &Url, shown: &str) -> Result<Client, ImportError> {
         let exempt = self.no_proxy.as_deref().and_then(NoProxy::from_string);
         let https = url.scheme() == "https";
@@ -34,8 +40,7 @@ impl Network {
             .user_agent(concat!("skep/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT)
             .read_timeout(SILENCE)
-            // Does not follow redirects from https to http.
-            .https_only(https)
+            .redirect(Policy::none())
             .tls_backend_preconfigured(tls(roots))
             // The caller passes the proxies of the environment.
             .no_proxy();
@@ -84,7 +89,8 @@ pub(super) enum Fetched {
 /// A download of one file into the cache.
 #[derive(Debug)]
 pub(super) struct Download<'a> {
-    client: Client,
+    network: &'a Network,
+    netrc: &'a Netrc,
     url: &'a Url,
     shown: String,
     shelf: &'a Shelf,
@@ -94,12 +100,13 @@ pub(super) struct Download<'a> {
 impl<'a> Download<'a> {
     pub(super) fn new(
         url: &'a Url,
-        network: &Network,
+        network: &'a Network,
+        netrc: &'a Netrc,
         shelf: &'a Shelf,
         key: &'a str,
-    ) -> Result<Self, ImportError> {
+    ) -> Self {
         let shown = Origin::Url(url.clone()).to_string();
-        Ok(Self { client: network.client(url, &shown)?, url, shown, shelf, key })
+        Self { network, netrc, url, shown, shelf, key }
     }
 
     /// Downloads the rest of the file, or all of it.
@@ -135,7 +142,11 @@ impl<'a> Download<'a> {
         let response = self.ask(None, cancel).await?;
         if response.status() != StatusCode::OK {
             let status = response.status().to_string();
-            return Err(ImportError::Status { url: self.shown.clone(), status });
+            let url = self.shown.clone();
+            return Err(match response.status() {
+                StatusCode::UNAUTHORIZED => ImportError::Unauthorized { url },
+                _ => ImportError::Status { url, status },
+            });
         }
         let now = self.notes(&response);
         if let Some(before) = before.filter(|before| before.is_same_as(&now))
@@ -147,12 +158,42 @@ impl<'a> Download<'a> {
         self.receive(response, &now, 0, span, cancel).await
     }
 
+    /// Requests the file, or its rest, and follows redirects.
     async fn ask(
         &self,
         rest: Option<(u64, &Notes)>,
         cancel: &CancellationToken,
     ) -> Result<Response, ImportError> {
-        let mut request = self.client.get(self.url.clone());
+        let refuse = |reason| ImportError::Redirect { url: self.shown.clone(), reason };
+        let mut url = self.url.clone();
+        for _ in 0..=MAX_REDIRECTS {
+            let response = self.send_request(&url, rest, cancel).await?;
+            let location = text(response.headers(), LOCATION.as_str());
+            let Some(location) = location.filter(|_| response.status().is_redirection()) else {
+                return Ok(response);
+            };
+            let next = url.join(&location).map_err(|_| refuse("to an invalid address"))?;
+            match (url.scheme(), next.scheme()) {
+                (_, "https") | ("http", "http") => url = next,
+                _ => return Err(refuse("to an address without https")),
+            }
+        }
+        Err(refuse("too many times"))
+    }
+
+    async fn send_request(
+        &self,
+        url: &Url,
+        rest: Option<(u64, &Notes)>,
+        cancel: &CancellationToken,
+    ) -> Result<Response, ImportError> {
+        let mut request = self.network.client(url, &self.shown)?.get(url.clone());
+        // Credentials in the URL take precedence, as with curl.
+        let host = url.host_str().filter(|_| url.username().is_empty());
+        let is_first_host = url.host_str() == self.url.host_str();
+        if let Some(login) = host.and_then(|host| self.netrc.find_login(host, is_first_host)) {
+            request = request.basic_auth(&login.user, Some(login.password.expose_secret()));
+        }
         if let Some((from, notes)) = rest
             && let Some(validator) = notes.validator()
         {

@@ -78,6 +78,14 @@ pub enum ImportError {
         /// `404 Not Found`.
         status: String,
     },
+    /// The server wants credentials, or rejects them.
+    #[error(
+        "cannot download {url}: the server responded with 401 Unauthorized; check its login and password in ~/.netrc"
+    )]
+    Unauthorized { url: String },
+    /// A redirect was not followed.
+    #[error("cannot download {url}: the server redirects {reason}; check the address")]
+    Redirect { url: String, reason: &'static str },
     /// The download was interrupted.
     #[error(
         "the download of {url} was interrupted after {}: run the command again, {}",

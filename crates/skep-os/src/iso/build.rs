@@ -13,7 +13,8 @@ use tokio_util::sync::CancellationToken;
 use super::{ISO, IsoImage};
 use crate::{
     Builder, Image, OsError, Release,
-    builder::{ended, files_tar, finish},
+    archive::Kind,
+    builder::{Otherwise, ended, files_tar, finish},
     debootstrap::quoted,
     definition::{self, GuestFile},
     kernel::{GATHER, Kernel, Layer},
@@ -190,6 +191,17 @@ impl Builder {
 
     /// The host's prerequisites for [`Builder::ensure_iso`], with the findings. Changes nothing.
     pub fn preflight_iso(&self) -> Vec<Check> {
+        match self.check_archive(Kind::Iso) {
+            Some(check) => vec![check, preflight::room(&self.cache, BYTES)],
+            None => self.preflight_iso_build(),
+        }
+    }
+
+    fn preflight_iso_build(&self) -> Vec<Check> {
+        if matches!(self.otherwise, Otherwise::Unsupported(_)) {
+            // No tool would help.
+            return self.preflight_build();
+        }
         let tools = [DEPMOD, SQFSTAR, XZ, ZSTD, MKRESCUE, XORRISO, MFORMAT].map(Tool::installed);
         let parts = grub_parts(&self.source.architecture).iter().map(|(directory, package)| {
             if Path::new(directory).is_dir() {
@@ -203,7 +215,7 @@ impl Builder {
     }
 
     /// The bootable ISO of this definition: from the cache, from another process's running build,
-    /// or from a new build, which also builds the root file system if needed. Replaces a damaged
+    /// from the release, or from a new build, which also builds the root file system if needed. Replaces a damaged
     /// image. A failed or cancelled build leaves nothing behind.
     pub async fn ensure_iso(
         &self,
@@ -213,7 +225,15 @@ impl Builder {
         if let Some(image) = whole(self.cached_iso(), events)? {
             return Ok(image);
         }
-        let rootfs = self.rootfs_to_pack(self.preflight_iso(), events, cancel).await?;
+        if self.take(Kind::Iso, events, cancel).await?
+            && let Some(image) = self.cached_iso()?
+        {
+            return Ok(image);
+        }
+        if let Otherwise::Other(own) = &self.otherwise {
+            return Box::pin(own.ensure_iso(events, cancel)).await;
+        }
+        let rootfs = self.rootfs_to_pack(self.preflight_iso_build(), events, cancel).await?;
         let span = events.step("", "packing the guest system as a bootable ISO");
         let place = self.iso_place();
         let build = self.build_iso(&rootfs, &place, &span, cancel);
@@ -268,7 +288,8 @@ impl Builder {
         skep_store::file::remove_dir(&tree.root)?;
         let iso = directory.join(ISO);
         finish(&partial, &iso)?;
-        IsoImage::complete(place, rootfs, layer.release)?;
+        let Image { release, architecture, engine, .. } = rootfs.clone();
+        IsoImage::write_record(place, release, architecture, layer.release, engine)?;
         IsoImage::read(place)?.ok_or_else(|| {
             OsError::io("read", iso)(std::io::Error::other("it disappeared right after the build"))
         })

@@ -271,6 +271,43 @@ async fn a_host_that_cannot_build_takes_the_releases_guest_system() {
 }
 
 #[tokio::test]
+async fn a_host_that_cannot_build_takes_the_releases_iso() {
+    let (maker, host) = (Host::new(), Host::new());
+    let (events, cancel) = (Events::none(), CancellationToken::new());
+    // The archive of a small ISO stands in for a build, which takes minutes.
+    let mut manifest: Value = serde_json::from_slice(&files(&maker.archive().await)[0].1).unwrap();
+    manifest["kind"] = json!("iso");
+    manifest["digest"] = json!(maker.builder().iso_digest());
+    manifest["kernel"] = json!("6.12");
+    manifest["files"] = json!([{"name": "skep.iso", "size": 4, "sha256": crate::sha256(b"disc")}]);
+    let content = [
+        ("manifest.json".into(), manifest.to_string().into()),
+        ("skep.iso".into(), b"disc".into()),
+    ];
+    fs::write(maker.path("built"), pack(&content)).unwrap();
+    import(&maker.path("cache"), &maker.path("built").to_string_lossy(), None).await.unwrap();
+    let name = Kind::Iso.file_name(std::env::consts::ARCH);
+    let exported = maker.builder().export(Kind::Iso, &maker.path(&name), &events, &cancel).await;
+    let listed = format!("{}  {name}", exported.unwrap().sha256);
+    let prebuilt = Prebuilt::new(&listed, &maker.path("").to_string_lossy(), Network::default());
+
+    let cache = host.path("cache");
+    let checks = Builder::of_host(&cache, fedora(), None).unwrap().preflight_iso();
+    assert_eq!(
+        checks.iter().map(|check| check.fix.words()).collect::<Vec<_>>(),
+        [Some(skep_os::IMPORT_ADVICE)]
+    );
+
+    let builder = Builder::of_host(&cache, fedora(), prebuilt.map(Into::into)).unwrap();
+    let checks = builder.preflight_iso();
+    assert!(checks.len() == 2 && checks[0].found.starts_with("prebuilt, from "), "{checks:?}");
+    let image = builder.ensure_iso(&events, &cancel).await.unwrap();
+    assert_eq!((fs::read(&image.iso).unwrap(), &*image.kernel_release), (b"disc".to_vec(), "6.12"));
+    let later = Builder::of_host(&cache, fedora(), None).unwrap();
+    assert_eq!(later.cached_iso().unwrap(), Some(image));
+}
+
+#[tokio::test]
 async fn without_the_releases_guest_system_one_is_built_or_the_reason_is_told() {
     let (maker, host) = (Host::new(), Host::new());
     let server = Server::start(Site { status: Some("404 Not Found"), ..Site::default() }).await;

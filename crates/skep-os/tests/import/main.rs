@@ -1,6 +1,7 @@
 //! Imports from files and from servers that cut connections, ignore ranges and change their files.
 
 mod guest;
+mod network;
 mod server;
 
 use std::{

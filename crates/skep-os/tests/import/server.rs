@@ -37,6 +37,10 @@ pub(crate) struct Site {
     pub(crate) status: Option<&'static str>,
     /// The length it says the file has, instead of the true one.
     pub(crate) length: Option<u64>,
+    /// The address that it redirects to.
+    pub(crate) location: Option<String>,
+    /// The only `Authorization` that it accepts; without one, it accepts none.
+    pub(crate) authorization: Option<&'static str>,
 }
 
 impl Site {
@@ -158,6 +162,12 @@ async fn answer(
     let same = site.etag.is_some() && header("if-range").as_deref() == site.etag;
     let from = range.strip_prefix("bytes=").and_then(|range| range.strip_suffix('-')?.parse().ok());
     let (status, from, extra) = match (site.status, from) {
+        _ if header("authorization") != site.authorization.map(str::to_lowercase) => {
+            ("401 Unauthorized", size, String::new())
+        }
+        _ if site.location.is_some() => {
+            ("301 Moved", size, format!("Location: {}\r\n", site.location.unwrap_or_default()))
+        }
         (Some(status), _) => (status, size, String::new()),
         (None, Some(from)) if site.ranges && same && from < size => (
             "206 Partial Content",

@@ -305,7 +305,9 @@ async fn boot2docker(context: &Context, home: &Home, url: &str) -> Result<PathBu
     let origin: Origin = text
         .parse()
         .map_err(|error| Failure::usage(format!("--virtualbox-boot2docker-url {url}: {error}")))?;
-    let import = Import::new(home.layout().os(), origin).with_network(context.network());
+    let import = Import::new(home.layout().os(), origin)
+        .with_network(context.network())
+        .with_netrc(context.read_netrc());
     match import.run(&context.events, &context.cancel).await {
         Ok(imported) => Ok(imported.iso),
         Err(skep_os::import::ImportError::Cancelled) => {
