@@ -3,6 +3,7 @@
 //! [`stage`] arranges all files as they are installed below a prefix. The archive contains this
 //! directory, and the packages take their files from it.
 
+mod archive;
 mod guests;
 mod packages;
 mod stage;
@@ -11,11 +12,10 @@ mod tools;
 use std::{
     fs,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use anyhow::{Context as _, Result, bail};
-use skep_process::Program;
+use skep_process::{Program, platform};
 
 use crate::{
     run::Work,
@@ -37,29 +37,52 @@ pub(crate) struct Options {
     /// Do not export guest systems
     #[arg(long)]
     without_guests: bool,
+    /// Use the guest systems in this directory, from `cargo xtask dist` on Debian
+    #[arg(long, value_name = "DIRECTORY", conflicts_with = "without_guests")]
+    guests: Option<PathBuf>,
     /// Also build an archive with a static program (musl)
     #[arg(long)]
     with_static: bool,
     /// Pack the debug build, without an rpm and virtual machines, for tests
     #[arg(long)]
     debug: bool,
+    /// Whether only tests use the files, on any distribution.
+    #[arg(skip)]
+    is_for_tests: bool,
 }
 
 /// Builds the files, and their checksums.
 pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     let installer = installer(&options.url)?;
     let dist = work.target().join("dist");
+    let kinds = match options {
+        Options { without_guests: true, .. } => &[],
+        Options { debug: true, .. } => &guests::KINDS[..1],
+        _ => guests::KINDS,
+    };
+    if !platform::IS_LINUX && options.guests.is_none() && !kinds.is_empty() {
+        bail!("guest systems can only be built on Linux\n  fix: use --guests DIRECTORY");
+    }
+    if options.guests.as_ref().is_some_and(|guests| is_inside(guests, &dist)) {
+        bail!("{} is emptied first\n  fix: move the guest systems elsewhere", dist.display());
+    }
     if dist.exists() {
         fs::remove_dir_all(&dist).with_context(|| format!("cannot empty {}", dist.display()))?;
     }
     fs::create_dir_all(&dist).with_context(|| format!("cannot create {}", dist.display()))?;
 
-    let kinds: &[&str] = match options {
-        Options { without_guests: true, .. } => &[],
-        Options { debug: true, .. } => &["container"],
-        _ => &["container", "vm"],
-    };
-    let digests = guests::export(work, &dist, kinds).await?;
+    let mut digests = String::new();
+    for kind in kinds {
+        if options.guests.is_none() {
+            guests::export(work, &dist, kind).await?;
+        }
+        let (directory, name) =
+            (options.guests.as_ref().unwrap_or(&dist), guests::name_archive(kind));
+        if !options.is_for_tests {
+            guests::require_debian(&directory.join(&name))?;
+        }
+        digests += &archive::compute_checksum(directory, &name)?;
+    }
     let (host, date) = (host(work).await?, date(work).await?);
     let build = tools::Build { url: &options.url, guests: &digests };
     let binary = if options.debug {
@@ -68,25 +91,32 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         build.skep(work, &host).await?
     };
     let staged = stage::fill(work, &binary, &installer).await?;
-    archive(work, &staged, &host, date).await?;
-    packages::debian(work, date, options.debug).await?;
-    if !options.debug {
-        packages::rpm(work, date).await?;
+    archive::pack(work, &staged, &host, date).await?;
+    if platform::IS_LINUX {
+        packages::debian(work, date, options.debug).await?;
+        if !options.debug {
+            packages::rpm(work, date).await?;
+        }
     }
     if options.with_static {
         let target = host.replace("-gnu", "-musl");
         let binary = build.skep(work, &target).await?;
         let staged = stage::fill(work, &binary, &installer).await?;
-        archive(work, &staged, &target, date).await?;
+        archive::pack(work, &staged, &target, date).await?;
     }
     fs::write(dist.join("install.sh"), installer).context("cannot write install.sh")?;
-    sums(work, &dist).await
+    write_checksums(&dist)
+}
+
+fn is_inside(path: &Path, directory: &Path) -> bool {
+    matches!((path.canonicalize(), directory.canonicalize()), (Ok(path), Ok(directory)) if path.starts_with(&directory))
 }
 
 /// Builds the files that tests install, and returns their directory: a complete release, or one with
 /// the debug build.
 pub(crate) async fn for_tests(work: &Work, is_complete: bool) -> Result<PathBuf> {
-    perform(work, &Options { debug: !is_complete, ..Options::default() }).await?;
+    perform(work, &Options { debug: !is_complete, is_for_tests: true, ..Options::default() })
+        .await?;
     Ok(work.target().join("dist"))
 }
 
@@ -102,24 +132,8 @@ fn installer(url: &str) -> Result<String> {
     Ok(INSTALLER.replacen(ADDRESS, &format!("\nrelease='{url}'\n"), 1))
 }
 
-/// Packs the staged directory as `skep-VERSION-TARGET.tar.gz`.
-async fn archive(work: &Work, staged: &Path, target: &str, date: u64) -> Result<()> {
-    let name = format!("skep-{}-{target}", env!("CARGO_PKG_VERSION"));
-    let file = work.target().join("dist").join(format!("{name}.tar.gz"));
-    // Sorted, with a fixed owner and the commit's date, so that builds are reproducible.
-    let tar = Program::new("tar")
-        .args(["--create", "--use-compress-program=gzip -n", "--file"])
-        .arg(&file)
-        .args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner"])
-        .args([&format!("--mtime=@{date}"), &format!("--transform=s,^[.],{name},")])
-        .arg("--directory")
-        .arg(staged)
-        .arg(".");
-    work.shown(tar, Duration::from_secs(300), |_| {}).await
-}
-
 /// Writes `SHA256SUMS` over all files, and prints their sizes.
-async fn sums(work: &Work, dist: &Path) -> Result<()> {
+fn write_checksums(dist: &Path) -> Result<()> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dist).context("cannot list the release's files")? {
         let entry = entry.context("cannot list the release's files")?;
@@ -127,8 +141,9 @@ async fn sums(work: &Work, dist: &Path) -> Result<()> {
         names.push((entry.file_name().to_string_lossy().into_owned(), size));
     }
     names.sort();
-    let sums = Program::new("sha256sum").args(names.iter().map(|(name, _)| name)).directory(dist);
-    stage::save(work, sums, &dist.join("SHA256SUMS")).await?;
+    let sums = names.iter().map(|(name, _)| archive::compute_checksum(dist, name));
+    fs::write(dist.join("SHA256SUMS"), sums.collect::<Result<String>>()?)
+        .context("cannot write SHA256SUMS")?;
     println!("\n{}", dist.display());
     for (name, size) in names {
         println!("{:>9.2} MB  {name}", size as f64 / 1e6);

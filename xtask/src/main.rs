@@ -16,6 +16,7 @@
 
 mod bench;
 mod counts;
+mod cross;
 mod demo;
 mod differences;
 mod dist;

@@ -11,7 +11,7 @@ use skep_process::Program;
 
 use crate::{
     counts::{Counts, Runner},
-    dist, e2e, images, leftovers,
+    cross, dist, e2e, images, leftovers,
     run::{LIMIT, Work, human},
     scripts,
     setup::{self, Tool},
@@ -48,6 +48,8 @@ enum Stage {
     Fmt,
     /// The compiler and clippy have no warnings
     Clippy,
+    /// Clippy has no warnings for macOS and ARM Linux, if their targets are installed
+    Cross,
     /// ShellCheck and ESLint have no warnings
     Scripts,
     /// The project follows its own rules
@@ -180,6 +182,7 @@ impl Stage {
                     ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
                 cargo(work, &args, 20 * MINUTE).await
             }
+            Self::Cross => cross::lint_targets(work).await,
             Self::Scripts => scripts::lint_scripts(work).await,
             Self::Tidy => tidy::perform(work, &tidy::Options::default()).await,
             Self::Deny => deny(work).await,

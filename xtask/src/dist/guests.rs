@@ -2,13 +2,14 @@
 
 use std::{
     fs,
-    io::ErrorKind,
+    io::{BufReader, ErrorKind},
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
+use ruzstd::decoding::StreamingDecoder;
 use skep_process::Program;
 
 use crate::{
@@ -17,30 +18,47 @@ use crate::{
 };
 
 /// Time limit for building and compressing a guest system.
-const LONGEST: Duration = Duration::from_secs(20 * 60);
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
-/// Exports the guest systems to `dist`, and returns their digests as lines `SHA256  FILE`.
-pub(super) async fn export(work: &Work, dist: &Path, kinds: &[&str]) -> Result<String> {
-    let binary = skep::build(work, Profile::Dev).await?;
-    let home = home(work)?;
-    let mut digests = String::new();
-    for kind in kinds {
-        let name = format!("skep-guest-{kind}-{}.tar.zst", std::env::consts::ARCH);
-        let vm = (*kind == "vm").then_some("--vm");
-        let export = Program::new(&binary)
-            .args(["os", "export"])
-            .args(vm)
-            .arg(dist.join(&name))
-            .env("SKEP_HOME", &home);
-        work.shown(export, LONGEST, |line| {
-            // The only line on standard output is the digest.
-            if line.len() == 64 && line.chars().all(|c| c.is_ascii_hexdigit()) {
-                digests += &format!("{line}  {name}\n");
-            }
-        })
-        .await?;
+/// The kinds of guest systems in a release. Containers come first, because quick tests need no others.
+pub(super) const KINDS: &[&str] = &["container", "vm", "iso"];
+
+/// Returns the file name of a guest system for this host's architecture.
+pub(super) fn name_archive(kind: &str) -> String {
+    format!("skep-guest-{kind}-{}.tar.zst", std::env::consts::ARCH)
+}
+
+/// Exports a guest system to `dist`.
+pub(super) async fn export(work: &Work, dist: &Path, kind: &str) -> Result<()> {
+    let export = Program::new(skep::build(work, Profile::Dev).await?)
+        .args(["os", "export"])
+        .args((kind != "container").then(|| format!("--{kind}")))
+        .arg(dist.join(name_archive(kind)))
+        .env("SKEP_HOME", home(work)?);
+    work.shown(export, EXPORT_TIMEOUT, |_| {}).await
+}
+
+/// Refuses the archive of another distribution: a released program only looks for Debian's guest system.
+pub(super) fn require_debian(archive: &Path) -> Result<()> {
+    let release =
+        read_release(archive).with_context(|| format!("cannot read {}", archive.display()))?;
+    if !release.starts_with("Debian ") {
+        bail!(
+            "{} contains {release}, but a released skep only uses Debian\n  \
+             fix: build the release on Debian, or with `.github/in-debian`",
+            archive.display()
+        );
     }
-    Ok(digests)
+    Ok(())
+}
+
+/// Reads the distribution's release from the manifest, which is the archive's first file.
+fn read_release(archive: &Path) -> Result<String> {
+    let mut tar =
+        tar::Archive::new(StreamingDecoder::new(BufReader::new(fs::File::open(archive)?))?);
+    let manifest: serde_json::Value =
+        serde_json::from_reader(tar.entries()?.next().context("it is empty")??)?;
+    Ok(manifest["release"].as_str().context("its manifest has no release")?.to_owned())
 }
 
 /// A store that shares guest systems with the tests.
@@ -56,5 +74,25 @@ fn home(work: &Work) -> Result<PathBuf> {
             Err(error).context("cannot link the guest systems")
         }
         _ => Ok(home),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_debian_guest_is_released() {
+        let (home, work) = (tempfile::tempdir().unwrap(), Work::new().unwrap());
+        let check = async |release: &str| {
+            fs::write(home.path().join("manifest.json"), format!(r#"{{"release": "{release}"}}"#))
+                .unwrap();
+            let script = "tar -cf - manifest.json | zstd -qf --long=26 -o guest.tar.zst";
+            work.ask(Program::new("sh").args(["-c", script]).directory(home.path())).await.unwrap();
+            require_debian(&home.path().join("guest.tar.zst"))
+        };
+        check("Debian trixie").await.unwrap();
+        let error = check("Ubuntu noble").await.unwrap_err().to_string();
+        assert!(error.contains("contains Ubuntu noble") && error.contains("fix: "), "{error}");
     }
 }

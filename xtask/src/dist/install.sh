@@ -1,9 +1,9 @@
 #!/bin/sh
 # Installs skep from a release, upgrades it, or removes it: sh install.sh --help
 #
-# Needs a POSIX shell, curl or wget, tar and sha256sum. Files are only replaced after the archive was
-# downloaded, verified, unpacked beside them and tried. All code is in functions, so a script that
-# was cut off in transit does nothing.
+# Needs a POSIX shell, curl or wget, tar, and sha256sum or shasum. Files are only replaced after the
+# archive was downloaded, verified, unpacked beside them and tried. All code is in functions, so a
+# script that was cut off in transit does nothing.
 set -eu
 
 # Address of the release's files, set by `cargo xtask dist --url`.
@@ -80,7 +80,7 @@ install() {
         *) [ -d "$from" ] || fail "release not found: $from is neither a directory nor an http URL" \
             'check --from and SKEP_RELEASES' ;;
     esac
-    has sha256sum || fail 'sha256sum is not installed' 'install coreutils'
+    has sha256sum || has shasum || fail 'sha256sum is not installed' 'install coreutils'
     is_writable "$prefix" || fail "cannot write to $prefix" \
         'run this script as root, or choose another directory with --prefix'
 
@@ -109,17 +109,24 @@ install() {
 
 # Sets `name`, `sum` and `target` of the archive for this platform.
 choose() {
-    case $(uname -s)/$(uname -m) in
-        Linux/x86_64 | Linux/amd64) machine=x86_64 ;;
-        Linux/aarch64 | Linux/arm64) machine=aarch64 ;;
+    system=$(uname -s)
+    case $system/$(uname -m) in
+        Linux/x86_64 | Linux/amd64 | Darwin/x86_64) machine=x86_64 ;;
+        Linux/aarch64 | Linux/arm64 | Darwin/arm64) machine=aarch64 ;;
         *) fail "skep does not run on $(uname -sm)" \
-            'use Linux on x86_64 or aarch64, for example in a virtual machine' ;;
+            'use Linux or macOS on x86_64 or aarch64, for example in a virtual machine' ;;
     esac
-    # The dynamic binary needs glibc 2.28; the static one runs everywhere.
-    glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null) || glibc=''
-    targets=$machine-unknown-linux-musl
-    if [ -n "$glibc" ] && ! is_newer 2.28 "${glibc#glibc }"; then
-        targets="$machine-unknown-linux-gnu $targets"
+    if [ "$system" = Darwin ]; then
+        # Under Rosetta, uname reports x86_64, but the machines are ARM.
+        [ "$(sysctl -n hw.optional.arm64 2>/dev/null)" != 1 ] || machine=aarch64
+        targets=$machine-apple-darwin
+    else
+        # The dynamic binary needs glibc 2.28; the static one runs everywhere.
+        glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null) || glibc=''
+        targets=$machine-unknown-linux-musl
+        if [ -n "$glibc" ] && ! is_newer 2.28 "${glibc#glibc }"; then
+            targets="$machine-unknown-linux-gnu $targets"
+        fi
     fi
     for target in $targets; do
         line=$(awk -v target="$target" '
@@ -131,7 +138,7 @@ choose() {
         sum=${line% *} name=${line#* }
         [ -z "$line" ] || return 0
     done
-    fail "SHA256SUMS of the release has no checksum of an archive for $machine" \
+    fail "SHA256SUMS of the release has no checksum of an archive for $system on $machine" \
         'use another release, or build skep from its sources'
 }
 
@@ -189,7 +196,9 @@ explain() {
 
 size() { if [ -f "$1" ]; then wc -c <"$1"; else echo 0; fi; }
 
-is_verified() { [ -f "$archive" ] && [ "$(sha256sum <"$archive" | cut -d ' ' -f 1)" = "$sum" ]; }
+digest() { if has sha256sum; then sha256sum; else shasum -a 256; fi; }
+
+is_verified() { [ -f "$archive" ] && [ "$(digest <"$archive" | cut -d ' ' -f 1)" = "$sum" ]; }
 
 # Downloads the archive, continues after each interruption, and verifies it.
 download() {

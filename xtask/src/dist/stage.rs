@@ -3,7 +3,7 @@
 use std::{fs, path::Path, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
-use skep_process::Program;
+use skep_process::{Program, platform};
 
 use crate::run::Work;
 
@@ -39,9 +39,11 @@ pub(super) async fn fill(work: &Work, binary: &Path, installer: &str) -> Result<
     }
     let program = staged.join("bin/skep");
     copy(binary, &program)?;
-    // The debug build has symbols.
-    let strip = Program::new("strip").arg(&program);
-    work.shown(strip, Duration::from_secs(60), |_| {}).await?;
+    // The debug build has symbols. On macOS, the program must stay as the linker has signed it.
+    if platform::IS_LINUX {
+        let strip = Program::new("strip").arg(&program);
+        work.shown(strip, Duration::from_secs(60), |_| {}).await?;
+    }
     for document in DOCUMENTS {
         copy(&work.root.join(document), &staged.join(DOCUMENTS_IN).join(document))?;
     }
@@ -90,7 +92,7 @@ fn create_parent(file: &Path) -> Result<()> {
 }
 
 /// Writes a program's output to a file.
-pub(super) async fn save(work: &Work, program: Program, file: &Path) -> Result<()> {
+async fn save(work: &Work, program: Program, file: &Path) -> Result<()> {
     let command = program.command_line();
     let (status, output) = work.ask(program).await?;
     if !status.success() || output.stdout.is_empty() {

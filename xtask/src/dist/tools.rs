@@ -49,21 +49,31 @@ pub(super) struct Build<'a> {
 impl Build<'_> {
     /// Builds `skep` for a target, and returns its path.
     pub(super) async fn skep(&self, work: &Work, target: &str) -> Result<PathBuf> {
-        let zigbuild = install(work, ZIGBUILD).await?;
-        let (name, version) = ZIG;
-        let zig = work.target().join("tools").join(format!("{name}-{version}"));
-        if !zig.join(name).join("zig").is_file() {
-            setup::unpack_wheel(work, &format!("{name}=={version}"), &zig).await?;
-        }
-        let floor = if target.ends_with("-gnu") { format!(".{GLIBC}") } else { String::new() };
-        let build = Program::new(zigbuild)
-            .args(["zigbuild", "--locked", "--profile", "shipped", "--package", "skep-cli"])
-            .args(["--bin", "skep", "--target", &format!("{target}{floor}")])
-            .env("CARGO_ZIGBUILD_ZIG_PATH", zig.join(name).join("zig"))
+        let cargo = if target.ends_with("-darwin") {
+            work.cargo(["build", "--target", target])
+        } else {
+            prepare_zigbuild(work, target).await?
+        };
+        let build = cargo
+            .args(["--locked", "--profile", "shipped", "--package", "skep-cli", "--bin", "skep"])
             .env("SKEP_RELEASE_URL", self.url)
             .env("SKEP_RELEASE_GUESTS", self.guests)
             .directory(&work.root);
         work.shown(build, Duration::from_secs(45 * 60), |_| {}).await?;
         Ok(work.target().join(target).join("shipped/skep"))
     }
+}
+
+/// Installs Zig, and returns the start of a build command for a Linux target.
+async fn prepare_zigbuild(work: &Work, target: &str) -> Result<Program> {
+    let zigbuild = install(work, ZIGBUILD).await?;
+    let (name, version) = ZIG;
+    let zig = work.target().join("tools").join(format!("{name}-{version}"));
+    if !zig.join(name).join("zig").is_file() {
+        setup::unpack_wheel(work, &format!("{name}=={version}"), &zig).await?;
+    }
+    let floor = if target.ends_with("-gnu") { format!(".{GLIBC}") } else { String::new() };
+    Ok(Program::new(zigbuild)
+        .args(["zigbuild", "--target", &format!("{target}{floor}")])
+        .env("CARGO_ZIGBUILD_ZIG_PATH", zig.join(name).join("zig")))
 }
