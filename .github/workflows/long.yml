@@ -13,22 +13,34 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: cargo xtask setup
-      - run: cargo xtask e2e --long
+      - run: .github/in-debian sh -ec 'cargo xtask setup; cargo xtask e2e --long'
+
+  # Other hosts, each in a virtual machine.
+  lab:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        host: [desktop, virtualbox, arm64]
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: .github/in-debian sh -ec 'cargo xtask setup; cargo xtask lab ${{ matrix.host }}'
 
   # Programs that use the crates get the newest dependencies, not those of Cargo.lock.
   newest-dependencies:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: cargo update
-      - run: cargo xtask test setup clippy deny unit
+      - run: .github/in-debian sh -ec 'cargo update; cargo xtask test setup clippy deny unit'
 
   # Each driver compiles without the others.
   features:
@@ -38,9 +50,10 @@ jobs:
       matrix:
         driver: [container, none, qemu, ssh, virtualbox]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       - run: cargo clippy --locked -p skep-machine --no-default-features --features ${{ matrix.driver }} -- -D warnings
 
   # New random histories of simulated clusters.
@@ -51,9 +64,10 @@ jobs:
       CARGO_PROFILE_DEV_OPT_LEVEL: 2
       SKEP_HISTORIES: 50000
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - uses: ./.github/actions/rust
       - run: cargo test --locked --package skep-cluster --test simulation new_histories
 
   # Programs for the last release must still compile. Two crates are newer, and the library of `skep-cli` is internal.
@@ -61,10 +75,11 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0
           persist-credentials: false
+      # With the runner's Rust, because cargo-semver-checks needs a recent one.
       - run: cargo install --locked cargo-semver-checks
       - run: >-
           cargo semver-checks --baseline-rev 5d01b9b --release-type minor

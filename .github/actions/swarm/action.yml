@@ -15,7 +15,7 @@ inputs:
     description: Images of the runner's engine to load on every machine, separated by spaces
     default: ""
   release:
-    description: "URL or directory of a release of skep [default: the release of this action's tag]"
+    description: "URL or directory of a release of skep [default: the release of this action's version]"
     default: ""
 
 outputs:
@@ -29,8 +29,14 @@ runs:
     - name: Install skep
       shell: bash
       env:
-        RELEASE: ${{ inputs.release || format('{0}/{1}/releases/download/{2}', github.server_url, github.action_repository, github.action_ref) }}
+        RELEASE: ${{ inputs.release }}
+        DOWNLOADS: ${{ github.server_url }}/${{ github.action_repository || github.repository }}/releases/download
       run: |
+        if [ -z "$RELEASE" ]; then
+          # Not the action's ref, which can be a commit or a branch.
+          version=$(sed -n '/^version = /{s/.*"\(.*\)"/\1/p;q;}' "$GITHUB_ACTION_PATH/../../../Cargo.toml")
+          RELEASE=$DOWNLOADS/v$version
+        fi
         if [ -d "$RELEASE" ]; then
           # Later steps may run in another directory.
           RELEASE=$(cd "$RELEASE" && pwd)
@@ -41,6 +47,17 @@ runs:
         echo "$HOME/.local/bin" >> "$GITHUB_PATH"
         # The guest system comes from the same release.
         echo "SKEP_RELEASES=$RELEASE" >> "$GITHUB_ENV"
+
+    # The permissions of a self-hosted runner are left to its owner.
+    - name: Open /dev/kvm
+      if: runner.environment == 'github-hosted' && inputs.driver != 'container'
+      shell: bash
+      run: |
+        if [ -e /dev/kvm ] && [ ! -w /dev/kvm ] && command -v udevadm >/dev/null; then
+          echo 'KERNEL=="kvm", GROUP="kvm", MODE="0666"' | sudo tee /etc/udev/rules.d/99-kvm.rules
+          sudo udevadm control --reload-rules
+          sudo udevadm trigger --name-match=kvm --settle
+        fi
 
     - name: Create the cluster
       id: cluster

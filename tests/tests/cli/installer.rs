@@ -71,7 +71,11 @@ impl Host {
 
     /// Creates a release with these additional files in its archive.
     fn release(&self, version: &str, files: &[&str]) -> PathBuf {
-        let name = format!("skep-{version}-{}-unknown-linux-gnu", std::env::consts::ARCH);
+        self.release_for(&format!("{}-unknown-linux-gnu", std::env::consts::ARCH), version, files)
+    }
+
+    fn release_for(&self, target: &str, version: &str, files: &[&str]) -> PathBuf {
+        let name = format!("skep-{version}-{target}");
         let content = self.path("content");
         let root = content.join(&name);
         let skep = format!(
@@ -331,4 +335,54 @@ fn downloads_use_the_proxy() {
         assert_eq!(proxy.requests()[0], "GET http://127.0.0.1:9/v1/SHA256SUMS", "{client}");
         install().env("http_proxy", "http://127.0.0.1:9").exits(1).says("check the proxy");
     }
+}
+
+#[test]
+fn a_mac_gets_the_program_for_its_processor() {
+    // What uname and sysctl print: on Apple's processors, on those under Rosetta, and on Intel's.
+    for (uname, is_arm, machine) in
+        [("arm64", "1", "aarch64"), ("x86_64", "1", "aarch64"), ("x86_64", "", "x86_64")]
+    {
+        let host = Host::new("curl");
+        host.stub("uname", &format!("#!/bin/sh\n[ $1 = -s ] && echo Darwin || echo {uname}\n"));
+        host.stub("sysctl", &format!("#!/bin/sh\necho {is_arm}\n"));
+        fs_err::remove_file(host.path("bin/sha256sum")).unwrap();
+        let shasum =
+            format!("#!/bin/sh\n[ \"$*\" = '-a 256' ] && {}\n", program("sha256sum").display());
+        host.stub("shasum", &shasum);
+        host.release("0.1.0", &[]);
+        let from = host.path("release").display().to_string();
+        host.install(&from, &[]).exits(1).says(&format!("an archive for Darwin on {machine}"));
+        host.release_for(&format!("{machine}-apple-darwin"), "0.1.0", &[]);
+        host.installs(&[]);
+        assert!(host.path("home/.local/bin/skep").is_file());
+    }
+}
+
+#[test]
+fn the_action_installs_the_release_of_its_checkout() {
+    let action = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.github/actions/swarm");
+    let text = fs_err::read_to_string(action.join("action.yml")).unwrap();
+    let first_step = text.split_once("run: |\n").unwrap().1.split_once("\n\n").unwrap().0;
+    let host = Host::new("curl");
+    symlink(program("sed"), host.path("bin/sed")).unwrap();
+    host.release("0.1.0", &[]);
+    fs_err::copy(script(), host.path("release/install.sh")).unwrap();
+    let server = FileServer::start(&host.path("release"), Faults::default());
+    Run::program(program("bash"))
+        .args(["-eo", "pipefail", "-c", first_step])
+        .env("PATH", host.path("bin"))
+        .env("HOME", host.path("home"))
+        .env("XDG_CACHE_HOME", "")
+        .env("no_proxy", "*")
+        .env("RELEASE", "")
+        .env("DOWNLOADS", server.url())
+        .env("GITHUB_ACTION_PATH", action)
+        .env("GITHUB_PATH", host.path("path"))
+        .env("GITHUB_ENV", host.path("env"))
+        .succeeds();
+    let tag = concat!("v", env!("CARGO_PKG_VERSION"));
+    assert_eq!(server.requests()[0], format!("GET /{tag}/install.sh"));
+    let exported = fs_err::read_to_string(host.path("env")).unwrap();
+    assert_eq!(exported, format!("SKEP_RELEASES={}/{tag}\n", server.url()));
 }

@@ -1,0 +1,11 @@
+name: Rust
+description: Install the pinned Rust on the runner, so that new lints of a new release cannot fail a job
+
+runs:
+  using: composite
+  steps:
+    - shell: bash
+      run: |
+        version=$(cat .github/rust-version)
+        rustup toolchain install "$version" --profile minimal --component clippy,rustfmt --no-self-update
+        echo "RUSTUP_TOOLCHAIN=$version" >> "$GITHUB_ENV"
