@@ -4,7 +4,7 @@
 //! directory, and the packages take their files from it.
 
 mod archive;
-mod guests;
+pub(crate) mod guests;
 mod packages;
 mod stage;
 mod tools;

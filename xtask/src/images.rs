@@ -18,7 +18,7 @@
 
 mod archive;
 mod layer;
-mod packages;
+pub(crate) mod packages;
 
 use std::{
     fs,

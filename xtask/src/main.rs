@@ -22,6 +22,7 @@ mod differences;
 mod dist;
 mod e2e;
 mod images;
+mod lab;
 mod leftovers;
 mod record;
 mod run;
@@ -55,6 +56,8 @@ enum Task {
     Test(stages::Options),
     /// Run only the tests on real machines
     E2e(e2e::Options),
+    /// Run scenarios on a host like those of users
+    Lab(lab::Options),
     /// Measure skep against hand-written scripts and its limits
     Bench(bench::Options),
     /// Compare the service commands of docker and skep
@@ -98,6 +101,7 @@ async fn perform(task: Task) -> anyhow::Result<()> {
             stages::perform(&work, &stages::Options::machines(options)).await
         }
         Task::E2e(options) => stages::some_of_e2e(&work, &options).await,
+        Task::Lab(options) => lab::perform(&work, &options).await,
         Task::Bench(options) => bench::perform(&work, &options).await,
         Task::Differences => differences::perform(&work).await,
         Task::Images => images::perform(&work).await.map(drop),

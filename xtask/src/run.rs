@@ -38,6 +38,11 @@ impl Work {
         })
     }
 
+    /// The same task with another time limit.
+    pub(crate) fn with_limit(&self, limit: Duration) -> Self {
+        Self { until: Instant::now() + limit, ..self.clone() }
+    }
+
     /// Cancels the task at the first Ctrl-C; a second one exits immediately.
     pub(crate) fn stop_on_interrupt(&self) {
         let cancel = self.cancel.clone();

@@ -145,7 +145,17 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
 
 /// Installs a program from the package of the same name, if it is missing.
 pub(crate) async fn install_program(work: &Work, name: &str) -> Result<()> {
-    if is_here(name) { Ok(()) } else { apt::install(work, &[name], QEMU.package).await }
+    install_missing(work, &[(name, name)]).await
+}
+
+/// Installs the packages of the programs and files that are missing.
+pub(crate) async fn install_missing(work: &Work, needs: &[(&str, &str)]) -> Result<()> {
+    let missing = needs.iter().filter(|(what, _)| !is_here(what)).map(|(_, package)| *package);
+    let missing: Vec<_> = missing.collect();
+    // All of QEMU's packages must have one version.
+    let qemu = missing.iter().find(|package| package.starts_with("qemu-system"));
+    let qemu = qemu.copied().unwrap_or(QEMU.package);
+    if missing.is_empty() { Ok(()) } else { apt::install(work, &missing, qemu).await }
 }
 
 /// Whether a program or file exists on this machine.

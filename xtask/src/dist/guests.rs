@@ -29,7 +29,7 @@ pub(super) fn name_archive(kind: &str) -> String {
 }
 
 /// Exports a guest system to `dist`.
-pub(super) async fn export(work: &Work, dist: &Path, kind: &str) -> Result<()> {
+pub(crate) async fn export(work: &Work, dist: &Path, kind: &str) -> Result<()> {
     let export = Program::new(skep::build(work, Profile::Dev).await?)
         .args(["os", "export"])
         .args((kind != "container").then(|| format!("--{kind}")))

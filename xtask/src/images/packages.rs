@@ -18,14 +18,27 @@ const SETTINGS: [&str; 2] = ["Acquire::Check-Valid-Until", "Acquire::Check-Date"
 
 /// Extracts an image's packages, and those they depend on, into a tar; nothing is installed.
 pub(super) async fn extract(work: &Work, image: &Image, result: &Path) -> Result<()> {
+    let (include, hooks) =
+        (format!("--include={}", image.packages), format!("--hook-dir={MERGED}"));
+    let options = ["--quiet", "--variant=extract", &include, &hooks];
+    let program = bootstrap(work, &options, image.suite, "main", result).await?;
+    program.deadline(work.deadline(LONGEST)).run(&work.cancel).await?;
+    Ok(())
+}
+
+/// Returns an mmdebstrap that writes the tar `result` from this host's mirror, with this host's settings.
+pub(crate) async fn bootstrap(
+    work: &Work,
+    options: &[&str],
+    suite: &str,
+    components: &str,
+    result: &Path,
+) -> Result<Program> {
     if find_program("mmdebstrap").is_none() {
         anyhow::bail!("mmdebstrap not found\n  fix: cargo xtask setup");
     }
-    let mut program = Program::new("mmdebstrap")
-        .args(["--quiet", "--variant=extract", "--format=tar"])
-        .arg(format!("--include={}", image.packages))
-        .arg(format!("--hook-dir={MERGED}"))
-        .env("LC_ALL", "C.UTF-8");
+    let mut program = Program::new("mmdebstrap").args(options).env("LC_ALL", "C.UTF-8");
+    program = program.arg("--format=tar").arg(format!("--components={components}"));
     for setting in SETTINGS {
         if let Some(value) = setting_of_apt(work, setting).await? {
             program = program.arg(format!("--aptopt={setting} \"{value}\""));
@@ -40,12 +53,8 @@ pub(super) async fn extract(work: &Work, image: &Image, result: &Path) -> Result
             program = program.env(variable, proxy).secret(proxy);
         }
     }
-    program = program.arg(image.suite).arg(result);
-    if let Some(mirror) = mirror(work).await? {
-        program = program.arg(format!("deb {mirror} {} main", image.suite));
-    }
-    program.deadline(work.deadline(LONGEST)).run(&work.cancel).await?;
-    Ok(())
+    let source = mirror(work).await?.map(|mirror| format!("deb {mirror} {suite} {components}"));
+    Ok(program.arg(suite).arg(result).args(source))
 }
 
 async fn setting_of_apt(work: &Work, name: &str) -> Result<Option<String>> {
