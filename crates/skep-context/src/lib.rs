@@ -30,6 +30,7 @@
 //!
 //! - [`Context`]: the receiver of events, the cancellation token, and the time limit for waits.
 //! - [`poll_until`]: polls a condition. Use [`pause`] for loops with varying intervals.
+//! - [`scaled`]: extends a fixed limit on a host that [`scale_limits`] has declared slow.
 //! - [`cancellable`]: cancels any future.
 //!
 //! Time is tokio's, so tests can pause the clock to reach deadlines at once.
@@ -39,6 +40,7 @@
 //! **Start reading** at [`Context`].
 
 mod cancellable;
+mod scale;
 
 use std::{ops::ControlFlow, time::Duration};
 
@@ -47,6 +49,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub use cancellable::{Cancelled, cancellable};
+pub use scale::{backoff, scale_limits, scaled};
+
+/// The longest wait, because an [`Instant`] has a limit.
+const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Context of an operation.
 #[derive(Debug, Clone, Copy)]
@@ -89,7 +95,6 @@ impl<'a> Context<'a> {
 
 /// The time after a duration, at most a year from now, because an [`Instant`] has a limit.
 pub fn after(time: Duration) -> Instant {
-    const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
     Instant::now() + time.min(FOR_EVER)
 }
 
@@ -119,7 +124,7 @@ impl<T, W> Polled<T, W> {
 
 /// Calls `look` every `interval` until it returns [`ControlFlow::Break`] or `deadline` has passed.
 /// [`ControlFlow::Continue`] contains the reason why the condition is not met. Calls `look` at
-/// least once.
+/// least once. The interval grows with the wait; see [`backoff`].
 ///
 /// After a cancellation, calls `look` once more: its request returns the most precise error.
 ///
@@ -135,6 +140,7 @@ where
     // The compiler does not accept the futures of `AsyncFnMut` as `Send`.
     L: Future<Output = Result<ControlFlow<T, W>, E>>,
 {
+    let begin = Instant::now();
     loop {
         let was_cancelled = cancel.is_cancelled();
         let missing = match look().await? {
@@ -148,7 +154,7 @@ where
             return Ok(Polled::Late(missing));
         }
         let left = deadline.saturating_duration_since(Instant::now());
-        pause(cancel, interval.min(left)).await;
+        pause(cancel, backoff(interval, begin.elapsed()).min(left)).await;
     }
 }
 
@@ -195,6 +201,16 @@ mod tests {
         assert_eq!((late, looks), (Ok(Polled::Late(3)), 3));
         assert_eq!(poll(&cancel, Duration::ZERO, never).await, (Ok(Polled::Late(1)), 1));
         assert_eq!(poll(&cancel, Duration::MAX, |_| Err(())).await, (Err(()), 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_wait_polls_less_often_and_ends_at_its_deadline() {
+        let (begin, time) = (Instant::now(), Duration::from_secs(300));
+        let never = |looks| Ok(ControlFlow::Continue(looks));
+        let (_, looks) = poll(&CancellationToken::new(), time, never).await;
+        // A constant interval would make 6,000.
+        assert!((400..600).contains(&looks), "{looks}");
+        assert_eq!(begin.elapsed().as_secs(), time.as_secs());
     }
 
     #[tokio::test(start_paused = true)]

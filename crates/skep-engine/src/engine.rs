@@ -10,6 +10,7 @@ use hyper::{
 use secrecy::{ExposeSecret as _, SecretString};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
+use skep_context::scaled;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -23,7 +24,7 @@ use crate::{
 
 /// Default deadline of a request; see [`Engine::with_deadline`]. It is longer than the 20 s that an
 /// engine allows for its own requests to the swarm's managers, so that the engine's error arrives
-/// first.
+/// first. It is [`scaled`] on a slow host.
 pub const REQUEST_DEADLINE: Duration = Duration::from_secs(30);
 
 /// A connected Docker Engine. Clones share its connections.
@@ -257,7 +258,7 @@ impl Engine {
     }
 
     fn deadline(&self) -> Duration {
-        self.deadline.unwrap_or(REQUEST_DEADLINE)
+        self.deadline.unwrap_or_else(|| scaled(REQUEST_DEADLINE))
     }
 
     async fn send(&self, ask: Ask<'_>, cancel: &CancellationToken) -> Result<Answer, EngineError> {

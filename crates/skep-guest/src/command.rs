@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use skep_context::scaled;
+
 use crate::exclusive;
 
 /// Grace period in seconds for a command on the machine after the client's deadline, and again
@@ -33,7 +35,7 @@ impl Command {
             what: format!("`{program}`"),
             words: vec![program],
             stdin: Vec::new(),
-            deadline: Duration::from_secs(60),
+            deadline: scaled(Duration::from_secs(60)),
             root: false,
             exclusive: false,
         }
@@ -83,9 +85,15 @@ impl Command {
     }
 
     /// Sets the command's deadline. The machine stops the command soon after it, even without a
-    /// client.
+    /// client. It is [`scaled`] on a slow host.
     #[must_use]
-    pub fn deadline(mut self, deadline: Duration) -> Self {
+    pub fn deadline(self, deadline: Duration) -> Self {
+        self.exact_deadline(scaled(deadline))
+    }
+
+    /// As [`Command::deadline`], for a time that the user has chosen: it is not scaled.
+    #[must_use]
+    pub fn exact_deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
     }

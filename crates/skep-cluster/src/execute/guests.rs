@@ -153,7 +153,7 @@ pub(super) async fn run_scripts(
         // With Windows line endings the kernel looks for the interpreter `/bin/sh\r`.
         let text = skep_read::plain(text.to_vec());
         let command = Command::script(what, RUN).arg(&script.name).stdin(text).as_root();
-        let command = command.deadline(context.timeout);
+        let command = command.exact_deadline(context.timeout);
         let ran = guest.run_with(&command, context.cancel, |line| step.progress(line)).await;
         step.end_with(ran)?;
         amend(cluster.home(), &cluster.record().name, context, |record| {
