@@ -14,11 +14,12 @@ use assert_cmd::Command;
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Variables that would make tests depend on the user's session.
-const FOREIGN: [&str; 13] = [
+const FOREIGN: [&str; 14] = [
     "NO_COLOR",
     "CLICOLOR_FORCE",
     "COLUMNS",
     "SKEP_CLUSTER",
+    "SKEP_TIMEOUT",
     "DOCKER_HOST",
     "DOCKER_CONTEXT",
     "DOCKER_TLS_VERIFY",

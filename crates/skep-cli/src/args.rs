@@ -378,7 +378,7 @@ pub struct Up {
     #[arg(long = "ca-certificate", value_name = "FILE")]
     pub ca_certificates: Vec<PathBuf>,
     /// Timeout for machines to become ready
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME")]
+    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE)]
     pub timeout: Duration,
     /// Create a registry, as `skep registry create` does
     #[arg(long)]
@@ -409,7 +409,7 @@ pub struct Wake {
     #[command(flatten)]
     pub dry: DryRun,
     /// Timeout for machines to become ready
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME")]
+    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE)]
     pub timeout: Duration,
 }
 
@@ -495,7 +495,7 @@ pub struct Clone {
     #[arg(long)]
     pub same_identity: bool,
     /// Timeout for machines to become ready
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME")]
+    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE)]
     pub timeout: Duration,
 }
 
@@ -562,8 +562,11 @@ fn count(text: &str) -> Result<usize, String> {
 /// The longest timeout: a year, in seconds. Anything longer is a typing error.
 pub(crate) const MOST_SECONDS: u64 = 366 * 24 * 3600;
 
+/// The variable with the default of `--timeout`.
+pub(crate) const TIMEOUT_VARIABLE: &str = "SKEP_TIMEOUT";
+
 /// Parses a timeout.
-fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let duration = humantime::parse_duration(text)
         .map_err(|error| format!("{error}: use a form like 90s, 5m or 1h"))?;
     match duration {

@@ -34,6 +34,7 @@ pub mod reference;
 pub mod screens;
 pub mod shell;
 pub mod table;
+mod timeouts;
 mod tips;
 pub mod visible;
 
@@ -74,6 +75,8 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         let _ = io::stdout().write_all(completion::answer(shell, words).as_bytes());
         return code(Exit::Done);
     }
+    // Before the command line is read, because some defaults depend on it.
+    let scaled = timeouts::apply_variable();
     if let [_, verb, words @ ..] = args.as_slice()
         && verb == context::PORTS_VERB
     {
@@ -97,7 +100,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let terminal = io::stderr().is_terminal() && !context::is_dumb_terminal();
     let colors = colors(cli.global.color, terminal);
     let json = cli.global.progress == Progress::Json;
-    let completed = cli.global.complete();
+    let completed = scaled.and_then(|()| cli.global.complete());
     let command_line = command_line(persona, &args);
     match completed
         .and_then(|()| run_command(cli, persona, command_line, deprecated, terminal, colors))
@@ -190,6 +193,7 @@ fn read<T: CommandFactory + FromArgMatches>(
             return Err(plain.or_else(other).unwrap_or(error));
         }
     };
+    timeouts::apply_option(&matches);
     T::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command()))
 }
 

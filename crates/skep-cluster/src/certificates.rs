@@ -10,7 +10,7 @@ pub(crate) mod tls;
 pub mod trust;
 
 use futures_util::future::join_all;
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_guest::certificate::{self, Changed, Listed, Verification};
 use skep_model::ClusterName;
 use skep_pki::{Anchor, AnchorName, CaCertificate, Registry, Server};
@@ -75,7 +75,7 @@ impl Scope<'_> {
                 .iter()
                 .filter(|answer| answer.result.as_ref().is_ok_and(|changed| changed.restart_due));
             let due: Vec<_> = due.map(|answer| answer.machine.clone()).collect();
-            let context = self.context.within(MOVED);
+            let context = self.context.within(scaled(MOVED));
             for answer in restarts::engines(self.cluster, &due, drain, context).await? {
                 let own = changed.iter_mut().find(|other| other.machine == answer.machine);
                 match (own, answer.result) {

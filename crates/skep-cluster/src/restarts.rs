@@ -22,7 +22,7 @@ mod plan;
 use std::{ops::ControlFlow, time::Duration};
 
 use futures_util::future::join_all;
-use skep_context::{Context, Polled, after, poll_until};
+use skep_context::{Context, Polled, after, poll_until, scaled};
 use skep_guest::certificate::restart_engine;
 use skep_model::{MachineName, Reason};
 use skep_swarm::Expected;
@@ -236,7 +236,7 @@ impl Restart<'_> {
         }
         self.see_ready(first, first.ready()).await?;
         let cancel = self.context.cancel;
-        let looked = poll_until(cancel, LOOK, after(READY_AGAIN), async || {
+        let looked = poll_until(cancel, LOOK, after(scaled(READY_AGAIN)), async || {
             let world = picture::look(self.cluster, machines, cancel).await?;
             Ok::<_, ClusterError>(match world {
                 World::Swarm { .. } => ControlFlow::Break(world),
@@ -298,7 +298,7 @@ impl Restart<'_> {
     }
 
     async fn until_ready(&self, expected: &[Expected]) -> Result<(), ClusterError> {
-        let (end, cancel) = (after(READY_AGAIN), self.context.cancel);
+        let (end, cancel) = (after(scaled(READY_AGAIN)), self.context.cancel);
         // Managers whose engines have just been started elect a leader first.
         self.cluster.wait_until_ready(expected, LOOK, end, cancel).await
     }

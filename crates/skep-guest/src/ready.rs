@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use skep_context::{Context, pause};
+use skep_context::{Context, pause, scaled};
 use skep_model::Span;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -198,7 +198,7 @@ async fn refusal(guest: &Guest, cancel: &CancellationToken) -> String {
     let watch =
         Command::script("watching the engine start", REFUSES).arg("").as_root().deadline(WATCH);
     loop {
-        pause(cancel, PATIENCE).await;
+        pause(cancel, scaled(PATIENCE)).await;
         if cancel.is_cancelled() {
             // The wait reports this error itself.
             std::future::pending::<()>().await;
@@ -241,7 +241,7 @@ async fn until_met(
         if begin.elapsed() >= deadline {
             break;
         }
-        let interval = (begin.elapsed() / 8).clamp(POLL, SLOW_POLL);
+        let interval = (begin.elapsed() / 8).clamp(POLL, scaled(SLOW_POLL));
         pause(cancel, interval.min(deadline.saturating_sub(begin.elapsed()))).await;
     }
     let waited = begin.elapsed();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_model::MachineName;
 
 /// The shortest time limit: skep's guest waits up to 60 s for its engine, and then stops the other services.
@@ -16,8 +16,8 @@ pub(crate) async fn await_shutdown<T>(
     shutdown: impl Future<Output = T>,
 ) -> Option<T> {
     let limit = match context.timeout {
-        Duration::MAX => SHUTDOWN_TIMEOUT,
-        timeout => timeout.max(SHUTDOWN_TIMEOUT),
+        Duration::MAX => scaled(SHUTDOWN_TIMEOUT),
+        timeout => timeout.max(scaled(SHUTDOWN_TIMEOUT)),
     };
     let ended = tokio::time::timeout(limit, shutdown).await.ok();
     if ended.is_none() {

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, net::Ipv4Addr, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_model::{Advice, Check, ClusterName, MachineName, MachineState, Reason, Setting};
 use skep_store::{Layout, Resource};
 
@@ -98,7 +98,7 @@ impl Lifecycle for SshDriver {
                 fix,
             )];
         }
-        let answer = context.cancel.run_until_cancelled(probe(host, PATIENCE)).await;
+        let answer = context.cancel.run_until_cancelled(probe(host, scaled(PATIENCE))).await;
         answer.map(|answer| check(host, answer)).into_iter().collect()
     }
 
@@ -142,7 +142,7 @@ impl PowerControl for SshDriver {
         Context { cancel, .. }: Context<'_>,
     ) -> Result<(), MachineError> {
         let host = self.shelf.load::<Host>(id)?;
-        match cancel.run_until_cancelled(probe(&host, PATIENCE)).await {
+        match cancel.run_until_cancelled(probe(&host, scaled(PATIENCE))).await {
             None => Err(MachineError::Cancelled),
             Some(Answer::Banner(_)) => Ok(()),
             Some(Answer::Closed(_) | Answer::NotSsh(_)) => self.refuse(id, "start"),
@@ -165,7 +165,7 @@ impl PowerControl for SshDriver {
         let each = self.shelf.recorded(cluster)?.into_iter().map(|id| async move {
             let state = match self.shelf.load::<Host>(&id) {
                 Err(_) => MachineState::Failed,
-                Ok(host) => match probe(&host, LOOK).await {
+                Ok(host) => match probe(&host, scaled(LOOK)).await {
                     Answer::Banner(_) => MachineState::Running,
                     Answer::Closed(_) | Answer::NotSsh(_) => MachineState::Stopped,
                 },

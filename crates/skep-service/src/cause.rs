@@ -3,6 +3,7 @@
 use std::{fmt, time::Duration};
 
 use serde_json::Value;
+use skep_context::scaled;
 use skep_engine::{Engine, filters_json};
 use skep_model::Bytes;
 use tokio_util::sync::CancellationToken;
@@ -72,7 +73,7 @@ impl Cause {
             let path = format!("/containers/{}/json", found[0]["Id"].as_str()?);
             node.get_json::<Value>(&path, &[], cancel).await.ok()
         };
-        let container = tokio::time::timeout(PATIENCE, inspect).await.ok().flatten();
+        let container = tokio::time::timeout(scaled(PATIENCE), inspect).await.ok().flatten();
         if let Some(details) = container.as_ref().and_then(describe_container) {
             self.error = format!("{}; {details}", self.error);
         }
@@ -251,7 +252,7 @@ impl Services {
         let has_terminal = task.spec.container_spec.rest.get("TTY").is_some_and(|tty| tty == true);
         if container.is_some() && !has_terminal {
             let query = LogQuery { since: None, tail: Some(LINES) };
-            let log = self.task_log(&task.id, &query, PATIENCE, cancel).await;
+            let log = self.task_log(&task.id, &query, scaled(PATIENCE), cancel).await;
             let (mut entries, wrong) = log.map_err(ServiceError::of("read the logs"))?;
             entries.sort_by(|a, b| a.at.cmp(&b.at));
             let text: Vec<u8> = entries.into_iter().flat_map(|entry| entry.text).collect();

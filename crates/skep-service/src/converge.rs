@@ -36,7 +36,7 @@ use std::{
 
 use futures_util::future::join_all;
 use jiff::Timestamp;
-use skep_context::{Context, pause};
+use skep_context::{Context, pause, scaled};
 use skep_engine::EngineError;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -251,7 +251,9 @@ impl Services {
                     return Ok(Convergence::NotConverged(Box::new(short)));
                 }
                 Err(error)
-                    if may_pass(&error) && heard.elapsed() < PATIENCE && asked < deadline =>
+                    if may_pass(&error)
+                        && heard.elapsed() < scaled(PATIENCE)
+                        && asked < deadline =>
                 {
                     if let Some(show) = &show {
                         show.say("the swarm does not respond; retrying");
@@ -260,7 +262,7 @@ impl Services {
                 Err(error) => return Err(error),
             }
             // Polling takes at most half of the time, however slow the engine is.
-            pause(cancel, LOOK.max(asked.elapsed())).await;
+            pause(cancel, scaled(LOOK).max(asked.elapsed())).await;
         }
     }
 
@@ -461,19 +463,19 @@ impl Memory {
         let state = service.update_status.as_ref().map(|update| &update.state);
         if !state.is_some_and(|state| is_left_to_the_engine(service, state)) {
             let any = picture.exhausted(service).next().is_some();
-            if lasts(&mut self.exhausted, any, now, EXHAUSTED) {
+            if lasts(&mut self.exhausted, any, now, scaled(EXHAUSTED)) {
                 return Some(Reason::Exhausted);
             }
             if self.fails(picture, service) && !self.others.are_starting {
                 return Some(Reason::Failing);
             }
         }
-        if lasts(&mut self.no_address, picture.is_without_addresses(), now, NO_ROOM) {
+        if lasts(&mut self.no_address, picture.is_without_addresses(), now, scaled(NO_ROOM)) {
             return Some(Reason::NoAddress);
         }
         let nowhere =
             !picture.without_a_node().is_empty() || (picture.good == 0 && picture.wanted == 0);
-        lasts(&mut self.no_room, nowhere, now, NO_ROOM).then_some(Reason::NoNode)
+        lasts(&mut self.no_room, nowhere, now, scaled(NO_ROOM)).then_some(Reason::NoNode)
     }
 
     /// Whether an unhealthy slot has failed too often.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use skep_context::{Context, pause};
+use skep_context::{Context, pause, scaled};
 use skep_model::{Events, Span};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -247,14 +247,16 @@ impl Services {
                 Ok(None) => heard = Instant::now(),
                 // The swarm may be electing a leader.
                 Err(error)
-                    if may_pass(&error) && heard.elapsed() < PATIENCE && asked < deadline =>
+                    if may_pass(&error)
+                        && heard.elapsed() < scaled(PATIENCE)
+                        && asked < deadline =>
                 {
                     whole.progress("the swarm does not respond; retrying");
                 }
                 Err(error) => return Err(error),
             }
             // Polling takes at most a third of the time.
-            pause(cancel, LOOK.max(2 * asked.elapsed())).await;
+            pause(cancel, scaled(LOOK).max(2 * asked.elapsed())).await;
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use skep_context::{after, poll_until};
+use skep_context::{after, poll_until, scaled};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -101,7 +101,7 @@ impl Services {
         text: &str,
         cancel: &CancellationToken,
     ) -> Result<Service, ServiceError> {
-        let found = poll_until(cancel, LOOK, after(CHOICE), async || {
+        let found = poll_until(cancel, LOOK, after(scaled(CHOICE)), async || {
             let service = self.service(text, cancel).await?;
             let is_open = |port: &PublishedPort| port.published_port == 0 && port.is_mesh();
             Ok::<_, ServiceError>(match service.ports().iter().any(is_open) {

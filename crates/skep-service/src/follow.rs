@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::{Stream, stream};
-use skep_context::pause;
+use skep_context::{pause, scaled};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -82,13 +82,13 @@ impl Follower {
                 return None;
             }
             if self.id.is_some() {
-                pause(&cancel, LOOK).await;
+                pause(&cancel, scaled(LOOK)).await;
             }
             match self.look(&cancel).await {
                 Ok(()) => heard = Instant::now(),
                 // The swarm may be electing a leader.
-                Err(error) if may_pass(&error) && heard.elapsed() < PATIENCE => {
-                    pause(&cancel, LOOK).await;
+                Err(error) if may_pass(&error) && heard.elapsed() < scaled(PATIENCE) => {
+                    pause(&cancel, scaled(LOOK)).await;
                 }
                 Err(error) => {
                     self.ended = true;

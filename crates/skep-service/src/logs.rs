@@ -17,6 +17,7 @@ use std::{
     time::Duration,
 };
 
+use skep_context::scaled;
 use skep_engine::EngineError;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -235,7 +236,7 @@ impl Services {
                 looked = Instant::now();
             }
             let Ok(piece) = piece else {
-                if !follow && heard.elapsed() >= SILENCE {
+                if !follow && heard.elapsed() >= scaled(SILENCE) {
                     return Ok(());
                 }
                 continue;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::{Map, Value};
-use skep_context::pause;
+use skep_context::{pause, scaled};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -177,10 +177,10 @@ impl Swarm {
                 Err(_) if cancel.is_cancelled() => continue,
                 Err(error) => return Err(error),
             }
-            if Instant::now() + INTERVAL >= end {
+            if Instant::now() + scaled(INTERVAL) >= end {
                 return Err(SwarmError::NotReady { deadline, waiting });
             }
-            pause(cancel, INTERVAL).await;
+            pause(cancel, scaled(INTERVAL)).await;
         }
     }
 }

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, ops::ControlFlow, time::Duration};
 
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::{Value, json};
-use skep_context::{Polled, after, pause, poll_until, when};
+use skep_context::{Polled, after, pause, poll_until, scaled, when};
 use skep_model::Role;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -56,7 +56,7 @@ impl Swarm {
     ) -> Result<Joined, SwarmError> {
         pool::check(&options.pools, options.subnet_size, &[])?;
         options.settings.check()?;
-        let engine = self.engine.with_deadline(INIT_DEADLINE);
+        let engine = self.engine.with_deadline(scaled(INIT_DEADLINE));
         let posted = engine.post_json("/swarm/init", &[], &init_body(options), cancel).await;
         let error = match posted.map_err(|error| SwarmError::of(INIT, error)) {
             Ok(Value::String(id)) => return Ok(Joined { node: NodeId::new(id), already: false }),
@@ -187,7 +187,7 @@ impl Swarm {
         options: &JoinOptions,
         cancel: &CancellationToken,
     ) -> Result<bool, SwarmError> {
-        let polled = poll_until(cancel, INTERVAL, after(NO_IDENTITY), async || {
+        let polled = poll_until(cancel, INTERVAL, after(scaled(NO_IDENTITY)), async || {
             let local = self.local(cancel).await?;
             Ok::<_, SwarmError>(when(!is_leftover(&local, options)))
         });
@@ -202,7 +202,7 @@ impl Swarm {
     /// [`SwarmError::Engine`].
     pub async fn leave(&self, force: bool, cancel: &CancellationToken) -> Result<bool, SwarmError> {
         let query: &[_] = if force { &[("force", "true")] } else { &[] };
-        let engine = self.engine.with_deadline(LEAVE_DEADLINE);
+        let engine = self.engine.with_deadline(scaled(LEAVE_DEADLINE));
         match engine.post_json("/swarm/leave", query, &(), cancel).await {
             Ok(_) => Ok(true),
             Err(error) => match SwarmError::of(LEAVE, error) {
@@ -218,7 +218,7 @@ impl Swarm {
     /// # Errors
     /// [`SwarmError::Refused`] if the node is not a manager; [`SwarmError::Engine`].
     pub async fn tokens(&self, cancel: &CancellationToken) -> Result<Tokens, SwarmError> {
-        let settled = poll_until(cancel, INTERVAL, after(ROTATION), async || {
+        let settled = poll_until(cancel, INTERVAL, after(scaled(ROTATION)), async || {
             let swarm = self.swarm_object(TOKENS, cancel).await?;
             let changes = swarm["RootRotationInProgress"] == true
                 && self.nodes(cancel).await?.iter().all(|node| node.state != NodeState::Down);

@@ -8,6 +8,7 @@ use std::{
 use ipnet::Ipv4Net;
 use secrecy::SecretString;
 use skep_api::Availability;
+use skep_context::scaled;
 use skep_model::Role;
 
 use crate::{address::NodeAddress, node::NodeId, spec::SwarmUpdate};
@@ -120,7 +121,7 @@ impl JoinOptions {
             availability: Availability::Active,
             members: None,
             discard_leftover: false,
-            deadline: JOIN_DEADLINE,
+            deadline: scaled(JOIN_DEADLINE),
         }
     }
 }

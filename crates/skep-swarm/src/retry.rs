@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use skep_context::pause;
+use skep_context::{pause, scaled};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -29,17 +29,17 @@ impl<'a> Retry<'a> {
     /// From now on.
     pub(crate) fn new(cancel: &'a CancellationToken) -> Self {
         let now = Instant::now();
-        Self { end: now + DEADLINE, entered: now + ENTERING, cancel }
+        Self { end: now + scaled(DEADLINE), entered: now + scaled(ENTERING), cancel }
     }
 
     /// Whether there is time for another attempt.
     pub(crate) fn is_in_time(&self) -> bool {
-        Instant::now() + INTERVAL < self.end && !self.cancel.is_cancelled()
+        Instant::now() + scaled(INTERVAL) < self.end && !self.cancel.is_cancelled()
     }
 
     /// Waits before the next attempt, which handles a cancellation.
     pub(crate) async fn pause(&self) {
-        pause(self.cancel, INTERVAL).await;
+        pause(self.cancel, scaled(INTERVAL)).await;
     }
 
     /// Decides whether to retry after `error`, and waits for the right time.

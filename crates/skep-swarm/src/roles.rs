@@ -7,7 +7,7 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use skep_context::{after, poll_until};
+use skep_context::{after, poll_until, scaled};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -47,7 +47,7 @@ impl Swarm {
     /// # Errors
     /// As [`Swarm::nodes`].
     pub async fn settled_nodes(&self, cancel: &CancellationToken) -> Result<Vec<Node>, SwarmError> {
-        let polled = poll_until(cancel, INTERVAL, after(SETTLED), async || {
+        let polled = poll_until(cancel, INTERVAL, after(scaled(SETTLED)), async || {
             let nodes = self.nodes(cancel).await?;
             Ok::<_, SwarmError>(match nodes.iter().any(Node::is_being_demoted) {
                 true => ControlFlow::Continue(nodes),
@@ -69,7 +69,7 @@ impl Swarm {
         cancel: &CancellationToken,
     ) -> Result<(), SwarmError> {
         let begin = Instant::now();
-        let polled = poll_until(cancel, INTERVAL, begin + SETTLED, async || {
+        let polled = poll_until(cancel, INTERVAL, begin + scaled(SETTLED), async || {
             let nodes = match self.nodes(cancel).await {
                 Ok(nodes) => nodes,
                 // A demoted leader first transfers its leadership.

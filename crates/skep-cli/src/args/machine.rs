@@ -3,6 +3,7 @@
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand};
+use skep_context::scaled;
 use skep_model::{Bytes, MachineName, Port};
 
 use super::{DryRun, EnvArgs, Global, MOST_SECONDS, duration, given::Given};
@@ -47,6 +48,9 @@ pub struct OldGlobal {
     pub bugsnag_api_token: Option<String>,
 }
 
+/// docker-machine's default timeout of `ls` and `active`.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// docker-machine's verbs.
 #[derive(Debug, Subcommand)]
 pub enum Machine {
@@ -56,7 +60,7 @@ pub enum Machine {
         #[arg(
             long,
             short,
-            default_value_t = 10,
+            default_value_t = scaled(QUERY_TIMEOUT).as_secs(),
             value_parser = clap::value_parser!(u64).range(..=MOST_SECONDS),
             value_name = "SECONDS"
         )]
@@ -216,7 +220,7 @@ pub struct Switch {
     /// Machines [default: the one named "default"]
     pub machines: Vec<String>,
     /// Timeout for each machine
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME")]
+    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = super::TIMEOUT_VARIABLE)]
     pub timeout: Duration,
     #[command(flatten)]
     pub dry: DryRun,
@@ -248,7 +252,7 @@ pub struct Ls {
     #[arg(
         long,
         short,
-        default_value_t = 10,
+        default_value_t = scaled(QUERY_TIMEOUT).as_secs(),
         value_parser = clap::value_parser!(u64).range(..=MOST_SECONDS),
         value_name = "SECONDS"
     )]
@@ -287,7 +291,7 @@ pub struct Create {
     #[arg(long = "ca-certificate", value_name = "FILE")]
     pub ca_certificates: Vec<PathBuf>,
     /// Timeout for the machine to become ready
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME")]
+    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = super::TIMEOUT_VARIABLE)]
     pub timeout: Duration,
     #[command(flatten)]
     pub dry: DryRun,

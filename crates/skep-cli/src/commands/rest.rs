@@ -7,6 +7,7 @@ use skep_cluster::{
     Cluster, certificates::lifetimes::lifetimes, change, machines::standby::Rest,
     state::status::states,
 };
+use skep_context::scaled;
 use skep_model::{Advice, MachineState, Reason};
 use skep_swarm::Swarm;
 
@@ -74,7 +75,7 @@ async fn needs_key(context: &Context, cluster: &Cluster) -> bool {
         let (engine, _) = cluster.manager(&context.cancel).await.ok()?;
         Swarm::new(&engine).settings(&context.cancel).await.ok()
     };
-    let settings = tokio::time::timeout(ANSWER, settings).await.ok().flatten();
+    let settings = tokio::time::timeout(scaled(ANSWER), settings).await.ok().flatten();
     settings.is_some_and(|settings| settings.autolock == Some(true))
 }
 

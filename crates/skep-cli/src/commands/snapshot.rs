@@ -7,6 +7,7 @@ use skep_cluster::{
     ClusterError,
     snapshots::{self, BEFORE, Snapshot, SnapshotError},
 };
+use skep_context::scaled;
 
 use super::{
     machine::keep::{ask, unanswered},
@@ -71,7 +72,7 @@ async fn save(context: &Context, name: &str) -> Result<(), Failure> {
 async fn restore(context: &Context, name: &str, yes: bool) -> Result<(), Failure> {
     let home = context.home()?;
     let cluster = context.cluster_name(&home)?;
-    let (now, operation) = (seconds(context), context.operation().within(READY));
+    let (now, operation) = (seconds(context), context.operation().within(scaled(READY)));
     let mut restored = snapshots::restore(&home, &cluster, name, yes, now, operation).await;
     if let Err(ClusterError::Snapshot(SnapshotError::Runs { .. })) = &restored {
         let question = format!(

@@ -16,6 +16,7 @@ use std::{
 use flate2::{Compression, write::GzEncoder};
 use futures_util::{StreamExt as _, stream};
 use skep_cluster::Cluster;
+use skep_context::scaled;
 use skep_process::{ProcessError, Program};
 use skep_read::limit;
 use tokio_util::sync::CancellationToken;
@@ -82,7 +83,8 @@ pub(super) async fn support(context: &Context, args: &SupportArgs) -> Result<(),
     // Without a cluster, or with a damaged one, the host's reports are all the more important.
     let cluster = context.cluster().ok();
     let secrets = Secrets::of(&home.settings().root);
-    let skep = this_program(&home, cluster.as_ref())?.env("NO_COLOR", "1").deadline(DEADLINE);
+    let skep =
+        this_program(&home, cluster.as_ref())?.env("NO_COLOR", "1").deadline(scaled(DEADLINE));
 
     let step = context.events.step("", "collecting reports");
     let mut reports: Vec<_> = HOST.iter().map(|words| Report::new("host/", words)).collect();

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
+use skep_context::scaled;
 use skep_guest::Command;
 use skep_model::MachineName;
 use skep_pki::valid_until;
@@ -29,7 +30,8 @@ pub struct Lifetime {
 /// `up` renews the engine's.
 pub async fn lifetimes(cluster: &Cluster, cancel: &CancellationToken) -> Vec<Lifetime> {
     let each = cluster.record().machines.iter();
-    let each = each.map(|machine| tokio::time::timeout(ANSWER, of(cluster, machine, cancel)));
+    let each =
+        each.map(|machine| tokio::time::timeout(scaled(ANSWER), of(cluster, machine, cancel)));
     join_all(each).await.into_iter().filter_map(|one| one.ok()?.ok()).flatten().collect()
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::Value;
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_guest::Command;
 use skep_machine::{DriverKind, System};
 use skep_model::Role;
@@ -32,7 +32,7 @@ impl Cluster {
     /// Adds the details that the machine of a task has: see [`Cause::add_details`].
     pub async fn add_details(&self, cause: &mut Cause, cancel: &CancellationToken) {
         let Some(machine) = self.record().machine(&cause.node) else { return };
-        if let Ok(Ok(engine)) = timeout(QUERY_TIMEOUT, self.engine(machine, cancel)).await {
+        if let Ok(Ok(engine)) = timeout(scaled(QUERY_TIMEOUT), self.engine(machine, cancel)).await {
             cause.add_details(&engine, cancel).await;
         }
     }
@@ -65,7 +65,7 @@ impl Cluster {
         let lacks = join_all(machines.iter().map(async |machine| {
             let ran =
                 async { self.guest(machine, cancel).await.ok()?.run(check, cancel).await.ok() };
-            Some(timeout(QUERY_TIMEOUT, ran).await.ok()??.text())
+            Some(timeout(scaled(QUERY_TIMEOUT), ran).await.ok()??.text())
         }));
         let lacks: String = lacks.await.into_iter().flatten().collect();
         if let Some(names) = balanced.filter(|_| lacks.contains("ipvs")) {

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
-use skep_context::{Context, pause};
+use skep_context::{Context, pause, scaled};
 use skep_machine::{MachineError, Provider, Work};
 use skep_model::{ClusterName, MachineName, MachineState};
 use skep_store::Journal;
@@ -301,11 +301,11 @@ async fn endpoints(cluster: &Cluster, machines: &[&MachineRecord], cancel: &Canc
             return;
         };
         while TcpStream::connect((reach.host, reach.engine)).await.is_err() {
-            pause(cancel, ENDPOINT).await;
+            pause(cancel, scaled(ENDPOINT)).await;
         }
     };
     let all = join_all(machines.iter().copied().map(answers));
-    let _ = tokio::time::timeout(ENDPOINTS, cancel.run_until_cancelled(all)).await;
+    let _ = tokio::time::timeout(scaled(ENDPOINTS), cancel.run_until_cancelled(all)).await;
 }
 
 /// Records the node of each machine, so that its entry in the swarm's list is known when it leaves or is removed.

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_guest::Command;
 use skep_model::{Advice, ClusterName, MachineName, Reason, Size};
 use skep_service::{Services, api::Id};
@@ -73,7 +73,7 @@ pub(super) async fn revive(
     let machines = cluster.machines(silent)?;
     all_at_once(&machines, context, async |machine| {
         let cancel = context.cancel;
-        let guest = tokio::time::timeout(LOGIN, cluster.guest(machine, cancel)).await;
+        let guest = tokio::time::timeout(scaled(LOGIN), cluster.guest(machine, cancel)).await;
         if guest.is_ok_and(|guest| guest.is_ok()) {
             return revive_engine(cluster, machine, context).await;
         }

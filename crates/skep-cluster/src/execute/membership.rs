@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use skep_context::{Context, Polled, after, poll_until};
+use skep_context::{Context, Polled, after, poll_until, scaled};
 use skep_engine::Engine;
 use skep_machine::subnet::overlay_pools;
 use skep_model::{MachineName, Role};
@@ -169,7 +169,7 @@ impl<'a> Membership<'a> {
             let entry = Entry {
                 machine: machine.name.clone(),
                 address: SocketAddr::new(self.cluster.address(machine)?, MANAGER_PORT),
-                nodes: swarm.nodes_once_led(ELECTION, cancel).await?,
+                nodes: swarm.nodes_once_led(scaled(ELECTION), cancel).await?,
                 tokens: swarm.tokens(cancel).await?,
                 swarm: record.swarm.clone(),
                 engine,
@@ -194,13 +194,14 @@ impl<'a> Membership<'a> {
 
     /// Returns an engine's state in its swarm. An engine that was just started is pending until it finds its managers.
     async fn observe(&self, swarm: &Swarm) -> Result<LocalState, ClusterError> {
-        let polled = poll_until(self.context.cancel, INTERVAL, after(PENDING), async || {
-            let local = swarm.local(self.context.cancel).await?;
-            Ok::<_, SwarmError>(match is_on_its_way(&local) {
-                true => ControlFlow::Continue(local),
-                false => ControlFlow::Break(local),
-            })
-        });
+        let polled =
+            poll_until(self.context.cancel, INTERVAL, after(scaled(PENDING)), async || {
+                let local = swarm.local(self.context.cancel).await?;
+                Ok::<_, SwarmError>(match is_on_its_way(&local) {
+                    true => ControlFlow::Continue(local),
+                    false => ControlFlow::Break(local),
+                })
+            });
         match polled.await? {
             Polled::Met(local) | Polled::Late(local) => Ok(local),
             Polled::Cancelled(_) => Err(ClusterError::Cancelled),
@@ -424,7 +425,7 @@ impl<'a> Membership<'a> {
             return Ok(());
         }
         let step = self.context.events.step(&machine, "waiting for a leader election");
-        match swarm.nodes_once_led(ELECTION, self.context.cancel).await {
+        match swarm.nodes_once_led(scaled(ELECTION), self.context.cancel).await {
             Ok(_) => {
                 step.done();
                 return self.open(place, false).await;

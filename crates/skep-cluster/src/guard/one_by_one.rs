@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use skep_context::{Context, after, poll_until, when};
+use skep_context::{Context, after, poll_until, scaled, when};
 use skep_model::MachineName;
 use skep_swarm::{Expected, LocalNodeState, Node, NodeId, Swarm, SwarmError};
 use tokio::time::Instant;
@@ -98,7 +98,7 @@ async fn see_back(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let Context { events, cancel, .. } = context;
-    let end = after(BACK);
+    let end = after(scaled(BACK));
     let swarm = Swarm::new(&cluster.engine(machine, cancel).await?);
     let step = events.step(&machine.name, "waiting for it to rejoin the swarm");
     let back = async {

@@ -7,7 +7,7 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use futures_util::future::join_all;
-use skep_context::{after, poll_until};
+use skep_context::{after, poll_until, scaled};
 use skep_model::{MachineName, Role};
 use skep_swarm::NodeState;
 use tokio_util::sync::CancellationToken;
@@ -28,17 +28,20 @@ pub(crate) async fn survey_after_role_changes(
     cancel: &CancellationToken,
 ) -> Result<(Survey, Vec<MachineName>), ClusterError> {
     let machines = cluster.machines(targets)?;
-    let polled = poll_until(cancel, POLL_INTERVAL, after(ROLE_CHANGE_TIMEOUT), async || {
-        let found = survey::survey_once_led(cluster, cancel).await?;
-        let changing = machines.iter().map(async |machine| {
-            is_changing_role(cluster, &found, machine, cancel).await.then(|| machine.name.clone())
+    let polled =
+        poll_until(cancel, POLL_INTERVAL, after(scaled(ROLE_CHANGE_TIMEOUT)), async || {
+            let found = survey::survey_once_led(cluster, cancel).await?;
+            let changing = machines.iter().map(async |machine| {
+                is_changing_role(cluster, &found, machine, cancel)
+                    .await
+                    .then(|| machine.name.clone())
+            });
+            let changing: Vec<_> = join_all(changing).await.into_iter().flatten().collect();
+            Ok::<_, ClusterError>(match changing.is_empty() {
+                true => ControlFlow::Break((found, changing)),
+                false => ControlFlow::Continue((found, changing)),
+            })
         });
-        let changing: Vec<_> = join_all(changing).await.into_iter().flatten().collect();
-        Ok::<_, ClusterError>(match changing.is_empty() {
-            true => ControlFlow::Break((found, changing)),
-            false => ControlFlow::Continue((found, changing)),
-        })
-    });
     let ended = polled.await?.met().unwrap_or_else(|late| late);
     if cancel.is_cancelled() { Err(ClusterError::Cancelled) } else { Ok(ended) }
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::{future::join_all, stream};
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_engine::{Engine, EngineStream, image::Bytes};
 use skep_model::{MachineName, Span};
 use tokio::{
@@ -62,7 +62,7 @@ pub(super) async fn send(
             // The error tells engines that the archive is incomplete.
             let broken = || Err(io::Error::other(error.to_string()));
             let open = lanes.iter().filter_map(|lane| lane.pieces.as_ref());
-            join_all(open.map(|pieces| timeout(STALL, pieces.send(broken())))).await;
+            join_all(open.map(|pieces| timeout(scaled(STALL), pieces.send(broken())))).await;
         }
         lanes.iter_mut().for_each(|lane| lane.pieces = None);
         // From now on, no accepted piece shows that an engine still works, so its time is limited.
@@ -75,7 +75,9 @@ pub(super) async fn send(
         let result = match (&fed, loaded) {
             (Err(error), _) if error.is_cancelled() => Err(ClusterError::Cancelled),
             (Err(error), _) => Err(ImageError::Source(error.clone()).into()),
-            (Ok(()), Err(_)) if lane.stalled => Err(ImageError::Stalled { within: STALL }.into()),
+            (Ok(()), Err(_)) if lane.stalled => {
+                Err(ImageError::Stalled { within: scaled(STALL) }.into())
+            }
             (Ok(()), loaded) => loaded,
         };
         lane.step.end_with(result)
@@ -95,7 +97,7 @@ impl Lane {
     /// Sends a piece. Nothing more is sent to an engine that has ended early, or that accepts no data.
     async fn send(&mut self, piece: Bytes) {
         let Some(pieces) = &self.pieces else { return };
-        match timeout(STALL, pieces.send(Ok(piece))).await {
+        match timeout(scaled(STALL), pieces.send(Ok(piece))).await {
             Ok(Ok(())) => {}
             // The engine's response has the reason.
             Ok(Err(_)) => self.pieces = None,
@@ -118,11 +120,11 @@ async fn load(
     let pieces = stream::unfold(taken, async |mut taken| Some((taken.recv().await?, taken)));
     let too_long = async {
         all_sent.cancelled().await;
-        tokio::time::sleep(LAST).await;
+        tokio::time::sleep(scaled(LAST)).await;
     };
     tokio::select! {
         loaded = engine.load_images(Box::pin(pieces), &abandoned) => Ok(loaded?),
-        () = too_long => Err(ImageError::Endless { within: LAST }.into()),
+        () = too_long => Err(ImageError::Endless { within: scaled(LAST) }.into()),
     }
 }
 

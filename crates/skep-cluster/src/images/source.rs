@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_engine::{
     Engine, EngineError,
     image::{Content, Image},
@@ -182,7 +182,7 @@ pub(crate) async fn host_engine(
     cancel: &CancellationToken,
 ) -> Result<Engine, ClusterError> {
     let socket = home.settings().docker_socket.clone().map_err(EngineError::from)?;
-    Ok(Engine::connect(&socket, GREETING, cancel).await?)
+    Ok(Engine::connect(&socket, scaled(GREETING), cancel).await?)
 }
 
 /// Returns the engine's image that `text` names.

@@ -4,7 +4,7 @@
 use std::{path::Path, time::Duration};
 
 use serde_json::{Map, Value};
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_engine::Engine;
 use skep_guest::{
     Guest, Requirement,
@@ -81,9 +81,13 @@ pub(crate) async fn adopt(
         // Also after Ctrl-C: a host must not remain partly configured.
         let cancel = CancellationToken::new();
         let step = events.step(&machine.name, "releasing the host");
-        match tokio::time::timeout(RELEASE, Box::pin(release(cluster, machine, &cancel))).await {
+        match tokio::time::timeout(scaled(RELEASE), Box::pin(release(cluster, machine, &cancel)))
+            .await
+        {
             Ok(released) => drop(step.end_with(released)),
-            Err(_elapsed) => step.failed(format!("it took more than {} s", RELEASE.as_secs())),
+            Err(_elapsed) => {
+                step.failed(format!("it took more than {} s", scaled(RELEASE).as_secs()))
+            }
         }
     }
     taken
@@ -93,7 +97,7 @@ pub(crate) async fn adopt(
 pub(crate) async fn give_back(cluster: &Cluster, machine: &MachineRecord, context: Context<'_>) {
     let Context { events, cancel, .. } = context;
     let released = Box::pin(release(cluster, machine, cancel));
-    if !matches!(tokio::time::timeout(RELEASE, released).await, Ok(Ok(()))) {
+    if !matches!(tokio::time::timeout(scaled(RELEASE), released).await, Ok(Ok(()))) {
         let text = "the host did not respond and keeps its certificates";
         events.warn(&machine.name, text);
     }

@@ -4,7 +4,7 @@ mod first_login;
 
 use std::time::Duration;
 
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_machine::{
     DriverKind, DriverOptions, MachineId, Provider, Request, System, Work, subnet::MAX_MACHINES,
     virtualbox,
@@ -326,13 +326,13 @@ async fn prepare(
 async fn undo(home: &Home, id: &MachineId, driver: &dyn Provider, events: &Events) {
     let machine = &id.machine;
     let cancel = CancellationToken::new();
-    let context = Context::new(events, &cancel).within(UNDO);
+    let context = Context::new(events, &cancel).within(scaled(UNDO));
     let step = events.step(machine, "removing its remains");
-    let undone = tokio::time::timeout(UNDO, remove::take_out(home, id, driver, context));
+    let undone = tokio::time::timeout(scaled(UNDO), remove::take_out(home, id, driver, context));
     let reason = match undone.await {
         Ok(Ok(())) => return step.done(),
         Ok(Err(error)) => error.to_string(),
-        Err(_elapsed) => format!("it was not removed within {} s", UNDO.as_secs()),
+        Err(_elapsed) => format!("it was not removed within {} s", scaled(UNDO).as_secs()),
     };
     step.failed(reason.as_str());
     events.warn(

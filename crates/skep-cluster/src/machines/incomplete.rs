@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_model::MachineName;
 use skep_store::Lock;
 use tokio_util::sync::CancellationToken;
@@ -56,7 +56,9 @@ impl Incomplete {
             let engine = self.cluster.engine(&self.machine, cancel).await.ok()?;
             engine.get_json::<serde_json::Value>("/info", &[], cancel).await.ok()
         };
-        let Ok(Some(info)) = tokio::time::timeout(ANSWER, info).await else { return Ok(()) };
+        let Ok(Some(info)) = tokio::time::timeout(scaled(ANSWER), info).await else {
+            return Ok(());
+        };
         let has = |key: &str| info[key].as_u64().is_some_and(|count| count > 0);
         if !has("Containers") && !has("Images") && info["Swarm"]["LocalNodeState"] == "inactive" {
             return Ok(());

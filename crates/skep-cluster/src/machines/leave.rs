@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_engine::Engine;
 use skep_machine::System;
 use skep_model::{Advice, MachineName, MachineState, Reason};
@@ -175,7 +175,7 @@ impl Departure<'_> {
             return Ok(true);
         }
         let step = events.step(name, "leaving the swarm");
-        let left = tokio::time::timeout(DRAIN + LEAVE, self.depart(one)).await;
+        let left = tokio::time::timeout(scaled(DRAIN + LEAVE), self.depart(one)).await;
         let failed = match left {
             Ok(Ok(())) => {
                 step.done();
@@ -183,7 +183,7 @@ impl Departure<'_> {
             }
             Ok(Err(error)) if error.is_cancelled() => return Err(error),
             Ok(Err(error)) => error,
-            Err(_) => ClusterError::Unfinished { within: DRAIN + LEAVE },
+            Err(_) => ClusterError::Unfinished { within: scaled(DRAIN + LEAVE) },
         };
         if cancel.is_cancelled() {
             return Err(ClusterError::Cancelled);
@@ -269,7 +269,7 @@ impl Departure<'_> {
         if !plan.unplaceable.is_empty() {
             return Ok(());
         }
-        match services.until_drained(&before, self.context.within(DRAIN)).await {
+        match services.until_drained(&before, self.context.within(scaled(DRAIN))).await {
             Ok(DrainOutcome::NotDrained(stuck)) => {
                 for one in stuck {
                     events.warn(&machine.name, one.to_string());
@@ -302,7 +302,7 @@ async fn leave_alone(
         }
         swarm.leave(local.is_manager, cancel).await
     };
-    let text = match tokio::time::timeout(LEAVE, left).await {
+    let text = match tokio::time::timeout(scaled(LEAVE), left).await {
         Ok(Ok(_)) => "it left its swarm; its node entry remains as down",
         Ok(Err(error)) if !force && error.cause() == Some(Cause::ManagerLeaves) => {
             let reason = "it has just become a manager, which the quorum may need".into();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use skep_context::{Context, pause};
+use skep_context::{Context, pause, scaled};
 use skep_guest::{Command, Guest, GuestError, Requirement, wait_until_ready};
 use skep_machine::{MachineError, Provider, System};
 use skep_model::{Events, MachineName, MachineState, Reason, Role};
@@ -83,7 +83,8 @@ pub async fn power(
     if let Some(loss) = power.loss() {
         // Two commands that stop one manager each could together cost the quorum: the second one
         // checks after the first has finished.
-        lock = Some(locks::cluster(cluster.home(), &record.name, context.within(LOCK)).await?);
+        lock =
+            Some(locks::cluster(cluster.home(), &record.name, context.within(scaled(LOCK))).await?);
         let names: Vec<MachineName> = machines.iter().map(|one| one.name.clone()).collect();
         cleared = guard(cluster, &names, loss, force, context).await?;
         // Saved now, because machines that are off cannot be queried.
@@ -244,7 +245,7 @@ async fn reboot(
                 // The host is still shutting down, or the connection was lost with it.
                 Ok(_) | Err(_) => {}
             }
-            pause(cancel, LOOK).await;
+            pause(cancel, scaled(LOOK)).await;
         }
     };
     let guest = step.end_with(rebooted.await)?;

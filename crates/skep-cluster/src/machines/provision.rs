@@ -11,7 +11,7 @@ mod plan;
 
 use std::{ops::ControlFlow, time::Duration};
 
-use skep_context::{Context, Polled, after, poll_until};
+use skep_context::{Context, Polled, after, poll_until, scaled};
 use skep_engine::Engine;
 use skep_guest::{Command, certificate::restart_engine, settings};
 use skep_machine::{MachineError, Provider, Readiness, System, Work};
@@ -195,11 +195,11 @@ pub(crate) async fn revive_engine(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let cancel = context.cancel;
-    let looked = poll_until(cancel, LOOK, after(STARTING), async || {
-        if let Ok(Ok(_)) = timeout(PATIENCE, cluster.engine(machine, cancel)).await {
+    let looked = poll_until(cancel, LOOK, after(scaled(STARTING)), async || {
+        if let Ok(Ok(_)) = timeout(scaled(PATIENCE), cluster.engine(machine, cancel)).await {
             return Ok::<_, ClusterError>(ControlFlow::Break(None));
         }
-        let Ok(Ok(guest)) = timeout(PATIENCE, cluster.guest(machine, cancel)).await else {
+        let Ok(Ok(guest)) = timeout(scaled(PATIENCE), cluster.guest(machine, cancel)).await else {
             return Ok(ControlFlow::Break(None));
         };
         let runs = Command::script("looking for the engine", RUNS).as_root().deadline(PATIENCE);

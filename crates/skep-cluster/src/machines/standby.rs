@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use skep_context::{Context, after};
+use skep_context::{Context, after, scaled};
 use skep_guest::Guest;
 use skep_machine::MachineId;
 use skep_model::{Advice, Events, MachineState, Reason, Role};
@@ -138,7 +138,7 @@ async fn members_ready(cluster: &Cluster, context: Context<'_>) -> Result<(), Cl
     let machines = cluster.record().machines.iter().filter(|machine| machine.role.is_some());
     let expected = |machine: &MachineRecord| Expected::host(machine.name.as_str());
     let all: Vec<_> = machines.clone().map(expected).collect();
-    let first = context.timeout.min(MEMBERS);
+    let first = context.timeout.min(scaled(MEMBERS));
     let late = match ready(cluster, &all, context.within(first)).await {
         Err(error) if !error.is_cancelled() && context.timeout > first => error,
         ended => return ended,
@@ -172,7 +172,7 @@ async fn ready(
     let mut machines = cluster.record().machines.iter();
     let manager = machines.find(|machine| machine.role == Some(Role::Manager));
     if let Some(Ok(access)) = manager.map(|manager| cluster.access(manager)) {
-        let (events, timeout) = (&Events::none(), context.timeout.min(FIRST));
+        let (events, timeout) = (&Events::none(), context.timeout.min(scaled(FIRST)));
         let let_in = Guest::wait(&access, Context { events, timeout, ..context }).await;
         if let_in.is_err() && cancel.is_cancelled() {
             return Err(ClusterError::Cancelled);

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
-use skep_context::{after, poll_until};
+use skep_context::{after, poll_until, scaled};
 use skep_model::{MachineName, MachineState, Role};
 use skep_swarm::{LocalNodeState, quorum::needed};
 use tokio_util::sync::CancellationToken;
@@ -24,7 +24,7 @@ pub(super) async fn survey_after_election(
     cancel: &CancellationToken,
 ) -> Result<Survey, ClusterError> {
     let record = cluster.record();
-    let polled = poll_until(cancel, POLL_INTERVAL, after(ELECTION), async || {
+    let polled = poll_until(cancel, POLL_INTERVAL, after(scaled(ELECTION)), async || {
         let survey = survey_with(cluster, states, cancel).await?;
         let is_electing = survey.parts.iter().all(|(_, part)| part.local().is_some())
             && survey.locked().is_empty()

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_model::{Advice, Events, Reason};
 use skep_service::{Services, api::Id, drain::DrainOutcome};
 use skep_swarm::{Availability, NodeUpdate, Swarm};
@@ -66,7 +66,7 @@ pub(super) async fn give_back(
     let cancel = CancellationToken::new();
     let step = events.step(&machine.name, format!("availability {} again", before.availability));
     let back = async {
-        let end = Instant::now() + GIVE_BACK;
+        let end = Instant::now() + scaled(GIVE_BACK);
         loop {
             let tried = async {
                 let (engine, _) = cluster.manager(&cancel).await?;

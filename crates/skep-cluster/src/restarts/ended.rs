@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use skep_context::{Context, Polled, after, poll_until};
+use skep_context::{Context, Polled, after, poll_until, scaled};
 use skep_model::{Advice, Reason};
 use skep_service::{
     Services,
@@ -64,7 +64,7 @@ impl Ended {
             }
             Some(ended)
         };
-        tokio::time::timeout(QUERY_TIMEOUT, find).await.ok().flatten().unwrap_or_default()
+        tokio::time::timeout(scaled(QUERY_TIMEOUT), find).await.ok().flatten().unwrap_or_default()
     }
 
     /// Waits until every service has as many tasks as before. The stopped tasks do not count: managers learn of their end
@@ -78,23 +78,28 @@ impl Ended {
             return Ok(());
         }
         let step = context.events.step("", "waiting for the tasks to run again");
-        let (replaced, context) = (Mutex::default(), context.within(RECOVERY_TIMEOUT));
-        let back = poll_until(context.cancel, POLL_INTERVAL, after(RECOVERY_TIMEOUT), async || {
-            let missing = match self.start_missing(cluster, &replaced, context).await {
-                Ok(missing) if missing.is_empty() => return Ok(ControlFlow::Break(())),
-                Ok(missing) => missing.join(", "),
-                Err(error) if error.is_cancelled() => return Err(ClusterError::Cancelled),
-                // The manager that was queried may be the one that restarted.
-                Err(error) => error.to_string(),
-            };
-            step.progress(&missing);
-            Ok(ControlFlow::Continue(missing))
-        });
+        let (replaced, context) = (Mutex::default(), context.within(scaled(RECOVERY_TIMEOUT)));
+        let back = poll_until(
+            context.cancel,
+            POLL_INTERVAL,
+            after(scaled(RECOVERY_TIMEOUT)),
+            async || {
+                let missing = match self.start_missing(cluster, &replaced, context).await {
+                    Ok(missing) if missing.is_empty() => return Ok(ControlFlow::Break(())),
+                    Ok(missing) => missing.join(", "),
+                    Err(error) if error.is_cancelled() => return Err(ClusterError::Cancelled),
+                    // The manager that was queried may be the one that restarted.
+                    Err(error) => error.to_string(),
+                };
+                step.progress(&missing);
+                Ok(ControlFlow::Continue(missing))
+            },
+        );
         let back = back.await.and_then(|polled| match polled {
             Polled::Met(()) => Ok(()),
             Polled::Cancelled(_) => Err(ClusterError::Cancelled),
             Polled::Late(missing) => {
-                let seconds = RECOVERY_TIMEOUT.as_secs();
+                let seconds = scaled(RECOVERY_TIMEOUT).as_secs();
                 let text = format!("some tasks are not running again after {seconds} s: {missing}");
                 Err(ClusterError::Request { reason: Reason::new(text, Advice::ShowTasks) })
             }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use skep_context::scaled;
 use skep_model::{MachineName, MachineState, Role};
 use skep_swarm::{LocalNodeState, NodeId, NodeRow, NodeState, Swarm};
 use tokio_util::sync::CancellationToken;
@@ -178,7 +179,7 @@ async fn rows(
             if found.nodes.is_none() {
                 swarm.nodes_once_led(patience, cancel).await?;
             }
-            swarm.rows_once_heard(HEARD, cancel).await
+            swarm.rows_once_heard(scaled(HEARD), cancel).await
         };
         match tokio::time::timeout(2 * patience, rows).await {
             // The managers have not elected a leader.

@@ -10,6 +10,7 @@
 use std::{collections::BTreeMap, thread, time::Duration};
 
 use futures_util::future::join_all;
+use skep_context::scaled;
 use skep_engine::Engine;
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName, MachineState, Role};
@@ -63,11 +64,11 @@ pub struct Survey {
 /// same time while nodes join or renew their certificates.
 pub(crate) fn patience(record: &ClusterRecord) -> Duration {
     if record.driver != DriverKind::Qemu {
-        return PATIENCE;
+        return scaled(PATIENCE);
     }
     let processors = thread::available_parallelism().map_or(1, usize::from);
     let turns = record.machines.len().div_ceil(PER_PROCESSOR * processors).max(1);
-    PATIENCE * u32::try_from(turns).unwrap_or(u32::MAX)
+    scaled(PATIENCE) * u32::try_from(turns).unwrap_or(u32::MAX)
 }
 
 /// Queries the engines of all running machines. An engine that does not respond within 15 s is [`Part::Silent`]. QEMU
@@ -97,7 +98,7 @@ pub(crate) async fn survey_once_led(
     let elects = |swarm: &&Found| swarm.nodes.is_none() && swarm.quorum().is_there();
     let mut managers = found.swarms.iter().filter(elects).flat_map(|swarm| &swarm.managers);
     let Some(engine) = managers.find_map(|name| found.engine(name)) else { return Ok(found) };
-    match Swarm::new(engine).nodes_once_led(ELECTION, cancel).await {
+    match Swarm::new(engine).nodes_once_led(scaled(ELECTION), cancel).await {
         Ok(_) => survey(cluster, cancel).await,
         Err(_) => Ok(found),
     }

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use skep_context::{Polled, after, poll_until, when};
+use skep_context::{Polled, after, poll_until, scaled, when};
 use skep_machine::{MachineError, Provider, Work};
 use skep_model::ClusterName;
 
@@ -74,7 +74,7 @@ pub(crate) async fn await_coming(
         return Ok(());
     }
     let step = work.context.events.step("", "checking for remains of interrupted commands");
-    let looked = poll_until(work.context.cancel, INTERVAL, after(GRACE), async || {
+    let looked = poll_until(work.context.cancel, INTERVAL, after(scaled(GRACE)), async || {
         let found = driver.resources(name).await?;
         Ok::<_, MachineError>(when(awaited.iter().all(|resource| found.contains(resource))))
     });

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use skep_context::scaled;
 use skep_model::{Events, MachineName};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -66,27 +67,27 @@ impl Control {
 
     /// Waits until the guest accepts commands, which it reports once.
     pub(super) async fn hello(&mut self) -> Result<(), ControlError> {
-        self.answer("hello", BOOT).await.map(drop)
+        self.answer("hello", scaled(BOOT)).await.map(drop)
     }
 
     /// Waits until the engine responds, and the programs that a swarm node starts first are in memory.
     pub(super) async fn ready(&mut self) -> Result<(), ControlError> {
-        self.ask("ready", BOOT).await.map(drop)
+        self.ask("ready", scaled(BOOT)).await.map(drop)
     }
 
     /// Stops the TLS endpoint, which copies of the machine then start on demand.
     pub(super) async fn park(&mut self) -> Result<(), ControlError> {
-        self.ask("park", DEADLINE).await.map(drop)
+        self.ask("park", scaled(DEADLINE)).await.map(drop)
     }
 
     /// Sets the guest's clock, and applies the seed on its configuration disk.
     pub(super) async fn become_another(&mut self) -> Result<Resumed, ControlError> {
-        self.ask(&format!("become {}", now()), DEADLINE).await
+        self.ask(&format!("become {}", now()), scaled(DEADLINE)).await
     }
 
     /// Sets the guest's clock, which was paused with the machine.
     pub(super) async fn set_clock(&mut self) -> Result<Resumed, ControlError> {
-        self.ask(&format!("clock {}", now()), DEADLINE).await
+        self.ask(&format!("clock {}", now()), scaled(DEADLINE)).await
     }
 
     async fn ask(&mut self, line: &str, deadline: Duration) -> Result<Resumed, ControlError> {

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, time::Duration};
 
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_model::{MachineState, Port, Protocol};
 
 use super::{
@@ -194,7 +194,7 @@ async fn ask_until_gone(place: &Place, process: &Process, has_booted: bool) -> b
         }
         // If this fails, the button is pressed again.
         let _ = monitor::press_power_button(&place.monitor).await;
-        if let Ok(ended) = tokio::time::timeout(PRESS, process.ended()).await {
+        if let Ok(ended) = tokio::time::timeout(scaled(PRESS), process.ended()).await {
             return ended.is_ok();
         }
     }
@@ -208,7 +208,7 @@ pub(super) async fn end(
 ) -> Result<(), MachineError> {
     let asked =
         async { monitor::quit(&place.monitor).await.is_ok() && process.ended().await.is_ok() };
-    match tokio::time::timeout(END, asked).await {
+    match tokio::time::timeout(scaled(END), asked).await {
         Ok(true) => Ok(()),
         Ok(false) | Err(_) => end_by_force(place, process, action).await,
     }
@@ -220,7 +220,7 @@ pub(super) async fn end_by_force(
     action: &'static str,
 ) -> Result<(), MachineError> {
     process.kill().map_err(|error| place.id.refuse(action, error))?;
-    match tokio::time::timeout(END, process.ended()).await {
+    match tokio::time::timeout(scaled(END), process.ended()).await {
         Ok(ended) => ended.map_err(|error| place.id.refuse(action, error)),
         Err(_) => {
             Err(place.id.refuse(action, "QEMU was killed but does not exit: is a disk hanging?"))

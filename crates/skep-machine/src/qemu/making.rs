@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use fs_err as fs;
 use ipnet::Ipv4Net;
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_model::ClusterName;
 use skep_os::vm;
 use skep_store::{Lock, StoreError};
@@ -343,7 +343,7 @@ async fn end_stray(place: &Place, action: &'static str) -> Result<(), MachineErr
             tokio::time::sleep(POLL).await;
         }
     };
-    tokio::time::timeout(END, gone).await.map_err(|_| {
+    tokio::time::timeout(scaled(END), gone).await.map_err(|_| {
         let socket = place.monitor.display();
         place.id.refuse(
             action,

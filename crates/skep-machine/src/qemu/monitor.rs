@@ -7,7 +7,7 @@ use std::{io, ops::ControlFlow, path::Path, time::Duration};
 
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-use skep_context::{Polled, after, poll_until, when};
+use skep_context::{Polled, after, poll_until, scaled, when};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use super::qmp::MonitorError;
@@ -45,7 +45,7 @@ async fn ask<T: DeserializeOwned>(
     command: &str,
     arguments: Value,
 ) -> Result<T, MonitorError> {
-    ask_within(DEADLINE, socket, command, arguments).await
+    ask_within(scaled(DEADLINE), socket, command, arguments).await
 }
 
 /// Executes a command without a useful result.
@@ -134,7 +134,7 @@ pub(super) async fn save(socket: &Path, file: &Path, memory: Memory) -> Result<(
     moved(socket).await?;
     let uncancelled = CancellationToken::new();
     let there = async || Ok::<_, MonitorError>(when(has_files || file.exists()));
-    match poll_until(&uncancelled, POLL, after(MOVE), there).await? {
+    match poll_until(&uncancelled, POLL, after(scaled(MOVE)), there).await? {
         Polled::Met(()) => Ok(()),
         _ => Err(MonitorError::Refused(format!("{} was not written", file.display()))),
     }
@@ -145,7 +145,7 @@ pub(super) async fn cancel_save(socket: &Path) -> Result<(), MonitorError> {
     let resumed = async {
         // QEMU does not respond while it writes the last part of the memory. The machine must resume even if there is
         // nothing to cancel afterwards.
-        let _ = ask_within::<Value>(MOVE, socket, "migrate_cancel", json!({})).await;
+        let _ = ask_within::<Value>(scaled(MOVE), socket, "migrate_cancel", json!({})).await;
         loop {
             match resume(socket).await {
                 // QEMU refuses until it has stopped saving.
@@ -156,7 +156,7 @@ pub(super) async fn cancel_save(socket: &Path) -> Result<(), MonitorError> {
             }
         }
     };
-    tokio::time::timeout(MOVE, resumed).await.unwrap_or(Err(MonitorError::Silent))
+    tokio::time::timeout(scaled(MOVE), resumed).await.unwrap_or(Err(MonitorError::Silent))
 }
 
 /// Loads a saved state into a machine that waits for it, and is paused afterwards.
@@ -194,10 +194,10 @@ async fn moved(socket: &Path) -> Result<(), MonitorError> {
         error_desc: Option<String>,
     }
     let uncancelled = CancellationToken::new();
-    let polled = poll_until(&uncancelled, POLL, after(MOVE), async || {
+    let polled = poll_until(&uncancelled, POLL, after(scaled(MOVE)), async || {
         // QEMU does not respond while it loads, for seconds on a busy host. If a query timed out, the next client would
         // receive its response.
-        let info: Migration = ask_within(MOVE, socket, "query-migrate", json!({})).await?;
+        let info: Migration = ask_within(scaled(MOVE), socket, "query-migrate", json!({})).await?;
         Ok(match info.status.as_deref() {
             // QEMU pauses the machine a moment after loading it.
             Some("completed") => when(status(socket).await? != RunState::Inmigrate),
@@ -219,7 +219,7 @@ pub(super) async fn until_there(
     socket: &Path,
     cancel: &CancellationToken,
 ) -> Result<(), MonitorError> {
-    let there = poll_until(cancel, POLL, after(DEADLINE), async || {
+    let there = poll_until(cancel, POLL, after(scaled(DEADLINE)), async || {
         Ok::<_, MonitorError>(when(status(socket).await.is_ok()))
     });
     match there.await? {

@@ -6,6 +6,7 @@ use std::{io, path::Path, time::Duration};
 
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
+use skep_context::scaled;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::UnixStream,
@@ -25,7 +26,7 @@ pub(super) enum MonitorError {
     /// No process answers on its socket, or not in its protocol.
     #[error("QEMU does not respond: {0}")]
     Io(#[from] io::Error),
-    #[error("QEMU did not respond within {} s", DEADLINE.as_secs())]
+    #[error("QEMU did not respond within {} s", scaled(DEADLINE).as_secs())]
     Silent,
     #[error("QEMU refused: {0}")]
     Refused(String),

@@ -2,7 +2,7 @@
 
 use std::{io, path::Path, sync::LazyLock, time::Duration};
 
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_model::{Advice, Reason};
 use skep_process::{ProcessError, Program};
 use tokio::sync::Semaphore;
@@ -81,7 +81,7 @@ impl QemuDriver {
                     return place.note(&mut record, Wanted::On).map(|()| Started::Continued);
                 }
                 Err(MonitorError::Io(_)) => {
-                    if tokio::time::timeout(ENDING, process.ended()).await.is_err() {
+                    if tokio::time::timeout(scaled(ENDING), process.ended()).await.is_err() {
                         // Its sockets were deleted, for example at the end of a session, but it runs.
                         return place.note(&mut record, Wanted::On).map(|()| Started::Continued);
                     }

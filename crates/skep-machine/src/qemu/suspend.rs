@@ -14,7 +14,7 @@ use std::{io, path::Path, time::Duration};
 
 use fs_err as fs;
 use futures_util::future::{join_all, try_join_all};
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_guest::{Command, Guest};
 use skep_model::{Advice, ClusterName, Reason};
 use skep_store::layout::ClusterLayout;
@@ -244,7 +244,7 @@ impl QemuDriver {
                 let mut control = connect(&place.control, context.cancel).await?;
                 Ok::<_, TemplateError>(control.set_clock().await?)
             };
-            if let Ok(Ok(resumed)) = tokio::time::timeout(CLOCK, set).await {
+            if let Ok(Ok(resumed)) = tokio::time::timeout(scaled(CLOCK), set).await {
                 return resumed.warn(&place.id.machine, context.events);
             }
         }
@@ -263,7 +263,7 @@ impl QemuDriver {
     ) -> Result<(), MachineError> {
         let reach = addresses::reach(self.cluster(&place.id.cluster)?.host, record.address);
         let login = Login::new(&self.shelf.layout, &self.sockets, &self.store, &place.id);
-        let guest = Guest::wait(&login.access(Some(reach)), context.within(LOGIN)).await?;
+        let guest = Guest::wait(&login.access(Some(reach)), context.within(scaled(LOGIN))).await?;
         let set = Command::new("date").args(["-s", &format!("@{}", control::now())]).as_root();
         guest.run(&set, context.cancel).await?;
         Ok(())

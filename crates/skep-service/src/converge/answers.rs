@@ -9,6 +9,7 @@ use std::{collections::HashMap, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
 use serde_json::Value;
+use skep_context::scaled;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -62,7 +63,7 @@ impl Services {
         let asked = one_of_each.into_iter().map(|(node, task)| {
             let (query, begun) = (&query, Instant::now());
             async move {
-                let (_, wrong) = self.task_log(task, query, ANSWER, cancel).await?;
+                let (_, wrong) = self.task_log(task, query, scaled(ANSWER), cancel).await?;
                 Ok((node.clone(), begun, wrong.is_some_and(|wrong| is_away(&wrong))))
             }
         });

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
 use serde_json::Value;
-use skep_context::{Polled, after, poll_until, when};
+use skep_context::{Polled, after, poll_until, scaled, when};
 use skep_engine::{Engine, EngineError, filters_json};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -408,7 +408,7 @@ async fn retry<T, E, L>(
 where
     L: Future<Output = Result<T, E>>,
 {
-    let deadline = deadline.min(after(PATIENCE));
+    let deadline = deadline.min(after(scaled(PATIENCE)));
     let polled = poll_until(cancel, INTERVAL, deadline, async || match request().await {
         Err(error) if is_interrupted(&error) => Ok(ControlFlow::Continue(error)),
         ended => ended.map(ControlFlow::Break),

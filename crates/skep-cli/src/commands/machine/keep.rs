@@ -13,6 +13,7 @@ use skep_cluster::{
     import::{MachineStore, import_and_report},
     plan::MachineAction,
 };
+use skep_context::scaled;
 use skep_model::{ClusterName, Events, MachineName, Reason};
 
 use super::{facts::Found, named::named};
@@ -122,7 +123,7 @@ pub(super) async fn rm(
     }
     // Printed before the question, because it names the consequences.
     let mut cleared = Vec::new();
-    let operation = context.operation().within(PATIENCE);
+    let operation = context.operation().within(scaled(PATIENCE));
     for (cluster, names) in &found {
         match change::remove_machines(cluster, names, force, operation).await {
             Ok(removal) => {
@@ -217,7 +218,8 @@ async fn volumes(cluster: &Cluster, machine: &MachineName, context: &Context) ->
         let engine = cluster.engine(machine, &context.cancel).await.ok()?;
         engine.get_json::<Value>("/volumes", &[], &context.cancel).await.ok()
     };
-    let found = tokio::time::timeout(ANSWER, asked).await.ok().flatten().unwrap_or_default();
+    let found =
+        tokio::time::timeout(scaled(ANSWER), asked).await.ok().flatten().unwrap_or_default();
     let all = found["Volumes"].as_array().into_iter().flatten();
     let local = all.filter(|volume| volume["Driver"] == "local");
     let names = local.filter_map(|volume| Some(volume["Name"].as_str()?.to_owned()));
@@ -339,7 +341,7 @@ pub(super) async fn regenerate(
     for (place, (cluster, names)) in clusters.iter().enumerate() {
         // All machines share the store's client certificate.
         let action = MachineAction::RenewCertificates { client: client && place == 0 };
-        let operation = context.operation().within(PATIENCE);
+        let operation = context.operation().within(scaled(PATIENCE));
         let changed = change::machines(cluster, names, action, force, operation).execute().await;
         changed.map_err(|error| Failure::partly(error, place))?;
     }
@@ -377,7 +379,7 @@ pub(super) async fn import(
         default_cluster: default_cluster(),
         dry_run,
     };
-    let operation = context.operation().within(PATIENCE);
+    let operation = context.operation().within(scaled(PATIENCE));
     let (imported, plan) = import_and_report(&home, &source, operation).await?;
     let mut failed = Vec::new();
     let mut taken = 0;

@@ -6,6 +6,7 @@ use skep_cluster::{
     Cluster, ClusterError,
     connect::{engines::engine_release, find::everything},
 };
+use skep_context::scaled;
 use skep_engine::EngineError;
 use skep_model::{MachineState, Protocol, Reason};
 use skep_pki::store::{AUTHORITY, CLIENT, CLIENT_KEY};
@@ -84,7 +85,7 @@ async fn answer_ports(context: &Context, found: &Found) {
             found.cluster.publish_all(&engine, context.operation()).await;
         }
     };
-    let _ = tokio::time::timeout(ANSWER, answer).await;
+    let _ = tokio::time::timeout(scaled(ANSWER), answer).await;
 }
 
 /// Names the URLs of published ports where they respond at another address than the one for scripts.

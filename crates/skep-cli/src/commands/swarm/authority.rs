@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use secrecy::SecretString;
+use skep_context::scaled;
 use skep_swarm::{CaRotation, Swarm, SwarmError};
 
 use super::settings::{external_cas, pem};
@@ -94,7 +95,7 @@ async fn follow(context: &Context, args: &CaArgs, swarm: &Swarm) -> Result<(), F
             u64::try_from(2 * rotation.nodes).unwrap_or_default(),
         );
     };
-    let ended = swarm.until_rotated(PATIENCE, on_look, &context.cancel).await;
+    let ended = swarm.until_rotated(scaled(PATIENCE), on_look, &context.cancel).await;
     match step.end_with(ended) {
         Ok(()) => Ok(()),
         Err(SwarmError::Cancelled { .. }) => Err(Failure::new(

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use rustix::termios::{self, LocalModes, OptionalActions, Termios};
 use secrecy::{ExposeSecret as _, SecretString};
 use skep_cluster::state::survey::survey;
+use skep_context::scaled;
 use skep_swarm::{Cause, LocalNodeState, Swarm, SwarmError, Unlocked, lock::UNLOCK_PATIENCE};
 
 use super::member;
@@ -56,8 +57,9 @@ pub(super) async fn unlock(context: &Context, names: &[String]) -> Result<(), Fa
     let targets = targets(context, names).await?;
     // As docker does: do not prompt for an unneeded key.
     let key = read_key(context).await?;
-    let given =
-        targets.iter().map(|(_, swarm)| swarm.unlock(&key, UNLOCK_PATIENCE, &context.cancel));
+    let given = targets
+        .iter()
+        .map(|(_, swarm)| swarm.unlock(&key, scaled(UNLOCK_PATIENCE), &context.cancel));
     let ended = join_all(given).await;
     let (mut failed, mut waiting) = (Vec::new(), false);
     let of = targets.len();
