@@ -117,6 +117,7 @@ impl FakeVirtualBox {
     }
 
     /// The simulated error of this call: before any effect (`Err`), or after it.
+    #[expect(clippy::disallowed_methods, reason = "the delay imitates VirtualBox's")]
     fn fault(&self, words: &[String]) -> Result<Option<Said>, Said> {
         let line = words.join(" ");
         let mut found = None;
@@ -138,15 +139,18 @@ impl FakeVirtualBox {
         self.directory.change(&mut state_now)?;
         let lines = |text: &str| text.lines().map(|line| format!("{line}\n")).collect();
         let says = |text: &str| Said { out: String::new(), err: lines(text), code: 1 };
+        if let Some(Fault::NotReadyAfter(delay)) = found {
+            std::thread::sleep(delay);
+        }
         match found {
             None => Ok(None),
             Some(Fault::Hang) => loop {
                 std::thread::park();
             },
-            Some(Fault::NotReady) => Err(says(
+            Some(Fault::NotReady | Fault::NotReadyAfter(_)) => Err(says(
                 "VBoxManage: error: The object is not ready\nVBoxManage: error: Details: code \
                  E_ACCESSDENIED (0x80070005), component MachineWrap, interface IMachine, callee \
-                 nsISupports",
+                 nsISupports\nVBoxManage: error: The session is not locked (session state: Unlocked)",
             )),
             Some(Fault::Says(text)) => Err(says(&text)),
             Some(Fault::DoesAndSays(text)) => Ok(Some(says(&text))),

@@ -3,6 +3,7 @@
 use std::{
     fs::OpenOptions,
     io::{self, Read, Seek, SeekFrom, Write},
+    os::unix::fs::{FileExt as _, MetadataExt as _},
     path::Path,
 };
 
@@ -22,6 +23,25 @@ pub(crate) fn begin(path: &Path) -> io::Result<()> {
 /// to the file; output during the truncation may be lost.
 pub(crate) fn bound(path: &Path) -> io::Result<()> {
     cut(path, BOUND)
+}
+
+/// As [`bound`], for VirtualBox, which writes at its own offset: the end stays in its place, after a hole.
+pub(crate) fn bound_sparse(path: &Path) -> io::Result<()> {
+    /// The unit of `st_blocks`, in bytes.
+    const BLOCK: u64 = 512;
+    let file = match OpenOptions::new().read(true).write(true).open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        other => other?,
+    };
+    let metadata = file.metadata()?;
+    if metadata.blocks() * BLOCK <= BOUND {
+        return Ok(());
+    }
+    let start = metadata.len().saturating_sub(KEPT);
+    (&file).seek(SeekFrom::Start(start))?;
+    let kept = skep_read::to_end((&file).take(KEPT), KEPT)?;
+    file.set_len(0)?;
+    file.write_all_at(&kept, start)
 }
 
 /// Returns the last lines of a console, without control characters.
@@ -106,6 +126,20 @@ mod tests {
         bound(&path).unwrap();
         qemu.write_all(b"after\n").unwrap();
         assert_eq!(tail(&path).unwrap(), "before\nafter\n");
+    }
+
+    #[test]
+    fn virtualbox_keeps_writing_at_its_offset() {
+        let home = tempfile::tempdir().unwrap();
+        let path = home.path().join("console.log");
+        let mut virtualbox = std::fs::File::create(&path).unwrap();
+        virtualbox.write_all(&vec![b'x'; 2 << 20]).unwrap();
+        for line in ["\nbefore\n", "after\n"] {
+            virtualbox.write_all(line.as_bytes()).unwrap();
+            bound_sparse(&path).unwrap();
+        }
+        assert_eq!(tail(&path).unwrap(), "before\nafter\n");
+        assert!(virtualbox.metadata().unwrap().blocks() * 512 < BOUND);
     }
 
     #[test]

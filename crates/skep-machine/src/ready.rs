@@ -2,14 +2,18 @@
 
 use std::{future::Future, time::Duration};
 
-use skep_context::Context;
+use skep_context::{Context, backoff};
 use skep_guest::{Access, Guest, GuestError, Requirement, wait_until_ready};
 use skep_model::MachineState;
+use tokio::time::{Instant, sleep};
 
 use crate::{MachineError, MachineId, Provider};
 
-/// Interval between checks whether the machine still runs.
-const LOOK: Duration = Duration::from_millis(500);
+/// The shortest interval between checks whether the machine still runs.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A pause is at least this many times as long as the last check, which may compete with the guest for processors.
+const PAUSE_PER_CHECK: u32 = 4;
 
 /// Number of console lines in an error.
 const LINES: usize = 12;
@@ -48,10 +52,13 @@ impl<'a> Readiness<'a> {
     /// [`MachineError::Ended`].
     pub async fn while_it_runs<T>(&self, wait: impl Future<Output = T>) -> Result<T, MachineError> {
         let ended = async {
+            let (begin, mut took) = (Instant::now(), Duration::ZERO);
             loop {
-                tokio::time::sleep(LOOK).await;
+                sleep(backoff(POLL_INTERVAL, begin.elapsed()).max(PAUSE_PER_CHECK * took)).await;
+                let asked = Instant::now();
                 // An error can be temporary, so the next query decides.
                 let states = self.driver.states(&self.id.cluster).await;
+                took = asked.elapsed();
                 let state = states.ok().map(|states| states.get(&self.id.machine).copied());
                 match state.map(|state| state.unwrap_or(MachineState::Absent)) {
                     None | Some(MachineState::Running) => {}

@@ -13,8 +13,8 @@ pub enum VBoxError {
     #[error("VBoxManage not found: {}", HOW_TO_INSTALL)]
     Missing,
     #[error(
-        "`{command}` did not finish within {} s and was killed: VirtualBox's service hangs; stop \
-         the process VBoxSVC, then try again",
+        "`{command}` did not finish within {} s and was killed: this host is overloaded, or \
+         VirtualBox hangs; try again with a longer timeout",
         .deadline.as_secs_f32()
     )]
     Silent { command: String, deadline: Duration },
@@ -40,6 +40,8 @@ pub(crate) enum Cause {
     NoSuchMachine,
     /// VirtualBox's service is starting or stopping.
     NotReady,
+    /// Another call uses the machine at this moment.
+    Busy,
     /// Another process locks the machine: it runs, its settings are open, or it has just stopped.
     Locked,
     /// A settings file of this name exists.
@@ -76,14 +78,15 @@ const CALLS: [(&str, &str, Cause); 7] = [
     ("Unregister(", "VBOX_E_INVALID_OBJECT_STATE", Cause::Locked),
     ("CreateMachine(", "VBOX_E_FILE_ERROR", Cause::NameTaken),
     ("EnableStaticIPConfig(", "E_ACCESSDENIED", Cause::NotAllowed),
-    ("component MachineWrap", "E_ACCESSDENIED", Cause::NotReady),
+    ("component MachineWrap", "E_ACCESSDENIED", Cause::Busy),
 ];
 
 /// Causes by parts of the message; the first match counts.
-const CAUSES: [(&str, Cause); 43] = [
+const CAUSES: [(&str, Cause); 44] = [
     ("Could not find a registered machine", Cause::NoSuchMachine),
-    ("The object is not ready", Cause::NotReady),
-    ("E_ACCESSDENIED (0x80070005) - The object functionality is limited", Cause::NotReady),
+    ("The object is not ready", Cause::Busy),
+    ("E_ACCESSDENIED (0x80070005) - The object functionality is limited", Cause::Busy),
+    ("The session is not locked", Cause::Busy),
     ("Failed to create the VirtualBox object", Cause::NotReady),
     ("NS_ERROR_ABORT", Cause::NotReady),
     ("NS_ERROR_CALL_FAILED", Cause::NotReady),
@@ -156,8 +159,10 @@ impl Refusal {
                 "it was removed from VirtualBox: remove the machine from skep too"
             }
             Cause::NotReady => {
-                "VirtualBox's service does not start: stop the process VBoxSVC, then try again"
+                "VirtualBox's service does not respond: try again; if no virtual machine runs, stop the \
+                 process VBoxSVC first"
             }
+            Cause::Busy => "another call is using the machine: try again",
             Cause::Locked => {
                 "VirtualBox is busy with it, or its settings are open in a window: close that, then \
                  try again"
@@ -310,7 +315,7 @@ mod tests {
                 "Raw-mode is unavailable courtesy of Hyper-V. (VERR_SUPDRV_NO_RAW_MODE_HYPER_V_ROOT)",
                 Cause::HyperV,
             ),
-            ("The object is not ready", Cause::NotReady),
+            ("The object is not ready", Cause::Busy),
             ("Kernel driver not accessible (VERR_VM_DRIVER_NOT_ACCESSIBLE)", Cause::ModuleDenied),
         ] {
             let refusal = Refusal::read(&format!("VBoxManage: error: {said}\n"));

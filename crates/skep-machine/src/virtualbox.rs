@@ -14,14 +14,14 @@
 //!            boot2docker: convertfromraw stdin (format-me); guestproperty; sharedfolder;
 //!            setextradata; list dhcpservers; dhcpserver add or modify (--fixed-address), restart
 //! start      showvminfo; list hostonlyifs; startvm
-//! stop       showvminfo; controlvm acpipowerbutton; showvminfo until it is off
-//! states     showvminfo of each
-//! remove     list vms; showvminfo; controlvm poweroff; unregistervm --delete
+//! stop       showvminfo; controlvm acpipowerbutton; list runningvms until it is off
+//! states     showvminfo of each; when repeated, list runningvms
+//! remove     showvminfo (without a record: of all); controlvm poweroff; unregistervm --delete
 //! ```
 //!
 //! `program` runs the calls, `parse` reads their output, and `version` has the names of options.
 //! `network` and `networks_conf` manage the host-only network, `making` and `arguments` create
-//! machines, and `life` starts and stops them.
+//! machines, `life` starts and stops them, and `states` polls them.
 
 mod arguments;
 mod life;
@@ -33,6 +33,7 @@ mod parse;
 mod preflight;
 mod program;
 mod record;
+mod states;
 #[cfg(test)]
 mod tests;
 mod version;
@@ -44,6 +45,7 @@ use ipnet::Ipv4Net;
 use skep_context::{Context, cancellable};
 use skep_model::{Check, ClusterName, MachineName, MachineState};
 use skep_store::{Layout, Resource, StoreError};
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 pub use self::options::{Iso, Options, Share};
@@ -100,6 +102,7 @@ pub struct VirtualBoxDriver {
     host: Host,
     vbox: VBoxManage,
     given_iso: Option<PathBuf>,
+    observed: Mutex<states::Observed>,
 }
 
 impl fmt::Debug for VirtualBoxDriver {
@@ -117,7 +120,15 @@ impl VirtualBoxDriver {
     pub fn new(layout: Layout, store: impl Into<String>, os: GuestSystems, host: Host) -> Self {
         let vbox = VBoxManage::new(host.runtime.join("virtualbox.lock"), host.holder.clone());
         let shelf = Shelf::new(layout, "virtualbox");
-        Self { shelf, store: store.into(), os, host, vbox, given_iso: None }
+        Self {
+            shelf,
+            store: store.into(),
+            os,
+            host,
+            vbox,
+            given_iso: None,
+            observed: Mutex::default(),
+        }
     }
 
     /// Uses this VBoxManage, rather than searching for one.
@@ -250,7 +261,7 @@ impl PowerControl for VirtualBoxDriver {
         &self,
         cluster: &ClusterName,
     ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
-        Box::pin(self.look_at_all(cluster, &CancellationToken::new())).await
+        Box::pin(self.read_states(cluster, &CancellationToken::new())).await
     }
 
     async fn console(&self, id: &MachineId) -> Result<String, MachineError> {

@@ -1,6 +1,6 @@
 //! Behavior of a fake VirtualBox: `settings.json` in its directory.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ pub struct Settings {
     pub mac: bool,
     /// Whether the CPU supports virtualization.
     pub vtx: bool,
-    /// The file with allowed ranges for host-only interfaces; without the file, all are allowed.
+    /// The file with allowed ranges for host-only interfaces; without the file, 192.168.56.0/21.
     pub networks_conf: PathBuf,
     /// Durations of calls in milliseconds, by `VERB SUBCOMMAND`, `VERB`, or `*` for all others.
     pub delays: BTreeMap<String, u64>,
@@ -69,6 +69,8 @@ pub enum Fault {
     Hang,
     /// `The object is not ready`, status 1.
     NotReady,
+    /// The same after a delay, as on a slow host.
+    NotReadyAfter(Duration),
     /// Prints these lines on standard error with status 1, without running the command.
     Says(String),
     /// Prints these lines on standard error with status 1, after running the command.

@@ -132,7 +132,8 @@ type Ask = fn(String);
 
 /// Errors that only VirtualBox has.
 fn faults() -> impl Iterator<Item = Trial> {
-    let faults: [(&str, Ask); 2] = [
+    let faults: [(&str, Ask); 3] = [
+        ("virtualbox::faults::a_slow_refusal_is_retried", slow_refusal),
         ("virtualbox::faults::one_that_is_not_ready_is_asked_again", not_ready),
         ("virtualbox::faults::a_hanging_call_times_out", hangs),
     ];
@@ -163,6 +164,23 @@ fn not_ready(name: String) {
         assert_eq!(bench.state(&plan.id).await, skep_model::MachineState::Running);
         bench.tear_down().await;
         bench.is_empty().await;
+    });
+}
+
+/// On a slow host, the refused call alone takes longer than the 10 s for retries.
+fn slow_refusal(name: String) {
+    let failures = vec![Failure {
+        call: "startvm".into(),
+        times: Some(1),
+        how: Fault::NotReadyAfter(Duration::from_secs(11)),
+    }];
+    let fake = FakeVirtualBox::new(&name, &Settings { failures, ..Settings::default() }, None);
+    let driver = fake.driver();
+    let bench =
+        Bench::new(name, Arc::new(driver)).with_driver(DriverKind::Virtualbox).with_world(fake);
+    block_on(async {
+        let plan = bench.running("m1").await;
+        assert_eq!(bench.state(&plan.id).await, skep_model::MachineState::Running);
     });
 }
 

@@ -1,10 +1,11 @@
-//! Starts and stops machines, and reads their states.
+//! Starts and stops machines.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::try_join_all;
-use skep_context::Context;
-use skep_model::{ClusterName, MachineName, MachineState};
+use skep_context::{Context, scaled};
+use skep_model::{ClusterName, MachineState};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -58,7 +59,7 @@ impl Place {
     }
 }
 
-fn state_of(power: Power, wanted: Wanted) -> MachineState {
+pub(super) fn state_of(power: Power, wanted: Wanted) -> MachineState {
     match power {
         Power::Running | Power::Changing => MachineState::Running,
         // A start resumes it.
@@ -76,6 +77,22 @@ impl VirtualBoxDriver {
         let all = parse::listed(&text).map(|uuid| self.vm(uuid, cancel));
         // One may have been removed in the meantime.
         Ok(try_join_all(all).await?.into_iter().flatten().collect())
+    }
+
+    /// Returns the machines with one of these names, and those whose name VirtualBox cannot read.
+    pub(super) async fn vms_named(
+        &self,
+        names: &[String],
+        cancel: &CancellationToken,
+    ) -> Result<Vec<Vm>, VBoxError> {
+        let text = self.vbox.run(Call::new(["list", "vms"]), cancel).await?;
+        let is_named = |line: &&str| {
+            line.starts_with("\"<")
+                || names.iter().any(|name| line.starts_with(&format!("\"{name}\"")))
+        };
+        let uuids: Vec<&str> = text.lines().filter(is_named).flat_map(parse::listed).collect();
+        let all = try_join_all(uuids.into_iter().map(|uuid| self.vm(uuid, cancel))).await?;
+        Ok(all.into_iter().flatten().collect())
     }
 
     /// Finds a machine by its UUID or name.
@@ -124,12 +141,12 @@ impl VirtualBoxDriver {
                 if vm.power != Power::Changing {
                     return Ok(vm);
                 }
-                tokio::time::sleep(POLL).await;
+                tokio::time::sleep(scaled(POLL)).await;
             }
         };
         let late =
             || place.id.refuse(action, "VirtualBox does not finish its current operation on it");
-        tokio::time::timeout(SETTLE, settled).await.map_err(|_| late())?
+        tokio::time::timeout(scaled(SETTLE), settled).await.map_err(|_| late())?
     }
 
     /// Starts a machine, or resumes a paused one.
@@ -254,14 +271,19 @@ impl VirtualBoxDriver {
                     return Err(place.refuse_vbox("stop", error));
                 }
             }
-            let pressed = tokio::time::Instant::now();
-            while pressed.elapsed() < PRESS {
-                match self.look(place, record, "stop", cancel).await?.power {
-                    Power::Off | Power::Saved | Power::Aborted | Power::Inaccessible => {
+            let pressed = Instant::now();
+            while pressed.elapsed() < scaled(PRESS) {
+                let asked = Instant::now();
+                let listed = self.list_running(cancel).await;
+                if !listed.map_err(|error| place.refuse_vbox("stop", error))?.contains(&record.uuid)
+                {
+                    let power = self.look(place, record, "stop", cancel).await?.power;
+                    if !power.is_on() && power != Power::Changing {
                         return Ok(());
                     }
-                    _ => tokio::time::sleep(POLL).await,
                 }
+                // The guest needs the processors to shut down.
+                tokio::time::sleep(scaled(POLL).max(2 * asked.elapsed())).await;
             }
         }
     }
@@ -305,40 +327,13 @@ impl VirtualBoxDriver {
                             }
                         }
                     }
-                    Some(Power::Changing) => tokio::time::sleep(POLL).await,
+                    Some(Power::Changing) => tokio::time::sleep(scaled(POLL)).await,
                     _ => return Ok(()),
                 }
             }
         };
         let late = || place.id.refuse(action, "VirtualBox does not power it off");
-        tokio::time::timeout(SETTLE, ended).await.map_err(|_| late())?
-    }
-
-    /// Returns the state of each machine of a cluster.
-    pub(super) async fn look_at_all(
-        &self,
-        cluster: &ClusterName,
-        cancel: &CancellationToken,
-    ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
-        let mut known = Vec::new();
-        for place in self.machines(cluster)? {
-            match place.files.read::<Machine>() {
-                Ok(Some(record)) if record.wanted != Wanted::Made => {
-                    known.push((place.id.machine, Some(record)));
-                }
-                Ok(_) => {}
-                // It exists, but cannot be used.
-                Err(_) => known.push((place.id.machine, None)),
-            }
-        }
-        let state = async |(name, record): (MachineName, Option<Machine>)| {
-            let Some(record) = record else { return Ok(Some((name, MachineState::Failed))) };
-            let vm = self.vm(&record.uuid, cancel).await?;
-            Ok(vm.map(|vm| (name, state_of(vm.power, record.wanted))))
-        };
-        let states = try_join_all(known.into_iter().map(state)).await;
-        let refuse = |error| Self::refuse(&format!("inspect cluster {cluster}"), error);
-        Ok(states.map_err(refuse)?.into_iter().flatten().collect())
+        tokio::time::timeout(scaled(SETTLE), ended).await.map_err(|_| late())?
     }
 
     /// Returns the machines of a cluster that VirtualBox still has, as they were created.

@@ -134,8 +134,8 @@ impl VirtualBoxDriver {
         if matches!(record.wanted, Wanted::Made | Wanted::New) {
             return Ok(false);
         }
-        let all = self.vms(cancel).await.map_err(|error| place.refuse_vbox("create", error))?;
-        if all.iter().any(|vm| vm.uuid == record.uuid) {
+        let found = self.vm(&record.uuid, cancel).await;
+        if found.map_err(|error| place.refuse_vbox("create", error))?.is_some() {
             return Ok(true);
         }
         // Only its registration is missing, so the data on its disk must be kept.
@@ -270,7 +270,7 @@ impl VirtualBoxDriver {
     ) -> Result<Machine, MachineError> {
         let refuse = |error| place.refuse_vbox("create", error);
         let _lock = self.vbox.lock(cancel).await?;
-        let all = self.vms(cancel).await.map_err(refuse)?;
+        let all = self.vms_named(&names(&place.id), cancel).await.map_err(refuse)?;
         let (strays, all): (Vec<Vm>, Vec<Vm>) =
             all.into_iter().partition(|vm| is_in(&vm.settings, place.files.directory()));
         let name = self.free_name(place, &all)?;
@@ -307,8 +307,7 @@ impl VirtualBoxDriver {
     fn free_name(&self, place: &Place, all: &[Vm]) -> Result<String, MachineError> {
         let clusters = self.shelf.layout.clusters();
         let with = |name: &str| all.iter().find(|vm| vm.name == name).cloned();
-        let name = place.id.machine.to_string();
-        let longer = format!("{}-{name}", place.id.cluster);
+        let [name, longer] = names(&place.id);
         let is_ours = |vm: &Vm| is_in(&vm.settings, &clusters);
         let taken = match with(&name) {
             None => return Ok(name),
@@ -392,7 +391,12 @@ impl VirtualBoxDriver {
         let refuse = |error| place.refuse_vbox(action, error);
         // An unreadable record must not prevent the removal of its machine.
         let record = place.files.read::<Machine>().ok().flatten();
-        let (all, is_missing) = match self.vms(cancel).await {
+        // A query of a machine that is being removed in parallel can fail, so others are only searched without a record.
+        let found = match &record {
+            Some(record) => self.vm(&record.uuid, cancel).await.map(Vec::from_iter),
+            None => self.vms(cancel).await,
+        };
+        let (all, is_missing) = match found {
             Ok(all) => (all, false),
             // Without VirtualBox, its machines do not exist either.
             Err(VBoxError::Missing) => (Vec::new(), true),
@@ -487,6 +491,11 @@ impl VirtualBoxDriver {
         machines.dedup();
         Ok(self.shelf.resources(cluster, &machines))
     }
+}
+
+/// Returns the names that a machine can have in VirtualBox, the preferred one first.
+fn names(id: &MachineId) -> [String; 2] {
+    [id.machine.to_string(), format!("{}-{}", id.cluster, id.machine)]
 }
 
 /// Returns whether a settings file is in a directory.

@@ -7,10 +7,10 @@ use std::{
     time::Duration,
 };
 
-use skep_context::cancellable;
+use skep_context::{cancellable, scaled};
 use skep_process::{ProcessError, Program};
 use skep_store::Lock;
-use tokio::sync::OnceCell;
+use tokio::{sync::OnceCell, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{parse::split_warning, version::Version};
@@ -23,9 +23,9 @@ use crate::{
 pub(super) const DEADLINE: Duration = Duration::from_secs(60);
 /// Factor of the time limit for calls that write disks or start machines.
 const LONGER: u32 = 10;
-/// Time limit for retries while VirtualBox is busy.
-const PATIENCE: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(100);
+/// Time limit for retries while VirtualBox is busy, from the first refusal on.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Names on the PATH, then the paths of installers that do not add VBoxManage to the PATH.
 const PLACES: [&str; 7] = [
@@ -66,7 +66,7 @@ impl VBoxManage {
     /// `holder` describes this program to others.
     pub(super) fn new(lock: PathBuf, holder: String) -> Self {
         let places = PLACES.map(PathBuf::from).to_vec();
-        Self { places, deadline: DEADLINE, lock, holder, found: OnceCell::new() }
+        Self { places, deadline: scaled(DEADLINE), lock, holder, found: OnceCell::new() }
     }
 
     /// Finds VBoxManage and its version, once.
@@ -107,19 +107,21 @@ impl VBoxManage {
             program = program.stdin(bytes);
         }
         // VirtualBox's service takes time to start, and a stopped machine stays locked briefly.
-        let until = tokio::time::Instant::now() + PATIENCE;
+        let mut first_refusal = None;
         loop {
             let answer = ask(&program, cancel).await;
             let is_busy = matches!(
                 answer.as_ref().map_err(VBoxError::cause),
-                Err(Some(Cause::NotReady | Cause::Locked))
+                Err(Some(Cause::NotReady | Cause::Busy | Cause::Locked))
             );
-            if !is_busy || tokio::time::Instant::now() >= until {
+            // The first call alone can take longer than the limit.
+            let waited = first_refusal.get_or_insert_with(Instant::now).elapsed();
+            if !is_busy || waited >= scaled(RETRY_TIMEOUT) {
                 return answer.map(|text| split_warning(&text).1.to_owned());
             }
             tokio::select! {
                 () = cancel.cancelled() => return Err(VBoxError::Cancelled),
-                () = tokio::time::sleep(POLL) => {}
+                () = tokio::time::sleep(scaled(RETRY_INTERVAL).max(waited / 4)) => {}
             }
         }
     }

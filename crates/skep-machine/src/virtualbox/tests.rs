@@ -1,5 +1,6 @@
 //! The driver with a scripted VBoxManage: its calls, their order, and the handling of the output.
 
+mod calls;
 mod network;
 
 use std::{
