@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use skep_context::{Context, pause, scaled};
 use skep_guest::{Command, Guest, GuestError, Requirement, wait_until_ready};
-use skep_machine::{MachineError, Provider, System};
+use skep_machine::{DriverKind, MachineError, Provider, Readiness, System};
 use skep_model::{Events, MachineName, MachineState, Reason, Role};
 use skep_swarm::LocalState;
 use tokio::time::Instant;
@@ -21,7 +21,7 @@ use crate::{
     images::{copy_for_drain, registry},
     machines::incomplete,
     restarts::Ended,
-    state::status::states,
+    state::{problems::set_clock, status::states},
     store::locks,
 };
 
@@ -169,8 +169,16 @@ pub(crate) async fn switch(
     if !system.has_login() {
         return Ok(());
     }
-    let guest = Guest::wait(&cluster.access(machine)?, context).await?;
-    wait_until_ready(&guest, &[Requirement::engine()], context).await?;
+    let access = cluster.access(machine)?;
+    let ready = Box::pin(async {
+        let guest = Guest::wait(&access, context).await?;
+        wait_until_ready(&guest, &[Requirement::engine()], context).await.map(|()| guest)
+    });
+    let guest = Readiness::new(driver, id, context).while_it_runs(ready).await??;
+    // Its clock stands still while it is paused or saved. QEMU's driver sets clocks itself.
+    if cluster.record().driver == DriverKind::Virtualbox {
+        Box::pin(set_clock(cluster, machine, context)).await;
+    }
     if system == System::Skep
         && let Err(error) = registry::bring(cluster, machine, &guest, context).await
     {

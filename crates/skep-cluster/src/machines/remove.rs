@@ -72,21 +72,21 @@ pub async fn remove_and_report(
             }
             let removed = take_down(home, &cluster.id(&machine), driver, context).await;
             match removed {
-                Err(error) if force && !cancel.is_cancelled() => {
-                    let text = format!("removed from the store, but it may still exist: {error}");
-                    events.warn(&machine.name, Reason::about(text, &error));
-                    Ok(machine.name)
-                }
+                Err(error) if force && !cancel.is_cancelled() => Ok((machine.name, Some(error))),
                 Err(error) => Err(MachineFailure { machine: machine.name, error }),
-                Ok(()) => Ok(machine.name),
+                Ok(()) => Ok((machine.name, None)),
             }
         }
     };
     let ended = join_all(going.into_iter().map(remove_one)).await;
     let mut gone: Vec<MachineName> = Vec::new();
+    let mut forced = Vec::new();
     for ended in ended {
         match ended {
-            Ok(name) => gone.push(name),
+            Ok((name, error)) => {
+                forced.extend(error.map(|error| (name.clone(), error)));
+                gone.push(name);
+            }
             Err(failure) => failures.push(failure),
         }
     }
@@ -94,10 +94,22 @@ pub async fn remove_and_report(
     remember(cluster, cleared, cleared.machines.iter().filter(stays), context).await?;
     drop(locks);
     // If an interrupt leaves some, the record keeps all, so that the same command can be repeated.
-    if !cancel.is_cancelled() || failures.is_empty() {
-        forget(home, &record.name, &gone, context).await?;
+    let may_forget = !cancel.is_cancelled() || failures.is_empty();
+    let cleaned = async {
+        if may_forget {
+            forget(home, &record.name, &gone, context).await?;
+        }
+        clear(home, &record.name, context).await
+    };
+    let cleaned = cleaned.await;
+    // The removal of a cluster tries its machines again, and keeps its directory if anything is left.
+    if home.layout().cluster(&record.name).directory().exists() {
+        for (name, error) in &forced {
+            let text = format!("removed from the store, but it may still exist: {error}");
+            events.warn(name, Reason::about(text, error));
+        }
     }
-    clear(home, &record.name, context).await?;
+    cleaned?;
     if cancel.is_cancelled() {
         return Err(ClusterError::Cancelled);
     }

@@ -107,8 +107,10 @@ pub async fn wake(cluster: &Cluster, context: Context<'_>) -> Result<bool, Clust
     let _locks = locks::machines(home, &record.name, record.machines.iter().map(|one| &one.name))?;
     let found = states(cluster).await?;
     let rested = found.iter().any(|(_, state)| *state != MachineState::Running);
+    // A machine that was saved in VirtualBox's window needs its clock set, which requires a login.
+    let is_suspended = |state| state == MachineState::Saved && record.driver.features().suspends;
     let of = |saved: bool| {
-        let chosen = found.iter().filter(|(_, state)| (*state == MachineState::Saved) == saved);
+        let chosen = found.iter().filter(|(_, state)| is_suspended(*state) == saved);
         chosen.map(|(machine, _)| machine).collect::<Vec<_>>()
     };
     // Suspended machines resume with running engines: only the others are waited for.

@@ -78,7 +78,7 @@ pub(crate) async fn ailments(
     found.map(|vitals| Ailment::of(&vitals, cluster.home().now())).unwrap_or_default()
 }
 
-/// Sets the clock of a machine that joins a swarm if it is wrong, because nodes then reject each other's certificates.
+/// Sets the clock of a machine if it is wrong, because nodes then reject each other's certificates.
 /// Only warns if the machine uses the clock of a host. Reports the result as an event.
 pub(crate) async fn set_clock(cluster: &Cluster, machine: &MachineRecord, context: Context<'_>) {
     let found = ailments(cluster, machine, context.cancel).await;
