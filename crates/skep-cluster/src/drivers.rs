@@ -2,7 +2,8 @@
 //!
 //! Containers start in a second, but share the host's kernel, and a swarm's routing mesh and
 //! virtual addresses need IPVS in it. So `auto` selects containers if the kernel has IPVS, and
-//! virtual machines otherwise. Without QEMU, it selects containers despite that limitation.
+//! virtual machines otherwise: QEMU, then VirtualBox. Without both, it selects containers despite
+//! that limitation.
 
 use futures_util::future::join_all;
 use skep_context::Context;
@@ -15,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{ClusterError, Home};
 
-/// The drivers that create machines, in order of preference.
+/// The preferred drivers that create machines, in order. VirtualBox is the fallback.
 pub(crate) const DRIVERS: [DriverKind; 2] = [DriverKind::Container, DriverKind::Qemu];
 
 /// The checks of all drivers, and the one that `auto` selects.
@@ -29,24 +30,40 @@ pub struct Choice {
 /// Runs the checks of all drivers in parallel, and selects one. The options of the request are for
 /// one driver; the others use their defaults.
 pub async fn choose(home: &Home, request: &Request, cancel: &CancellationToken) -> Choice {
-    let looks = DRIVERS.map(|kind| async move {
+    let kinds = [DriverKind::Container, DriverKind::Qemu, DriverKind::Virtualbox];
+    decide(check_drivers(home, &kinds, request, cancel).await)
+}
+
+async fn check_drivers(
+    home: &Home,
+    kinds: &[DriverKind],
+    request: &Request,
+    cancel: &CancellationToken,
+) -> Vec<(DriverKind, Vec<Check>)> {
+    let looks = kinds.iter().copied().map(|kind| async move {
         let usual = || DriverOptions::from(kind);
         let asked = Some(&request.options).filter(|asked| asked.kind() == kind).cloned();
         let request = Request { options: asked.unwrap_or_else(usual), ..request.clone() };
         let driver = home.provider(request.options.clone());
         (kind, driver.preflight(&request, Context::new(&Events::none(), cancel)).await)
     });
-    decide(join_all(looks).await)
+    join_all(looks.collect::<Vec<_>>()).await
 }
 
-/// Runs [`choose`] as a step, and reports the selected driver with the reason.
+/// As [`choose`], as a step, and reports the selected driver with the reason.
 pub(crate) async fn choose_as_step(
     home: &Home,
     request: &Request,
     context: Context<'_>,
 ) -> Result<(DriverKind, Vec<Check>), ClusterError> {
     let step = context.events.step("", "choosing a driver");
-    let choice = choose(home, request, context.cancel).await;
+    let mut checks = check_drivers(home, &DRIVERS, request, context.cancel).await;
+    // VirtualBox's checks start its service, so they only run if they can change the choice.
+    if !has_ipvs_containers(&checks) && !works(&checks, DriverKind::Qemu) {
+        let fallback = check_drivers(home, &[DriverKind::Virtualbox], request, context.cancel);
+        checks.extend(fallback.await);
+    }
+    let choice = decide(checks);
     let reason = choice.reason;
     let (kind, checks) = step.end_with(choice.taken())?;
     context.events.step("", format!("driver {kind}: {reason}")).done();
@@ -101,44 +118,47 @@ impl Choice {
                 move |check: Check| Check { what: format!("{kind}: {}", check.what), ..check };
             checks.into_iter().map(with_driver)
         };
-        let names = DRIVERS.map(|kind| kind.to_string()).join(" and ");
         Err(ClusterError::Preflight {
-            driver: names,
+            driver: "container, qemu and virtualbox".into(),
             checks: checks.into_iter().flat_map(named).collect(),
         })
     }
 }
 
+fn checks_of(checks: &[(DriverKind, Vec<Check>)], kind: DriverKind) -> &[Check] {
+    let found = checks.iter().find(|(other, _)| *other == kind);
+    found.map(|(_, checks)| checks.as_slice()).unwrap_or_default()
+}
+
+fn works(checks: &[(DriverKind, Vec<Check>)], kind: DriverKind) -> bool {
+    let checks = checks_of(checks, kind);
+    !checks.is_empty() && checks.iter().all(|check| check.verdict != Verdict::Fail)
+}
+
+fn has_ipvs_containers(checks: &[(DriverKind, Vec<Check>)]) -> bool {
+    let is_ipvs = |check: &Check| check.what == IPVS && check.verdict == Verdict::Pass;
+    works(checks, DriverKind::Container)
+        && checks_of(checks, DriverKind::Container).iter().any(is_ipvs)
+}
+
 fn decide(checks: Vec<(DriverKind, Vec<Check>)>) -> Choice {
-    let of = |kind| {
-        let found = checks.iter().find(|(other, _)| *other == kind);
-        found.map(|(_, checks)| checks.as_slice()).unwrap_or_default()
-    };
-    let works = |kind| {
-        let checks = of(kind);
-        !checks.is_empty() && checks.iter().all(|check| check.verdict != Verdict::Fail)
-    };
-    let ipvs = of(DriverKind::Container)
-        .iter()
-        .any(|check| check.what == IPVS && check.verdict == Verdict::Pass);
-    let (container, qemu) = (works(DriverKind::Container), works(DriverKind::Qemu));
-    let (driver, reason) = match (container, ipvs, qemu) {
-        (true, true, _) => {
+    let hypervisors = [DriverKind::Qemu, DriverKind::Virtualbox];
+    let hypervisor = hypervisors.into_iter().find(|kind| works(&checks, *kind));
+    let (driver, reason) = match (works(&checks, DriverKind::Container), hypervisor) {
+        _ if has_ipvs_containers(&checks) => {
             (Some(DriverKind::Container), "the Docker Engine responds and its kernel has IPVS")
         }
-        (true, false, true) => (
-            Some(DriverKind::Qemu),
+        (true, Some(_)) => (
+            hypervisor,
             "the host's kernel has no IPVS, which the routing mesh needs; virtual machines have it",
         ),
-        (true, false, false) => (
+        (true, None) => (
             Some(DriverKind::Container),
-            "QEMU is unavailable; without IPVS in the kernel, published ports do not work on every \
-             node",
+            "QEMU and VirtualBox are unavailable; without IPVS in the kernel, published ports do \
+             not work on every node",
         ),
-        (false, _, true) => {
-            (Some(DriverKind::Qemu), "containers are unavailable, virtual machines work")
-        }
-        (false, _, false) => (None, "no driver is available on this host"),
+        (false, Some(_)) => (hypervisor, "containers are unavailable, virtual machines work"),
+        (false, None) => (None, "no driver is available on this host"),
     };
     Choice { driver, reason, checks }
 }
@@ -175,6 +195,22 @@ mod tests {
     }
 
     #[test]
+    fn virtualbox_comes_after_qemu_and_before_containers_without_ipvs() {
+        use DriverKind::{Container, Qemu, Virtualbox};
+        let no_ipvs = || Check::warn(IPVS, "none", "another kernel");
+        for (container, qemu, expected) in [
+            (Check::pass(IPVS, "present"), broken("QEMU"), Container),
+            (no_ipvs(), fine(), Qemu),
+            (no_ipvs(), broken("QEMU"), Virtualbox),
+            (broken("Docker Engine"), broken("QEMU"), Virtualbox),
+        ] {
+            let checks =
+                vec![(Container, vec![container]), (Qemu, vec![qemu]), (Virtualbox, vec![fine()])];
+            assert_eq!(decide(checks).driver, Some(expected));
+        }
+    }
+
+    #[test]
     fn containers_all_the_same_where_nothing_else_works() {
         let taken = choice(Check::warn(IPVS, "none", "another kernel"), broken("QEMU"));
         assert_eq!(taken.driver, Some(DriverKind::Container));
@@ -190,7 +226,7 @@ mod tests {
         let Err(ClusterError::Preflight { driver, checks }) = taken.taken() else {
             panic!("no driver works, and one was taken");
         };
-        assert_eq!(driver, "container and qemu");
+        assert_eq!(driver, "container, qemu and virtualbox");
         let whats: Vec<_> = checks.iter().map(|check| check.what.as_str()).collect();
         assert_eq!(whats, ["container: Docker Engine", "qemu: QEMU"]);
     }

@@ -108,6 +108,49 @@ fn a_range_that_is_not_allowed() {
     nothing_was_touched(&lab);
 }
 
+/// The walkthrough's first command names no range, and must work without root.
+#[test]
+fn without_a_range_an_allowed_one_is_chosen() {
+    if Path::new("/etc/vbox/networks.conf").exists() {
+        return;
+    }
+    let how = Fault::Says("VBoxManage: error: far enough".into());
+    let failures = vec![Failure { call: "createvm".into(), times: None, how }];
+    let script = Script::new(&Settings { failures, ..Settings::default() });
+    let lab = Lab::without_machines();
+    let iso = boot2docker(&lab);
+    let words = ["--virtualbox-boot2docker-url", &iso, "m1"];
+    let asked = [&["--virtualbox-hostonly-cidr", "192.168.99.1/24"], &words[..]].concat();
+    create(&lab, &script, &asked).exits(3).says("192.168.99.0/24");
+    create(&lab, &script, &words).ends().says("far enough");
+    let calls = script.calls();
+    assert!(calls.iter().any(|call| call.contains("--ip 192.168.6")), "{calls:?}");
+}
+
+#[test]
+fn doctor_checks_virtualbox_without_being_asked() {
+    let (lab, script) = (Lab::without_machines(), Script::new(&Settings::default()));
+    let ran = lab.bare(["doctor"]).env("PATH", script.search_path()).ends();
+    assert!(ran.stdout.contains("virtualbox\n  ok       VirtualBox: "), "{ran}");
+}
+
+#[test]
+fn the_timeout_variable_reaches_every_command() {
+    let lab = Lab::without_machines();
+    lab.bare(["status"]).env("SKEP_TIMEOUT", "soon").exits(2).says("SKEP_TIMEOUT: ");
+    let help = lab.bare(["machine", "ls", "--help"]).env("SKEP_TIMEOUT", "30m").succeeds();
+    assert!(help.stdout.contains("[default: 60]"), "{help}");
+}
+
+/// Writes the parts of an ISO that are checked without booting it, and returns its path.
+fn boot2docker(lab: &Lab) -> String {
+    let mut image = vec![0; 17 * 2048];
+    image[0x8000..0x8006].copy_from_slice(b"\x01CD001");
+    image[0x8050] = 17;
+    image[0x8081] = 8;
+    lab.file("boot2docker.iso", image).display().to_string()
+}
+
 #[test]
 fn a_name_that_the_store_has() {
     let (lab, script) = (Lab::without_machines(), Script::new(&Settings::default()));
@@ -125,11 +168,7 @@ fn a_name_that_virtualbox_has_and_the_store_has_not() {
     let (lab, script) = (Lab::without_machines(), Script::new(&Settings::default()));
     let folder = script.directory().join("theirs").display().to_string();
     script.call(["createvm", "--basefolder", &folder, "--name", "m1", "--register"]).succeeds();
-    let mut image = vec![0; 17 * 2048];
-    image[0x8000..0x8006].copy_from_slice(b"\x01CD001");
-    image[0x8050] = 17;
-    image[0x8081] = 8;
-    let iso = lab.file("boot2docker.iso", image).display().to_string();
+    let iso = boot2docker(&lab);
     let words = [&ALLOWED[..], &["--virtualbox-boot2docker-url", &iso, "m1"]].concat();
     let ran = create(&lab, &script, &words).ends();
     assert_ne!(ran.code, Some(0), "{ran}");

@@ -427,6 +427,8 @@ pub struct VirtualBox {
     #[arg(long, env = "VIRTUALBOX_HOST_DNS_RESOLVER")]
     pub virtualbox_host_dns_resolver: bool,
     /// Host's address in the host-only network
+    ///
+    /// Without this option, skep chooses another network if the default is in use or not allowed.
     #[arg(
         long,
         default_value = "192.168.99.1/24",

@@ -293,7 +293,7 @@ fn add(
 /// Returns the host-only network in VirtualBox's options.
 fn host_only(options: &DriverOptions) -> Option<ipnet::Ipv4Net> {
     match options {
-        DriverOptions::Virtualbox(Some(options)) => Some(options.host_only.trunc()),
+        DriverOptions::Virtualbox(Some(options)) => options.network(),
         _ => None,
     }
 }

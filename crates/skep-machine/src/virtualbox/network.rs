@@ -14,7 +14,7 @@ use skep_model::ClusterName;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Os, VirtualBoxDriver,
+    Options, Os, VirtualBoxDriver,
     networks_conf::Allowed,
     parse::{self, HostOnly},
     program::Call,
@@ -82,7 +82,10 @@ impl VirtualBoxDriver {
         let Some(wanted) = wanted.map(|net| net.trunc()) else {
             let nets = there.iter().filter_map(|one| Some(interface(one, one.address?.trunc())));
             taken.extend(nets);
-            return Ok((subnet::choose_among(&taken, is_allowed)?, None));
+            let free = subnet::choose_among(&taken, is_allowed).map(|net| (net, None));
+            // docker-machine's users allow only its network, and have an interface with it. Others get the line to add.
+            let usual = || self.choose(cluster, Options::default().network(), there, allowed);
+            return free.or_else(|_| usual());
         };
         let has_it = |one: &&HostOnly| one.address.is_some_and(|net| net.trunc() == wanted);
         let with_it: Vec<&HostOnly> = there.iter().filter(has_it).collect();

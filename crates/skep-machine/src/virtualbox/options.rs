@@ -33,7 +33,7 @@ pub enum Iso {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Options {
     pub iso: Iso,
-    /// The host's own address in the host-only network, with the network's prefix.
+    /// The host's own address in the host-only network, with the network's prefix, or [`Options::ANY_NETWORK`].
     pub host_only: Ipv4Net,
     pub host_only_nic: String,
     pub host_only_promiscuous: String,
@@ -71,6 +71,16 @@ pub enum Share {
         name: String,
     },
     Nothing,
+}
+
+impl Options {
+    /// A value of `host_only` that leaves the choice to the driver: the first free network that VirtualBox allows.
+    pub const ANY_NETWORK: Ipv4Net = Ipv4Net::new_assert(std::net::Ipv4Addr::UNSPECIFIED, 32);
+
+    /// Returns the requested host-only network, if there is one.
+    pub fn network(&self) -> Option<Ipv4Net> {
+        (self.host_only != Self::ANY_NETWORK).then(|| self.host_only.trunc())
+    }
 }
 
 impl Default for Options {

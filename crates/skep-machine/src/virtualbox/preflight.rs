@@ -291,7 +291,7 @@ async fn network(
         Err(error) => return vec![Check::fail(WHAT, error.to_string(), "remove the file")],
     };
     let is_given = matches!(request.options, DriverOptions::Virtualbox(Some(_)));
-    let wanted = request.subnet.or_else(|| is_given.then(|| options.host_only.trunc()));
+    let wanted = request.subnet.or_else(|| options.network().filter(|_| is_given));
     let chosen = match record {
         Some(record) if request.subnet.is_none_or(|wanted| wanted == record.subnet) => {
             Ok((record.subnet, Some(record.wire)))

@@ -45,7 +45,11 @@ pub(super) async fn create(context: &Context, args: Create) -> Result<(), Failur
         Some(DriverKind::None) => (Some(none(&args)?), Size::default()),
         Some(DriverKind::Ssh) => (Some(host(&args.generic).await?), Size::default()),
         Some(DriverKind::Virtualbox) => {
-            let (options, own) = virtualbox(context, &home, &args.virtualbox).await?;
+            let (mut options, own) = virtualbox(context, &home, &args.virtualbox).await?;
+            // A stock VirtualBox does not allow docker-machine's default.
+            if !args.given.has("virtualbox_hostonly_cidr") {
+                options.host_only = VirtualBoxOptions::ANY_NETWORK;
+            }
             let options = DriverOptions::Virtualbox(Some(Box::new(options)));
             (Some(options), size(&args).or(own))
         }

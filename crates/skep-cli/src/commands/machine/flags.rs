@@ -18,8 +18,8 @@ pub(super) struct Others {
     pub(super) ignored: Vec<String>,
 }
 
-/// Checks flags of drivers other than `driver` (`None` for `auto`, which never selects
-/// `virtualbox`, `ssh` or `none`).
+/// Checks flags of drivers other than `driver` (`None` for `auto`, which takes no flags of
+/// a single driver).
 ///
 /// # Errors
 /// A usage [`Failure`] for an invalid value.

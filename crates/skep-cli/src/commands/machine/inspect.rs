@@ -3,6 +3,7 @@
 //! The format is that of its `config.json`, version 3. Fields without a meaning for skep have
 //! docker-machine's default values.
 
+use ipnet::Ipv4Net;
 use serde_json::{Value, json};
 use skep_machine::{
     DriverOptions,
@@ -163,7 +164,7 @@ fn driver(found: &Found) -> Value {
         DriverOptions::Ssh(Some(host)) => json!({ "EnginePort": host.engine_port, "SSHKey": "" }),
         DriverOptions::Virtualbox(Some(options)) => {
             driver["SwarmHost"] = "tcp://0.0.0.0:3376".into();
-            virtualbox(options, size)
+            virtualbox(options, size, found.cluster.record().subnet)
         }
         _ => json!({
             "CPU": size.cpus.unwrap_or_default(),
@@ -177,7 +178,12 @@ fn driver(found: &Found) -> Value {
     driver
 }
 
-fn virtualbox(options: &Options, size: Size) -> Value {
+fn virtualbox(options: &Options, size: Size, subnet: Option<Ipv4Net>) -> Value {
+    let chosen = subnet.and_then(|net| Ipv4Net::new(net.hosts().next()?, net.prefix_len()).ok());
+    let host_only = match options.network() {
+        Some(_) => options.host_only,
+        None => chosen.unwrap_or_else(|| Options::default().host_only),
+    };
     let iso = match &options.iso {
         Iso::Skep => String::new(),
         Iso::Boot2docker(path) => format!("file://{}", path.display()),
@@ -196,7 +202,7 @@ fn virtualbox(options: &Options, size: Size) -> Value {
         "Boot2DockerURL": iso,
         "Boot2DockerImportVM": options.import_vm.as_deref().unwrap_or_default(),
         "HostDNSResolver": options.host_dns_resolver,
-        "HostOnlyCIDR": options.host_only.to_string(),
+        "HostOnlyCIDR": host_only.to_string(),
         "HostOnlyNicType": options.host_only_nic,
         "HostOnlyPromiscMode": options.host_only_promiscuous,
         "UIType": options.ui,
