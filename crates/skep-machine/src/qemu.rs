@@ -263,7 +263,7 @@ impl QemuDriver {
         }
         let step = events
             .map(|events| events.step("", format!("testing the guest's kernel with {NATIVE}")));
-        let native = host.try_kernel(guest, cancel).await.map_err(not_asked)?;
+        let native = host.try_kernel_for(asked, guest, cancel).await.map_err(not_asked)?;
         if native.is_temporary() {
             failures.native = Some(native.clone());
         } else {

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Accel,
-    trial::{self, Outcome},
+    trial::{self, Limits, Outcome},
 };
 use crate::host::HostRoot;
 
@@ -40,6 +40,8 @@ pub(super) enum Native {
     Works,
     /// A guest's firmware has started. The kernel was not tried yet.
     Untried,
+    /// A firmware has not started in time. Never stored, and no obstacle for a user who requests the accelerator.
+    Late { why: String },
     /// It does not work; `fix` is a possible solution.
     Fails { why: String, fix: String },
 }
@@ -67,19 +69,32 @@ struct Record {
 impl Host<'_> {
     /// Returns the result of an earlier trial of a guest's kernel.
     pub(super) fn known(&self, guest: &VmImage) -> Option<Native> {
-        self.read()?.guests.remove(&name(guest))
+        let mut guests = self.read()?.guests;
+        let works = guests.get(&name(guest)).filter(|native| **native == Native::Works).cloned();
+        works.or_else(|| guests.remove(&failure_name(guest)))
     }
 
+    /// Tries the kernel for a user who has requested the accelerator.
     pub(super) async fn try_kernel(
         &self,
         guest: &VmImage,
         cancel: &CancellationToken,
     ) -> Result<Native, ProcessError> {
-        Ok(match trial::kernel(self.binary, NATIVE, guest, cancel).await? {
+        self.try_kernel_for(Some(NATIVE), guest, cancel).await
+    }
+
+    pub(super) async fn try_kernel_for(
+        &self,
+        asked: Option<Accel>,
+        guest: &VmImage,
+        cancel: &CancellationToken,
+    ) -> Result<Native, ProcessError> {
+        let limits = Limits::new(asked == Some(NATIVE));
+        let why = |said| format!("the guest's kernel does not start with {NATIVE} ({said})");
+        Ok(match trial::kernel(self.binary, NATIVE, guest, limits, cancel).await? {
             Outcome::Good => Native::Works,
-            Outcome::Bad(said) => {
-                broken(format!("the guest's kernel does not start with {NATIVE} ({said})"))
-            }
+            Outcome::Bad(said) => broken(why(said)),
+            Outcome::Late(said) => Native::Fails { why: why(said), fix: late_fix() },
         })
     }
 
@@ -87,9 +102,11 @@ impl Host<'_> {
         &self,
         cancel: &CancellationToken,
     ) -> Result<Native, ProcessError> {
+        let why = |said| format!("a guest does not start with {NATIVE} ({said})");
         Ok(match trial::firmware(self.binary, NATIVE, cancel).await? {
             Outcome::Good => Native::Untried,
-            Outcome::Bad(said) => broken(format!("a guest does not start with {NATIVE} ({said})")),
+            Outcome::Bad(said) => broken(why(said)),
+            Outcome::Late(said) => Native::Late { why: why(said) },
         })
     }
 
@@ -98,7 +115,8 @@ impl Host<'_> {
         let key = self.key();
         let mut record =
             self.read().unwrap_or(Record { schema: SCHEMA, key, guests: BTreeMap::new() });
-        record.guests.insert(name(guest), native.clone());
+        let name = if *native == Native::Works { name(guest) } else { failure_name(guest) };
+        record.guests.insert(name, native.clone());
         skep_store::write_json(&self.record, &record)
     }
 
@@ -128,7 +146,7 @@ impl Native {
     pub(super) fn choose(&self, asked: Option<Accel>) -> Accel {
         asked.unwrap_or(match self {
             Self::Works => NATIVE,
-            Self::Untried | Self::Fails { .. } => Accel::Tcg,
+            Self::Untried | Self::Late { .. } | Self::Fails { .. } => Accel::Tcg,
         })
     }
 
@@ -141,7 +159,7 @@ impl Native {
     pub(super) fn is_missing(&self, asked: Option<Accel>) -> bool {
         match asked {
             Some(accel) => accel == Accel::Tcg,
-            None => matches!(self, Self::Fails { .. }),
+            None => matches!(self, Self::Late { .. } | Self::Fails { .. }),
         }
     }
 
@@ -163,6 +181,13 @@ impl Native {
                      machine is created"
                 ),
             ),
+            (Self::Late { .. }, Some(_)) => Check::pass(
+                WHAT,
+                format!("{NATIVE}, as asked for; it is tested before the first machine is created"),
+            ),
+            (Self::Late { why }, None) => {
+                Self::Fails { why: why.clone(), fix: late_fix() }.check(None)
+            }
             (Self::Fails { why, fix }, Some(_)) => {
                 Check::fail(WHAT, why, format!("{fix}; or choose --accel tcg"))
             }
@@ -177,6 +202,12 @@ impl Native {
 fn name(guest: &VmImage) -> String {
     let [kernel, initramfs] = [&guest.kernel, &guest.initramfs].map(|path| stamp(path));
     format!("{} {} {kernel} {initramfs}", guest.digest, guest.kernel_release)
+}
+
+/// Returns the key for a failure, which says nothing about a trial with longer limits.
+fn failure_name(guest: &VmImage) -> String {
+    let within = Limits::extended().map(|limit| format!(" within {} s", limit.as_secs()));
+    name(guest) + within.as_deref().unwrap_or_default()
 }
 
 fn stamp(path: &Path) -> String {
@@ -217,10 +248,15 @@ fn temporary_fix(why: &str) -> Option<&'static str> {
     TEMPORARY.iter().find(|(message, _)| why.contains(message)).map(|(_, fix)| *fix)
 }
 
+const REPAIR: &str =
+    "update the kernel and QEMU; in a virtual machine, enable nested virtualization on its host";
+
+fn late_fix() -> String {
+    format!("if this host is slow, use a longer timeout; otherwise {REPAIR}")
+}
+
 fn broken(why: String) -> Native {
-    let fix = temporary_fix(&why).unwrap_or(
-        "update the kernel and QEMU; in a virtual machine, enable nested virtualization on its host",
-    );
+    let fix = temporary_fix(&why).unwrap_or(REPAIR);
     Native::Fails { why, fix: fix.into() }
 }
 
@@ -252,6 +288,13 @@ mod tests {
         let check = Native::Untried.check(None);
         assert_eq!(check.verdict, Verdict::Pass);
         assert!(check.found.contains("the kernel is tested"), "{}", check.found);
+    }
+
+    #[test]
+    fn a_late_firmware_does_not_refuse_a_requested_accelerator() {
+        let late = Native::Late { why: "no output".into() };
+        assert_eq!(late.check(Some(NATIVE)).verdict, Verdict::Pass);
+        assert_eq!(late.check(None).verdict, Verdict::Warn);
     }
 
     #[test]

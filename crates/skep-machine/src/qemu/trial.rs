@@ -6,6 +6,7 @@
 
 use std::{path::Path, time::Duration};
 
+use skep_context::scaled;
 use skep_os::{VmImage, vm};
 use skep_process::{ProcessError, Program};
 use tokio::sync::watch;
@@ -25,6 +26,9 @@ const FIRMWARE: Duration = Duration::from_secs(3);
 const SILENCE: Duration = Duration::from_secs(5);
 /// How long a trial can take, even if the guest keeps printing: longer than emulation needs on any host.
 const WHOLE: Duration = Duration::from_secs(60);
+/// Both limits for a user who has requested the accelerator: there is no fallback that a quick verdict would speed up.
+const REQUESTED: Limits =
+    Limits { silence: Duration::from_secs(60), whole: Duration::from_secs(300) };
 /// The guest's memory: the minimum for machines.
 const MEMORY: &str = "512M";
 
@@ -34,6 +38,27 @@ pub(super) enum Outcome {
     Good,
     /// The guest has not started, for a reason that fits in parentheses.
     Bad(String),
+    /// The guest has not started in time, for such a reason. The host may only be slow.
+    Late(String),
+}
+
+/// The time limits of a kernel's trial.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Limits {
+    silence: Duration,
+    whole: Duration,
+}
+
+impl Limits {
+    pub(super) fn new(is_requested: bool) -> Self {
+        let limits = if is_requested { REQUESTED } else { Self { silence: SILENCE, whole: WHOLE } };
+        Self { silence: scaled(limits.silence), whole: scaled(limits.whole) }
+    }
+
+    /// Returns the limit of an automatic trial if it is extended for a slow host.
+    pub(super) fn extended() -> Option<Duration> {
+        Some(scaled(WHOLE)).filter(|limit| *limit > WHOLE)
+    }
 }
 
 pub(super) async fn firmware(
@@ -58,8 +83,10 @@ pub(super) async fn firmware(
         .args(bare_machine(ARCHITECTURE))
         .args(accelerated(accel, "max"))
         .args(words)
-        .deadline(WHOLE);
-    let trial = Trial { proof: "SeaBIOS", silence: FIRMWARE, silence_is_good: !speaks };
+        .deadline(scaled(WHOLE));
+    // A silent firmware passes by waiting, which must not take longer on a slow host.
+    let silence = if speaks { scaled(FIRMWARE) } else { FIRMWARE };
+    let trial = Trial { proof: "SeaBIOS", silence, silence_is_good: !speaks };
     trial.run(program, cancel).await
 }
 
@@ -68,10 +95,11 @@ pub(super) async fn kernel(
     binary: &Path,
     accel: Accel,
     guest: &VmImage,
+    limits: Limits,
     cancel: &CancellationToken,
 ) -> Result<Outcome, ProcessError> {
-    let trial = Trial { proof: vm::NO_BASE_DISK, silence: SILENCE, silence_is_good: false };
-    trial.run(with_kernel(binary, accel, guest), cancel).await
+    let trial = Trial { proof: vm::NO_BASE_DISK, silence: limits.silence, silence_is_good: false };
+    trial.run(with_kernel(binary, accel, guest).deadline(limits.whole), cancel).await
 }
 
 fn with_kernel(binary: &Path, accel: Accel, guest: &VmImage) -> Program {
@@ -89,7 +117,6 @@ fn with_kernel(binary: &Path, accel: Accel, guest: &VmImage) -> Program {
         .args(["-append", &line])
         .args(["-chardev", "stdio,id=console,signal=off", "-serial", "chardev:console"])
         .arg("-no-reboot")
-        .deadline(WHOLE)
 }
 
 /// The line that a guest must print, and how long it can be silent.
@@ -127,17 +154,18 @@ impl Trial {
             }
         };
         let bad = |said: String| Ok(Outcome::Bad(said));
+        let late = |said: String| Ok(Outcome::Late(said));
         match (outcome, ran) {
             (_, Some(Err(error))) if cancel.is_cancelled() => Err(error),
             (Some(outcome), _) => Ok(outcome),
             (None, None) if self.silence_is_good => Ok(Outcome::Good),
-            (None, None) => bad(format!("no output for {} s", self.silence.as_secs())),
+            (None, None) => late(format!("no output for {} s", self.silence.as_secs())),
             (None, Some(Ok(_))) => bad("it exited at once".into()),
             (None, Some(Err(ProcessError::Failed { status, stderr, .. }))) => {
                 bad(first_complaint(&stderr).unwrap_or_else(|| format!("QEMU ended with {status}")))
             }
             (None, Some(Err(ProcessError::Deadline { deadline, .. }))) => {
-                bad(format!("it did not finish within {} s", deadline.as_secs()))
+                late(format!("it did not finish within {} s", deadline.as_secs()))
             }
             (None, Some(Err(error))) => Err(error),
         }
@@ -213,7 +241,10 @@ mod tests {
     async fn a_kernel_that_says_nothing_is_not_waited_for_to_the_end() {
         let silence = Duration::from_secs(1);
         for text in ["while :; do :; done", &format!("{BOOTS}; exec sleep 60")] {
-            assert_eq!(tried_within(silence, text).await, bad("no output for 1 s"));
+            assert_eq!(
+                tried_within(silence, text).await,
+                Outcome::Late("no output for 1 s".into())
+            );
         }
     }
 
@@ -222,6 +253,18 @@ mod tests {
     async fn a_kernel_that_is_slow_is_on_its_way_as_long_as_it_speaks() {
         let slow = format!("for word in 1 2 3 4 5; do echo $word; sleep 0.5; done; {COMES_UP}");
         assert_eq!(tried_within(Duration::from_secs(2), &slow).await, Outcome::Good);
+    }
+
+    #[tokio::test]
+    async fn a_requested_accelerator_may_be_silent_for_longer() {
+        let home = tempfile::tempdir().unwrap();
+        let binary = program(home.path(), &format!("sleep 7; {COMES_UP}"));
+        let (guest, cancel) = (guest_system(home.path(), "1"), CancellationToken::new());
+        let run =
+            |is_requested| kernel(&binary, Accel::Kvm, &guest, Limits::new(is_requested), &cancel);
+        let (automatic, requested) = tokio::join!(run(false), run(true));
+        assert_eq!(automatic.unwrap(), Outcome::Late("no output for 5 s".into()));
+        assert_eq!(requested.unwrap(), Outcome::Good);
     }
 
     #[tokio::test]
