@@ -68,7 +68,7 @@ async fn load(context: &Context, sources: &[String], machines: &[String]) -> Res
     let sources = images::open(&home, sources, context.operation()).await?;
     let cluster = context.cluster_with(machines)?;
     let answers = images::load(scope(context, &cluster, machines), &sources).await?;
-    let (puts, failed) = sort(answers, "is missing images");
+    let (puts, failed) = sort(answers, "images are missing");
     for line in load_lines(&puts) {
         context.say(&line);
     }
@@ -85,7 +85,7 @@ pub(super) fn sort<T>(
         ClusterError::Partly { failures, of } if !error.is_cancelled() => {
             let exit = if failures.len() < *of { Exit::Partly } else { Exit::Failed };
             let names: Vec<_> = failures.iter().map(|failure| failure.machine.as_str()).collect();
-            let mut failure = Failure::new(exit, format!("{} {what}", names.join(", ")))
+            let mut failure = Failure::new(exit, format!("{what} on {}", names.join(", ")))
                 .with_fix("check it with `skep status`, then run the command again");
             failure.causes = failures.iter().map(machine_line).collect();
             failure
@@ -128,8 +128,7 @@ async fn pull(context: &Context, images: &[String], machines: &[String]) -> Resu
         let pull = async |engine: &Engine| {
             engine.with_registry_auth(&auth).pull_image(image, &context.cancel).await
         };
-        let (_, pulled) =
-            sort(scope.engines(&step, pull).await?, &format!("does not have {image}"));
+        let (_, pulled) = sort(scope.engines(&step, pull).await?, &format!("cannot pull {image}"));
         pulled.map_err(|failure| Failure::partly(failure, place))?;
         print(&format!("{image}\n"))?;
     }
@@ -165,7 +164,7 @@ async fn rm(
         let remove =
             async |engine: &Engine| engine.remove_image(image, force, &context.cancel).await;
         let (there, failed) =
-            sort(scope.engines(&step, remove).await?, &format!("still has {image}"));
+            sort(scope.engines(&step, remove).await?, &format!("cannot remove {image}"));
         failed.map_err(|failure| Failure::partly(failure, removed))?;
         if there.iter().any(|(_, was_there)| *was_there) {
             removed += 1;
@@ -195,7 +194,7 @@ async fn prune(
         false => return Ok(()),
     }
     let scope = scope(context, &cluster, machines);
-    let (pruned, failed) = sort(images::prune(scope, all).await?, "could not remove them");
+    let (pruned, failed) = sort(images::prune(scope, all).await?, "cannot prune images");
     let mut table = Table::new(["MACHINE", "RECLAIMED"]);
     pruned.iter().for_each(|(machine, bytes)| table.row([machine.to_string(), human(*bytes)]));
     print(&table.to_string())?;
@@ -213,7 +212,7 @@ async fn sizes(context: &Context, machines: &[String]) -> Result<(), Failure> {
         Ok((images.len(), size))
     };
     let (sizes, failed) =
-        sort(scope.engines("calculating disk usage", size).await?, "did not report its images");
+        sort(scope.engines("calculating disk usage", size).await?, "cannot list images");
     let mut table = Table::new(["MACHINE", "IMAGES", "SIZE"]);
     for (machine, (images, size)) in &sizes {
         table.row([machine.to_string(), images.to_string(), human(*size)]);
@@ -239,7 +238,7 @@ async fn ls(
     let answers = images::list(scope(context, &cluster, machines)).await?;
     let asked = answers.len();
     // An unresponsive machine must not hide the others' results.
-    let (lists, failed) = sort(answers, "did not report its images");
+    let (lists, failed) = sort(answers, "cannot list images");
     let rows = rows(lists);
     let fields = |row: &Row| fields(row, asked);
     print_list(&IMAGES, listing, &rows, fields, json)?;
@@ -391,11 +390,11 @@ mod tests {
         let reason = "its engine accepted no data for 60 s".into();
         let bad =
             Answer { machine: machine("worker1"), result: Err(ClusterError::Request { reason }) };
-        let (done, failed) = sort(vec![fine, bad], "is missing images");
+        let (done, failed) = sort(vec![fine, bad], "images are missing");
         assert_eq!(done.len(), 1);
         let failure = failed.unwrap_err();
         assert_eq!(failure.exit, Exit::Partly);
-        assert_eq!(failure.message, "worker1 is missing images".into());
+        assert_eq!(failure.message, "images are missing on worker1".into());
         assert_eq!(failure.causes, ["worker1: its engine accepted no data for 60 s".into()]);
     }
 }

@@ -91,7 +91,10 @@ impl<'a> SwarmTemplate<'a> {
         let settings = format!("{:?} {settings:?}", record.subnet);
         let names: Vec<_> = machines.iter().map(|(name, _)| name.clone()).collect();
         let parts = [format!("{machines:?}"), settings.clone()];
-        let key = TemplateKey::of_swarm(&sources, format!("swarm of {}", list(&names)), &parts);
+        // Clusters that run side by side differ only in their network, which their swarms store.
+        let network = record.subnet.map(|net| format!(" in {net}")).unwrap_or_default();
+        let key =
+            TemplateKey::of_swarm(&sources, format!("swarm of {}{network}", list(&names)), &parts);
         let key = key.filter(|_| machines.len() <= LARGEST);
         Template::prune_swarms(&home.layout().os(), home.now()).map_err(MachineError::from)?;
         Ok(Some(Self { cluster, driver, templates, settings, machines, key, work }))

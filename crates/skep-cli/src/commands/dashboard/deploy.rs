@@ -43,7 +43,7 @@ pub(super) async fn deploy(context: &Context, args: &view::Dashboard) -> Result<
     let program = env::current_exe()?;
     let source = images::of_program(cluster.home(), &program, &image, context.operation()).await?;
     let scope = Scope { cluster: &cluster, machines: &names, context: context.operation() };
-    image::sort(images::load(scope, &[source]).await?, "does not have skep's image").1?;
+    image::sort(images::load(scope, &[source]).await?, "skep's image is missing").1?;
 
     let issued = cluster.certify()?;
     let (entry, password) = RemoteAccess::new(issued.certificate_pem, &issued.key_pem)?;
