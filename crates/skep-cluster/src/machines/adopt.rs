@@ -86,7 +86,7 @@ pub(crate) async fn adopt(
         {
             Ok(released) => drop(step.end_with(released)),
             Err(_elapsed) => {
-                step.failed(format!("it took more than {} s", scaled(RELEASE).as_secs()))
+                step.failed(format!("it took more than {} s", scaled(RELEASE).as_secs()));
             }
         }
     }
