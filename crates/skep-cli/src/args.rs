@@ -378,7 +378,7 @@ pub struct Up {
     #[arg(long = "ca-certificate", value_name = "FILE")]
     pub ca_certificates: Vec<PathBuf>,
     /// Timeout for machines to become ready
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE)]
+    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
     /// Create a registry, as `skep registry create` does
     #[arg(long)]
@@ -409,7 +409,7 @@ pub struct Wake {
     #[command(flatten)]
     pub dry: DryRun,
     /// Timeout for machines to become ready
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE)]
+    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
 }
 
@@ -495,7 +495,7 @@ pub struct Clone {
     #[arg(long)]
     pub same_identity: bool,
     /// Timeout for machines to become ready
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE)]
+    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
 }
 

@@ -130,7 +130,7 @@ fn without_a_range_an_allowed_one_is_chosen() {
 #[test]
 fn doctor_checks_virtualbox_without_being_asked() {
     let (lab, script) = (Lab::without_machines(), Script::new(&Settings::default()));
-    let ran = lab.bare(["doctor"]).env("PATH", script.search_path()).ends();
+    let ran = lab.bare(["doctor", "--driver", "auto"]).env("PATH", script.search_path()).ends();
     assert!(ran.stdout.contains("virtualbox\n  ok       VirtualBox: "), "{ran}");
 }
 

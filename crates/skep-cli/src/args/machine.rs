@@ -220,7 +220,7 @@ pub struct Switch {
     /// Machines [default: the one named "default"]
     pub machines: Vec<String>,
     /// Timeout for each machine
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = super::TIMEOUT_VARIABLE)]
+    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
     #[command(flatten)]
     pub dry: DryRun,
@@ -291,7 +291,7 @@ pub struct Create {
     #[arg(long = "ca-certificate", value_name = "FILE")]
     pub ca_certificates: Vec<PathBuf>,
     /// Timeout for the machine to become ready
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = super::TIMEOUT_VARIABLE)]
+    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
     #[command(flatten)]
     pub dry: DryRun,

@@ -98,6 +98,6 @@ pub struct DrainArgs {
     #[arg(long)]
     pub wait: bool,
     /// Timeout for --wait
-    #[arg(long, value_parser = duration, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE)]
+    #[arg(long, value_parser = duration, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
 }

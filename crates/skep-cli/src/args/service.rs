@@ -65,7 +65,7 @@ pub struct Wait {
     #[arg(long, short)]
     pub quiet: bool,
     /// Timeout for the tasks to converge
-    #[arg(long, value_parser = duration, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE)]
+    #[arg(long, value_parser = duration, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
 }
 
@@ -145,7 +145,7 @@ pub struct WatchArgs {
     #[arg(long, short)]
     pub quiet: bool,
     /// Timeout for the tasks to converge
-    #[arg(long, value_parser = duration, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE)]
+    #[arg(long, value_parser = duration, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
 }
 
