@@ -202,7 +202,7 @@ fn phrase(advice: &Advice, persona: Persona, flags: &Flags) -> (&'static str, St
         Advice::RemoveMachine(name) => (": ", format!("`{machine} rm {name}`")),
         Advice::MakeAgain(name) => (
             ": ",
-            format!("`skep up` recreates it, `{machine} rm {name}` removes its remains"),
+            format!("`skep up` recreates it, `{machine} rm {name}` deletes it with any data that is left"),
         ),
         Advice::Replace => (
             "; ",

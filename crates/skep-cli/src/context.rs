@@ -207,7 +207,7 @@ impl Context {
     /// # Errors
     /// A [`Failure`] if the environment does not provide a directory, or the store is unusable.
     pub fn home(&self) -> Result<Home, Failure> {
-        let home = Home::open(self.settings()?)?;
+        let home = skep_environment::open_home(self.settings()?)?;
         let home = home.on_ports(ports_program()).with_prebuilt(self.prebuilt());
         let home = if self.builds { home.with_build() } else { home };
         remember_chosen(&home, self.global.of_environment());
@@ -218,7 +218,8 @@ impl Context {
     pub(crate) fn existing_home(&self) -> Option<Home> {
         let settings = self.settings().ok()?;
         let exists = Layout::new(&settings.root).store_record().is_file();
-        exists.then(|| Some(Home::open(settings).ok()?.on_ports(ports_program())))?
+        exists
+            .then(|| Some(skep_environment::open_home(settings).ok()?.on_ports(ports_program())))?
     }
 
     fn settings(&self) -> Result<Settings, Failure> {

@@ -73,6 +73,7 @@ pub mod store;
 pub use connect::reach::Cluster;
 pub use drivers::{Choice, choose};
 pub use error::{ClusterError, MachineFailure};
+pub use skep_machine::HostEngine;
 pub use spec::{ClusterSpec, engine_options::EngineOptions};
 pub use store::{
     home::{Home, Settings},

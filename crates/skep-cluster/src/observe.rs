@@ -102,7 +102,8 @@ pub(crate) async fn observe(
         }
         _ if !silent && target.machines.iter().all(is_running) => Vec::new(),
         _ => {
-            let (kind, checks) = preflight(home, &target, spec, is_new, known, context).await?;
+            let (kind, mut checks) = preflight(home, &target, spec, is_new, known, context).await?;
+            checks.extend(check_lost_machines(home, &target, known).await);
             spec.driver = Some(kind);
             target = self::target(home, name, spec, &survey).await?.1;
             checks
@@ -186,6 +187,25 @@ async fn preflight(
         checks.extend(overlay_pools(root, &spec.swarm.address_pool).1);
     }
     Ok((kind, passed(kind, checks, context.cancel)?))
+}
+
+/// Returns a warning for each machine of which only the disk is left, for example after `docker system prune`.
+async fn check_lost_machines(
+    home: &Home,
+    target: &ClusterRecord,
+    states: &BTreeMap<MachineName, MachineState>,
+) -> Vec<Check> {
+    let is_lost = |one: &&MachineRecord| one.node.is_some() && !states.contains_key(&one.name);
+    let lost: Vec<_> = target.machines.iter().filter(is_lost).collect();
+    if lost.is_empty() {
+        return Vec::new();
+    }
+    let disks = home.provider(target.driver).disks(&target.name).await.unwrap_or_default();
+    let warn = |machine: &MachineRecord| {
+        let found = "it is recreated with its images, volumes and swarm state, but files outside /var/lib/docker are lost";
+        Check::warn(machine.name.to_string(), found, "keep data in volumes")
+    };
+    lost.into_iter().filter(|machine| disks.contains(&machine.name)).map(warn).collect()
 }
 
 /// Returns the state of an existing cluster, and a manager that responds.

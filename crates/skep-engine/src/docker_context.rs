@@ -4,7 +4,10 @@
 //! `contexts/meta/SHA256(NAME)/meta.json` below the CLI's configuration directory, whose
 //! `config.json` names the current one.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -13,13 +16,30 @@ use sha2::{Digest as _, Sha256};
 /// `directory`. `None` for the default context, an unreadable one, or one whose name starts with
 /// `own`, which the caller created.
 pub fn host(directory: &Path, named: Option<&str>, own: &str) -> Option<String> {
+    Some(find_current(directory, named, own)?.host)
+}
+
+/// As [`host`], with the context's certificates.
+pub fn find_current(directory: &Path, named: Option<&str>, own: &str) -> Option<ContextEndpoint> {
     let current =
         || read(&directory.join("config.json"))?.get("currentContext")?.as_str().map(str::to_owned);
     let name = named.map(str::to_owned).or_else(current)?;
     if name.is_empty() || name == "default" || name.starts_with(own) {
         return None;
     }
-    Some(endpoint(directory, &name)?.host)
+    endpoint(directory, &name)
+}
+
+/// The proxies that the docker CLI gives to all containers, by the names of their variables.
+pub fn read_proxies(directory: &Path) -> BTreeMap<String, String> {
+    let config = read(&directory.join("config.json")).unwrap_or_default();
+    let variable = |(name, key): (&str, &str)| {
+        let value = config["proxies"]["default"][key].as_str().filter(|value| !value.is_empty())?;
+        Some((name.to_owned(), value.to_owned()))
+    };
+    let names =
+        [("HTTP_PROXY", "httpProxy"), ("HTTPS_PROXY", "httpsProxy"), ("NO_PROXY", "noProxy")];
+    names.into_iter().filter_map(variable).collect()
 }
 
 /// The endpoint of a context.

@@ -40,8 +40,7 @@ pub enum EndpointError {
     Incomplete { text: String, needed: &'static str },
     /// The engine is not reached through a unix socket of this host.
     #[error(
-        "the Docker Engine must be on a unix socket of this host, not at {endpoint}; unset DOCKER_HOST, \
-         and in a CI job without an engine of its own start one with `dockerd &`"
+        "the Docker Engine must be on a unix socket of this host, not at {endpoint}; unset DOCKER_HOST"
     )]
     NotLocal { endpoint: Endpoint },
 }

@@ -23,7 +23,7 @@ use std::{collections::BTreeMap, env, ffi::OsString, path::PathBuf, time::System
 use std::{os::unix::fs::MetadataExt as _, path::Path};
 
 #[cfg(feature = "store")]
-use skep_cluster::{Settings, connect::environment::CONTEXT_PREFIX};
+use skep_cluster::{Home, HostEngine, Settings, connect::environment::CONTEXT_PREFIX};
 #[cfg(feature = "store")]
 use skep_engine::{Endpoint, docker_context};
 
@@ -108,7 +108,7 @@ pub fn store() -> Option<PathBuf> {
 /// The settings of the store at `root`. `program` names this process to others that wait for a lock.
 #[cfg(feature = "store")]
 pub fn settings(root: PathBuf, program: &str) -> Settings {
-    let endpoint = Endpoint::resolve(docker_host().as_deref());
+    let endpoint = Endpoint::resolve(find_engine().0.as_deref());
     Settings {
         root,
         runtime: runtime(),
@@ -119,26 +119,52 @@ pub fn settings(root: PathBuf, program: &str) -> Settings {
     }
 }
 
+/// Opens a store, with the certificates and proxies of the docker CLI.
+///
+/// # Errors
+/// As [`Home::open`].
+#[cfg(feature = "store")]
+pub fn open_home(settings: Settings) -> Result<Home, skep_store::StoreError> {
+    let engine = HostEngine::new(settings.docker_socket.clone());
+    let engine = engine.with_certificates(find_engine().1).with_proxies(find_proxies());
+    Ok(Home::open(settings)?.with_engine(engine))
+}
+
+/// The proxies that the docker CLI gives to containers; else those of the variables.
+#[cfg(feature = "store")]
+fn find_proxies() -> BTreeMap<String, String> {
+    let configured = docker_config().map(|directory| docker_context::read_proxies(&directory));
+    configured.filter(|proxies| !proxies.is_empty()).unwrap_or_else(|| {
+        let read = |name: &str| {
+            Some((name.to_owned(), variable(name).or_else(|| variable(&name.to_lowercase()))?))
+        };
+        ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].into_iter().filter_map(read).collect()
+    })
+}
+
 /// The current time.
 #[expect(clippy::disallowed_methods, reason = "this crate reads the clock for the others")]
 pub fn now() -> SystemTime {
     SystemTime::now()
 }
 
-/// The engine that the docker CLI uses: `$DOCKER_HOST`, else the one of its context. Variables set
-/// by `skep env` are ignored: they select a machine's engine, but containers run on this host's
-/// engine.
+/// The address and the certificates of the engine that the docker CLI uses: `$DOCKER_HOST`, else the one of its context.
+/// Variables set by `skep env` are ignored: they select a machine's engine, not the one that runs the machines.
 #[cfg(feature = "store")]
-fn docker_host() -> Option<String> {
-    let certificates = path("DOCKER_CERT_PATH");
-    match variable("DOCKER_HOST") {
-        Some(_) if certificates.is_some_and(|path| is_a_stores(&path)) => None,
-        Some(host) => Some(host),
-        None => {
-            let directory = docker_config()?;
-            docker_context::host(&directory, variable("DOCKER_CONTEXT").as_deref(), CONTEXT_PREFIX)
-        }
-    }
+fn find_engine() -> (Option<String>, Option<PathBuf>) {
+    let of_machine = path("DOCKER_CERT_PATH").filter(|path| is_a_stores(path));
+    let named = match (variable("DOCKER_HOST"), of_machine) {
+        (Some(_), Some(certificates)) => certificates.parent().and_then(HostEngine::recall),
+        (host, _) => host.map(|host| (host, docker_certificates())),
+    };
+    let of_context = || {
+        let (directory, name) = (docker_config()?, variable("DOCKER_CONTEXT"));
+        let found = docker_context::find_current(&directory, name.as_deref(), CONTEXT_PREFIX)?;
+        Some((found.host, found.certificates))
+    };
+    named
+        .or_else(of_context)
+        .map_or((None, None), |(host, certificates)| (Some(host), certificates))
 }
 
 /// Whether this is the certificate directory of any skep store.

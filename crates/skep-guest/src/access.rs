@@ -4,9 +4,18 @@ use std::{
     ffi::OsString,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
+use skep_context::scaled;
+
 use crate::{GuestError, command::quote};
+
+/// Timeout for a connection and the SSH banner.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Interval between checks whether a machine responds. A connection ends after three without a response.
+const ALIVE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The engine's socket inside a guest.
 pub const GUEST_ENGINE_SOCKET: &str = "/run/docker.sock";
@@ -171,12 +180,12 @@ impl Access {
                 "-oIdentityAgent=none",
                 "-oPreferredAuthentications=publickey",
                 "-oBatchMode=yes",
-                "-oConnectTimeout=10",
-                "-oServerAliveInterval=3",
                 "-oServerAliveCountMax=3",
             ]
             .map(OsString::from),
         );
+        options.push(format!("-oConnectTimeout={}", scaled(CONNECT_TIMEOUT).as_secs()).into());
+        options.push(format!("-oServerAliveInterval={}", scaled(ALIVE_INTERVAL).as_secs()).into());
         Ok(options)
     }
 

@@ -58,7 +58,7 @@ impl Guest {
         if master::listens(here).await {
             return Ok(());
         }
-        let _lock = master::lock(&self.access, ANSWER, cancel).await?;
+        let _lock = master::lock(&self.access, skep_context::scaled(ANSWER), cancel).await?;
         if master::listens(here).await {
             return Ok(());
         }
@@ -84,7 +84,7 @@ impl Guest {
         if let Some(machines) = crate::fake::installed() {
             return if machines.has_engine(&self.access) { Ok(()) } else { Err(PingError::Absent) };
         }
-        match timeout(ANSWER, ping(&self.access.engine)).await {
+        match timeout(skep_context::scaled(ANSWER), ping(&self.access.engine)).await {
             Err(_) => Err(PingError::Silent),
             Ok(Err(error)) => Err(PingError::Socket(error)),
             Ok(Ok(answer)) => understand(&answer),
@@ -95,7 +95,7 @@ impl Guest {
 /// Why an engine is unavailable, in a few words.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PingError {
-    #[error("no response within {} s", ANSWER.as_secs())]
+    #[error("no response within {} s", skep_context::scaled(ANSWER).as_secs())]
     Silent,
     #[error("the forwarded socket fails: {0}")]
     Socket(#[source] io::Error),

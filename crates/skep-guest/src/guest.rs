@@ -64,12 +64,13 @@ impl Guest {
         };
         if silent.is_some() {
             // If the machine is only slow, keep the master, because other commands may be using it.
-            let answer = cancel.run_until_cancelled(probe_way(access, BANNER)).await;
+            let answer =
+                cancel.run_until_cancelled(probe_way(access, skep_context::scaled(BANNER))).await;
             answer
                 .ok_or_else(|| Self::cancelled(access, "logging in"))?
                 .map_err(|obstacle| Self::unreachable(access, obstacle, None))?;
         }
-        master::start(access, silent, LOGIN, cancel).await?;
+        master::start(access, silent, skep_context::scaled(LOGIN), cancel).await?;
         Ok(Self::over(access))
     }
 
@@ -125,7 +126,13 @@ impl Guest {
             let patience = Duration::from_secs(1 << speechless.min(2)).max(waited / 10).min(left);
             let attempt = async {
                 probe_way(access, patience).await.map_err(Attempt::Obstacle)?;
-                Ok(master::start(access, silent, LOGIN.max(waited).min(left), cancel).await?)
+                Ok(master::start(
+                    access,
+                    silent,
+                    skep_context::scaled(LOGIN).max(waited).min(left),
+                    cancel,
+                )
+                .await?)
             };
             let attempt = cancel.run_until_cancelled(attempt).await;
             let obstacle = match attempt.ok_or_else(cancelled)? {
@@ -196,7 +203,8 @@ impl Guest {
             return Ok(Resumed::Nothing);
         };
         let guest = Self::over(access);
-        let answer = cancel.run_until_cancelled(timeout(ANSWER, guest.ping())).await;
+        let answer =
+            cancel.run_until_cancelled(timeout(skep_context::scaled(ANSWER), guest.ping())).await;
         let answer = answer.ok_or_else(|| Self::cancelled(access, "logging in"))?;
         Ok(if answer.unwrap_or(false) { Resumed::Guest(guest) } else { Resumed::Silent(master) })
     }

@@ -22,7 +22,7 @@ use std::{
 
 use openssh_mux_client::Connection;
 use rustix::process::{Pid, Signal, kill_process};
-use skep_context::{Polled, after, poll_until, when};
+use skep_context::{Polled, after, poll_until, scaled, when};
 use skep_process::{ProcessError, Program};
 use tokio::{
     net::UnixStream,
@@ -45,7 +45,7 @@ const POLL: Duration = Duration::from_millis(10);
 /// runs, not its machine.
 pub(crate) async fn alive(control: &Path) -> Option<Pid> {
     let ask = async { Connection::connect(control).await?.send_alive_check().await };
-    let pid = timeout(LOCAL, ask).await.ok()?.ok()?;
+    let pid = timeout(scaled(LOCAL), ask).await.ok()?.ok()?;
     Pid::from_raw(i32::try_from(pid.get()).ok()?)
 }
 
@@ -63,7 +63,7 @@ pub(crate) async fn start(
     let args = access.master_args(PERSIST.as_secs())?;
     let _lock = lock(access, deadline, cancel).await?;
     match alive(&access.control).await {
-        Some(master) if silent == Some(master) => end(access, master).await,
+        Some(master) if silent == Some(master) => end(&access.control, master).await,
         Some(_) => return Ok(()),
         None => {}
     }
@@ -93,19 +93,19 @@ pub(crate) async fn stop(access: &Access, cancel: &CancellationToken) -> Result<
     }
     let _lock = lock(access, LOCAL * 5, cancel).await?;
     if let Some(master) = alive(&access.control).await {
-        end(access, master).await;
+        end(&access.control, master).await;
     }
     remove_sockets(access)
 }
 
 /// Stops a master. It removes its sockets when it exits, the control socket last. Until then, their
 /// paths must not be reused. (Its process entry may exist longer, so it is not checked.)
-async fn end(access: &Access, master: Pid) {
+pub(crate) async fn end(control: &Path, master: Pid) {
     // An error means that it has already exited.
     let _ = kill_process(master, Signal::TERM);
-    if !until(LOCAL, || async { !access.control.exists() }).await {
+    if !until(LOCAL, || async { !control.exists() }).await {
         let _ = kill_process(master, Signal::KILL);
-        until(LOCAL, || async { !listens(&access.control).await }).await;
+        until(LOCAL, || async { !listens(control).await }).await;
     }
 }
 
@@ -120,7 +120,7 @@ fn remove_sockets(access: &Access) -> Result<(), GuestError> {
 }
 
 /// Removes a local file. A missing file is not an error.
-fn remove(path: &Path) -> Result<(), GuestError> {
+pub(crate) fn remove(path: &Path) -> Result<(), GuestError> {
     match fs_err::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(GuestError::local("remove", path)(error))

@@ -38,7 +38,7 @@ pub async fn probe_through(
 ) -> Result<String, Obstacle> {
     // Allow additional time for the logins to the jump hosts.
     let program = Program::new("ssh").args(through(jump, &address.to_string()));
-    let program = program.deadline(patience + THROUGH);
+    let program = program.deadline(patience + skep_context::scaled(THROUGH));
     // The caller cancels by dropping this.
     let ended = program.run_any(&CancellationToken::new()).await;
     let (_, output) = ended.map_err(|error| Obstacle::Ssh(error.to_string()))?;

@@ -1,7 +1,8 @@
 //! Machines as containers on the host's Docker Engine, each with its own engine and SSH server.
 //!
 //! Each machine has a container, a volume (its engine's data) and an address. Each cluster has a bridge network.
-//! The host reaches machines at their addresses on the bridge, so the engine must run on this host.
+//! This host reaches machines at their addresses on the bridge. If the engine runs in a virtual machine or on another
+//! host, it reaches them at ports of 127.0.0.1 instead: see `forwards` and `relay`.
 //!
 //! `objects` defines the resources and their labels, `privileges` the privileges of containers.
 //! `image` imports the guest system into the engine.
@@ -9,6 +10,7 @@
 mod api;
 mod attach;
 mod engine_host;
+mod forwards;
 mod image;
 mod inventory;
 mod kernel;
@@ -19,20 +21,25 @@ pub(crate) mod options;
 mod own;
 mod preflight;
 mod privileges;
+mod proxies;
+mod relay;
 mod removal;
 mod states;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     fmt,
-    path::{Path, PathBuf},
+    net::{Ipv4Addr, SocketAddrV4},
+    path::PathBuf,
     time::Duration,
 };
 
 use async_trait::async_trait;
 use bollard::{
     Docker,
-    models::{ContainerSummary, ContainerSummaryStateEnum, ContainerUpdateBody},
+    models::{
+        ContainerCreateBody, ContainerSummary, ContainerSummaryStateEnum, ContainerUpdateBody,
+    },
     query_parameters::{
         CreateContainerOptions, InspectContainerOptions, KillContainerOptions,
         ListContainersOptions, ListVolumesOptions, LogsOptions, StartContainerOptions,
@@ -41,7 +48,7 @@ use bollard::{
 };
 use futures_util::StreamExt;
 use ipnet::Ipv4Net;
-use skep_context::{Context, cancellable};
+use skep_context::{Context, cancellable, scaled};
 use skep_engine::{Engine, EngineError};
 use skep_model::{Check, ClusterName, MachineName, MachineState, Port, Size};
 use skep_store::Resource;
@@ -57,7 +64,8 @@ pub use self::{
     options::{ESP, IPVS, Socket},
 };
 use crate::{
-    GuestSystems, Inventory, MachineError, MachineId, MachinePlan, Request, Work,
+    DriverOptions, GuestSystems, HostEngine, Inventory, MachineError, MachineId, MachinePlan,
+    Reach, Request, Work,
     host::HostRoot,
     roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
     shutdown::SHUTDOWN_TIMEOUT,
@@ -73,7 +81,9 @@ const POLL: Duration = Duration::from_millis(50);
 /// The `container` driver.
 pub struct ContainerDriver {
     host: HostRoot,
-    socket: Socket,
+    host_engine: HostEngine,
+    relays: Option<relay::RelayStore>,
+    privileges: OnceCell<Privileges>,
     store: String,
     os: GuestSystems,
     engine: OnceCell<Engine>,
@@ -84,7 +94,7 @@ pub struct ContainerDriver {
 
 impl fmt::Debug for ContainerDriver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ContainerDriver").field("socket", &self.socket).finish_non_exhaustive()
+        f.debug_struct("ContainerDriver").field("engine", &self.host_engine).finish_non_exhaustive()
     }
 }
 
@@ -98,28 +108,38 @@ impl ContainerDriver {
         os: GuestSystems,
     ) -> Self {
         let (host, store) = (HostRoot::new(root), store.into());
-        let (engine, client, image, own_container) = Default::default();
-        Self { host, socket, store, os, engine, client, image, own_container }
+        let (host_engine, relays) = (HostEngine::new(socket), None);
+        let (engine, client, image, own_container, privileges) = Default::default();
+        Self {
+            host,
+            host_engine,
+            relays,
+            privileges,
+            store,
+            os,
+            engine,
+            client,
+            image,
+            own_container,
+        }
+    }
+
+    /// Replaces the engine with one that has the user's certificates and proxies.
+    #[must_use]
+    pub fn with_engine(self, host_engine: HostEngine) -> Self {
+        Self { host_engine, ..self }
     }
 
     async fn engine(&self) -> Result<&Engine, EngineError> {
-        let connect = async {
-            // A separate token, because the connection is shared, and outlives the first operation.
-            Engine::connect(&self.socket.clone()?, GREETING, &CancellationToken::new()).await
-        };
-        self.engine.get_or_try_init(|| connect).await
+        // A separate token, because the connection is shared, and outlives the first operation.
+        let connect = async || Box::pin(self.host_engine.connect(&CancellationToken::new())).await;
+        self.engine.get_or_try_init(connect).await
     }
 
     /// Returns bollard's client of the engine.
     async fn client(&self) -> Result<&Docker, EngineError> {
         let engine = self.engine().await?;
         self.client.get_or_try_init(async || api::client(engine)).await
-    }
-
-    async fn privileges(&self) -> Privileges {
-        let is_contained = self.own_container().await.is_some();
-        let socket = self.socket.as_deref().unwrap_or(Path::new(""));
-        Privileges::of_engine(socket, &self.host, is_contained).await
     }
 
     /// Finds the container of a machine by its labels.
@@ -139,6 +159,19 @@ impl ContainerDriver {
             ListContainersOptions { all: true, filters: Some(filters), ..Default::default() };
         let found = self.client().await?.list_containers(Some(options)).await;
         found.map_err(api("list containers"))
+    }
+
+    /// Lists the containers of a cluster's machines.
+    async fn list_machines(
+        &self,
+        cluster: &ClusterName,
+    ) -> Result<Vec<ContainerSummary>, MachineError> {
+        let mut filters = objects::cluster_filter(&self.store, cluster);
+        filters.entry("label".into()).or_default().push(objects::MACHINE_LABEL.into());
+        self.containers(filters).await.map_err(|source| MachineError::Shared {
+            action: format!("list the machines of cluster {cluster}"),
+            source,
+        })
     }
 
     /// Returns the container ID of a machine that must exist.
@@ -193,14 +226,14 @@ impl ContainerDriver {
         let container = objects::container(id);
         let options =
             CreateContainerOptions { name: Some(container.name.clone()), ..Default::default() };
-        let request = objects::container_request(
-            &self.store,
-            plan,
-            self.networks(&id.cluster).await.map_err(refuse)?.0,
-            &image::tag(&(self.os)()?),
-            &self.privileges().await,
-            self.has_modules().await,
-        );
+        let subnet = self.networks(&id.cluster).await.map_err(refuse)?.0;
+        let image = image::tag(&(self.os)()?);
+        let privileges = Box::pin(self.find_privileges(&id.cluster, &image)).await;
+        let modules = self.has_modules().await;
+        let request = ContainerCreateBody {
+            env: Some(proxies::list_variables(&self.host_engine.proxies, subnet)),
+            ..objects::container_request(&self.store, plan, subnet, &image, privileges, modules)
+        };
         journal.intent(&container)?;
         let create = async {
             loop {
@@ -219,7 +252,7 @@ impl ContainerDriver {
                 }
             }
         };
-        match tokio::time::timeout(REQUEST, create).await {
+        match tokio::time::timeout(scaled(REQUEST), create).await {
             Ok(created) => created?,
             Err(_) => {
                 let text = format!(
@@ -267,6 +300,7 @@ impl Lifecycle for ContainerDriver {
     async fn preflight(&self, request: &Request, context: Context<'_>) -> Vec<Check> {
         let looked = context.cancel.run_until_cancelled(async {
             let mut checks = Box::pin(preflight::look(self, request)).await;
+            checks.extend(crate::openssh::check_ssh(context.cancel).await);
             if request.new_network {
                 checks.extend(self.namesake(&request.cluster).await);
             }
@@ -285,7 +319,9 @@ impl Lifecycle for ContainerDriver {
         if self.states(cluster).await?.is_empty() {
             image::ensure(self, work).await?;
         }
-        Box::pin(self.prepare_network(cluster, wanted, work)).await.map(Some)
+        let subnet = Box::pin(self.prepare_network(cluster, wanted, work)).await?;
+        self.choose_route(cluster, subnet).await?;
+        Ok(Some(subnet))
     }
 
     async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
@@ -294,7 +330,9 @@ impl Lifecycle for ContainerDriver {
             // The existing resource has another owner, so nothing was created.
             work.journal.gone(resource)?;
         }
-        made
+        made?;
+        self.forward_machine(&plan.id.cluster, plan.address, &plan.publish, work.context.events)
+            .await
     }
 
     async fn resize(
@@ -328,7 +366,8 @@ impl Lifecycle for ContainerDriver {
             let refuse = |source| refused(id, "remove", source);
             let found = self.list(&id.cluster).await.map_err(refuse)?;
             let own = |resource: &Resource| *resource == container || *resource == volume;
-            self.remove_labelled(own, found, work.journal).await
+            self.remove_labelled(own, found, work.journal).await?;
+            self.close_forwards(&id.cluster).await
         })
         .await?;
         work.journal.gone(&container)?;
@@ -343,6 +382,9 @@ impl Lifecycle for ContainerDriver {
     ) -> Result<(), MachineError> {
         let shared = |source| MachineError::Shared { action: format!("remove {resource}"), source };
         cancellable(work.context.cancel, async {
+            if resource.kind == objects::kind::NETWORK {
+                self.remove_relay(cluster).await?;
+            }
             // Resources without this store's labels remain.
             let found = self.list(cluster).await.map_err(shared)?;
             self.remove_labelled(|other| other == resource, found, work.journal).await
@@ -357,7 +399,7 @@ impl PowerControl for ContainerDriver {
     async fn start(
         &self,
         id: &MachineId,
-        Context { cancel, .. }: Context<'_>,
+        Context { cancel, events, .. }: Context<'_>,
     ) -> Result<(), MachineError> {
         let start = Box::pin(async {
             let found = self.must_look(id, "start").await?;
@@ -380,7 +422,8 @@ impl PowerControl for ContainerDriver {
                 }
                 other => other,
             };
-            started.map_err(|error| refused(id, "start", api("start")(error)))
+            started.map_err(|error| refused(id, "start", api("start")(error)))?;
+            self.change_forwards(&id.cluster, events, |_| {}).await
         });
         cancellable(cancel, start).await
     }
@@ -389,10 +432,11 @@ impl PowerControl for ContainerDriver {
         cancellable(context.cancel, async {
             let container = self.must_find(id, "stop").await?;
             let docker = self.docker(id, "stop").await?;
-            let seconds = SHUTDOWN_TIMEOUT.as_secs().try_into().ok();
+            let seconds = scaled(SHUTDOWN_TIMEOUT).as_secs().try_into().ok();
             let options = StopContainerOptions { t: seconds, ..Default::default() };
             let stopped = docker.stop_container(&container, Some(options)).await;
-            stopped.map_err(|error| refused(id, "stop", api("stop")(error)))
+            stopped.map_err(|error| refused(id, "stop", api("stop")(error)))?;
+            self.change_forwards(&id.cluster, context.events, |_| {}).await
         })
         .await
     }
@@ -405,7 +449,8 @@ impl PowerControl for ContainerDriver {
                 // It is not running.
                 Err(error) if is_status(&error, 409) => Ok(()),
                 other => other.map_err(|error| refused(id, "kill", api("kill")(error))),
-            }
+            }?;
+            self.change_forwards(&id.cluster, context.events, |_| {}).await
         })
         .await
     }
@@ -435,14 +480,41 @@ impl PowerControl for ContainerDriver {
 
 #[async_trait]
 impl Networking for ContainerDriver {
-    /// Changes nothing: all ports of a machine are reachable at its address.
+    fn reach(
+        &self,
+        id: &MachineId,
+        address: Ipv4Addr,
+        _: &DriverOptions,
+    ) -> Result<Reach, MachineError> {
+        Ok(self.read_forwards(&id.cluster)?.reach(address))
+    }
+
+    fn is_relayed(&self, cluster: &ClusterName) -> bool {
+        self.read_forwards(cluster).is_ok_and(|forwards| forwards.block.is_some())
+    }
+
+    fn find_relayed_port(&self, cluster: &ClusterName, target: SocketAddrV4) -> Option<u16> {
+        self.read_forwards(cluster).ok()?.find_port(target)
+    }
+
+    async fn reconnect(&self, cluster: &ClusterName) -> Result<(), MachineError> {
+        self.restore_relay(cluster).await
+    }
+
+    /// Opens TCP ports at 127.0.0.1, which lead to the cluster's first machine.
     async fn publish(
         &self,
         id: &MachineId,
-        _: &[Port],
+        ports: &[Port],
         context: Context<'_>,
     ) -> Result<(), MachineError> {
-        cancellable(context.cancel, self.must_find(id, "publish ports of")).await.map(drop)
+        cancellable(context.cancel, async {
+            let machine = self.must_look(id, "publish ports of").await?;
+            // Containers of the first releases have no label with their address.
+            let Some(own) = attach::labelled(&machine) else { return Ok(()) };
+            self.forward_machine(&id.cluster, own.addr(), ports, context.events).await
+        })
+        .await
     }
 
     async fn forward_localhost(

@@ -41,7 +41,13 @@
 //! **Start reading** at [`roles`].
 
 #![cfg_attr(
-    not(all(feature = "none", feature = "qemu", feature = "ssh", feature = "virtualbox")),
+    not(all(
+        feature = "container",
+        feature = "none",
+        feature = "qemu",
+        feature = "ssh",
+        feature = "virtualbox"
+    )),
     expect(dead_code, reason = "the drivers share modules, and each uses a part of them")
 )]
 
@@ -69,6 +75,7 @@ pub mod fake;
 mod features;
 pub mod first_sight;
 mod host;
+mod host_engine;
 mod identity;
 mod limits;
 mod localhost;
@@ -84,6 +91,7 @@ pub mod none {
 
     pub use self::options::*;
 }
+mod openssh;
 mod options;
 mod parameters;
 #[cfg(feature = "qemu")]
@@ -126,6 +134,7 @@ pub mod virtualbox {
 pub use compat::{Driver, Waiter};
 pub use error::{Leftover, MachineError};
 pub use features::{Features, System};
+pub use host_engine::HostEngine;
 pub use login::{Login, USER};
 pub use options::{DriverKind, DriverOptions};
 pub use parameters::{

@@ -344,7 +344,9 @@ impl Lifecycle for QemuDriver {
     async fn preflight(&self, request: &Request, context: Context<'_>) -> Vec<Check> {
         let looked =
             context.cancel.run_until_cancelled(preflight::look(self, request, context.cancel));
-        looked.await.unwrap_or_default()
+        let mut checks = looked.await.unwrap_or_default();
+        checks.extend(crate::openssh::check_ssh(context.cancel).await);
+        checks
     }
 
     async fn prepare(

@@ -8,7 +8,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    net::Ipv4Addr,
+    net::{Ipv4Addr, SocketAddrV4},
     path::Path,
 };
 
@@ -119,6 +119,22 @@ pub trait Networking: Send + Sync {
         _options: &DriverOptions,
     ) -> Result<Reach, MachineError> {
         Ok(Reach::direct(address))
+    }
+
+    /// Returns whether this host reaches the machines of a cluster only at forwarded ports, although the driver lacks
+    /// [`Features::forwards_ports`](crate::Features::forwards_ports).
+    fn is_relayed(&self, _cluster: &ClusterName) -> bool {
+        false
+    }
+
+    /// Returns the port at the host address that leads to a published TCP port of one such machine.
+    fn find_relayed_port(&self, _cluster: &ClusterName, _target: SocketAddrV4) -> Option<u16> {
+        None
+    }
+
+    /// Restores this host's connection to such machines, before a login.
+    async fn reconnect(&self, _cluster: &ClusterName) -> Result<(), MachineError> {
+        Ok(())
     }
 
     /// Publishes `ports` of a machine at its host address, now and after each start. Succeeds if

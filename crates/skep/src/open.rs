@@ -50,7 +50,8 @@ impl Skep {
     pub fn at(directory: impl Into<PathBuf>) -> Result<Self, ClusterError> {
         let directory = directory.into();
         let root = std::path::absolute(&directory).unwrap_or(directory);
-        let home = Home::open(environment::settings(root, "a program with the crate skep"))?;
+        let home =
+            environment::open_home(environment::settings(root, "a program with the crate skep"))?;
         let (events, cancel) = (Events::none(), CancellationToken::new());
         Ok(Self { home, events, cancel, timeout: Duration::from_secs(10 * 60) })
     }

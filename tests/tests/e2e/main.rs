@@ -32,6 +32,7 @@ mod outages;
 mod probe;
 mod released;
 mod reliability;
+mod remote_engine;
 mod seen;
 mod services_made;
 mod stacks;
@@ -85,6 +86,9 @@ fn main() -> ExitCode {
     }));
     tests.extend(tests!(&[Engine, DockerCli], intercepted::{
         images_come_from_registries_once_the_root_is_known,
+    }));
+    tests.extend(tests!(&[Engine, DockerCli, Debootstrap], remote_engine::{
+        a_cluster_needs_only_ssh_and_busybox,
     }));
     tests.extend(tests!(&[Engine], library::{programs_use_clusters}));
     tests.extend(tests!(&[Engine], desired::{a_file_is_edited_and_the_cluster_follows}));

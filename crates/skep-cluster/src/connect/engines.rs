@@ -73,10 +73,10 @@ impl<'a> EngineQuery<'a> {
                 return Ok(engine.release().to_owned());
             }
             let endpoint = super::environment::engine_endpoint(self.cluster, self.machine)?;
-            Ok(skep_engine::tcp::release(&endpoint, RELEASE, cancel).await?)
+            Ok(skep_engine::tcp::release(&endpoint, skep_context::scaled(RELEASE), cancel).await?)
         };
-        let silent = |_| Err(ClusterError::Silent { within: RELEASE });
-        tokio::time::timeout(RELEASE, asked).await.unwrap_or_else(silent)
+        let silent = |_| Err(ClusterError::Silent { within: skep_context::scaled(RELEASE) });
+        tokio::time::timeout(skep_context::scaled(RELEASE), asked).await.unwrap_or_else(silent)
     }
 
     /// Returns the machine's role, or `None` outside a swarm. A node that is reconnecting has its recorded role.

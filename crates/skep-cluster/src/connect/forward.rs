@@ -28,7 +28,7 @@ impl Cluster {
         cancel: &CancellationToken,
     ) -> Result<(), ClusterError> {
         let name = &self.record().name;
-        let forwards = self.record().driver.features().forwards_ports;
+        let forwards = self.forwards_ports();
         if !forwards || missing(&self.record().publish, ports).is_empty() {
             return Ok(());
         }
@@ -101,7 +101,7 @@ impl Cluster {
     /// query the cluster, whose `manager` has responded. Warns about ports that cannot be opened. If another command
     /// holds the cluster's lock, the ports are left to the next command.
     pub async fn publish_all(&self, manager: &Engine, context: Context<'_>) {
-        if !self.record().driver.features().forwards_ports {
+        if !self.forwards_ports() {
             return;
         }
         let services = Services::new(manager).list(context.cancel).await.unwrap_or_default();
@@ -122,7 +122,7 @@ impl Cluster {
     ) {
         let ids = Vec::from_iter(ids);
         self.warn_of_kernels(services, &ids, context).await;
-        if !self.record().driver.features().forwards_ports {
+        if !self.forwards_ports() {
             return;
         }
         let mut ports = Vec::new();

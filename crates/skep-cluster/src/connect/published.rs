@@ -1,9 +1,12 @@
 //! How this host reaches published ports, and whether a machine's kernel supports the routing mesh.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::{SocketAddr, SocketAddrV4},
+    time::Duration,
+};
 
 use skep_guest::Command;
-use skep_model::Protocol;
+use skep_model::{Port, Protocol};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Cluster, ClusterError, MachineRecord};
@@ -11,6 +14,13 @@ use crate::{Cluster, ClusterError, MachineRecord};
 const LOOK: Duration = Duration::from_secs(15);
 
 impl Cluster {
+    /// Returns whether this host reaches only forwarded ports of the machines, at other addresses than the nodes do.
+    pub fn forwards_ports(&self) -> bool {
+        let record = self.record();
+        record.driver.features().forwards_ports
+            || self.home().provider(record.driver).is_relayed(&record.name)
+    }
+
     /// Returns the address at which this host reaches a TCP port of a machine.
     ///
     /// # Errors
@@ -23,13 +33,21 @@ impl Cluster {
     ) -> Result<SocketAddr, ClusterError> {
         let host = self.reach(machine)?.host;
         let record = self.record();
-        if !machine.options.features().forwards_ports {
-            return Ok(SocketAddr::new(host, port));
-        }
-        let mut forwarded =
-            record.publish.iter().filter(|forward| forward.protocol == Protocol::Tcp);
-        match forwarded.find(|forward| forward.machine == port) {
-            Some(forward) => Ok(SocketAddr::new(host, forward.host)),
+        let driver = self.home().provider(record.driver);
+        let forwarded = if driver.is_relayed(&record.name) {
+            driver.find_relayed_port(
+                &record.name,
+                SocketAddrV4::new(self.cluster_address(machine)?, port),
+            )
+        } else if machine.options.features().forwards_ports {
+            let leads =
+                |forward: &&Port| forward.protocol == Protocol::Tcp && forward.machine == port;
+            record.publish.iter().find(leads).map(|forward| forward.host)
+        } else {
+            Some(port)
+        };
+        match forwarded {
+            Some(port) => Ok(SocketAddr::new(host, port)),
             None => {
                 let (machine, cluster) = (machine.name.clone(), record.name.clone());
                 Err(ClusterError::NotForwarded { machine, cluster, port })

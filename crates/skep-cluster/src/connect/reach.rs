@@ -200,6 +200,7 @@ impl Cluster {
         cancel: &CancellationToken,
     ) -> Result<Guest, ClusterError> {
         let access = self.access(machine)?;
+        self.home.provider(self.record.driver).reconnect(&self.record.name).await?;
         match machine.system() {
             System::Found | System::Boot2docker => {
                 let connected = first_sight::connect(&access, machine.system(), cancel);
@@ -233,7 +234,12 @@ impl Cluster {
         cancel: &CancellationToken,
     ) -> Result<Engine, ClusterError> {
         let guest = self.guest(machine, cancel).await?;
-        Ok(Engine::connect(guest.engine_socket(cancel).await?, GREETING, cancel).await?)
+        Ok(Engine::connect(
+            guest.engine_socket(cancel).await?,
+            skep_context::scaled(GREETING),
+            cancel,
+        )
+        .await?)
     }
 
     /// Connects through the socket that an earlier login has forwarded, which needs no keys.
@@ -244,7 +250,7 @@ impl Cluster {
     ) -> Option<Engine> {
         let socket =
             machine.system().has_login().then(|| self.login(machine).access(None).engine)?;
-        Engine::connect(&socket, GREETING, cancel).await.ok()
+        Engine::connect(&socket, skep_context::scaled(GREETING), cancel).await.ok()
     }
 
     /// Returns the engine of a manager that can be queried about the swarm, and its machine. Tries the managers on
@@ -266,7 +272,11 @@ impl Cluster {
         loop {
             let answer = if let Some(machine) = next.next() {
                 asked.push(async move { (machine, self.manager_engine(machine, cancel).await) });
-                let time = if next.peek().is_some_and(is_manager) { HEAD_START } else { MANAGERS };
+                let time = if next.peek().is_some_and(is_manager) {
+                    HEAD_START
+                } else {
+                    skep_context::scaled(MANAGERS)
+                };
                 // A machine that does not respond, such as one that is off, only delays the others by this time.
                 match tokio::time::timeout(time, asked.next()).await {
                     Ok(answer) => answer,

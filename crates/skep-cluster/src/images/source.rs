@@ -1,13 +1,10 @@
 //! The sources of images: the host's engine, or a file.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::path::{Path, PathBuf};
 
-use skep_context::{Context, scaled};
+use skep_context::Context;
 use skep_engine::{
-    Engine, EngineError,
+    Engine,
     image::{Content, Image},
 };
 use tokio_util::sync::CancellationToken;
@@ -20,9 +17,6 @@ use super::{
     names::familiar,
 };
 use crate::{ClusterError, Home};
-
-/// The time limit for an engine's first response.
-const GREETING: Duration = Duration::from_secs(10);
 
 /// The extensions of archives.
 const ENDS: [&str; 6] = [".tar", ".tar.gz", ".tgz", ".tar.xz", ".txz", ".tar.zst"];
@@ -181,8 +175,7 @@ pub(crate) async fn host_engine(
     home: &Home,
     cancel: &CancellationToken,
 ) -> Result<Engine, ClusterError> {
-    let socket = home.settings().docker_socket.clone().map_err(EngineError::from)?;
-    Ok(Engine::connect(&socket, scaled(GREETING), cancel).await?)
+    Ok(home.engine().connect(cancel).await?)
 }
 
 /// Returns the engine's image that `text` names.

@@ -10,7 +10,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use skep_machine::{
-    DriverOptions, Login, MachineId, Provider, container,
+    DriverOptions, HostEngine, Login, MachineId, Provider, container,
     none::NoneDriver,
     qemu::QemuDriver,
     ssh::SshDriver,
@@ -69,6 +69,7 @@ pub struct Home {
     layout: Layout,
     settings: Settings,
     store: String,
+    engine: HostEngine,
     given: Option<Arc<dyn Provider>>,
     on_ports: Vec<OsString>,
     prebuilt: Option<Arc<Prebuilt>>,
@@ -124,6 +125,7 @@ impl Home {
         };
         Ok(Self {
             layout,
+            engine: HostEngine::new(settings.docker_socket.clone()),
             settings,
             store,
             given: None,
@@ -140,6 +142,17 @@ impl Home {
     #[must_use]
     pub fn on_ports(self, program: Vec<OsString>) -> Self {
         Self { on_ports: program, ..self }
+    }
+
+    /// Replaces the engine of the settings with one that has the user's certificates and proxies.
+    #[must_use]
+    pub fn with_engine(self, engine: HostEngine) -> Self {
+        Self { engine, ..self }
+    }
+
+    /// Returns the engine that the user's docker CLI uses.
+    pub(crate) fn engine(&self) -> &HostEngine {
+        &self.engine
     }
 
     /// Uses the caller's driver for all options: another driver, or [`skep_machine::fake`] in a test.
@@ -285,7 +298,9 @@ impl Home {
             #[cfg(feature = "container")]
             DriverOptions::Container => {
                 let socket = self.settings.docker_socket.clone();
-                Arc::new(container::ContainerDriver::new(root, socket, &self.store, os))
+                let driver = container::ContainerDriver::new(root, socket, &self.store, os);
+                let driver = driver.with_store(self.layout.clone(), self.settings.runtime.clone());
+                Arc::new(driver.with_engine(self.engine.clone()))
             }
             DriverOptions::Qemu(options) => {
                 let (layout, runtime) = (&self.layout, &self.settings.runtime);

@@ -182,7 +182,7 @@ pub async fn restart_engine(guest: &Guest, cancel: &CancellationToken) -> Result
     guest.run(&restart.deadline(RESTART), cancel).await?;
     // The caller already reports a step.
     let events = Events::none();
-    let context = Context::new(&events, cancel).within(RESTART);
+    let context = Context::new(&events, cancel).within(skep_context::scaled(RESTART));
     wait_until_ready(guest, &[Requirement::engine()], context).await
 }
 

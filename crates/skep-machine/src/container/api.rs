@@ -23,13 +23,17 @@ pub(super) fn client(engine: &Engine) -> Result<Docker, EngineError> {
         async move { Ok(engine.pass_on(request).await?) }
     };
     let address = Some("http://engine");
-    Docker::connect_with_custom_transport(transport, address, HEAD.as_secs(), &version).map_err(
-        |error| EngineError::Broken {
-            socket,
-            request: "connect".into(),
-            source: io::Error::other(error),
-        },
+    Docker::connect_with_custom_transport(
+        transport,
+        address,
+        skep_context::scaled(HEAD).as_secs(),
+        &version,
     )
+    .map_err(|error| EngineError::Broken {
+        socket,
+        request: "connect".into(),
+        source: io::Error::other(error),
+    })
 }
 
 /// Converts an error of `request` (`create the container`), for `map_err`.

@@ -1,6 +1,8 @@
 //! Imports the guest system into the host's engine, once per definition. The image is found by its
 //! tag, which contains the definition's digest.
 
+use std::time::Duration;
+
 use bollard::query_parameters::CreateImageOptions;
 use futures_util::{StreamExt, TryStreamExt};
 use skep_context::cancellable;
@@ -10,6 +12,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{ContainerDriver, GREETING, Socket, api::api};
 use crate::{MachineError, Work, shelf};
+
+/// Timeout for an import.
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(super) fn tag(os: &Builder) -> String {
     skep_os::container::image_reference(os.digest())
@@ -116,7 +121,8 @@ async fn import(driver: &ContainerDriver, image: &skep_os::Image) -> Result<(), 
         changes: vec![skep_os::container::image_changes(&image.digest)],
         ..Default::default()
     };
-    let docker = driver.client().await.map_err(shared)?;
+    // The response begins after the upload, which takes as long as the engine and the way to it need.
+    let docker = driver.client().await.map_err(shared)?.clone().with_timeout(IMPORT_TIMEOUT);
     let body = bollard::body_try_stream(body.map_err(std::io::Error::other));
     let mut progress = std::pin::pin!(docker.create_image(Some(options), Some(body), None));
     while let Some(step) = progress.next().await {

@@ -59,8 +59,8 @@ fn built(address: Ipv4Addr, config: &HostConfig) -> Built {
     let cpus = positive(config.nano_cpus).map(|cpus| cpus / 1_000_000_000);
     let mounts = config.mounts.iter().flatten().filter_map(|mount| {
         let (host, machine) = (mount.source.as_ref()?, mount.target.as_ref()?);
-        // All machines mount the host's kernel modules.
-        (mount.typ == Some(MountType::BIND) && machine != "/lib/modules").then(|| Mount {
+        let is_own = [objects::MODULES, objects::HOST_NETWORK].contains(&machine.as_str());
+        (mount.typ == Some(MountType::BIND) && !is_own).then(|| Mount {
             host: PathBuf::from(host),
             machine: PathBuf::from(machine),
             read_only: mount.read_only.unwrap_or_default(),

@@ -1,15 +1,22 @@
 //! Forwards a port of this host's 127.0.0.1 to a machine. Other connections use the machine's address.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use bollard::query_parameters::{
     CreateContainerOptions, InspectContainerOptions, StartContainerOptions,
 };
 use skep_engine::EngineError;
+use skep_model::Events;
 use skep_store::Journal;
 use tokio::net::TcpStream;
 
-use super::{ContainerDriver, GREETING, POLL, api::api, attach, objects, refused};
+use super::{
+    ContainerDriver, GREETING, POLL,
+    api::api,
+    attach,
+    forwards::{Forward, Forwards, Purpose},
+    objects, refused,
+};
 use crate::{MachineError, MachineId, localhost};
 
 const ACTION: &str = "lead 127.0.0.1 to";
@@ -44,6 +51,9 @@ impl ContainerDriver {
         }
         self.remove_labelled(|one| *one == resource, found, journal).await?;
         journal.gone(&resource)?;
+        let events = Events::none();
+        let is_other = |one: &Forward| one.purpose != Purpose::Localhost;
+        self.change_forwards(&id.cluster, &events, |all| all.list.retain(is_other)).await?;
         let Some((port, (address, image))) = target else { return Ok(()) };
         localhost::is_free(id, port)?;
         let request = objects::localhost_request(&self.store, &id.cluster, &image, address, port);
@@ -56,6 +66,16 @@ impl ContainerDriver {
         journal.made(&resource)?;
         let started = docker.start_container(&resource.name, None::<StartContainerOptions>).await;
         started.map_err(|error| refuse(api("start a container")(error)))?;
+        // That container serves the engine's host, which may be another one.
+        let target = SocketAddrV4::new(address, port);
+        let relayed = |all: &mut Forwards| {
+            all.list.extend(all.block.map(|_| Forward {
+                port,
+                target,
+                purpose: Purpose::Localhost,
+            }));
+        };
+        self.change_forwards(&id.cluster, &events, relayed).await?;
         let listens = async {
             while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.is_err() {
                 tokio::time::sleep(POLL).await;

@@ -137,6 +137,10 @@ impl ContainerDriver {
             return Ok(subnet);
         }
         let engine = self.engine().await.map_err(shared)?;
+        // A smaller MTU of the engine's own bridge is that of a VPN or a cloud's network.
+        let bridge =
+            self.inspect_bridge().await.and_then(|bridge| bridge.options).unwrap_or_default();
+        let mtu = bridge.get(objects::MTU_OPTION).filter(|mtu| *mtu != "1500");
         loop {
             let subnet = match (subnet::choose(wanted, &taken), wanted) {
                 (Err(refused), Some(wanted)) => {
@@ -144,7 +148,7 @@ impl ContainerDriver {
                 }
                 (chosen, _) => chosen?,
             };
-            let request = objects::network_request(&self.store, cluster, subnet);
+            let request = objects::network_request(&self.store, cluster, subnet, mtu);
             match create(engine, &request).await {
                 Ok(()) => return Ok(subnet),
                 // Another client has taken it since the query.

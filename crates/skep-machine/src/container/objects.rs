@@ -7,16 +7,16 @@
 use std::{collections::HashMap, net::Ipv4Addr};
 
 use bollard::models::{
-    ContainerCreateBody, EndpointIpamConfig, EndpointSettings, HostConfig, Ipam, IpamConfig, Mount,
-    MountType, MountVolumeOptions, NetworkCreateRequest, NetworkingConfig, RestartPolicy,
-    RestartPolicyNameEnum, VolumeCreateRequest,
+    ContainerCreateBody, EndpointIpamConfig, EndpointSettings, HostConfig, HostConfigLogConfig,
+    Ipam, IpamConfig, Mount, MountType, MountVolumeOptions, NetworkCreateRequest, NetworkingConfig,
+    RestartPolicy, RestartPolicyNameEnum, VolumeCreateRequest,
 };
 use ipnet::Ipv4Net;
 use skep_model::ClusterName;
 use skep_store::Resource;
 
 use super::privileges::Privileges;
-use crate::{MachineId, MachinePlan, subnet};
+use crate::{MachineId, MachinePlan, shutdown::SHUTDOWN_TIMEOUT, subnet};
 
 pub(super) const STORE_LABEL: &str = "skep";
 pub(super) const CLUSTER_LABEL: &str = "skep.cluster";
@@ -24,6 +24,9 @@ pub(super) const MACHINE_LABEL: &str = "skep.machine";
 /// The label with a machine's address and the prefix of its network, `192.168.99.100/24`, with
 /// which its container is reconnected.
 pub(super) const ADDRESS_LABEL: &str = "skep.address";
+
+/// The option of a network with its MTU.
+pub(super) const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 
 /// The kinds of [`Resource`] of this driver.
 pub(super) mod kind {
@@ -56,6 +59,11 @@ pub(super) fn localhost(cluster: &ClusterName) -> Resource {
     Resource::new(kind::CONTAINER, format!("skep-{cluster}_localhost"))
 }
 
+/// Returns the container at which a cluster's relay ends.
+pub(super) fn relay(cluster: &ClusterName) -> Resource {
+    Resource::new(kind::CONTAINER, format!("skep-{cluster}_relay"))
+}
+
 /// Returns the labels of resources that a whole cluster shares.
 pub(super) fn cluster_labels(store: &str, cluster: &ClusterName) -> HashMap<String, String> {
     HashMap::from([
@@ -81,8 +89,10 @@ pub(super) fn network_request(
     store: &str,
     cluster: &ClusterName,
     subnet: Ipv4Net,
+    mtu: Option<&String>,
 ) -> NetworkCreateRequest {
     NetworkCreateRequest {
+        options: mtu.map(|mtu| HashMap::from([(MTU_OPTION.to_owned(), mtu.clone())])),
         name: network(cluster).name,
         driver: Some("bridge".into()),
         ipam: Some(Ipam {
@@ -138,6 +148,45 @@ pub(super) fn localhost_request(
     }
 }
 
+/// Defines a container that runs a shell script of the guest system, and is removed when that ends.
+pub(super) fn script_request(
+    store: &str,
+    cluster: &ClusterName,
+    image: &str,
+    script: &str,
+    host_config: HostConfig,
+) -> ContainerCreateBody {
+    // Replaces the volume of the image, which is not needed here.
+    let tmpfs = Some(HashMap::from([(skep_os::container::STATE.into(), String::new())]));
+    ContainerCreateBody {
+        image: Some(image.to_owned()),
+        entrypoint: Some(["sh", "-c", script].map(String::from).to_vec()),
+        labels: Some(cluster_labels(store, cluster)),
+        host_config: Some(HostConfig { tmpfs, auto_remove: Some(true), ..host_config }),
+        ..Default::default()
+    }
+}
+
+/// Defines the far end of a relay. It ends when its client does, and its output is no log.
+pub(super) fn relay_request(
+    store: &str,
+    cluster: &ClusterName,
+    image: &str,
+    address: Option<Ipv4Addr>,
+) -> ContainerCreateBody {
+    let host_config = HostConfig {
+        network_mode: Some(network(cluster).name),
+        log_config: Some(HostConfigLogConfig { typ: Some("none".into()), config: None }),
+        ..Default::default()
+    };
+    ContainerCreateBody {
+        networking_config: address.map(|address| connect_at(cluster, address)),
+        open_stdin: Some(true),
+        stdin_once: Some(true),
+        ..script_request(store, cluster, image, skep_guest::relay::SERVER, host_config)
+    }
+}
+
 /// Defines the mount of a host's directory in a machine.
 pub(super) fn mount(mount: &skep_model::Mount) -> Mount {
     Mount {
@@ -152,6 +201,9 @@ pub(super) fn mount(mount: &skep_model::Mount) -> Mount {
 /// Linux's directory of kernel modules.
 pub(super) const MODULES: &str = "/lib/modules";
 
+/// The network namespace of the engine's host in a machine; see `guest/host-modules` in `skep-os`.
+pub(super) const HOST_NETWORK: &str = "/run/skep-host-network";
+
 /// Defines a read-only mount of a directory of the engine's host, at the same path.
 pub(super) fn read_only(path: &str) -> Mount {
     mount(&skep_model::Mount { host: path.into(), machine: path.into(), read_only: true })
@@ -162,6 +214,13 @@ pub(super) fn endpoint(address: Ipv4Addr) -> EndpointSettings {
     let address =
         EndpointIpamConfig { ipv4_address: Some(address.to_string()), ..Default::default() };
     EndpointSettings { ipam_config: Some(address), ..Default::default() }
+}
+
+/// Defines a new container's connection to its cluster's network.
+fn connect_at(cluster: &ClusterName, address: Ipv4Addr) -> NetworkingConfig {
+    NetworkingConfig {
+        endpoints_config: Some(HashMap::from([(network(cluster).name, endpoint(address))])),
+    }
 }
 
 pub(super) fn container_request(
@@ -188,6 +247,8 @@ pub(super) fn container_request(
     if kernel_modules {
         // The guest loads modules of the host's kernel: ip_vs, vxlan.
         mounts.push(read_only(MODULES));
+        let (host, machine) = ("/proc/1/ns/net".into(), HOST_NETWORK.into());
+        mounts.push(mount(&skep_model::Mount { host, machine, read_only: false }));
     }
     mounts.extend(plan.mounts.iter().map(mount));
     let tmpfs = ["/run", "/tmp"].map(|path| (path.to_owned(), "exec".to_owned()));
@@ -195,12 +256,16 @@ pub(super) fn container_request(
         mounts: Some(mounts),
         tmpfs: Some(HashMap::from(tmpfs)),
         network_mode: Some(network(&plan.id.cluster).name),
+        // Running machines return after a restart of the engine.
+        restart_policy: Some(RestartPolicy {
+            name: Some(RestartPolicyNameEnum::UNLESS_STOPPED),
+            ..Default::default()
+        }),
         memory: plan.size.memory.and_then(|bytes| i64::try_from(bytes).ok()),
         nano_cpus: plan.size.cpus.map(|cpus| i64::from(cpus) * 1_000_000_000),
         ..Default::default()
     };
     privileges.apply(&mut host_config);
-    let endpoint = endpoint(plan.address);
     let mut labels = machine_labels(store, &plan.id);
     if let Some(own) = subnet.and_then(|net| Ipv4Net::new(plan.address, net.prefix_len()).ok()) {
         labels.insert(ADDRESS_LABEL.to_owned(), own.to_string());
@@ -208,11 +273,10 @@ pub(super) fn container_request(
     ContainerCreateBody {
         image: Some(image.to_owned()),
         hostname: Some(plan.id.machine.to_string()),
+        stop_timeout: SHUTDOWN_TIMEOUT.as_secs().try_into().ok(),
         labels: Some(labels),
         host_config: Some(host_config),
-        networking_config: Some(NetworkingConfig {
-            endpoints_config: Some(HashMap::from([(network(&plan.id.cluster).name, endpoint)])),
-        }),
+        networking_config: Some(connect_at(&plan.id.cluster, plan.address)),
         ..Default::default()
     }
 }

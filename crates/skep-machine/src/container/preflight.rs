@@ -2,13 +2,16 @@
 
 use std::path::Path;
 
-use bollard::query_parameters::InspectNetworkOptions;
 use serde::Deserialize;
 use skep_engine::EngineInfo;
-use skep_model::{Advice, Check, Setting};
+use skep_model::{Advice, Check, Port, Protocol, Setting};
 
 use super::{
-    ContainerDriver, ESP, IPVS, engine_host, image, kernel, objects, own, privileges::Privileges,
+    ContainerDriver, ESP, IPVS,
+    engine_host::{self, Location},
+    image, kernel, objects,
+    privileges::Privileges,
+    proxies,
 };
 use crate::{
     MachineError, Request, host,
@@ -62,12 +65,19 @@ pub(super) async fn look(driver: &ContainerDriver, request: &Request) -> Vec<Che
         let fix = "switch the engine to Linux containers";
         checks.push(Check::fail("Linux containers", info.os_type.clone(), fix));
     }
-    checks.push(local_engine(driver).await);
-    checks.push(privileges(&driver.privileges().await));
+    let location = driver.locate_engine(&info).await;
+    let is_here = location != Location::Elsewhere;
+    checks.push(check_location(location, driver.relays.is_some()));
+    if is_here {
+        checks.push(privileges(&driver.read_privileges().await));
+    } else {
+        checks.extend(check_architecture(&info.architecture));
+    }
     checks.extend(user_namespaces(&security.unwrap_or_default()));
+    checks.extend(proxies::check_proxies(&driver.host_engine.proxies));
     let release = &info.kernel_version;
-    checks.push(ipvs(driver.find_ipvs(release).await, release));
-    if kernel::lacks_esp(&driver.host, release) {
+    checks.push(ipvs(driver.find_ipvs(release, location).await, release));
+    if is_here && kernel::lacks_esp(&driver.host, release) {
         let found = format!("missing in {release}: encrypted overlay networks carry nothing");
         checks.push(Check::warn(
             ESP,
@@ -94,9 +104,11 @@ pub(super) async fn look(driver: &ContainerDriver, request: &Request) -> Vec<Che
             }
         }
     }
-    checks.extend(host::disk(Path::new(&info.data_root), needed));
-    let memory = request.new_machines as u64 * MEMORY_PER_MACHINE;
-    checks.extend(driver.host.memory(memory, "close other programs, or create fewer machines"));
+    if is_here {
+        checks.extend(host::disk(Path::new(&info.data_root), needed));
+        let memory = request.new_machines as u64 * MEMORY_PER_MACHINE;
+        checks.extend(driver.host.memory(memory, "close other programs, or create fewer machines"));
+    }
     if request.new_network {
         checks.push(network(driver, request).await);
     }
@@ -108,7 +120,7 @@ pub(super) async fn look(driver: &ContainerDriver, request: &Request) -> Vec<Che
     // An engine that does not report its processors rejects too many itself.
     let processors = Some(info.processors).filter(|&all| all > 0).unwrap_or(u32::MAX);
     checks.extend(Flags::ALL_DRIVERS.cpus(request.size.cpus, processors));
-    checks.extend(request.publish.iter().copied().filter_map(limits::same_port));
+    checks.extend(request.publish.iter().filter_map(|port| check_port(*port, location)));
     if request.size.disk.is_some() {
         let fix = "omit {}, or use {} qemu";
         let fix = Advice::set(fix, [Setting::Disk, Setting::Driver]);
@@ -127,41 +139,45 @@ async fn mounts(driver: &ContainerDriver, request: &Request) -> Option<Check> {
     Some(Check::fail("directories for machines", found, Advice::set(fix, [Setting::Mount])))
 }
 
-/// Checks whether this host reaches machines at their addresses on a bridge of the engine. If the
-/// engine's own bridge is not an interface here, the engine runs elsewhere: on another host, in
-/// Docker Desktop's virtual machine, rootless in a network namespace, or outside skep's container,
-/// which can be connected to the machines' network.
-async fn local_engine(driver: &ContainerDriver) -> Check {
+/// Returns a failed check for a UDP port that would have to be forwarded.
+fn check_port(port: Port, location: Location) -> Option<Check> {
+    match (port.protocol, location) {
+        (Protocol::Tcp, _) => None,
+        (_, Location::Here | Location::Around) => limits::same_port(port),
+        (_, Location::Elsewhere) => Some(Check::fail(
+            format!("published port {port}"),
+            "only TCP is forwarded from an engine on another host",
+            "omit this port",
+        )),
+    }
+}
+
+fn check_location(location: Location, can_relay: bool) -> Check {
     const WHAT: &str = "engine on this host";
-    let bridge = match driver.client().await {
-        Ok(docker) => docker.inspect_network("bridge", None::<InspectNetworkOptions>).await.ok(),
-        Err(_) => None,
-    };
-    let gateway = bridge.and_then(|network| {
-        let config = network.ipam?.config?.into_iter().next()?;
-        // Older engines omit the gateway if it is the subnet's first address.
-        let first = || Some(subnet::gateway(config.subnet?.parse().ok()?));
-        config.gateway.and_then(|text| text.parse().ok()).or_else(first)
-    });
-    match gateway {
-        None => Check::pass(WHAT, "the engine has no default bridge to check"),
-        Some(gateway) if own::is_here(gateway) => {
-            Check::pass(WHAT, format!("its bridge {gateway} is an interface here"))
-        }
-        Some(_) if driver.own_container().await.is_some() => Check::pass(
+    match location {
+        Location::Here => Check::pass(WHAT, "machines are reached at their own addresses"),
+        Location::Around => Check::pass(
             WHAT,
             "skep runs in one of its containers, which joins the machines' network",
         ),
-        Some(gateway) => Check::fail(
+        Location::Elsewhere if can_relay => {
+            Check::pass("engine on another host", "machines are reached at ports of 127.0.0.1")
+        }
+        Location::Elsewhere => Check::fail(
             WHAT,
-            format!(
-                "its bridge {gateway} is not an interface of this host, so its machines would be \
-                 unreachable"
-            ),
-            "run skep where the engine runs; rootless engines, Docker Desktop and remote \
-             DOCKER_HOSTs do not work with this driver",
+            "its machines would be unreachable",
+            "run this program where the engine runs",
         ),
     }
+}
+
+/// Returns a failed check for an engine that cannot run this host's guest system.
+fn check_architecture(found: &str) -> Option<Check> {
+    let own = std::env::consts::ARCH;
+    (found != own).then(|| {
+        let found = format!("the engine has {found}, but skep's guest system is for {own}");
+        Check::fail("processor architecture", found, "run skep on the engine's host")
+    })
 }
 
 fn privileges(found: &Privileges) -> Check {
@@ -181,17 +197,25 @@ fn privileges(found: &Privileges) -> Check {
 
 /// Returns a failed check if the engine runs containers in user namespaces.
 fn user_namespaces(security: &[String]) -> Option<Check> {
-    let found = "the engine uses them (userns-remap), so it rejects privileged containers";
-    let fix = Advice::set("use {} qemu", [Setting::Driver]);
-    let is_mapped = security.iter().any(|option| option == "name=userns");
-    is_mapped.then(|| Check::fail("user namespaces", found, fix))
+    let found = security.iter().find_map(|option| match option.as_str() {
+        "name=userns" => {
+            Some("the engine uses them (userns-remap), so it rejects privileged containers")
+        }
+        "name=rootless" => {
+            Some("the engine is rootless, so its containers cannot have overlay networks")
+        }
+        _ => None,
+    })?;
+    Some(Check::fail("user namespaces", found, Advice::set("use {} qemu", [Setting::Driver])))
 }
 
 fn ipvs(found: kernel::Ipvs, release: &str) -> Check {
     const WHAT: &str = IPVS;
     match found {
         kernel::Ipvs::Present => Check::pass(WHAT, "present"),
-        kernel::Ipvs::Loadable => Check::pass(WHAT, "loaded when needed"),
+        kernel::Ipvs::Loadable => {
+            Check::pass(WHAT, "machines load ip_vs and br_netfilter, which stay loaded")
+        }
         kernel::Ipvs::Absent => Check::warn(
             WHAT,
             format!("missing in {release}: published ports and service VIPs do not work"),

@@ -14,9 +14,15 @@
 use std::path::Path;
 
 use bollard::models::{HostConfig, HostConfigCgroupnsModeEnum};
-use rustix::thread::CapabilitySet;
 
 use crate::host::HostRoot;
+
+/// Linux's capabilities in the order of their numbers, without the `CAP_` prefix (linux/capability.h).
+const CAPABILITIES: &str = "CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID KILL SETGID SETUID SETPCAP \
+    LINUX_IMMUTABLE NET_BIND_SERVICE NET_BROADCAST NET_ADMIN NET_RAW IPC_LOCK IPC_OWNER SYS_MODULE SYS_RAWIO \
+    SYS_CHROOT SYS_PTRACE SYS_PACCT SYS_ADMIN SYS_BOOT SYS_NICE SYS_RESOURCE SYS_TIME SYS_TTY_CONFIG MKNOD LEASE \
+    AUDIT_WRITE AUDIT_CONTROL SETFCAP MAC_OVERRIDE MAC_ADMIN SYSLOG WAKE_ALARM BLOCK_SUSPEND AUDIT_READ PERFMON BPF \
+    CHECKPOINT_RESTORE";
 
 /// The newest capabilities. Kernels and engines may not know them, and `SYS_ADMIN` includes them.
 const NEWEST: [&str; 3] = ["PERFMON", "BPF", "CHECKPOINT_RESTORE"];
@@ -58,7 +64,7 @@ impl Privileges {
     pub(super) fn from_status(status: &str) -> Option<Self> {
         let hex = status.lines().find_map(|line| line.strip_prefix("CapBnd:"))?;
         let bounding = u64::from_str_radix(hex.trim(), 16).ok()?;
-        let missing: Vec<_> = names(CapabilitySet::from_bits_retain(!bounding)).collect();
+        let missing: Vec<_> = names(!bounding).collect();
         Some(if missing.iter().all(|name| NEWEST.contains(name)) {
             Privileges::Full
         } else {
@@ -83,7 +89,7 @@ impl Privileges {
             Privileges::Full => config.privileged = Some(true),
             Privileges::Without(missing) => {
                 let there = |name: &&str| !missing.contains(name) && !NEWEST.contains(name);
-                let there = names(CapabilitySet::all()).filter(there);
+                let there = names(u64::MAX).filter(there);
                 config.cap_drop = Some(vec!["ALL".into()]);
                 config.cap_add = Some(there.map(str::to_owned).collect());
                 config.security_opt = Some(
@@ -100,9 +106,10 @@ impl Privileges {
     }
 }
 
-/// Returns the names of capabilities by number, without the `CAP_` prefix.
-fn names(capabilities: CapabilitySet) -> impl Iterator<Item = &'static str> {
-    capabilities.iter_names().map(|(name, _)| name)
+/// Returns the names of the capabilities in a set of bits.
+fn names(set: u64) -> impl Iterator<Item = &'static str> {
+    let numbered = CAPABILITIES.split_whitespace().enumerate();
+    numbered.filter(move |(number, _)| set >> number & 1 == 1).map(|(_, name)| name)
 }
 
 /// Returns the status of the engine's process: the one that listens on its socket, or, if that is
@@ -158,7 +165,7 @@ mod tests {
         found.apply(&mut config);
         assert_eq!(config.cap_drop, Some(vec!["ALL".to_owned()]));
         let added = config.cap_add.unwrap_or_default();
-        assert_eq!(added.len(), names(CapabilitySet::all()).count() - NEWEST.len() - 1);
+        assert_eq!(added.len(), names(u64::MAX).count() - NEWEST.len() - 1);
         assert!(!added.iter().any(|name| name == "SYS_RESOURCE"));
         assert_eq!(config.privileged, None);
     }

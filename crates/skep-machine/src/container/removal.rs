@@ -99,7 +99,7 @@ pub(super) async fn remove_container(docker: &Docker, id: &str) -> Result<(), En
 
 /// Retries a removal until it succeeds, fails permanently, or exceeds [`REQUEST`].
 async fn patiently(docker: &Docker, what: &str, id: &str) -> Result<(), EngineError> {
-    let end = Instant::now() + REQUEST;
+    let end = Instant::now() + skep_context::scaled(REQUEST);
     loop {
         match remove(docker, what, id).await {
             Err(error) if Instant::now() < end && passes(docker, what, id, &error).await => {

@@ -9,20 +9,17 @@ use super::{ContainerDriver, attach, objects};
 use crate::MachineError;
 
 impl ContainerDriver {
-    /// Returns the state of each machine of a cluster. Also connects this program's container to
+    /// Returns the state of each machine of a cluster. Also restores the connection to
     /// their network, because commands query the states before they connect to a machine.
     pub(super) async fn look_at_states(
         &self,
         cluster: &ClusterName,
     ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
-        let found = self.containers(objects::cluster_filter(&self.store, cluster)).await;
-        let found = found.map_err(|source| MachineError::Shared {
-            action: format!("list the machines of cluster {cluster}"),
-            source,
-        })?;
+        let found = self.list_machines(cluster).await?;
         if let Some(address) = found.iter().find_map(attach::labelled) {
             // If this fails, the connection to a machine reports the error.
             let _ = self.join_network(cluster, address.trunc()).await;
+            let _ = self.restore_relay(cluster).await;
         }
         Ok(found
             .into_iter()
@@ -38,24 +35,24 @@ impl ContainerDriver {
 /// Returns the state of a machine from its container; `None` if it is being removed. The status
 /// text, `Exited (1) 5 seconds ago`, shows whether it exited on its own. After a requested stop,
 /// the exit code is 0, 137 (killed), 143 (terminated), or 2, with which runc exits if it has not
-/// started the machine's first process yet. A running machine that was disconnected from its
+/// started the machine's first process yet; after a reboot of the host it is 255. A running machine that was disconnected from its
 /// network has failed, because it cannot be used.
 fn state(container: &ContainerSummary, cluster: &ClusterName) -> Option<MachineState> {
     use ContainerSummaryStateEnum as Found;
     let ended_as_asked = |status: &str| {
-        ["Exited (0)", "Exited (2)", "Exited (137)", "Exited (143)"]
+        ["Exited (0)", "Exited (2)", "Exited (137)", "Exited (143)", "Exited (255)"]
             .iter()
             .any(|text| status.starts_with(text))
     };
     Some(match container.state {
         Some(Found::RUNNING) if !attach::is_attached(container, cluster) => MachineState::Failed,
-        Some(Found::RUNNING | Found::RESTARTING | Found::STOPPING) => MachineState::Running,
+        Some(Found::RUNNING | Found::STOPPING) => MachineState::Running,
         Some(Found::CREATED | Found::PAUSED) => MachineState::Stopped,
         Some(Found::EXITED) if container.status.as_deref().is_some_and(ended_as_asked) => {
             MachineState::Stopped
         }
         Some(Found::REMOVING | Found::DEAD) => return None,
-        Some(Found::EXITED | Found::EMPTY) | None => MachineState::Failed,
+        Some(Found::EXITED | Found::RESTARTING | Found::EMPTY) | None => MachineState::Failed,
     })
 }
 
@@ -96,6 +93,7 @@ mod tests {
         assert_eq!(of(EXITED, "Exited (0) 2 minutes ago"), MachineState::Stopped);
         assert_eq!(of(EXITED, "Exited (2) 2 minutes ago"), MachineState::Stopped);
         assert_eq!(of(EXITED, "Exited (137) 2 minutes ago"), MachineState::Stopped);
+        assert_eq!(of(EXITED, "Exited (255) 2 minutes ago"), MachineState::Stopped);
         assert_eq!(of(EXITED, "Exited (1) 2 minutes ago"), MachineState::Failed);
         assert_eq!(of(EXITED, "Exited (139) 2 minutes ago"), MachineState::Failed);
     }

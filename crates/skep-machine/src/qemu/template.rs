@@ -246,7 +246,7 @@ impl QemuDriver {
             .tie_to_parent()
             .args(launch.arguments())
             .directory("/")
-            .deadline(WHOLE);
+            .deadline(skep_context::scaled(WHOLE));
         let ended = cancel.child_token();
         let work = Box::pin(async {
             cancel.run_until_cancelled(work).await.unwrap_or(Err(TemplateError::Cancelled))
@@ -340,9 +340,9 @@ pub(super) async fn connect(
             }
         }
     };
-    match tokio::time::timeout(SOCKETS, opened).await {
+    match tokio::time::timeout(skep_context::scaled(SOCKETS), opened).await {
         Ok(control) => Ok(control.map_err(ControlError::Io)?),
-        Err(_) => Err(ControlError::Silent(SOCKETS).into()),
+        Err(_) => Err(ControlError::Silent(skep_context::scaled(SOCKETS)).into()),
     }
 }
 
@@ -357,7 +357,7 @@ pub(super) async fn quiet(
     let used = || host.processor_time_of_all(&threads);
     let mut before = used();
     pause(cancel, QUIET).await;
-    let looked = poll_until(cancel, QUIET, after(PATIENCE), || {
+    let looked = poll_until(cancel, QUIET, after(skep_context::scaled(PATIENCE)), || {
         let now = used();
         let is_quiet = now.saturating_sub(before) < QUIET / 10;
         before = now;

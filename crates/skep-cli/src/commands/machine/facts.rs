@@ -42,7 +42,7 @@ impl Found {
     /// inside machines, so it is the address for other machines, if that differs from the one for
     /// this host.
     pub(crate) fn address_for_scripts(&self) -> Result<String, ClusterError> {
-        if self.machine.options.features().forwards_ports {
+        if self.cluster.forwards_ports() {
             return Ok(self.cluster.address(&self.machine)?.to_string());
         }
         self.address()

@@ -72,7 +72,7 @@ pub(super) async fn ip(context: &Context, machines: &[String]) -> Result<(), Fai
 async fn answer_ports(context: &Context, found: &Found) {
     let (machine, cancel) = (&found.machine, &context.cancel);
     let runs = async { matches!(found.state().await, Ok(MachineState::Running)) };
-    if !machine.options.features().forwards_ports || !runs.await {
+    if !found.cluster.forwards_ports() || !runs.await {
         return;
     }
     let answer = async {
