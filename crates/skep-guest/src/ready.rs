@@ -126,6 +126,22 @@ impl Requirement {
         vec![Self::roots(), Self::engine()]
     }
 
+    /// As [`Requirement::look`]. A machine that is busy booting can lose its connection, which only counts if a new login
+    /// fails, too.
+    async fn look_reconnecting(
+        &self,
+        guest: &Guest,
+        cancel: &CancellationToken,
+    ) -> Result<Option<String>, GuestError> {
+        match self.look(guest, cancel).await {
+            Err(lost @ (GuestError::Lost { .. } | GuestError::Master { .. })) => {
+                Guest::connect(guest.access(), cancel).await.map_err(|_| lost)?;
+                Ok(Some("the connection was lost".to_owned()))
+            }
+            looked => looked,
+        }
+    }
+
     /// The reason why it is not met; `None` if it is.
     async fn look(
         &self,
@@ -226,7 +242,9 @@ async fn until_met(
     loop {
         let mut unmet = Vec::new();
         for (requirement, _) in pending {
-            let looked = cancel.run_until_cancelled(requirement.look(guest, cancel)).await;
+            let looked = cancel
+                .run_until_cancelled(Box::pin(requirement.look_reconnecting(guest, cancel)))
+                .await;
             let cancelled = || Guest::cancelled(guest.access(), "waiting until ready");
             let reason = looked.ok_or_else(cancelled)??;
             unmet.extend(reason.map(|reason| (requirement, reason)));

@@ -157,6 +157,19 @@ async fn a_dead_master_is_replaced() {
 }
 
 #[tokio::test]
+async fn a_wait_outlasts_its_connection_while_the_machine_accepts_another() {
+    let (mut sshd, guest) = Sshd::connected().await;
+    let (events, cancel) = (skep_model::Events::none(), sshd.cancel.clone());
+    let needed = [skep_guest::Requirement::script("nothing", "true", "")];
+    let wait = || skep_guest::wait_until_ready(&guest, &needed, Context::new(&events, &cancel));
+    sshd.kill_master().await;
+    wait().await.unwrap();
+    sshd.stop_listening();
+    sshd.kill_master().await;
+    assert!(matches!(wait().await, Err(GuestError::Lost { .. })));
+}
+
+#[tokio::test]
 async fn closing_leaves_nothing_and_may_be_repeated() {
     let (mut sshd, _guest) = Sshd::connected().await;
     assert!(sshd.access.engine_socket_alive().await);
