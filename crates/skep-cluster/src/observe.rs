@@ -103,7 +103,7 @@ pub(crate) async fn observe(
         _ if !silent && target.machines.iter().all(is_running) => Vec::new(),
         _ => {
             let (kind, mut checks) = preflight(home, &target, spec, is_new, known, context).await?;
-            checks.extend(check_lost_machines(home, &target, known).await);
+            checks.extend(Box::pin(check_lost_machines(home, &target, known)).await);
             spec.driver = Some(kind);
             target = self::target(home, name, spec, &survey).await?.1;
             checks

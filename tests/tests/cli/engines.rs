@@ -27,11 +27,16 @@ fn a_socket_without_a_listener() {
 }
 
 #[test]
-fn one_on_another_host() {
+fn one_on_another_host_that_does_not_respond() {
     let lab = Lab::without_machines();
-    for host in ["tcp://192.0.2.1:2376", "ssh://me@192.0.2.1", "https://192.0.2.1:2376"] {
-        let ran = lab.skep("up").env("DOCKER_HOST", host).exits(3).prints_nothing();
-        ran.says("must be on a unix socket of this host").says("unset DOCKER_HOST");
+    // No program listens on port 1.
+    for host in ["tcp://127.0.0.1:1", "ssh://me@127.0.0.1:1"] {
+        lab.skep("up")
+            .env("DOCKER_HOST", host)
+            .exits(3)
+            .prints_nothing()
+            .says(host)
+            .says("refused");
     }
     lab.skep("up").env("DOCKER_HOST", "bees://hive").exits(3).says("unknown scheme `bees`");
     nothing_was_touched(&lab);

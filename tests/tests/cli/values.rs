@@ -78,7 +78,7 @@ fn a_container_has_bounds() {
         ("up --cpus 3", "use --cpus 1 to 2"),
         ("up --cpus 4294967295", "use --cpus 1 to 2"),
         ("up --disk-size 30G", "omit --disk-size"),
-        ("up --publish 8080:80", "--publish 80/tcp"),
+        ("up --publish 8080:80/udp", "only TCP is forwarded"),
         ("doctor --memory 5", "use at least --memory 64"),
         ("doctor --cpus 3", "use --cpus 1 to 2"),
         ("machine create --memory 5 a", "use at least --memory 64"),

@@ -175,7 +175,7 @@ pub(crate) async fn host_engine(
     home: &Home,
     cancel: &CancellationToken,
 ) -> Result<Engine, ClusterError> {
-    Ok(home.engine().connect(cancel).await?)
+    Ok(Box::pin(home.engine().connect(cancel)).await?)
 }
 
 /// Returns the engine's image that `text` names.

@@ -175,7 +175,7 @@ pub(crate) async fn switch(
         wait_until_ready(&guest, &[Requirement::engine()], context).await.map(|()| guest)
     });
     let guest = Readiness::new(driver, id, context).while_it_runs(ready).await??;
-    // Its clock stands still while it is paused or saved. QEMU's driver sets clocks itself.
+    // Its clock stops while it is paused or saved. QEMU's driver sets clocks itself.
     if cluster.record().driver == DriverKind::Virtualbox {
         Box::pin(set_clock(cluster, machine, context)).await;
     }

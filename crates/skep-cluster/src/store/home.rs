@@ -69,7 +69,7 @@ pub struct Home {
     layout: Layout,
     settings: Settings,
     store: String,
-    engine: HostEngine,
+    engine: Arc<HostEngine>,
     given: Option<Arc<dyn Provider>>,
     on_ports: Vec<OsString>,
     prebuilt: Option<Arc<Prebuilt>>,
@@ -125,7 +125,7 @@ impl Home {
         };
         Ok(Self {
             layout,
-            engine: HostEngine::new(settings.docker_socket.clone()),
+            engine: Arc::new(HostEngine::new(settings.docker_socket.clone())),
             settings,
             store,
             given: None,
@@ -147,7 +147,7 @@ impl Home {
     /// Replaces the engine of the settings with one that has the user's certificates and proxies.
     #[must_use]
     pub fn with_engine(self, engine: HostEngine) -> Self {
-        Self { engine, ..self }
+        Self { engine: Arc::new(engine), ..self }
     }
 
     /// Returns the engine that the user's docker CLI uses.
@@ -300,7 +300,7 @@ impl Home {
                 let socket = self.settings.docker_socket.clone();
                 let driver = container::ContainerDriver::new(root, socket, &self.store, os);
                 let driver = driver.with_store(self.layout.clone(), self.settings.runtime.clone());
-                Arc::new(driver.with_engine(self.engine.clone()))
+                Arc::new(driver.with_engine(self.engine().clone()))
             }
             DriverOptions::Qemu(options) => {
                 let (layout, runtime) = (&self.layout, &self.settings.runtime);

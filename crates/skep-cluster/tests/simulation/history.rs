@@ -193,7 +193,7 @@ pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<(), String>
     for event in history {
         player.say(&format!("## {event}"));
         let before = bench.world.managers();
-        let ended = player.event(event).await;
+        let ended = Box::pin(player.event(event)).await;
         player.say(&format!("## ended: {ended:?}"));
         if let Some(text) = player.wrong_plan.take() {
             return Err(format!("the plan of {event} {text}"));

@@ -82,10 +82,10 @@ impl Forwards {
                 |one: &&mut Forward| one.purpose == Purpose::Cluster && one.port == port.host;
             match self.list.iter_mut().find(is_same) {
                 Some(one) => {
-                    one.target = SocketAddrV4::new(address.min(*one.target.ip()), port.machine)
+                    one.target = SocketAddrV4::new(address.min(*one.target.ip()), port.machine);
                 }
                 None => {
-                    self.list.push(Forward { port: port.host, target, purpose: Purpose::Cluster })
+                    self.list.push(Forward { port: port.host, target, purpose: Purpose::Cluster });
                 }
             }
             if self.block.is_some() && self.find_port(target).is_none() {

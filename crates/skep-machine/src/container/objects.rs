@@ -167,7 +167,7 @@ pub(super) fn script_request(
     }
 }
 
-/// Defines the far end of a relay. It ends when its client does, and its output is no log.
+/// Defines the far end of a relay. It ends when its client does, and its output must not be logged.
 pub(super) fn relay_request(
     store: &str,
     cluster: &ClusterName,

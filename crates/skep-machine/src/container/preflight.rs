@@ -174,7 +174,7 @@ fn check_location(location: Location, can_relay: bool) -> Check {
 /// Returns a failed check for an engine that cannot run this host's guest system.
 fn check_architecture(found: &str) -> Option<Check> {
     let own = std::env::consts::ARCH;
-    (found != own).then(|| {
+    (!found.is_empty() && found != own).then(|| {
         let found = format!("the engine has {found}, but skep's guest system is for {own}");
         Check::fail("processor architecture", found, "run skep on the engine's host")
     })

@@ -9,16 +9,15 @@ print_state() {
     docker volume ls -q
     docker network ls --format '{{.Name}}'
     pgrep -l qemu || true
-    sudo sysctl -a -r '^(vm\.(overcommit|max_map|swapp)|fs\.inotify|net\.ipv4\.ip_forward|kernel\.(panic|keys))'
+    (cd /proc/sys && grep -r . vm/overcommit_memory vm/max_map_count fs/inotify net/ipv4/ip_forward kernel/panic kernel/keys)
 }
 
 # Two peers on a foreign bridge must reach each other.
 # shellcheck disable=SC2016
 expect_bridge() {
-    expect ' 0% packet loss' sudo unshare --mount sh -ec '
-        mkdir -p /run/netns; mount -t tmpfs none /run/netns
+    expect ' 0% packet loss' sudo sh -ec '
         ip link add foreign up type bridge
-        trap "ip link del foreign; ip link del peer1; ip link del peer2" EXIT
+        trap "ip link del foreign; ip link del peer1; ip link del peer2; ip -all netns del" EXIT
         for n in 1 2; do
             ip netns add "peer$n"
             ip link add "peer$n" up master foreign type veth peer eth0 netns "peer$n"

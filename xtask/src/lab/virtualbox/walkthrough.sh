@@ -9,6 +9,7 @@ for machine in manager1 worker1; do
     expect "inet $(docker-machine ip $machine)/" docker-machine ssh $machine ip address show eth1
 done
 
+# shellcheck disable=SC2140 # As the walkthrough prints it.
 echo "sudo mkdir -p /var/lib/boot2docker/certs; \
 echo "\""$(cat root.crt)"\"" | \
 sudo tee -a /var/lib/boot2docker/certs/root.crt" | docker-machine ssh manager1
