@@ -15,7 +15,7 @@ use crate::{
     ServiceError, Services,
     api::{Id, Mode, TaskState},
     change::force_update,
-    converge::{PRESENT, judge},
+    converge::{PRESENT, Slot, judge},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -96,12 +96,15 @@ impl Services {
             self.nodes(cancel)
         )?;
         let mut slots = Slots { mode: service.spec.mode.clone(), all: 0, running: 0, ended: 0 };
-        for task in judge(&service, &tasks, &nodes).slots.values() {
+        // A slot may also have tasks that ended earlier, and any of them may represent it.
+        let stopped = tasks.iter().filter(|task| ended.contains(&task.id));
+        let stopped: BTreeSet<_> = stopped.map(|task| Slot::of(&service, task)).collect();
+        for (slot, task) in &judge(&service, &tasks, &nodes).slots {
             let is_over = task.desired_state > TaskState::Running && task.status.state.is_over();
             let was_stopped = ended.contains(&task.id);
             slots.all += 1;
             slots.running += u64::from(task.status.state == TaskState::Running && !was_stopped);
-            slots.ended += u64::from(is_over && was_stopped);
+            slots.ended += u64::from(is_over && stopped.contains(slot));
         }
         Ok(slots)
     }
