@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    error::Error,
     fmt, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -16,7 +17,6 @@ use skep_engine::{
     tcp::{ClientFiles, TcpEndpoint},
 };
 use skep_guest::{Forward, command::quote};
-use skep_model::Reason;
 use skep_store::StoreError;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
@@ -154,6 +154,12 @@ fn split_socket(destination: &str) -> (&str, &str) {
     destination.find('/').map_or((destination, DEFAULT_SOCKET), |at| destination.split_at(at))
 }
 
+/// Returns an error with all of its causes, of which the last has the message of `ssh`.
+fn join_causes(error: &dyn Error) -> String {
+    let causes = std::iter::successors(Some(error), |&error| error.source());
+    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
 async fn log_in(
     destination: &str,
     timeout: Duration,
@@ -164,7 +170,7 @@ async fn log_in(
     let forward = forward.map_err(|error| EngineError::Broken {
         socket: format!("ssh://{destination}").into(),
         request: "log in".into(),
-        source: io::Error::other(Reason::of(&error).text),
+        source: io::Error::other(join_causes(&error)),
     })?;
     Ok(Engine::connect(forward.socket(), timeout, cancel).await?.keeping(forward))
 }
