@@ -60,7 +60,7 @@ macro_rules! words {
 
         impl<'de> serde::Deserialize<'de> for $name {
             fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                $crate::word::read(from)
+                $crate::word::deserialize_word(from)
             }
         }
 
@@ -100,7 +100,7 @@ macro_rules! words {
 pub(crate) use words;
 
 /// Deserializes a value without allocating, since nearly all are known.
-pub(crate) fn read<'de, D: Deserializer<'de>, T: for<'a> From<&'a str>>(
+pub(crate) fn deserialize_word<'de, D: Deserializer<'de>, T: for<'a> From<&'a str>>(
     from: D,
 ) -> Result<T, D::Error> {
     struct Word<T>(PhantomData<T>);

@@ -52,7 +52,7 @@ pub use cancellable::{Cancelled, cancellable};
 pub use scale::{backoff, scale_limits, scaled};
 
 /// The longest wait, because an [`Instant`] has a limit.
-const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Context of an operation.
 #[derive(Debug, Clone, Copy)]
@@ -89,13 +89,13 @@ impl<'a> Context<'a> {
 
     /// The deadline of a wait that starts now.
     pub fn deadline(&self) -> Instant {
-        after(self.timeout)
+        deadline_after(self.timeout)
     }
 }
 
 /// The time after a duration, at most a year from now, because an [`Instant`] has a limit.
-pub fn after(time: Duration) -> Instant {
-    Instant::now() + time.min(FOR_EVER)
+pub fn deadline_after(time: Duration) -> Instant {
+    Instant::now() + time.min(MAX_TIMEOUT)
 }
 
 /// The result of a wait.
@@ -164,9 +164,19 @@ pub async fn pause(cancel: &CancellationToken, time: Duration) {
 }
 
 /// The result of a poll without a value or reason.
-pub fn when(is_met: bool) -> ControlFlow<(), ()> {
+pub fn break_if(is_met: bool) -> ControlFlow<(), ()> {
     if is_met { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
 }
+
+/// Earlier name of [`deadline_after`].
+#[doc(hidden)]
+#[deprecated(note = "use `deadline_after`")]
+pub use self::deadline_after as after;
+
+/// Earlier name of [`break_if`].
+#[doc(hidden)]
+#[deprecated(note = "use `break_if`")]
+pub use self::break_if as when;
 
 #[cfg(test)]
 mod tests {
@@ -180,7 +190,7 @@ mod tests {
         mut look: impl FnMut(u32) -> Result<ControlFlow<u32, u32>, ()>,
     ) -> (Result<Polled<u32, u32>, ()>, u32) {
         let mut looks = 0;
-        let polled = poll_until(cancel, INTERVAL, after(time), || {
+        let polled = poll_until(cancel, INTERVAL, deadline_after(time), || {
             looks += 1;
             std::future::ready(look(looks))
         });

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use crate::FOR_EVER;
+use crate::MAX_TIMEOUT;
 
 /// The timeout that fixed limits are chosen for: a machine of an ordinary host is ready well within it.
 const ORDINARY_TIMEOUT: Duration = Duration::from_secs(5 * 60);
@@ -42,7 +42,7 @@ pub fn scale_limits(timeout: Duration) {
 /// A fixed time limit, extended for a slow host; see [`scale_limits`]. Not for limits that the user has chosen.
 pub fn scaled(limit: Duration) -> Duration {
     let extended = limit.saturating_mul(PERCENT.load(Ordering::Relaxed)) / 100;
-    extended.min(FOR_EVER).max(limit)
+    extended.min(MAX_TIMEOUT).max(limit)
 }
 
 /// The pause before the next poll of a wait that has lasted for `waited`. Polls take processor time from the machines

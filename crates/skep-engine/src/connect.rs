@@ -10,15 +10,15 @@ use crate::{
     engine::Engine,
     error::EngineError,
     version::{self, ApiVersion},
-    wire::{Answer, Ask, Wire},
+    wire::{Wire, WireRequest, WireResponse},
 };
 
 /// Interval between attempts. An attempt on a missing socket is one system call.
-const INTERVAL: Duration = Duration::from_millis(25);
+const RETRY_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Timeout of one attempt. dockerd accepts connections before it responds, so an attempt waits; a
 /// forward with a dead far end stays silent forever, so it does not wait long.
-const SILENCE: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 const PING: &str = "/_ping";
 
@@ -34,7 +34,7 @@ impl Engine {
         deadline: Duration,
         cancel: &CancellationToken,
     ) -> Result<Engine, EngineError> {
-        greet(&Wire::new(socket), deadline, cancel).await
+        ping_engine(&Wire::new(socket), deadline, cancel).await
     }
 
     /// As [`Engine::connect`], to an engine at a TCP address.
@@ -49,7 +49,7 @@ impl Engine {
         cancel: &CancellationToken,
     ) -> Result<Engine, EngineError> {
         endpoint.check()?;
-        greet(&Wire::over_tcp(endpoint), deadline, cancel).await
+        ping_engine(&Wire::over_tcp(endpoint), deadline, cancel).await
     }
 
     /// Waits until the engine on `socket` responds, then acts as [`Engine::connect`].
@@ -66,31 +66,34 @@ impl Engine {
         let wire = Wire::new(socket);
         loop {
             let left = end.saturating_duration_since(Instant::now());
-            let error = match greet(&wire, SILENCE.min(left), cancel).await {
-                Err(error) if error.may_pass() => error,
-                ended => return ended,
-            };
+            let error =
+                match ping_engine(&wire, skep_context::scaled(ATTEMPT_TIMEOUT).min(left), cancel)
+                    .await
+                {
+                    Err(error) if error.may_pass() => error,
+                    ended => return ended,
+                };
             // An attempt with too little time would hide the reason of the previous failure.
-            if end.saturating_duration_since(Instant::now()) <= 2 * INTERVAL {
+            if end.saturating_duration_since(Instant::now()) <= 2 * RETRY_INTERVAL {
                 return Err(EngineError::Deadline {
                     socket: socket.to_owned(),
                     request: format!("GET {PING}"),
                     deadline,
-                    reason: reason(&error),
+                    reason: short_reason(&error),
                 });
             }
             // The next attempt handles a cancellation.
-            let _ = tokio::time::timeout(INTERVAL, cancel.cancelled()).await;
+            let _ = tokio::time::timeout(RETRY_INTERVAL, cancel.cancelled()).await;
         }
     }
 }
 
-async fn greet(
+async fn ping_engine(
     wire: &Wire,
     deadline: Duration,
     cancel: &CancellationToken,
 ) -> Result<Engine, EngineError> {
-    let ask = Ask::new(Method::GET, PING, &[]);
+    let ask = WireRequest::new(Method::GET, PING, &[]);
     let name = ask.name();
     let answer = wire.send(None, ask, deadline, cancel).await?;
     let not_an_engine =
@@ -112,14 +115,14 @@ async fn greet(
     if newest < version::MINIMUM {
         return Err(EngineError::TooOld { socket: wire.socket().to_owned(), found: newest });
     }
-    let release = release(&answer).to_owned();
+    let release = server_release(&answer).to_owned();
     let swarm_status = answer.header("swarm").map(str::to_owned);
     answer.accepted(&name)?;
     Ok(Engine::new(wire.clone(), newest.negotiated(), release, swarm_status))
 }
 
 /// The engine's release in its `Server: Docker/20.10.24 (linux)` header.
-fn release(answer: &Answer) -> &str {
+fn server_release(answer: &WireResponse) -> &str {
     let server = answer.header("server").unwrap_or_default();
     server
         .strip_prefix("Docker/")
@@ -129,7 +132,7 @@ fn release(answer: &Answer) -> &str {
 
 /// The reason of a failure, in a few words. The full message's fix is for permanent errors, and
 /// would mislead during a wait.
-fn reason(error: &EngineError) -> String {
+fn short_reason(error: &EngineError) -> String {
     match error {
         EngineError::NoSocket { .. } => "the socket does not exist".to_owned(),
         EngineError::Refused { .. } => "connection refused".to_owned(),

@@ -21,8 +21,12 @@ pub fn host(directory: &Path, named: Option<&str>, own: &str) -> Option<String> 
 
 /// As [`host`], with the context's certificates.
 pub fn find_current(directory: &Path, named: Option<&str>, own: &str) -> Option<ContextEndpoint> {
-    let current =
-        || read(&directory.join("config.json"))?.get("currentContext")?.as_str().map(str::to_owned);
+    let current = || {
+        read_json(&directory.join("config.json"))?
+            .get("currentContext")?
+            .as_str()
+            .map(str::to_owned)
+    };
     let name = named.map(str::to_owned).or_else(current)?;
     if name.is_empty() || name == "default" || name.starts_with(own) {
         return None;
@@ -32,7 +36,7 @@ pub fn find_current(directory: &Path, named: Option<&str>, own: &str) -> Option<
 
 /// The proxies that the docker CLI gives to all containers, by the names of their variables.
 pub fn read_proxies(directory: &Path) -> BTreeMap<String, String> {
-    let config = read(&directory.join("config.json")).unwrap_or_default();
+    let config = read_json(&directory.join("config.json")).unwrap_or_default();
     let variable = |(name, key): (&str, &str)| {
         let value = config["proxies"]["default"][key].as_str().filter(|value| !value.is_empty())?;
         Some((name.to_owned(), value.to_owned()))
@@ -55,13 +59,13 @@ pub struct ContextEndpoint {
 /// does not exist.
 pub fn endpoint(directory: &Path, name: &str) -> Option<ContextEndpoint> {
     let digest: String = Sha256::digest(name).iter().map(|byte| format!("{byte:02x}")).collect();
-    let meta = read(&directory.join(format!("contexts/meta/{digest}/meta.json")))?;
+    let meta = read_json(&directory.join(format!("contexts/meta/{digest}/meta.json")))?;
     let host = meta["Endpoints"]["docker"]["Host"].as_str()?.to_owned();
     let certificates = directory.join(format!("contexts/tls/{digest}/docker"));
     Some(ContextEndpoint { host, certificates: Some(certificates).filter(|path| path.is_dir()) })
 }
 
-fn read(path: &Path) -> Option<Value> {
+fn read_json(path: &Path) -> Option<Value> {
     serde_json::from_str(&skep_read::text(path, skep_read::limit::RECORD).ok()?).ok()
 }
 

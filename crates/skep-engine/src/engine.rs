@@ -16,10 +16,10 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     error::EngineError,
     info::EngineInfo,
-    pieces::{Pieces, frames},
+    pieces::{Pieces, into_frames},
     stream::EngineStream,
     version::ApiVersion,
-    wire::{Answer, Ask, Body, Wire},
+    wire::{Body, Wire, WireRequest, WireResponse},
 };
 
 /// Default deadline of a request; see [`Engine::with_deadline`]. It is longer than the 20 s that an
@@ -37,12 +37,12 @@ pub struct Engine {
     /// Set by [`Engine::with_deadline`].
     deadline: Option<Duration>,
     registry_auth: Option<HeaderValue>,
-    correction: Option<(&'static str, Correct)>,
+    correction: Option<(&'static str, ResponseFixer)>,
     _kept: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 /// Changes a response.
-type Correct = Arc<dyn Fn(&mut Value) + Send + Sync>;
+type ResponseFixer = Arc<dyn Fn(&mut Value) + Send + Sync>;
 
 impl fmt::Debug for Engine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -80,7 +80,7 @@ impl Engine {
 
     /// The same engine and connections, with another default deadline.
     pub(crate) fn with_default_deadline(&self, deadline: Duration) -> Self {
-        self.with_deadline(self.deadline.unwrap_or(deadline))
+        self.with_deadline(self.deadline.unwrap_or_else(|| scaled(deadline)))
     }
 
     /// The same engine and connections, with a registry's credentials in each request: an
@@ -149,7 +149,7 @@ impl Engine {
         &self,
         request: Request<Body>,
     ) -> Result<Response<Incoming>, hyper_util::client::legacy::Error> {
-        self.wire.pass_on(self.version, request).await
+        self.wire.forward_request(self.version, request).await
     }
 
     /// The engine's description of itself and its host.
@@ -171,7 +171,7 @@ impl Engine {
         query: &[(&str, &str)],
         cancel: &CancellationToken,
     ) -> Result<T, EngineError> {
-        let ask = Ask::new(Method::GET, path, query);
+        let ask = WireRequest::new(Method::GET, path, query);
         let name = ask.name();
         let answer = self.send(ask, cancel).await?;
         let parsed = match &self.correction {
@@ -197,7 +197,7 @@ impl Engine {
         query: &[(&str, &str)],
         cancel: &CancellationToken,
     ) -> Result<EngineStream, EngineError> {
-        let ask = Ask::new(Method::GET, path, query);
+        let ask = WireRequest::new(Method::GET, path, query);
         let request = ask.name();
         let answer = self.wire.open(Some(self.version), ask, self.deadline(), cancel).await?;
         Ok(EngineStream::new(self.wire.clone(), request, answer.into_body(), cancel.clone()))
@@ -218,7 +218,7 @@ impl Engine {
         let name = format!("POST {path}");
         let body = serde_json::to_vec(body).map_err(|error| EngineError::json(&name, &error))?;
         let body = Some(body).filter(|body| body != b"null");
-        let ask = Ask { body, ..Ask::new(Method::POST, path, query) };
+        let ask = WireRequest { body, ..WireRequest::new(Method::POST, path, query) };
         let answer = self.send(ask, cancel).await?;
         if answer.body.trim_ascii().is_empty() {
             return Ok(Value::Null);
@@ -228,18 +228,20 @@ impl Engine {
 
     /// Streams `pieces` to `path` and returns the complete response. There is no deadline, because
     /// the duration depends on the pieces. An early response ends the request.
-    pub(crate) async fn post_stream(
+    pub(crate) async fn send_stream(
         &self,
+        method: Method,
         path: &str,
         query: &[(&str, &str)],
         content_type: &'static str,
         pieces: Pieces,
         cancel: &CancellationToken,
     ) -> Result<Bytes, EngineError> {
-        let ask = Ask::new(Method::POST, path, query);
-        let ask = Ask { registry_auth: self.registry_auth.clone(), ..ask };
+        let ask = WireRequest::new(method, path, query);
+        let ask = WireRequest { registry_auth: self.registry_auth.clone(), ..ask };
         let name = ask.name();
-        let sent = self.wire.post(self.version, ask, content_type, frames(pieces), cancel).await?;
+        let sent =
+            self.wire.post(self.version, ask, content_type, into_frames(pieces), cancel).await?;
         Ok(sent.accepted(&name)?.body)
     }
 
@@ -253,7 +255,7 @@ impl Engine {
         query: &[(&str, &str)],
         cancel: &CancellationToken,
     ) -> Result<(), EngineError> {
-        let ask = Ask::new(Method::DELETE, path, query);
+        let ask = WireRequest::new(Method::DELETE, path, query);
         self.send(ask, cancel).await.map(drop)
     }
 
@@ -261,9 +263,13 @@ impl Engine {
         self.deadline.unwrap_or_else(|| scaled(REQUEST_DEADLINE))
     }
 
-    async fn send(&self, ask: Ask<'_>, cancel: &CancellationToken) -> Result<Answer, EngineError> {
+    async fn send(
+        &self,
+        ask: WireRequest<'_>,
+        cancel: &CancellationToken,
+    ) -> Result<WireResponse, EngineError> {
         let name = ask.name();
-        let ask = Ask { registry_auth: self.registry_auth.clone(), ..ask };
+        let ask = WireRequest { registry_auth: self.registry_auth.clone(), ..ask };
         self.wire.send(Some(self.version), ask, self.deadline(), cancel).await?.accepted(&name)
     }
 }

@@ -146,7 +146,7 @@ impl EngineError {
 }
 
 /// Masks join tokens (`SWMTKN-…`) and unlock keys (`SWMKEY-…`) in a text.
-pub(crate) fn masked(text: &str) -> String {
+pub(crate) fn mask_tokens(text: &str) -> String {
     let mut rest = text;
     let mut out = String::with_capacity(text.len());
     while let Some(at) = ["SWMTKN-", "SWMKEY-"].iter().filter_map(|mark| rest.find(mark)).min() {
@@ -170,10 +170,10 @@ mod tests {
     #[test]
     fn only_the_secret_is_masked() {
         assert_eq!(
-            masked("token SWMTKN-1-0abc-9xyz: refused, key \"SWMKEY-1-a+/b=\""),
+            mask_tokens("token SWMTKN-1-0abc-9xyz: refused, key \"SWMKEY-1-a+/b=\""),
             "token ***: refused, key \"***\""
         );
-        assert_eq!(masked("no manager"), "no manager");
+        assert_eq!(mask_tokens("no manager"), "no manager");
     }
 
     #[test]
@@ -187,9 +187,9 @@ mod tests {
     proptest! {
         #[test]
         fn no_token_survives(before in ".{0,20}", token in "[0-9a-z]{5,50}-[0-9a-z]{5,25}", after in "[ ,.:;\"].{0,20}") {
-            let text = masked(&format!("{before}SWMTKN-1-{token}{after}"));
+            let text = mask_tokens(&format!("{before}SWMTKN-1-{token}{after}"));
             prop_assert!(!text.contains(&token));
-            prop_assert!(text.ends_with(&masked(&after)));
+            prop_assert!(text.ends_with(&mask_tokens(&after)));
         }
     }
 }

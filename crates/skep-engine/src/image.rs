@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use hyper::Method;
 pub use hyper::body::Bytes;
 use serde::Deserialize;
 use serde_json::Value;
@@ -14,7 +15,7 @@ use crate::{Engine, EngineError, EngineStream};
 
 /// Default deadline of requests that read or delete the files of images. The engine responds when it has finished,
 /// which takes minutes with many layers or a slow disk.
-const IMAGES_DEADLINE: Duration = Duration::from_secs(30 * 60);
+const IMAGES_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// An image in an engine's list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -49,14 +50,14 @@ pub struct Image {
 
 /// An engine's answer about an image.
 #[derive(Deserialize)]
-struct Described {
+struct ImageResponse {
     #[serde(flatten)]
     image: Image,
     #[serde(rename = "Config", default)]
     config: Value,
 }
 
-impl Described {
+impl ImageResponse {
     fn with_content(self) -> (Image, Content) {
         let Self { image, config } = self;
         let content = Content::new(&image.architecture, image.root_fs.layers.clone(), &config);
@@ -102,6 +103,13 @@ impl Content {
         let pairs = KEYS.into_iter().map(|key| (key, config[key].clone()));
         let config = pairs.filter(|(_, value)| !is_empty(value)).collect();
         Self { architecture: architecture.to_owned(), layers, config }
+    }
+
+    /// A text that is equal for equal contents.
+    pub fn to_canonical_json(&self) -> String {
+        let mut all = serde_json::json!([self.architecture, self.layers, self.config]);
+        all.sort_all_objects();
+        all.to_string()
     }
 }
 
@@ -152,7 +160,7 @@ impl Engine {
         name: &str,
         cancel: &CancellationToken,
     ) -> Result<Option<(Image, Content)>, EngineError> {
-        match self.get_json::<Described>(&format!("/images/{name}/json"), &[], cancel).await {
+        match self.get_json::<ImageResponse>(&format!("/images/{name}/json"), &[], cancel).await {
             Ok(image) => Ok(Some(image.with_content())),
             Err(error) if error.api().is_some_and(|(status, _)| status == 404) => Ok(None),
             Err(error) => Err(error),
@@ -169,7 +177,7 @@ impl Engine {
         cancel: &CancellationToken,
     ) -> Result<EngineStream, EngineError> {
         // The engine writes the whole archive to its disk first.
-        let engine = self.with_default_deadline(IMAGES_DEADLINE);
+        let engine = self.with_default_deadline(IMAGES_TIMEOUT);
         engine.get_stream("/images/get", &[("names", name)], cancel).await
     }
 
@@ -186,8 +194,60 @@ impl Engine {
     ) -> Result<(), EngineError> {
         const PATH: &str = "/images/load";
         let query = [("quiet", "1")];
-        let answer = self.post_stream(PATH, &query, "application/x-tar", archive, cancel).await?;
-        accepted(&format!("POST {PATH}"), &answer)
+        let answer = self
+            .send_stream(Method::POST, PATH, &query, "application/x-tar", archive, cancel)
+            .await?;
+        check_response(&format!("POST {PATH}"), &answer)
+    }
+
+    /// Builds an image with the engine's classic builder, from a tar archive of its context. `options` are the query of
+    /// the API's `POST /build`. There is no deadline.
+    ///
+    /// # Errors
+    /// As [`Engine::load_images`].
+    pub async fn build_image(
+        &self,
+        context: Pieces,
+        options: &[(&str, &str)],
+        cancel: &CancellationToken,
+    ) -> Result<(), EngineError> {
+        let answer = self
+            .send_stream(Method::POST, "/build", options, "application/x-tar", context, cancel)
+            .await?;
+        check_response("POST /build", &answer).map_err(|mut error| {
+            // The error only names the step that failed.
+            if let EngineError::Api { message, .. } = &mut error {
+                let events = serde_json::Deserializer::from_slice(&answer)
+                    .into_iter::<Value>()
+                    .map_while(Result::ok);
+                let output: String =
+                    events.filter_map(|one| one["stream"].as_str().map(str::to_owned)).collect();
+                let lines: Vec<_> = output.lines().collect();
+                *message =
+                    format!("{message}\n{}", lines[lines.len().saturating_sub(20)..].join("\n"));
+            }
+            error
+        })
+    }
+
+    /// Unpacks a tar archive in an existing directory of a container. There is no deadline.
+    ///
+    /// # Errors
+    /// As [`Engine::post_json`].
+    pub async fn copy_to_container(
+        &self,
+        container: &str,
+        directory: &str,
+        archive: Pieces,
+        cancel: &CancellationToken,
+    ) -> Result<(), EngineError> {
+        let (path, query) = (
+            format!("/containers/{container}/archive"),
+            [("path", directory), ("noOverwriteDirNonDir", "1")],
+        );
+        self.send_stream(Method::PUT, &path, &query, "application/x-tar", archive, cancel)
+            .await
+            .map(drop)
     }
 
     /// Pushes an image to the registry in its name, with the credentials of
@@ -200,7 +260,7 @@ impl Engine {
         name: &str,
         cancel: &CancellationToken,
     ) -> Result<(), EngineError> {
-        let (repository, tag) = split(name);
+        let (repository, tag) = split_tag(name);
         // The engine requires the header, even without credentials.
         let engine = match self.has_registry_auth() {
             true => self.clone(),
@@ -220,7 +280,7 @@ impl Engine {
         cancel: &CancellationToken,
     ) -> Result<(), EngineError> {
         // In this request, the digest is part of the name.
-        let (repository, tag) = if name.contains('@') { (name, "") } else { split(name) };
+        let (repository, tag) = if name.contains('@') { (name, "") } else { split_tag(name) };
         let query = [("fromImage", repository), ("tag", tag)];
         self.transfer("/images/create", &query, cancel).await
     }
@@ -232,8 +292,10 @@ impl Engine {
         cancel: &CancellationToken,
     ) -> Result<(), EngineError> {
         let nothing = Box::pin(futures_util::stream::empty());
-        let answer = self.post_stream(path, query, "application/json", nothing, cancel).await?;
-        accepted(&format!("POST {path}"), &answer)
+        let answer = self
+            .send_stream(Method::POST, path, query, "application/json", nothing, cancel)
+            .await?;
+        check_response(&format!("POST {path}"), &answer)
     }
 
     /// Removes a name from an image, and the image with its last name, unless a container uses it.
@@ -248,7 +310,7 @@ impl Engine {
         cancel: &CancellationToken,
     ) -> Result<bool, EngineError> {
         let query: &[_] = if force { &[("force", "1")] } else { &[] };
-        let engine = self.with_default_deadline(IMAGES_DEADLINE);
+        let engine = self.with_default_deadline(IMAGES_TIMEOUT);
         match engine.delete(&format!("/images/{name}"), query, cancel).await {
             Err(error) if error.api().is_some_and(|(status, _)| status == 404) => Ok(false),
             removed => removed.map(|()| true),
@@ -266,7 +328,7 @@ impl Engine {
     ) -> Result<u64, EngineError> {
         let filters = format!(r#"{{"dangling":["{}"]}}"#, !all);
         let query = [("filters", filters.as_str())];
-        let engine = self.with_default_deadline(IMAGES_DEADLINE);
+        let engine = self.with_default_deadline(IMAGES_TIMEOUT);
         let answer = engine.post_json("/images/prune", &query, &(), cancel).await?;
         Ok(answer["SpaceReclaimed"].as_u64().unwrap_or(0))
     }
@@ -276,7 +338,7 @@ impl Engine {
     /// # Errors
     /// As [`Engine::get_json`].
     pub async fn size_of_images(&self, cancel: &CancellationToken) -> Result<u64, EngineError> {
-        let engine = self.with_default_deadline(IMAGES_DEADLINE);
+        let engine = self.with_default_deadline(IMAGES_TIMEOUT);
         let usage: Value = engine.get_json("/system/df", &[("type", "image")], cancel).await?;
         // The first field is used before API 1.52, the second from then on.
         let sizes = [&usage["LayersSize"], &usage["ImageUsage"]["TotalSize"]];
@@ -293,14 +355,14 @@ impl Engine {
         name: &str,
         cancel: &CancellationToken,
     ) -> Result<(), EngineError> {
-        let (repository, tag) = split(name);
+        let (repository, tag) = split_tag(name);
         let query = [("repo", repository), ("tag", tag)];
         self.post_json(&format!("/images/{id}/tag"), &query, &(), cancel).await.map(drop)
     }
 }
 
 /// A name's repository and tag.
-fn split(name: &str) -> (&str, &str) {
+fn split_tag(name: &str) -> (&str, &str) {
     match name.rsplit_once(':') {
         // Distinguishes a registry's port from a tag.
         Some((repository, tag)) if !tag.contains('/') => (repository, tag),
@@ -309,8 +371,8 @@ fn split(name: &str) -> (&str, &str) {
 }
 
 /// A response of several lines, which may end with an error.
-fn accepted(request: &str, answer: &[u8]) -> Result<(), EngineError> {
-    match refusal(answer) {
+fn check_response(request: &str, answer: &[u8]) -> Result<(), EngineError> {
+    match find_error(answer) {
         None => Ok(()),
         Some(message) => {
             Err(EngineError::Api { request: request.to_owned(), status: 500, message })
@@ -320,19 +382,19 @@ fn accepted(request: &str, answer: &[u8]) -> Result<(), EngineError> {
 
 /// The error in a response of `{"stream": …}` and `{"errorDetail": {"message": …}}` lines, if there
 /// is one. The older field `error` is deprecated since API 1.48.
-fn refusal(answer: &[u8]) -> Option<String> {
+fn find_error(answer: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
-    struct Line {
-        error_detail: Option<Detail>,
+    struct ResponseLine {
+        error_detail: Option<ErrorDetail>,
         error: Option<String>,
     }
     #[derive(Deserialize)]
-    struct Detail {
+    struct ErrorDetail {
         message: Option<String>,
     }
-    let lines = serde_json::Deserializer::from_slice(answer).into_iter::<Line>();
-    let error = |line: Line| {
+    let lines = serde_json::Deserializer::from_slice(answer).into_iter::<ResponseLine>();
+    let error = |line: ResponseLine| {
         let message = line.error_detail.map(|detail| detail.message.unwrap_or_default());
         message.filter(|message| !message.is_empty()).or(line.error)
     };
@@ -346,19 +408,19 @@ mod tests {
     #[test]
     fn an_error_in_the_middle_of_an_answer_is_found() {
         let fine = b"{\"stream\":\"Loaded image: nginx:1.26\\n\"}\r\n";
-        assert_eq!(refusal(fine), None);
+        assert_eq!(find_error(fine), None);
         let bad = b"{\"status\":\"Loading layer\"}\n{\"errorDetail\":{\"message\":\"no space\"},\"error\":\"no space\"}\n";
-        assert_eq!(refusal(bad).as_deref(), Some("no space"));
+        assert_eq!(find_error(bad).as_deref(), Some("no space"));
         let new = b"{\"errorDetail\":{\"message\":\"no space\"}}\n";
-        assert_eq!(refusal(new).as_deref(), Some("no space"));
-        assert_eq!(refusal(b"{\"error\":\"no space\"}\n").as_deref(), Some("no space"));
-        assert_eq!(refusal(b""), None);
+        assert_eq!(find_error(new).as_deref(), Some("no space"));
+        assert_eq!(find_error(b"{\"error\":\"no space\"}\n").as_deref(), Some("no space"));
+        assert_eq!(find_error(b""), None);
     }
 
     #[test]
     fn an_image_is_the_same_in_another_store() {
         let content =
-            |text: &str| serde_json::from_str::<Described>(text).unwrap().with_content().1;
+            |text: &str| serde_json::from_str::<ImageResponse>(text).unwrap().with_content().1;
         let old = content(
             r#"{"Id": "sha256:a", "Architecture": "amd64", "RootFS": {"Layers": ["sha256:l"]},
             "Config": {"Hostname": "", "Image": "sha256:x", "Cmd": ["sh"], "Env": null, "User": ""}}"#,

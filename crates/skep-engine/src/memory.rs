@@ -47,6 +47,6 @@ pub fn install(engines: Arc<dyn Engines>) -> Installed {
     Installed(())
 }
 
-pub(crate) fn installed() -> Option<Arc<dyn Engines>> {
+pub(crate) fn installed_engines() -> Option<Arc<dyn Engines>> {
     INSTALLED.with_borrow(Clone::clone)
 }

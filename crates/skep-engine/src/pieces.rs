@@ -8,7 +8,7 @@ use hyper::body::{Bytes, Frame};
 /// The pieces of an archive.
 pub type Pieces = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
 
-pub(crate) fn frames(
+pub(crate) fn into_frames(
     pieces: Pieces,
 ) -> Pin<Box<dyn Stream<Item = io::Result<Frame<Bytes>>> + Send>> {
     Box::pin(pieces.map(|piece| piece.map(Frame::data)))

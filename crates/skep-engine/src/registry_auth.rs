@@ -86,7 +86,7 @@ pub async fn read_with(
     registry: &str,
     cancel: &CancellationToken,
 ) -> Result<SecretString, AuthError> {
-    let auth = find(variable, directory, registry, cancel).await?;
+    let auth = find_auth_config(variable, directory, registry, cancel).await?;
     Ok(general_purpose::URL_SAFE.encode(auth.to_string()).into())
 }
 
@@ -113,13 +113,13 @@ pub async fn login_with(
     registry: &str,
     cancel: &CancellationToken,
 ) -> Result<Option<(String, SecretString)>, AuthError> {
-    let auth = find(variable, directory, registry, cancel).await?;
+    let auth = find_auth_config(variable, directory, registry, cancel).await?;
     let text = |name: &str| auth[name].as_str().map(str::to_owned);
     Ok(text("username").zip(text("password").map(Into::into)))
 }
 
 /// An `AuthConfig`.
-async fn find(
+async fn find_auth_config(
     variable: Option<&str>,
     directory: Option<&Path>,
     registry: &str,
@@ -129,8 +129,8 @@ async fn find(
     if let Some(text) = variable.filter(|text| !text.is_empty()) {
         let damaged = |reason| AuthError::Damaged { path: VARIABLE.into(), reason };
         let config: Value = serde_json::from_str(text).map_err(|_| damaged(NO_JSON))?;
-        if let Some(entry) = entry(&config["auths"], key) {
-            let both = entry["auth"].as_str().and_then(decoded);
+        if let Some(entry) = find_entry(&config["auths"], key) {
+            let both = entry["auth"].as_str().and_then(decode_auth);
             let (user, password) = both.ok_or_else(|| damaged(NO_AUTH))?;
             return Ok(json!({"username": user, "password": password, "serveraddress": key}));
         }
@@ -151,7 +151,7 @@ async fn find(
     let helper = helpers.into_iter().filter_map(Value::as_str).find(|name| !name.is_empty());
     let mut auth = json!({});
     if let Some(helper) = helper {
-        let asked = ask(helper, key, cancel).await;
+        let asked = query_helper(helper, key, cancel).await;
         let failed =
             |source| AuthError::Helper { registry: registry.into(), helper: helper.into(), source };
         match asked.map_err(failed)? {
@@ -163,12 +163,12 @@ async fn find(
             None => return Ok(auth),
         }
         auth["serveraddress"] = key.into();
-    } else if let Some(entry) = entry(&config["auths"], key) {
+    } else if let Some(entry) = find_entry(&config["auths"], key) {
         if let Some(token) = entry["identitytoken"].as_str() {
             auth["identitytoken"] = token.into();
         }
         if let Some(both) = entry["auth"].as_str().filter(|both| !both.is_empty()) {
-            let (user, password) = decoded(both).ok_or_else(|| damaged(NO_AUTH))?;
+            let (user, password) = decode_auth(both).ok_or_else(|| damaged(NO_AUTH))?;
             auth["username"] = user.into();
             auth["password"] = password.into();
         }
@@ -180,16 +180,16 @@ async fn find(
 /// A helper's credentials for a registry.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Held {
+struct HelperCredentials {
     username: String,
     secret: String,
 }
 
-async fn ask(
+async fn query_helper(
     helper: &str,
     registry: &str,
     cancel: &CancellationToken,
-) -> Result<Option<Held>, HelperError> {
+) -> Result<Option<HelperCredentials>, HelperError> {
     // The name becomes part of a program's name.
     if helper.contains('/') {
         return Err(HelperError::Refused("a name with a slash is none of a helper".into()));
@@ -210,20 +210,20 @@ async fn ask(
 }
 
 /// The entry of a registry, found by its name or by a URL with this host.
-fn entry<'a>(auths: &'a Value, key: &str) -> Option<&'a Value> {
+fn find_entry<'a>(auths: &'a Value, key: &str) -> Option<&'a Value> {
     let auths = auths.as_object()?;
     auths.get(key).or_else(|| {
-        let wanted = host(key);
-        auths.iter().find(|(name, _)| host(name) == wanted).map(|(_, entry)| entry)
+        let wanted = registry_host(key);
+        auths.iter().find(|(name, _)| registry_host(name) == wanted).map(|(_, entry)| entry)
     })
 }
 
-fn host(address: &str) -> &str {
+fn registry_host(address: &str) -> &str {
     let bare = address.split_once("://").map_or(address, |(_, rest)| rest);
     bare.split('/').next().unwrap_or(bare)
 }
 
-fn decoded(auth: &str) -> Option<(String, String)> {
+fn decode_auth(auth: &str) -> Option<(String, String)> {
     let text = String::from_utf8(general_purpose::STANDARD.decode(auth).ok()?).ok()?;
     let (user, password) = text.split_once(':')?;
     // Old versions of docker pad the text with zeros.

@@ -143,11 +143,11 @@ impl TcpEndpoint {
             io::Error::other(format!("{}: {error}", file.display()))
         };
         let mut roots = RootCertStore::empty();
-        for root in read(authority)? {
+        for root in read_certificates(authority)? {
             roots.add(root).map_err(|error| other(&error, authority))?;
         }
-        let own = read(certificate)?;
-        let bytes = bytes(key)?;
+        let own = read_certificates(certificate)?;
+        let bytes = read_file(key)?;
         let key = PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| other(&error, key))?;
         #[expect(deprecated, reason = "ring compiles in seconds, and without cmake")]
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -159,14 +159,14 @@ impl TcpEndpoint {
 }
 
 /// A missing file must not look like a missing engine: the error names the file.
-fn bytes(path: &Path) -> io::Result<Vec<u8>> {
+fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let bytes = skep_read::bytes(path, skep_read::limit::CERTIFICATES);
     let bytes = bytes.map(skep_read::plain);
     bytes.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
 }
 
-fn read(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let bytes = bytes(path)?;
+fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
+    let bytes = read_file(path)?;
     let certificates = CertificateDer::pem_slice_iter(&bytes).collect::<Result<_, _>>();
     certificates.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
 }
@@ -190,13 +190,13 @@ pub async fn release(
     tokio::select! {
         biased;
         () = cancel.cancelled() => Err(EngineError::Cancelled { request: REQUEST.into() }),
-        asked = tokio::time::timeout(deadline, asked(endpoint)) => asked.unwrap_or_else(|_| Err(late())),
+        asked = tokio::time::timeout(deadline, fetch_release(endpoint)) => asked.unwrap_or_else(|_| Err(late())),
     }
 }
 
-async fn asked(endpoint: &TcpEndpoint) -> Result<String, EngineError> {
+async fn fetch_release(endpoint: &TcpEndpoint) -> Result<String, EngineError> {
     let stream = endpoint.open().await.map_err(|error| endpoint.broken(error))?;
-    ask(endpoint, stream).await
+    request_release(endpoint, stream).await
 }
 
 /// Whether a handshake failed because the server does not speak TLS.
@@ -211,7 +211,7 @@ fn speaks_no_tls(error: &io::Error) -> bool {
         )
 }
 
-async fn ask(endpoint: &TcpEndpoint, stream: Stream) -> Result<String, EngineError> {
+async fn request_release(endpoint: &TcpEndpoint, stream: Stream) -> Result<String, EngineError> {
     let broken = |error: hyper::Error| endpoint.broken(io::Error::other(error));
     let not_an_engine = |found: String| EngineError::NotAnEngine { socket: endpoint.name(), found };
     let (mut sender, connection) =

@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     dial::Dial,
-    error::{EngineError, masked},
+    error::{EngineError, mask_tokens},
     version::ApiVersion,
 };
 
@@ -52,7 +52,7 @@ pub(crate) struct Wire {
     turns: Arc<Semaphore>,
 }
 
-pub(crate) struct Ask<'a> {
+pub(crate) struct WireRequest<'a> {
     pub(crate) method: Method,
     /// Absolute, without a version: `/nodes`.
     pub(crate) path: &'a str,
@@ -62,7 +62,7 @@ pub(crate) struct Ask<'a> {
     pub(crate) registry_auth: Option<HeaderValue>,
 }
 
-impl<'a> Ask<'a> {
+impl<'a> WireRequest<'a> {
     pub(crate) fn new(method: Method, path: &'a str, query: &'a [(&'a str, &'a str)]) -> Self {
         Self { method, path, query, body: None, registry_auth: None }
     }
@@ -73,7 +73,7 @@ impl<'a> Ask<'a> {
     }
 }
 
-pub(crate) struct Answer {
+pub(crate) struct WireResponse {
     pub(crate) head: Response<()>,
     pub(crate) body: Bytes,
 }
@@ -102,34 +102,34 @@ impl Wire {
     pub(crate) async fn send(
         &self,
         version: Option<ApiVersion>,
-        ask: Ask<'_>,
+        ask: WireRequest<'_>,
         deadline: Duration,
         cancel: &CancellationToken,
-    ) -> Result<Answer, EngineError> {
+    ) -> Result<WireResponse, EngineError> {
         let name = ask.name();
         #[cfg(feature = "fake")]
-        if let Some(engines) = crate::memory::installed() {
+        if let Some(engines) = crate::memory::installed_engines() {
             let work = async {
                 let answered = self.ask_in_memory(&*engines, ask).await;
                 answered.map_err(|error| self.failed_io(&name, &error))
             };
-            return self.in_time(&name, deadline, cancel, work).await;
+            return self.with_limits(&name, deadline, cancel, work).await;
         }
         let work = async {
             // The semaphore is never closed.
             let _turn = self.turns.acquire().await;
             let response = self.begin(version, ask, &name).await?;
-            self.whole(response, &name).await
+            self.read_body(response, &name).await
         };
-        self.in_time(&name, deadline, cancel, work).await
+        self.with_limits(&name, deadline, cancel, work).await
     }
 
     #[cfg(feature = "fake")]
     async fn ask_in_memory(
         &self,
         engines: &dyn crate::memory::Engines,
-        ask: Ask<'_>,
-    ) -> io::Result<Answer> {
+        ask: WireRequest<'_>,
+    ) -> io::Result<WireResponse> {
         let mut request = ask.name();
         if !ask.query.is_empty() {
             let mut query = form_urlencoded::Serializer::new(String::new());
@@ -141,7 +141,7 @@ impl Wire {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let head = Response::builder().status(status);
         let head = head.header("Api-Version", crate::memory::VERSION).body(());
-        Ok(Answer { head: head.map_err(io::Error::other)?, body: body.into() })
+        Ok(WireResponse { head: head.map_err(io::Error::other)?, body: body.into() })
     }
 
     /// Sends a request and reads the response's head; the caller reads the body.
@@ -150,7 +150,7 @@ impl Wire {
     pub(crate) async fn open(
         &self,
         version: Option<ApiVersion>,
-        ask: Ask<'_>,
+        ask: WireRequest<'_>,
         deadline: Duration,
         cancel: &CancellationToken,
     ) -> Result<Response<Incoming>, EngineError> {
@@ -160,23 +160,27 @@ impl Wire {
             if response.status().is_success() {
                 return Ok(response);
             }
-            Err(self.whole(response, &name).await?.refused(&name))
+            Err(self.read_body(response, &name).await?.refused(&name))
         };
-        self.in_time(&name, deadline, cancel, work).await
+        self.with_limits(&name, deadline, cancel, work).await
     }
 
     /// Sends a request and reads the response's head.
     async fn begin(
         &self,
         version: Option<ApiVersion>,
-        ask: Ask<'_>,
+        ask: WireRequest<'_>,
         name: &str,
     ) -> Result<Response<Incoming>, EngineError> {
         let request = self.request(version, ask).map_err(|source| self.broken(name, source))?;
         self.client.request(request).await.map_err(|error| self.failed(name, &error))
     }
 
-    async fn whole(&self, response: Response<Incoming>, name: &str) -> Result<Answer, EngineError> {
+    async fn read_body(
+        &self,
+        response: Response<Incoming>,
+        name: &str,
+    ) -> Result<WireResponse, EngineError> {
         let (parts, body) = response.into_parts();
         let limit = usize::try_from(limit::ENGINE_ANSWER).unwrap_or(usize::MAX);
         let body = Limited::new(body, limit).collect().await.map_err(|error| match error
@@ -185,27 +189,33 @@ impl Wire {
             true => self.too_long(name),
             false => self.broken(name, io::Error::other(error)),
         })?;
-        Ok(Answer { head: Response::from_parts(parts, ()), body: body.to_bytes() })
+        Ok(WireResponse { head: Response::from_parts(parts, ()), body: body.to_bytes() })
     }
 
     /// Sends a request with a streamed body, and reads the complete response.
     pub(crate) async fn post(
         &self,
         version: ApiVersion,
-        ask: Ask<'_>,
+        ask: WireRequest<'_>,
         content_type: &'static str,
         body: Frames,
         cancel: &CancellationToken,
-    ) -> Result<Answer, EngineError> {
+    ) -> Result<WireResponse, EngineError> {
         let name = ask.name();
         let work = async {
+            #[cfg(feature = "fake")]
+            if let Some(engines) = crate::memory::installed_engines() {
+                futures_util::StreamExt::count(body).await;
+                let answered = self.ask_in_memory(&*engines, ask).await;
+                return answered.map_err(|error| self.failed_io(&name, &error));
+            }
             let request = self.request(Some(version), ask);
             let (mut head, _) = request.map_err(|source| self.broken(&name, source))?.into_parts();
             head.headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
             let request = Request::from_parts(head, Either::Right(StreamBody::new(body)));
             let response =
                 self.client.request(request).await.map_err(|error| self.failed(&name, &error))?;
-            self.whole(response, &name).await
+            self.read_body(response, &name).await
         };
         tokio::select! {
             biased;
@@ -215,7 +225,7 @@ impl Wire {
     }
 
     /// Runs `work` for a request, with its deadline and cancellation.
-    async fn in_time<T>(
+    async fn with_limits<T>(
         &self,
         name: &str,
         deadline: Duration,
@@ -237,7 +247,7 @@ impl Wire {
     }
 
     /// Sends another client's request, with the API version added to its path.
-    pub(crate) async fn pass_on(
+    pub(crate) async fn forward_request(
         &self,
         version: ApiVersion,
         request: Request<Body>,
@@ -245,11 +255,15 @@ impl Wire {
         let (mut parts, body) = request.into_parts();
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
         // A valid path stays valid behind a version.
-        parts.uri = address(&format!("/v{version}{path}")).unwrap_or(parts.uri);
+        parts.uri = request_uri(&format!("/v{version}{path}")).unwrap_or(parts.uri);
         self.client.request(Request::from_parts(parts, body)).await
     }
 
-    fn request(&self, version: Option<ApiVersion>, ask: Ask<'_>) -> io::Result<Request<Body>> {
+    fn request(
+        &self,
+        version: Option<ApiVersion>,
+        ask: WireRequest<'_>,
+    ) -> io::Result<Request<Body>> {
         let mut path = version.map_or_else(String::new, |version| format!("/v{version}"));
         path.push_str(ask.path);
         if !ask.query.is_empty() {
@@ -260,7 +274,7 @@ impl Wire {
         }
         // A name with a space is not valid in a path.
         let wrong = |error| io::Error::new(io::ErrorKind::InvalidInput, error);
-        let request = Request::builder().method(ask.method).uri(address(&path).map_err(wrong)?);
+        let request = Request::builder().method(ask.method).uri(request_uri(&path).map_err(wrong)?);
         let request = match &ask.body {
             Some(_) => request.header(CONTENT_TYPE, "application/json"),
             None => request,
@@ -302,7 +316,7 @@ impl Wire {
             }
             cause = error.source();
         }
-        self.broken(request, io::Error::other(innermost(error)))
+        self.broken(request, io::Error::other(root_cause(error)))
     }
 
     fn failed_io(&self, request: &str, error: &io::Error) -> EngineError {
@@ -319,7 +333,7 @@ impl Wire {
     }
 }
 
-impl Answer {
+impl WireResponse {
     /// The response, or the engine's error.
     pub(crate) fn accepted(self, request: &str) -> Result<Self, EngineError> {
         let status = self.head.status();
@@ -331,17 +345,17 @@ impl Answer {
 
     fn refused(&self, request: &str) -> EngineError {
         #[derive(serde::Deserialize)]
-        struct Refusal {
+        struct ErrorBody {
             message: String,
         }
-        let message = serde_json::from_slice::<Refusal>(&self.body).map_or_else(
+        let message = serde_json::from_slice::<ErrorBody>(&self.body).map_or_else(
             |_| String::from_utf8_lossy(&self.body).trim().to_owned(),
             |refusal| refusal.message,
         );
         EngineError::Api {
             request: request.to_owned(),
             status: self.head.status().as_u16(),
-            message: masked(&cut(&message)),
+            message: mask_tokens(&truncate_message(&message)),
         }
     }
 
@@ -352,7 +366,7 @@ impl Answer {
 }
 
 /// Truncates an engine's message for an error, and adds its full length.
-fn cut(message: &str) -> String {
+fn truncate_message(message: &str) -> String {
     if message.len() <= LONGEST_REFUSAL {
         return message.to_owned();
     }
@@ -361,11 +375,11 @@ fn cut(message: &str) -> String {
 }
 
 /// A request's URI. [`Dial`] knows where the engine is, so any host will do.
-fn address(path: &str) -> Result<Uri, hyper::http::Error> {
+fn request_uri(path: &str) -> Result<Uri, hyper::http::Error> {
     Uri::builder().scheme("http").authority("docker").path_and_query(path).build()
 }
 
-fn innermost(error: &dyn std::error::Error) -> String {
+fn root_cause(error: &dyn std::error::Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {
         error = source;
@@ -380,7 +394,7 @@ mod tests {
     #[test]
     fn a_path_that_is_none_is_an_error() {
         let wire = Wire::new(Path::new("/run/docker.sock"));
-        let ask = |path| Ask::new(Method::GET, path, &[("a", "b c")]);
+        let ask = |path| WireRequest::new(Method::GET, path, &[("a", "b c")]);
         assert!(wire.request(None, ask("/images/a b/json")).is_err());
         assert!(wire.request(None, ask("/images/a/json")).is_ok());
     }

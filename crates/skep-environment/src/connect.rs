@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use skep_context::scaled;
 use skep_engine::{Endpoint, EndpointError, Engine, EngineError};
 use tokio_util::sync::CancellationToken;
 
 /// Time limit for the first response.
-const GREETING: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why [`connect`] failed.
 #[derive(Debug, thiserror::Error)]
@@ -55,7 +56,9 @@ pub async fn connect(address: &str) -> Result<Engine, ConnectError> {
         Endpoint::Tcp(_) => Err(ConnectError::Feature { feature: "tcp" }),
         #[cfg(not(feature = "ssh"))]
         Endpoint::Ssh(_) => Err(ConnectError::Feature { feature: "ssh" }),
-        other => Ok(Engine::connect(other.local_socket()?, GREETING, &cancel).await?),
+        other => {
+            Ok(Engine::connect(other.local_socket()?, scaled(CONNECT_TIMEOUT), &cancel).await?)
+        }
     }
 }
 
@@ -66,12 +69,16 @@ async fn over_tcp(
     cancel: &CancellationToken,
 ) -> Result<Engine, ConnectError> {
     let endpoint = skep_engine::tcp::TcpEndpoint::of_docker(place, certificates)?;
-    Engine::connect_tcp(endpoint, GREETING, cancel).await.map_err(|error| match error {
-        EngineError::Broken { .. } | EngineError::NotAnEngine { .. } if certificates.is_none() => {
-            ConnectError::WithoutCertificates(error)
-        }
-        error => error.into(),
-    })
+    Engine::connect_tcp(endpoint, scaled(CONNECT_TIMEOUT), cancel).await.map_err(
+        |error| match error {
+            EngineError::Broken { .. } | EngineError::NotAnEngine { .. }
+                if certificates.is_none() =>
+            {
+                ConnectError::WithoutCertificates(error)
+            }
+            error => error.into(),
+        },
+    )
 }
 
 /// `user@host:port`, optionally with the path of the engine's socket on that host.
@@ -83,7 +90,7 @@ async fn over_ssh(destination: &str, cancel: &CancellationToken) -> Result<Engin
     };
     let forward = skep_guest::Forward::open(host, socket.as_ref(), cancel).await;
     let forward = forward.map_err(|source| ConnectError::Ssh { host: host.to_owned(), source })?;
-    let engine = Engine::connect(forward.socket(), GREETING, cancel).await?;
+    let engine = Engine::connect(forward.socket(), scaled(CONNECT_TIMEOUT), cancel).await?;
     Ok(engine.keeping(forward))
 }
 

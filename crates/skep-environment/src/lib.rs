@@ -70,7 +70,7 @@ pub fn docker_certificates() -> Option<PathBuf> {
 
 /// A directory for sockets, with a short path. It may not exist yet.
 #[cfg(feature = "ssh")]
-pub fn runtime() -> PathBuf {
+pub fn runtime_dir() -> PathBuf {
     let user = rustix::process::getuid().as_raw();
     let temporary = env::temp_dir().join(format!("skep-{user}"));
     path("XDG_RUNTIME_DIR")
@@ -99,7 +99,7 @@ fn is_short(directory: &Path) -> bool {
 /// The directory of the user's store: `skep` in `$XDG_DATA_HOME`, else in `~/.local/share`. The command `skep` and
 /// `Skep::open` use `$SKEP_HOME` instead, if it is set.
 #[cfg(feature = "store")]
-pub fn store() -> Option<PathBuf> {
+pub fn store_dir() -> Option<PathBuf> {
     // The XDG Base Directory Specification requires ignoring relative paths.
     let data = path("XDG_DATA_HOME").filter(|path| path.is_absolute());
     Some(data.or_else(|| in_home(".local/share"))?.join("skep"))
@@ -111,7 +111,7 @@ pub fn settings(root: PathBuf, program: &str) -> Settings {
     let endpoint = Endpoint::resolve(find_engine().0.as_deref());
     Settings {
         root,
-        runtime: runtime(),
+        runtime: runtime_dir(),
         host_root: PathBuf::from("/"),
         docker_socket: endpoint.and_then(|endpoint| endpoint.local_socket().map(PathBuf::from)),
         now: now(),
@@ -128,6 +128,12 @@ pub fn open_home(settings: Settings) -> Result<Home, skep_store::StoreError> {
     let engine = HostEngine::new(settings.docker_socket.clone());
     let engine = engine.with_certificates(find_engine().1).with_proxies(find_proxies());
     Ok(Home::open(settings)?.with_engine(engine))
+}
+
+/// The engine that the docker CLI uses, for callers without a store.
+#[cfg(feature = "store")]
+pub fn host_engine() -> HostEngine {
+    HostEngine::new(settings(PathBuf::new(), "").docker_socket).with_certificates(find_engine().1)
 }
 
 /// The proxies that the docker CLI gives to containers; else those of the variables.
@@ -174,6 +180,18 @@ fn is_a_stores(certificates: &Path) -> bool {
     let layout = skep_store::Layout::new(root);
     layout.certs() == certificates && layout.store_record().is_file()
 }
+
+/// Earlier name of [`runtime_dir`].
+#[cfg(feature = "ssh")]
+#[doc(hidden)]
+#[deprecated(note = "use `runtime_dir`")]
+pub use self::runtime_dir as runtime;
+
+/// Earlier name of [`store_dir`].
+#[cfg(feature = "store")]
+#[doc(hidden)]
+#[deprecated(note = "use `store_dir`")]
+pub use self::store_dir as store;
 
 #[cfg(all(test, feature = "store"))]
 mod tests {

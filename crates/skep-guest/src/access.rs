@@ -158,7 +158,7 @@ impl Access {
         if let Some(jump) = &self.jump {
             // Not `-J`, because `ssh` would pass `-F none` to the jump hosts, too.
             check_jump(jump)?;
-            let words = through(jump, "[%h]:%p");
+            let words = jump_arguments(jump, "[%h]:%p");
             let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
             options.push(format!("-oProxyCommand=ssh {}", words.join(" ")).into());
         }
@@ -243,7 +243,7 @@ pub fn check_jump(jump: &str) -> Result<(), GuestError> {
 
 /// The arguments for an `ssh` to the last jump host that connects its input and output to `target`,
 /// `HOST:PORT`.
-pub fn through(jump: &str, target: &str) -> Vec<String> {
+pub fn jump_arguments(jump: &str, target: &str) -> Vec<String> {
     let (before, last) = match jump.rsplit_once(',') {
         Some((before, last)) => (Some(before), last),
         None => (None, jump),
@@ -284,6 +284,11 @@ fn plain_path(path: &Path) -> Result<String, GuestError> {
 fn bad_path(path: &Path, reason: &'static str) -> GuestError {
     GuestError::BadPath { path: path.to_owned(), reason }
 }
+
+/// Earlier name of [`jump_arguments`].
+#[doc(hidden)]
+#[deprecated(note = "use `jump_arguments`")]
+pub use self::jump_arguments as through;
 
 #[cfg(test)]
 pub(crate) mod tests {

@@ -2,7 +2,7 @@
 //!
 //! - [`mod@pin`] takes a host's key at first sight; a host that shows another one later is refused.
 //! - [`mod@introduce`] gives a host the machine's key where only the user's own `ssh` gets in.
-//! - [`mod@look`] finds out in two round trips what the host is ([`Found`]): its system, what
+//! - [`mod@look`] finds out in two round trips what the host is ([`HostFacts`]): its system, what
 //!   starts its services, its engine, which machine it is, and the swarm it is in. It changes
 //!   nothing.
 //! - [`mod@engine`] installs an engine from the distribution's own packages.
@@ -23,8 +23,8 @@ mod flags;
 pub mod introduce;
 pub mod look;
 pub mod name;
+mod paths;
 pub mod pin;
-mod places;
 pub mod profile;
 pub mod settings;
 mod sudo;
@@ -34,7 +34,14 @@ pub mod unit;
 pub use engine::{add_to_group, install};
 pub use error::{AdoptError, Damage};
 pub use find::{NoAddress, own_key, resolve};
-pub use look::{Found, Membership, Owner, look};
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs for earlier versions use it")]
+#[deprecated]
+pub use look::Found;
+#[doc(hidden)]
+#[deprecated]
+pub use look::look;
+pub use look::{HostFacts, Membership, Owner, collect_facts};
 pub use name::rename;
 pub use pin::{explain, is_pin, known_keys, pin};
 pub use settings::{Settings, Tls, apply, release, restart_for_settings, written};

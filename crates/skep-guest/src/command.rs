@@ -110,13 +110,19 @@ impl Command {
         &self.what
     }
 
+    /// The program and its arguments.
+    #[cfg(feature = "fake")]
+    pub(crate) fn words(&self) -> &[String] {
+        &self.words
+    }
+
     pub(crate) fn input(&self) -> &[u8] {
         &self.stdin
     }
 
     /// The deadline, including the time to wait for the lock.
     pub(crate) fn time(&self) -> Duration {
-        if self.exclusive { self.deadline + exclusive::WAIT } else { self.deadline }
+        if self.exclusive { self.deadline + exclusive::LOCK_TIMEOUT } else { self.deadline }
     }
 
     /// The command line for the login shell of `user`, which may not be a POSIX shell.

@@ -12,7 +12,7 @@ use tokio_util::{io::SyncIoBridge, sync::CancellationToken};
 
 use crate::{Command, Guest, GuestError};
 
-const COPY: Duration = Duration::from_secs(24 * 60 * 60);
+const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Size of the buffer between the packing thread and the connection, in bytes.
 const BUFFER: usize = 256 * 1024;
@@ -34,8 +34,8 @@ impl Guest {
         let is_directory =
             fs_err::metadata(local).map_err(GuestError::local("read", local))?.is_dir();
         let target = match self.kind(remote, cancel).await? {
-            Kind::Directory => Path::new(remote).join(name_of(local)?),
-            Kind::Other => PathBuf::from(remote),
+            PathKind::Directory => Path::new(remote).join(name_of(local)?),
+            PathKind::Other => PathBuf::from(remote),
         };
         // A directory is packed with its content, a file as an entry of its parent directory.
         let (directory, entry) = if is_directory {
@@ -46,7 +46,7 @@ impl Guest {
         let script = r#"mkdir -p -- "$1"; exec tar -xf - --no-same-owner -C "$1""#;
         let command = Command::script(what, script)
             .arg(Path::new(".").join(directory).to_string_lossy())
-            .deadline(COPY);
+            .deadline(COPY_TIMEOUT);
         let (here, mut there) = duplex(BUFFER);
         let source = local.to_owned();
         let pack = tokio::task::spawn_blocking(move || {
@@ -89,7 +89,7 @@ impl Guest {
         cancel: &CancellationToken,
     ) -> Result<(), GuestError> {
         let what = format!("copying {remote} to {}", local.display());
-        let is_directory = matches!(self.kind(remote, cancel).await?, Kind::Directory);
+        let is_directory = matches!(self.kind(remote, cancel).await?, PathKind::Directory);
         let target =
             if local.is_dir() { local.join(name_of(Path::new(remote))?) } else { local.into() };
         let script = if is_directory {
@@ -98,7 +98,8 @@ impl Guest {
             r#"exec tar -chf - -C "$(dirname -- "$1")" -- "./$(basename -- "$1")""#
         };
         let path = Path::new(".").join(remote);
-        let command = Command::script(what, script).arg(path.to_string_lossy()).deadline(COPY);
+        let command =
+            Command::script(what, script).arg(path.to_string_lossy()).deadline(COPY_TIMEOUT);
         let (mut there, here) = duplex(BUFFER);
         let into = target.clone();
         let unpack = tokio::task::spawn_blocking(move || {
@@ -118,7 +119,7 @@ impl Guest {
         let unpacked = unpack.await.unwrap_or_else(|panic| Err(io::Error::other(panic)));
         // A local error, such as a full disk, also breaks the pipe: report the local one.
         let code = match (ended, &unpacked) {
-            (Err(crate::run::Stop::Pipe(_)), Err(_)) => 0,
+            (Err(crate::run::Interruption::Pipe(_)), Err(_)) => 0,
             (ended, _) => ended.map_err(|stop| self.stopped(&command, stop, &said))?,
         };
         if code != 0 {
@@ -130,18 +131,18 @@ impl Guest {
         }
     }
 
-    async fn kind(&self, remote: &str, cancel: &CancellationToken) -> Result<Kind, GuestError> {
+    async fn kind(&self, remote: &str, cancel: &CancellationToken) -> Result<PathKind, GuestError> {
         let command = Command::script(format!("inspecting {remote}"), r#"test -d "$1""#)
             .arg(Path::new(".").join(remote).to_string_lossy());
         match self.run_any(&command, cancel).await? {
-            output if output.code == 0 => Ok(Kind::Directory),
-            output if output.code == 1 => Ok(Kind::Other),
+            output if output.code == 0 => Ok(PathKind::Directory),
+            output if output.code == 1 => Ok(PathKind::Other),
             output => Err(self.failed(&command, output.code, &output.stderr)),
         }
     }
 }
 
-enum Kind {
+enum PathKind {
     Directory,
     Other,
 }

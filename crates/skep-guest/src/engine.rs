@@ -16,13 +16,13 @@ use tokio_util::sync::CancellationToken;
 use crate::{Access, Guest, GuestError, access::GUEST_ENGINE_SOCKET, master};
 
 /// Timeout for an engine's ping.
-const ANSWER: Duration = Duration::from_secs(5);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Access {
     /// Whether a master listens on [`Access::engine`], without starting a process. Only a request
     /// tells whether the machine and its engine respond.
     pub async fn engine_socket_alive(&self) -> bool {
-        master::listens(&self.engine).await
+        master::is_listening(&self.engine).await
     }
 }
 
@@ -52,14 +52,15 @@ impl Guest {
         cancel: &CancellationToken,
     ) -> Result<(), GuestError> {
         #[cfg(feature = "fake")]
-        if crate::fake::installed().is_some() {
+        if crate::fake::installed_machines().is_some() {
             return Ok(());
         }
-        if master::listens(here).await {
+        if master::is_listening(here).await {
             return Ok(());
         }
-        let _lock = master::lock(&self.access, skep_context::scaled(ANSWER), cancel).await?;
-        if master::listens(here).await {
+        let _lock =
+            master::acquire_lock(&self.access, skep_context::scaled(PING_TIMEOUT), cancel).await?;
+        if master::is_listening(here).await {
             return Ok(());
         }
         let from = || Socket::UnixSocket { path: here.into() };
@@ -81,13 +82,13 @@ impl Guest {
     /// Why it does not respond, briefly.
     pub(crate) async fn ping_engine(&self) -> Result<(), PingError> {
         #[cfg(feature = "fake")]
-        if let Some(machines) = crate::fake::installed() {
+        if let Some(machines) = crate::fake::installed_machines() {
             return if machines.has_engine(&self.access) { Ok(()) } else { Err(PingError::Absent) };
         }
-        match timeout(skep_context::scaled(ANSWER), ping(&self.access.engine)).await {
+        match timeout(skep_context::scaled(PING_TIMEOUT), send_ping(&self.access.engine)).await {
             Err(_) => Err(PingError::Silent),
             Ok(Err(error)) => Err(PingError::Socket(error)),
-            Ok(Ok(answer)) => understand(&answer),
+            Ok(Ok(answer)) => check_ping_response(&answer),
         }
     }
 }
@@ -95,7 +96,7 @@ impl Guest {
 /// Why an engine is unavailable, in a few words.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PingError {
-    #[error("no response within {} s", skep_context::scaled(ANSWER).as_secs())]
+    #[error("no response within {} s", skep_context::scaled(PING_TIMEOUT).as_secs())]
     Silent,
     #[error("the forwarded socket fails: {0}")]
     Socket(#[source] io::Error),
@@ -105,7 +106,7 @@ pub(crate) enum PingError {
     Answer(String),
 }
 
-async fn ping(socket: &Path) -> io::Result<Vec<u8>> {
+async fn send_ping(socket: &Path) -> io::Result<Vec<u8>> {
     let mut stream = UnixStream::connect(socket).await?;
     let mut answer = Vec::new();
     let exchange = async {
@@ -119,7 +120,7 @@ async fn ping(socket: &Path) -> io::Result<Vec<u8>> {
     }
 }
 
-fn understand(answer: &[u8]) -> Result<(), PingError> {
+fn check_ping_response(answer: &[u8]) -> Result<(), PingError> {
     let text = String::from_utf8_lossy(answer);
     let status = text.lines().next().unwrap_or_default().trim();
     if status.is_empty() {
@@ -137,7 +138,8 @@ mod tests {
 
     #[test]
     fn only_a_success_is_an_answer() {
-        let understand = |answer: &[u8]| understand(answer).map_err(|error| error.to_string());
+        let understand =
+            |answer: &[u8]| check_ping_response(answer).map_err(|error| error.to_string());
         assert_eq!(understand(b"HTTP/1.0 200 OK\r\nApi-Version: 1.45\r\n\r\nOK"), Ok(()));
         assert_eq!(understand(b""), Err("nothing listens on /run/docker.sock".into()));
         let error = understand(b"HTTP/1.1 500 Internal Server Error\r\n\r\n").unwrap_err();

@@ -58,7 +58,7 @@ pub enum GuestError {
     #[error("the connection to {machine} was lost during {what}; the result is unknown")]
     Lost { machine: String, what: String },
     /// A command's status was not 0.
-    #[error("{what} failed on {machine} with status {code}{}", indented(.stderr))]
+    #[error("{what} failed on {machine} with status {code}{}", indent_output(.stderr))]
     Failed {
         machine: String,
         what: String,
@@ -66,7 +66,7 @@ pub enum GuestError {
         /// The end of its output.
         stderr: String,
     },
-    #[error("{what} did not finish on {machine} within {} s{}", .deadline.as_secs_f32(), indented(.stderr))]
+    #[error("{what} did not finish on {machine} within {} s{}", .deadline.as_secs_f32(), indent_output(.stderr))]
     Deadline {
         machine: String,
         what: String,
@@ -117,7 +117,7 @@ fn waited_text(waited: &Option<Duration>) -> String {
     waited.map(|time| format!(" after {:.1} s", time.as_secs_f32())).unwrap_or_default()
 }
 
-fn indented(text: &str) -> String {
+fn indent_output(text: &str) -> String {
     let text = text.trim();
     if text.is_empty() { String::new() } else { format!(":\n  {}", text.replace('\n', "\n  ")) }
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 /// Timeout for the lock. A longer wait (for a package download) is reported.
-pub(crate) const WAIT: Duration = Duration::from_secs(60);
+pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prefix of an exclusive script.
 ///
@@ -50,7 +50,7 @@ fi
 "#;
 
 /// Time for which `steadily` retries a command while another package manager is busy.
-pub(crate) const BUSY: Duration = Duration::from_secs(600);
+pub(crate) const BUSY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Defines `steadily`, which runs a package manager.
 ///

@@ -20,6 +20,16 @@ pub trait Machines: Send + Sync {
     fn run(&self, access: &Access, command: &Command) -> Running;
 }
 
+/// Returns the program and the arguments of a command.
+pub fn words_of(command: &Command) -> &[String] {
+    command.words()
+}
+
+/// Returns the standard input of a command.
+pub fn input_of(command: &Command) -> &[u8] {
+    command.input()
+}
+
 thread_local! {
     static INSTALLED: RefCell<Option<Arc<dyn Machines>>> = const { RefCell::new(None) };
 }
@@ -41,6 +51,6 @@ pub fn install(machines: Arc<dyn Machines>) -> Installed {
     Installed(())
 }
 
-pub(crate) fn installed() -> Option<Arc<dyn Machines>> {
+pub(crate) fn installed_machines() -> Option<Arc<dyn Machines>> {
     INSTALLED.with_borrow(Clone::clone)
 }

@@ -48,7 +48,7 @@ pub struct Member<'a> {
 }
 
 /// An archive of files.
-pub(crate) fn archive<'a>(files: impl IntoIterator<Item = Member<'a>>) -> Vec<u8> {
+pub(crate) fn build_archive<'a>(files: impl IntoIterator<Item = Member<'a>>) -> Vec<u8> {
     let mut archive = tar::Builder::new(Vec::new());
     for file in files {
         let mut header = tar::Header::new_ustar();
@@ -78,7 +78,7 @@ impl Guest {
         let command = Command::exclusive(format!("writing to {directory}"), WRITE_ALL)
             .args([directory, "restart"])
             .args(files.iter().map(|file| file.name))
-            .stdin(archive(files.iter().copied()));
+            .stdin(build_archive(files.iter().copied()));
         self.run(&command, cancel).await.map(drop)
     }
 

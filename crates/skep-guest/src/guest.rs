@@ -15,20 +15,20 @@ use tokio_util::sync::CancellationToken;
 use crate::{Access, GuestError, master, obstacle::Obstacle, probe::probe_way};
 
 /// Timeout for a login after the sshd responded.
-const LOGIN: Duration = Duration::from_secs(20);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Timeout for a machine's response through an existing master.
-const ANSWER: Duration = Duration::from_secs(5);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for the SSH banner if the master did not respond.
-const BANNER: Duration = Duration::from_secs(2);
+const BANNER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Retry interval for an unresponsive machine.
-const POLL: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Interval between rejected logins: sshd 9.8 and later blocks clients that fail often
 /// (`PerSourcePenalties`).
-const REFUSED: Duration = Duration::from_secs(1);
+const REJECTED_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of concurrent commands: sshd's `MaxSessions` is 10, and other skep commands share
 /// the same master.
@@ -52,25 +52,26 @@ impl Guest {
     /// [`GuestError::Ssh`], [`GuestError::Local`], [`GuestError::Cancelled`].
     pub async fn connect(access: &Access, cancel: &CancellationToken) -> Result<Self, GuestError> {
         #[cfg(feature = "fake")]
-        if let Some(machines) = crate::fake::installed() {
+        if let Some(machines) = crate::fake::installed_machines() {
             let obstacle = machines.obstacle(access);
             let refuse = |obstacle| Err(Self::unreachable(access, obstacle, None));
             return obstacle.map_or_else(|| Ok(Self::over(access)), refuse);
         }
         let silent = match Self::resume(access, cancel).await? {
-            Resumed::Guest(guest) => return Ok(guest),
-            Resumed::Silent(master) => Some(master),
-            Resumed::Nothing => None,
+            ResumeOutcome::Guest(guest) => return Ok(guest),
+            ResumeOutcome::Silent(master) => Some(master),
+            ResumeOutcome::Nothing => None,
         };
         if silent.is_some() {
             // If the machine is only slow, keep the master, because other commands may be using it.
-            let answer =
-                cancel.run_until_cancelled(probe_way(access, skep_context::scaled(BANNER))).await;
+            let answer = cancel
+                .run_until_cancelled(probe_way(access, skep_context::scaled(BANNER_TIMEOUT)))
+                .await;
             answer
                 .ok_or_else(|| Self::cancelled(access, "logging in"))?
                 .map_err(|obstacle| Self::unreachable(access, obstacle, None))?;
         }
-        master::start(access, silent, skep_context::scaled(LOGIN), cancel).await?;
+        master::start(access, silent, skep_context::scaled(LOGIN_TIMEOUT), cancel).await?;
         Ok(Self::over(access))
     }
 
@@ -97,7 +98,7 @@ impl Guest {
         let cancelled = || Self::cancelled(access, "waiting for SSH");
         let begin = Instant::now();
         #[cfg(feature = "fake")]
-        if let Some(machines) = crate::fake::installed() {
+        if let Some(machines) = crate::fake::installed_machines() {
             while let Some(obstacle) = machines.obstacle(access) {
                 if cancel.is_cancelled() {
                     return Err(cancelled());
@@ -105,14 +106,14 @@ impl Guest {
                 if begin.elapsed() >= deadline {
                     return Err(Self::unreachable(access, obstacle, Some(begin.elapsed())));
                 }
-                pause(cancel, REFUSED).await;
+                pause(cancel, REJECTED_RETRY_INTERVAL).await;
             }
             return Ok(Self::over(access));
         }
         let silent = match Self::resume(access, cancel).await? {
-            Resumed::Guest(guest) => return Ok(guest),
-            Resumed::Silent(master) => Some(master),
-            Resumed::Nothing => None,
+            ResumeOutcome::Guest(guest) => return Ok(guest),
+            ResumeOutcome::Silent(master) => Some(master),
+            ResumeOutcome::Nothing => None,
         };
         let mut last = None;
         let mut rejected = 0;
@@ -125,11 +126,11 @@ impl Guest {
             // wait longer each time, because every abandoned attempt slows it further.
             let patience = Duration::from_secs(1 << speechless.min(2)).max(waited / 10).min(left);
             let attempt = async {
-                probe_way(access, patience).await.map_err(Attempt::Obstacle)?;
+                probe_way(access, patience).await.map_err(LoginFailure::Obstacle)?;
                 Ok(master::start(
                     access,
                     silent,
-                    skep_context::scaled(LOGIN).max(waited).min(left),
+                    skep_context::scaled(LOGIN_TIMEOUT).max(waited).min(left),
                     cancel,
                 )
                 .await?)
@@ -137,8 +138,8 @@ impl Guest {
             let attempt = cancel.run_until_cancelled(attempt).await;
             let obstacle = match attempt.ok_or_else(cancelled)? {
                 Ok(()) => return Ok(Self::over(access)),
-                Err(Attempt::Obstacle(obstacle)) => obstacle,
-                Err(Attempt::Failed(error)) => return Err(error),
+                Err(LoginFailure::Obstacle(obstacle)) => obstacle,
+                Err(LoginFailure::Failed(error)) => return Err(error),
             };
             speechless = if obstacle == Obstacle::NoBanner { speechless + 1 } else { 0 };
             rejected += usize::from(obstacle == Obstacle::KeyRejected);
@@ -149,8 +150,10 @@ impl Guest {
                 return Err(Self::unreachable(access, obstacle, Some(begin.elapsed())));
             }
             let time = match obstacle {
-                Obstacle::KeyRejected | Obstacle::Ssh(_) | Obstacle::NotSsh(_) => REFUSED,
-                _ => POLL.max(waited / 200),
+                Obstacle::KeyRejected | Obstacle::Ssh(_) | Obstacle::NotSsh(_) => {
+                    REJECTED_RETRY_INTERVAL
+                }
+                _ => RETRY_INTERVAL.max(waited / 200),
             };
             last = Some(obstacle);
             pause(cancel, time.min(deadline.saturating_sub(begin.elapsed()))).await;
@@ -198,15 +201,23 @@ impl Guest {
     }
 
     /// Resumes a running master.
-    async fn resume(access: &Access, cancel: &CancellationToken) -> Result<Resumed, GuestError> {
-        let Some(master) = master::alive(&access.control).await else {
-            return Ok(Resumed::Nothing);
+    async fn resume(
+        access: &Access,
+        cancel: &CancellationToken,
+    ) -> Result<ResumeOutcome, GuestError> {
+        let Some(master) = master::query_pid(&access.control).await else {
+            return Ok(ResumeOutcome::Nothing);
         };
         let guest = Self::over(access);
-        let answer =
-            cancel.run_until_cancelled(timeout(skep_context::scaled(ANSWER), guest.ping())).await;
+        let answer = cancel
+            .run_until_cancelled(timeout(skep_context::scaled(PING_TIMEOUT), guest.ping()))
+            .await;
         let answer = answer.ok_or_else(|| Self::cancelled(access, "logging in"))?;
-        Ok(if answer.unwrap_or(false) { Resumed::Guest(guest) } else { Resumed::Silent(master) })
+        Ok(if answer.unwrap_or(false) {
+            ResumeOutcome::Guest(guest)
+        } else {
+            ResumeOutcome::Silent(master)
+        })
     }
 
     /// Uses the SSH master of a machine that has just responded through it, which saves the command with which
@@ -241,25 +252,25 @@ impl Guest {
 }
 
 /// The result of an attempt to resume a master.
-enum Resumed {
+enum ResumeOutcome {
     Guest(Guest),
     /// The master runs, but its machine does not respond.
     Silent(Pid),
     Nothing,
 }
 
-enum Attempt {
+enum LoginFailure {
     /// A temporary error.
     Obstacle(Obstacle),
     /// An error that is unrelated to the machine.
     Failed(GuestError),
 }
 
-impl From<GuestError> for Attempt {
+impl From<GuestError> for LoginFailure {
     fn from(error: GuestError) -> Self {
         match error {
-            GuestError::Unreachable { obstacle, .. } => Attempt::Obstacle(obstacle),
-            error => Attempt::Failed(error),
+            GuestError::Unreachable { obstacle, .. } => LoginFailure::Obstacle(obstacle),
+            error => LoginFailure::Failed(error),
         }
     }
 }

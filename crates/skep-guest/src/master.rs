@@ -1,5 +1,5 @@
 //! The SSH master of a machine: one `ssh` process in the background that holds the connection, and
-//! the engine's forwarded socket, for every skep command within `PERSIST`.
+//! the engine's forwarded socket, for every skep command within `IDLE_TIMEOUT`.
 //!
 //! ```text
 //!   absent ──start──► alive ──stop, or PERSIST without use──► absent
@@ -22,7 +22,7 @@ use std::{
 
 use openssh_mux_client::Connection;
 use rustix::process::{Pid, Signal, kill_process};
-use skep_context::{Polled, after, poll_until, scaled, when};
+use skep_context::{Polled, break_if, deadline_after, poll_until, scaled};
 use skep_process::{ProcessError, Program};
 use tokio::{
     net::UnixStream,
@@ -33,19 +33,19 @@ use tokio_util::sync::CancellationToken;
 use crate::{Access, GuestError, obstacle::Obstacle};
 
 /// Time until an unused master exits.
-pub(crate) const PERSIST: Duration = Duration::from_secs(600);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Timeout for a local master to respond on its socket, or to exit.
-const LOCAL: Duration = Duration::from_secs(2);
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Interval for polling a condition on this host.
-const POLL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Queries the master behind `control` for its process ID. A response only shows that the master
 /// runs, not its machine.
-pub(crate) async fn alive(control: &Path) -> Option<Pid> {
+pub(crate) async fn query_pid(control: &Path) -> Option<Pid> {
     let ask = async { Connection::connect(control).await?.send_alive_check().await };
-    let pid = timeout(scaled(LOCAL), ask).await.ok()?.ok()?;
+    let pid = timeout(scaled(LOCAL_TIMEOUT), ask).await.ok()?.ok()?;
     Pid::from_raw(i32::try_from(pid.get()).ok()?)
 }
 
@@ -60,10 +60,10 @@ pub(crate) async fn start(
     cancel: &CancellationToken,
 ) -> Result<(), GuestError> {
     let begin = Instant::now();
-    let args = access.master_args(PERSIST.as_secs())?;
-    let _lock = lock(access, deadline, cancel).await?;
-    match alive(&access.control).await {
-        Some(master) if silent == Some(master) => end(&access.control, master).await,
+    let args = access.master_args(IDLE_TIMEOUT.as_secs())?;
+    let _lock = acquire_lock(access, deadline, cancel).await?;
+    match query_pid(&access.control).await {
+        Some(master) if silent == Some(master) => terminate_master(&access.control, master).await,
         Some(_) => return Ok(()),
         None => {}
     }
@@ -76,7 +76,7 @@ pub(crate) async fn start(
         Err(ProcessError::Deadline { .. }) => {
             Obstacle::Ssh(format!("the login did not finish within {:.0} s", left.as_secs_f32()))
         }
-        Err(ProcessError::Cancelled { .. }) => return Err(cancelled(access)),
+        Err(ProcessError::Cancelled { .. }) => return Err(cancelled_error(access)),
         Err(source) => return Err(GuestError::Ssh { machine, source }),
     };
     Err(GuestError::Unreachable { machine, address: access.address(), obstacle, waited: None })
@@ -85,42 +85,42 @@ pub(crate) async fn start(
 /// Stops the master, if there is one, and removes both sockets.
 pub(crate) async fn stop(access: &Access, cancel: &CancellationToken) -> Result<(), GuestError> {
     #[cfg(feature = "fake")]
-    if crate::fake::installed().is_some() {
+    if crate::fake::installed_machines().is_some() {
         return Ok(());
     }
     if !access.control.parent().is_some_and(Path::exists) {
         return Ok(());
     }
-    let _lock = lock(access, LOCAL * 5, cancel).await?;
-    if let Some(master) = alive(&access.control).await {
-        end(&access.control, master).await;
+    let _lock = acquire_lock(access, LOCAL_TIMEOUT * 5, cancel).await?;
+    if let Some(master) = query_pid(&access.control).await {
+        terminate_master(&access.control, master).await;
     }
     remove_sockets(access)
 }
 
 /// Stops a master. It removes its sockets when it exits, the control socket last. Until then, their
 /// paths must not be reused. (Its process entry may exist longer, so it is not checked.)
-pub(crate) async fn end(control: &Path, master: Pid) {
+pub(crate) async fn terminate_master(control: &Path, master: Pid) {
     // An error means that it has already exited.
     let _ = kill_process(master, Signal::TERM);
-    if !until(LOCAL, || async { !control.exists() }).await {
+    if !wait_until(LOCAL_TIMEOUT, || async { !control.exists() }).await {
         let _ = kill_process(master, Signal::KILL);
-        until(LOCAL, || async { !listens(control).await }).await;
+        wait_until(LOCAL_TIMEOUT, || async { !is_listening(control).await }).await;
     }
 }
 
 /// Whether a process listens on the local socket `path`.
-pub(crate) async fn listens(path: &Path) -> bool {
+pub(crate) async fn is_listening(path: &Path) -> bool {
     UnixStream::connect(path).await.is_ok()
 }
 
 fn remove_sockets(access: &Access) -> Result<(), GuestError> {
-    remove(&access.control)?;
-    remove(&access.engine)
+    remove_if_present(&access.control)?;
+    remove_if_present(&access.engine)
 }
 
 /// Removes a local file. A missing file is not an error.
-pub(crate) fn remove(path: &Path) -> Result<(), GuestError> {
+pub(crate) fn remove_if_present(path: &Path) -> Result<(), GuestError> {
     match fs_err::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(GuestError::local("remove", path)(error))
@@ -139,10 +139,10 @@ fn lock_path(access: &Access) -> PathBuf {
 /// Removes the lock file. Processes that still wait for it fail anyway, because the machine no
 /// longer exists.
 pub(crate) fn remove_lock(access: &Access) -> Result<(), GuestError> {
-    remove(&lock_path(access))
+    remove_if_present(&lock_path(access))
 }
 
-pub(crate) async fn lock(
+pub(crate) async fn acquire_lock(
     access: &Access,
     deadline: Duration,
     cancel: &CancellationToken,
@@ -152,10 +152,10 @@ pub(crate) async fn lock(
     let mut options = OpenOptions::new();
     let options = options.read(true).write(true).create(true).truncate(false).mode(0o600);
     let file = options.open(&path).map_err(failed)?;
-    let polled = poll_until(cancel, POLL, after(deadline), || {
+    let polled = poll_until(cancel, POLL_INTERVAL, deadline_after(deadline), || {
         ready(match file.try_lock() {
             Err(TryLockError::Error(error)) => Err(failed(error)),
-            tried => Ok(when(tried.is_ok())),
+            tried => Ok(break_if(tried.is_ok())),
         })
     });
     match polled.await? {
@@ -163,19 +163,19 @@ pub(crate) async fn lock(
         Polled::Late(()) => {
             Err(failed(io::Error::other("another skep process is connecting and does not finish")))
         }
-        Polled::Cancelled(()) => Err(cancelled(access)),
+        Polled::Cancelled(()) => Err(cancelled_error(access)),
     }
 }
 
-fn cancelled(access: &Access) -> GuestError {
+fn cancelled_error(access: &Access) -> GuestError {
     GuestError::Cancelled { machine: access.machine.clone(), what: "logging in".into() }
 }
 
 /// Waits until `condition` is true, at most for `time`. Returns whether it is.
-async fn until<F: Future<Output = bool>>(time: Duration, condition: impl Fn() -> F) -> bool {
+async fn wait_until<F: Future<Output = bool>>(time: Duration, condition: impl Fn() -> F) -> bool {
     let uncancelled = CancellationToken::new();
-    let polled = poll_until(&uncancelled, POLL, after(time), async || {
-        Ok::<_, Infallible>(when(condition().await))
+    let polled = poll_until(&uncancelled, POLL_INTERVAL, deadline_after(time), async || {
+        Ok::<_, Infallible>(break_if(condition().await))
     });
     matches!(polled.await, Ok(Polled::Met(())))
 }

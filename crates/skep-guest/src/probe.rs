@@ -11,18 +11,18 @@ use tokio::{
 use skep_process::Program;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Access, access::through, obstacle::Obstacle};
+use crate::{Access, access::jump_arguments, obstacle::Obstacle};
 
 /// Maximum length of the first line, in bytes; RFC 4253, section 4.2, allows 255 for the banner.
 const LINE: u64 = 255;
 
 /// Timeout for the jump hosts.
-const THROUGH: Duration = Duration::from_secs(10);
+const JUMP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// As [`probe`], but through the jump hosts of a login.
+/// As [`probe_sshd`], but through the jump hosts of a login.
 pub(crate) async fn probe_way(access: &Access, patience: Duration) -> Result<(), Obstacle> {
     match &access.jump {
-        None => probe(access.address(), patience).await,
+        None => probe_sshd(access.address(), patience).await,
         Some(jump) => probe_through(jump, access.address(), patience).await.map(drop),
     }
 }
@@ -37,8 +37,8 @@ pub async fn probe_through(
     patience: Duration,
 ) -> Result<String, Obstacle> {
     // Allow additional time for the logins to the jump hosts.
-    let program = Program::new("ssh").args(through(jump, &address.to_string()));
-    let program = program.deadline(patience + skep_context::scaled(THROUGH));
+    let program = Program::new("ssh").args(jump_arguments(jump, &address.to_string()));
+    let program = program.deadline(patience + skep_context::scaled(JUMP_TIMEOUT));
     // The caller cancels by dropping this.
     let ended = program.run_any(&CancellationToken::new()).await;
     let (_, output) = ended.map_err(|error| Obstacle::Ssh(error.to_string()))?;
@@ -55,7 +55,7 @@ pub async fn probe_through(
 ///
 /// An sshd counts a probe as a client that left without a login, which OpenSSH 9.8 and later
 /// penalize if frequent (`PerSourcePenalties`): probe until it responds, then log in.
-pub(crate) async fn probe(address: SocketAddr, patience: Duration) -> Result<(), Obstacle> {
+pub(crate) async fn probe_sshd(address: SocketAddr, patience: Duration) -> Result<(), Obstacle> {
     let stream = match timeout(patience, TcpStream::connect(address)).await {
         Err(_) => return Err(Obstacle::NoAnswer),
         Ok(Err(error)) => return Err(Obstacle::from_connect(&error)),
@@ -90,7 +90,7 @@ mod tests {
             let (mut stream, _) = listener.accept().await.unwrap();
             stream.write_all(with).await.unwrap();
         });
-        let result = probe(address, Duration::from_secs(5)).await;
+        let result = probe_sshd(address, Duration::from_secs(5)).await;
         server.await.unwrap();
         result
     }
@@ -110,8 +110,8 @@ mod tests {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
         let patience = Duration::from_millis(50);
-        assert_eq!(probe(address, patience).await, Err(Obstacle::NoBanner));
+        assert_eq!(probe_sshd(address, patience).await, Err(Obstacle::NoBanner));
         drop(listener);
-        assert_eq!(probe(address, patience).await, Err(Obstacle::Refused));
+        assert_eq!(probe_sshd(address, patience).await, Err(Obstacle::Refused));
     }
 }

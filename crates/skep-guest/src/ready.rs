@@ -13,11 +13,11 @@ use crate::{Command, Guest, GuestError};
 
 /// The shortest and the longest interval for checking unmet requirements. It grows with the wait, because the checks
 /// take the processor of a machine that is slow already.
-const POLL: Duration = Duration::from_millis(50);
-const SLOW_POLL: Duration = Duration::from_secs(1);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Timeout of one check.
-const LOOK: Duration = Duration::from_secs(10);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Prints the end of the engine's log: runit's svlogd, a plain file, or systemd's journal.
 const ENGINE_LOG: &str = r#"
@@ -28,10 +28,10 @@ if command -v journalctl >/dev/null; then journalctl -q -u docker -n 10 --no-pag
 "#;
 
 /// Time until a check for a crashing engine begins.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CRASH_CHECK_DELAY: Duration = Duration::from_secs(5);
 
 /// Timeout for detecting three crashes.
-const WATCH: Duration = Duration::from_secs(180);
+const CRASH_CHECK_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Exits after three crashes of the engine, with the reason if it was always the same, or when the
 /// engine has run for half a minute. The root directory is `$1` (empty except in tests). Reads the
@@ -90,7 +90,7 @@ impl Requirement {
     ) -> Self {
         let description = description.into();
         let check = Command::script(format!("checking {description}"), script);
-        let check = check.as_root().deadline(LOOK);
+        let check = check.as_root().deadline(CHECK_TIMEOUT);
         Self { description, check: Check::Script(check), hint: hint.into(), evidence: None }
     }
 
@@ -99,7 +99,7 @@ impl Requirement {
     #[must_use]
     pub fn with_evidence(mut self, script: impl Into<String>) -> Self {
         let what = format!("diagnosing: {}", self.description);
-        self.evidence = Some(Command::script(what, script).as_root().deadline(LOOK));
+        self.evidence = Some(Command::script(what, script).as_root().deadline(CHECK_TIMEOUT));
         self
     }
 
@@ -126,14 +126,14 @@ impl Requirement {
         vec![Self::roots(), Self::engine()]
     }
 
-    /// As [`Requirement::look`]. A machine that is busy booting can lose its connection, which only counts if a new login
-    /// fails, too.
-    async fn look_reconnecting(
+    /// As [`Requirement::check_once`]. A machine that is busy booting can lose its connection, which only counts if
+    /// a new login fails, too.
+    async fn check_reconnecting(
         &self,
         guest: &Guest,
         cancel: &CancellationToken,
     ) -> Result<Option<String>, GuestError> {
-        match self.look(guest, cancel).await {
+        match self.check_once(guest, cancel).await {
             Err(lost @ (GuestError::Lost { .. } | GuestError::Master { .. })) => {
                 Guest::connect(guest.access(), cancel).await.map_err(|_| lost)?;
                 Ok(Some("the connection was lost".to_owned()))
@@ -143,7 +143,7 @@ impl Requirement {
     }
 
     /// The reason why it is not met; `None` if it is.
-    async fn look(
+    async fn check_once(
         &self,
         guest: &Guest,
         cancel: &CancellationToken,
@@ -182,7 +182,7 @@ pub async fn wait_until_ready(
     context: Context<'_>,
 ) -> Result<(), GuestError> {
     let step = context.events.step(guest.machine(), "waiting until ready");
-    let result = wait(guest, requirements, &step, context).await;
+    let result = wait_for_requirements(guest, requirements, &step, context).await;
     match &result {
         Err(error) => step.failed(one_line(error)),
         Ok(()) => step.done(),
@@ -190,7 +190,7 @@ pub async fn wait_until_ready(
     result
 }
 
-async fn wait(
+async fn wait_for_requirements(
     guest: &Guest,
     requirements: &[Requirement],
     step: &Span,
@@ -200,7 +200,7 @@ async fn wait(
     if requirements.iter().any(|requirement| matches!(requirement.check, Check::Engine)) {
         tokio::select! {
             met = until_met(guest, requirements, step, context) => met,
-            reason = refusal(guest, cancel) => {
+            reason = detect_crash_loop(guest, cancel) => {
                 Err(GuestError::EngineRefuses { machine: guest.machine().to_owned(), reason })
             }
         }
@@ -210,11 +210,13 @@ async fn wait(
 }
 
 /// Returns the reason as soon as the engine crashes repeatedly.
-async fn refusal(guest: &Guest, cancel: &CancellationToken) -> String {
-    let watch =
-        Command::script("watching the engine start", REFUSES).arg("").as_root().deadline(WATCH);
+async fn detect_crash_loop(guest: &Guest, cancel: &CancellationToken) -> String {
+    let watch = Command::script("watching the engine start", REFUSES)
+        .arg("")
+        .as_root()
+        .deadline(CRASH_CHECK_TIMEOUT);
     loop {
-        pause(cancel, scaled(PATIENCE)).await;
+        pause(cancel, scaled(CRASH_CHECK_DELAY)).await;
         if cancel.is_cancelled() {
             // The wait reports this error itself.
             std::future::pending::<()>().await;
@@ -243,7 +245,7 @@ async fn until_met(
         let mut unmet = Vec::new();
         for (requirement, _) in pending {
             let looked = cancel
-                .run_until_cancelled(Box::pin(requirement.look_reconnecting(guest, cancel)))
+                .run_until_cancelled(Box::pin(requirement.check_reconnecting(guest, cancel)))
                 .await;
             let cancelled = || Guest::cancelled(guest.access(), "waiting until ready");
             let reason = looked.ok_or_else(cancelled)??;
@@ -259,7 +261,7 @@ async fn until_met(
         if begin.elapsed() >= deadline {
             break;
         }
-        let interval = (begin.elapsed() / 8).clamp(POLL, scaled(SLOW_POLL));
+        let interval = (begin.elapsed() / 8).clamp(MIN_POLL_INTERVAL, scaled(MAX_POLL_INTERVAL));
         pause(cancel, interval.min(deadline.saturating_sub(begin.elapsed()))).await;
     }
     let waited = begin.elapsed();

@@ -18,10 +18,10 @@ use secrecy::{ExposeSecret, SecretString};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Command, Guest, GuestError, Member, file::archive, settings};
+use crate::{Command, Guest, GuestError, Member, file::build_archive, settings};
 
 /// Timeout for the services to respond.
-const START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 const NGINX: &str = include_str!("registry/nginx.conf");
 
@@ -98,16 +98,22 @@ pub async fn serve(
     let intercepts = if upstream.is_some() { "on" } else { "off" };
     let nginx = NGINX.replace("@PORT@", &port.to_string()).replace("@UPSTREAM@", intercepts);
     let mut files = vec![
-        ("store/config.json".to_owned(), settings("store", "registry", None)),
+        ("store/config.json".to_owned(), registry_config("store", "registry", None)),
         ("store/run".to_owned(), run_registry("store", "registry")),
         ("front/nginx.conf".to_owned(), nginx),
-        ("front/run".to_owned(), run("exec nginx -c /var/lib/skep/services/front/nginx.conf")),
+        (
+            "front/run".to_owned(),
+            run_script("exec nginx -c /var/lib/skep/services/front/nginx.conf"),
+        ),
     ];
     if upstream.is_some() {
-        files.push(("upstream/config.json".into(), settings("upstream", "upstream", upstream)));
+        files.push((
+            "upstream/config.json".into(),
+            registry_config("upstream", "upstream", upstream),
+        ));
         files.push(("upstream/run".into(), run_registry("upstream", "upstream")));
     }
-    start(guest, port, &files, cancel).await
+    start_services(guest, port, &files, cancel).await
 }
 
 /// Returns the registry whose images a machine's registry caches, with its login.
@@ -126,7 +132,7 @@ pub async fn upstream(
 ///
 /// # Errors
 /// As [`Guest::run`].
-pub async fn lead(
+pub async fn forward_to(
     guest: &Guest,
     holder: Ipv4Addr,
     port: u16,
@@ -136,7 +142,7 @@ pub async fn lead(
         "exec socat TCP-LISTEN:{port},bind=127.0.0.1,reuseaddr,fork,nodelay \\\n    \
          OPENSSL:{holder}:{port},nodelay,cafile=/var/lib/skep/seed/tls/ca.pem,verify=1"
     );
-    start(guest, port, &[("way/run".into(), run(&way))], cancel).await
+    start_services(guest, port, &[("way/run".into(), run_script(&way))], cancel).await
 }
 
 /// Whether a machine runs a registry or a forwarder to one.
@@ -148,12 +154,13 @@ pub async fn is_there(guest: &Guest, cancel: &CancellationToken) -> Result<bool,
     Ok(guest.run_any(&look, cancel).await?.code == 0)
 }
 
-/// Removes the services of [`serve`] or [`lead`], with all images.
+/// Removes the services of [`serve`] or [`forward_to`], with all images.
 ///
 /// # Errors
 /// As [`Guest::run`].
 pub async fn remove(guest: &Guest, cancel: &CancellationToken) -> Result<(), GuestError> {
-    let remove = Command::exclusive("removing the registry", REMOVE).arg(DATA).deadline(START);
+    let remove =
+        Command::exclusive("removing the registry", REMOVE).arg(DATA).deadline(START_TIMEOUT);
     guest.run(&remove, cancel).await.map(drop)
 }
 
@@ -167,7 +174,7 @@ pub async fn mirror(
     mirror: Option<&str>,
     cancel: &CancellationToken,
 ) -> Result<(), GuestError> {
-    let text = settings::read(guest, cancel).await?;
+    let text = settings::read_daemon_json(guest, cancel).await?;
     let Some(changed) = with_mirror(&text, mirror) else { return Ok(()) };
     guest.write_file(settings::DAEMON, settings::MODE, changed.as_bytes(), cancel).await?;
     let reload = Command::exclusive("configuring the engine for the registry", "sv hup docker");
@@ -181,10 +188,10 @@ pub async fn mirror(
 pub async fn list(guest: &Guest, cancel: &CancellationToken) -> Result<Vec<Pushed>, GuestError> {
     let list = Command::script("listing the registry's images", LIST).arg(DATA).as_root();
     let output = guest.run(&list, cancel).await?;
-    Ok(parse(&String::from_utf8_lossy(&output.stdout)))
+    Ok(parse_images(&String::from_utf8_lossy(&output.stdout)))
 }
 
-fn parse(text: &str) -> Vec<Pushed> {
+fn parse_images(text: &str) -> Vec<Pushed> {
     let pushed = |line: &str| {
         let (name, digest) = line.split_once(' ')?;
         let name = name.strip_prefix("library/").unwrap_or(name).to_owned();
@@ -195,7 +202,7 @@ fn parse(text: &str) -> Vec<Pushed> {
     all
 }
 
-async fn start(
+async fn start_services(
     guest: &Guest,
     port: u16,
     files: &[(String, String)],
@@ -209,25 +216,25 @@ async fn start(
     });
     let start = Command::exclusive("starting the registry", START_SERVICES)
         .arg(port.to_string())
-        .stdin(archive(members))
-        .deadline(START);
+        .stdin(build_archive(members))
+        .deadline(START_TIMEOUT);
     guest.run(&start, cancel).await.map(drop)
 }
 
-fn run(command: &str) -> String {
+fn run_script(command: &str) -> String {
     format!("#!/bin/sh\nexec 2>&1\n{command}\n")
 }
 
 /// Starts a registry on a unix socket. A killed registry leaves this socket behind.
 fn run_registry(service: &str, socket: &str) -> String {
-    run(&format!(
+    run_script(&format!(
         "umask 077\nrm -f /run/skep-{socket}.sock\n\
          exec docker-registry serve /var/lib/skep/services/{service}/config.json"
     ))
 }
 
 /// A registry's settings; JSON is YAML. Source: distribution/distribution, "Configuring a registry".
-fn settings(service: &str, socket: &str, upstream: Option<&Upstream>) -> String {
+fn registry_config(service: &str, socket: &str, upstream: Option<&Upstream>) -> String {
     let mut settings = json!({
         "version": 0.1,
         "log": {"level": "error", "accesslog": {"disabled": true}},
@@ -247,7 +254,7 @@ fn settings(service: &str, socket: &str, upstream: Option<&Upstream>) -> String 
     settings.to_string()
 }
 
-/// Returns the upstream in the text of [`settings`].
+/// Returns the upstream in the text of [`registry_config`].
 fn parse_upstream(text: &[u8]) -> Option<Upstream> {
     let settings: Value = serde_json::from_slice(text).ok()?;
     let proxy = &settings["proxy"];
@@ -262,11 +269,16 @@ fn parse_upstream(text: &[u8]) -> Option<Upstream> {
 /// if nothing changes.
 fn with_mirror(text: &[u8], mirror: Option<&str>) -> Option<String> {
     // The running engine has loaded this file, so leave an unreadable one unchanged.
-    let before = settings::keys(text)?;
+    let before = settings::parse_settings(text)?;
     let mut after = before.clone();
     settings::set_mirror(&mut after, mirror);
     (after != before).then(|| Value::from(after).to_string())
 }
+
+/// Earlier name of [`forward_to`].
+#[doc(hidden)]
+#[deprecated(note = "use `forward_to`")]
+pub use self::forward_to as lead;
 
 #[cfg(test)]
 mod tests {
@@ -291,7 +303,7 @@ mod tests {
     fn images_have_the_names_that_engines_use() {
         let text = "library/app:1 sha256:aa\nbees/hive:2 sha256:bb\nlibrary/app:10 sha256:cc\n\
                     library/app:9 sha256:dd\n";
-        let names: Vec<_> = parse(text).into_iter().map(|image| image.name).collect();
+        let names: Vec<_> = parse_images(text).into_iter().map(|image| image.name).collect();
         assert_eq!(names, ["app:1", "app:9", "app:10", "bees/hive:2"]);
     }
 
@@ -299,14 +311,14 @@ mod tests {
     fn a_password_is_in_the_settings_and_nowhere_else() {
         let login = Some(("bee".to_owned(), "honey".into()));
         let upstream = Upstream { url: "https://registry-1.docker.io".into(), login };
-        assert!(settings("upstream", "upstream", Some(&upstream)).contains("honey"));
+        assert!(registry_config("upstream", "upstream", Some(&upstream)).contains("honey"));
         assert!(!format!("{upstream:?}").contains("honey"));
     }
 
     #[test]
     fn an_upstream_is_read_with_its_login() {
         let read = |upstream: Option<&Upstream>| {
-            parse_upstream(settings("upstream", "upstream", upstream).as_bytes())
+            parse_upstream(registry_config("upstream", "upstream", upstream).as_bytes())
         };
         let url = "https://registry-1.docker.io";
         let mut upstream = Upstream { url: url.into(), login: None };

@@ -38,7 +38,7 @@ impl Relay {
 
     /// Returns whether it runs.
     pub async fn is_running(&self) -> bool {
-        master::alive(&self.control).await.is_some()
+        master::query_pid(&self.control).await.is_some()
     }
 
     /// Starts it without forwarded ports. `command` connects its standard input and output to a [`SERVER`].
@@ -46,7 +46,7 @@ impl Relay {
     /// # Errors
     /// [`GuestError::Ssh`], [`GuestError::Local`].
     pub async fn start(&self, command: &[String]) -> Result<(), GuestError> {
-        master::remove(&self.control)?;
+        master::remove_if_present(&self.control)?;
         let words: Vec<_> = command.iter().map(|word| quote(word)).collect();
         let escape = |text: &str| text.replace('%', "%%");
         let ssh = Program::new("ssh")
@@ -72,10 +72,10 @@ impl Relay {
     /// # Errors
     /// [`GuestError::Local`].
     pub async fn stop(&self) -> Result<(), GuestError> {
-        if let Some(process) = master::alive(&self.control).await {
-            master::end(&self.control, process).await;
+        if let Some(process) = master::query_pid(&self.control).await {
+            master::terminate_master(&self.control, process).await;
         }
-        master::remove(&self.control)
+        master::remove_if_present(&self.control)
     }
 
     /// Forwards a TCP port of 127.0.0.1 to `target`. Returns `false` if the port is unavailable.

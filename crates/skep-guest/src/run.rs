@@ -8,13 +8,16 @@ use std::{
 };
 
 use openssh::Stdio;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, copy, copy_buf};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Command, Guest, GuestError, master};
 
 /// Maximum output in an error, in bytes.
 const TAIL: usize = 4096;
+
+/// Input and output are passed on in pieces of this size, in bytes: that of a pipe.
+const PIECE: usize = 64 * 1024;
 
 /// Lines are split at this length, in bytes.
 const LONGEST_LINE: usize = 64 * 1024;
@@ -92,12 +95,31 @@ impl Guest {
         line: impl FnMut(&str) + Send,
     ) -> Result<Output, GuestError> {
         let line = Mutex::new(line);
-        let (mut stdout, mut stderr) = (Lines::new(&line), Lines::new(&line));
+        let (mut stdout, mut stderr) = (LineBuffer::new(&line), LineBuffer::new(&line));
         let mut input = command.input();
         let ended = self.stream(command, &mut input, &mut stdout, &mut stderr, cancel).await;
         let (stdout, stderr) = (stdout.finish(), stderr.finish());
         let code = ended.map_err(|stop| self.stopped(command, stop, &stderr))?;
         Ok(Output { code, stdout, stderr })
+    }
+
+    /// Runs a command that reads `input` and writes `output`, in constant memory. Shuts `output` down at the end.
+    ///
+    /// # Errors
+    /// As [`Guest::run`].
+    pub async fn run_piped(
+        &self,
+        command: &Command,
+        mut input: impl AsyncRead + Unpin + Send,
+        mut output: impl AsyncWrite + Unpin + Send,
+        cancel: &CancellationToken,
+    ) -> Result<(), GuestError> {
+        let mut said = Vec::new();
+        match self.stream(command, &mut input, &mut output, &mut said, cancel).await {
+            Ok(0) => Ok(()),
+            Ok(code) => Err(self.failed(command, code, &said)),
+            Err(stop) => Err(self.stopped(command, stop, &said)),
+        }
     }
 
     /// Runs a command with its three streams connected, and returns its status.
@@ -108,12 +130,12 @@ impl Guest {
         stdout: &mut (impl AsyncWrite + Unpin + Send),
         stderr: &mut (impl AsyncWrite + Unpin + Send),
         cancel: &CancellationToken,
-    ) -> Result<i32, Stop> {
+    ) -> Result<i32, Interruption> {
         tracing::debug!(machine = self.machine(), what = command.what(), "running");
         tokio::select! {
-            () = cancel.cancelled() => Err(Stop::Cancelled),
+            () = cancel.cancelled() => Err(Interruption::Cancelled),
             ended = tokio::time::timeout(command.time(), self.drive(command, input, stdout, stderr)) => {
-                ended.unwrap_or(Err(Stop::Deadline))
+                ended.unwrap_or(Err(Interruption::Deadline))
             }
         }
     }
@@ -124,11 +146,12 @@ impl Guest {
         input: &mut (impl AsyncRead + Unpin + Send),
         stdout: &mut (impl AsyncWrite + Unpin + Send),
         stderr: &mut (impl AsyncWrite + Unpin + Send),
-    ) -> Result<i32, Stop> {
+    ) -> Result<i32, Interruption> {
         #[cfg(feature = "fake")]
-        if let Some(machines) = crate::fake::installed() {
-            let (code, output) = machines.run(&self.access, command).await.ok_or(Stop::Lost)?;
-            stdout.write_all(&output).await.map_err(Stop::Pipe)?;
+        if let Some(machines) = crate::fake::installed_machines() {
+            let (code, output) =
+                machines.run(&self.access, command).await.ok_or(Interruption::Lost)?;
+            stdout.write_all(&output).await.map_err(Interruption::Pipe)?;
             return Ok(code);
         }
         // The semaphore is never closed: waiting for a slot cannot fail.
@@ -140,13 +163,13 @@ impl Guest {
             Ok(child) => child,
             // A master that exits during a request causes various errors, so check whether it still
             // responds.
-            Err(_) if self.session.check().await.is_err() => return Err(Stop::Lost),
-            Err(error) => return Err(Stop::Refused(error)),
+            Err(_) if self.session.check().await.is_err() => return Err(Interruption::Lost),
+            Err(error) => return Err(Interruption::Refused(error)),
         };
         let (to, out, err) = (child.stdin().take(), child.stdout().take(), child.stderr().take());
         let feed = async {
             let Some(mut to) = to else { return Ok(()) };
-            match copy(input, &mut to).await {
+            match copy_buf(&mut BufReader::with_capacity(PIECE, input), &mut to).await {
                 // A command may end, or close its input, without reading all of it.
                 Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
                 _ => Ok(()),
@@ -156,7 +179,7 @@ impl Guest {
             if let Some(mut out) = out {
                 let begun = pass_greeting(&mut out).await?;
                 stdout.write_all(&begun).await?;
-                copy(&mut out, stdout).await?;
+                copy_buf(&mut BufReader::with_capacity(PIECE, out), stdout).await?;
             }
             stdout.shutdown().await
         };
@@ -166,15 +189,15 @@ impl Guest {
             }
             stderr.shutdown().await
         };
-        tokio::try_join!(feed, read_out, read_err).map_err(Stop::Pipe)?;
+        tokio::try_join!(feed, read_out, read_err).map_err(Interruption::Pipe)?;
         let code = match child.wait().await {
-            Ok(status) => status.code().ok_or(Stop::Lost)?,
+            Ok(status) => status.code().ok_or(Interruption::Lost)?,
             Err(openssh::Error::Remote(_)) => 127,
-            Err(_) => return Err(Stop::Lost),
+            Err(_) => return Err(Interruption::Lost),
         };
         // `ssh` also exits with 255 for its own errors. Then the master no longer runs.
-        if code == 255 && master::alive(&self.access.control).await.is_none() {
-            return Err(Stop::Lost);
+        if code == 255 && master::query_pid(&self.access.control).await.is_none() {
+            return Err(Interruption::Lost);
         }
         Ok(code)
     }
@@ -184,25 +207,30 @@ impl Guest {
             machine: self.machine().to_owned(),
             what: command.what().to_owned(),
             code,
-            stderr: tail(said),
+            stderr: output_tail(said),
         }
     }
 
-    pub(crate) fn stopped(&self, command: &Command, stop: Stop, stderr: &[u8]) -> GuestError {
+    pub(crate) fn stopped(
+        &self,
+        command: &Command,
+        stop: Interruption,
+        stderr: &[u8],
+    ) -> GuestError {
         let (machine, what) = (self.machine().to_owned(), command.what().to_owned());
         match stop {
-            Stop::Lost => GuestError::Lost { machine, what },
-            Stop::Cancelled => GuestError::Cancelled { machine, what },
-            Stop::Deadline => GuestError::Deadline {
+            Interruption::Lost => GuestError::Lost { machine, what },
+            Interruption::Cancelled => GuestError::Cancelled { machine, what },
+            Interruption::Deadline => GuestError::Deadline {
                 machine,
                 what,
                 deadline: command.time(),
-                stderr: tail(stderr),
+                stderr: output_tail(stderr),
             },
-            Stop::Refused(source) => {
+            Interruption::Refused(source) => {
                 GuestError::Master { machine, action: "run a command", source: source.into() }
             }
-            Stop::Pipe(source) => GuestError::Master {
+            Interruption::Pipe(source) => GuestError::Master {
                 machine,
                 action: "forward a command's input and output",
                 source: openssh::Error::ChildIo(source).into(),
@@ -229,7 +257,7 @@ async fn pass_greeting(out: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>
 
 /// Why a command was not completed.
 #[derive(Debug)]
-pub(crate) enum Stop {
+pub(crate) enum Interruption {
     Lost,
     Cancelled,
     Deadline,
@@ -239,18 +267,18 @@ pub(crate) enum Stop {
     Pipe(io::Error),
 }
 
-pub(crate) fn tail(bytes: &[u8]) -> String {
+pub(crate) fn output_tail(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[bytes.len().saturating_sub(TAIL)..]).trim().to_owned()
 }
 
 /// Buffers its input and emits complete lines.
-struct Lines<'a, F> {
+struct LineBuffer<'a, F> {
     all: Vec<u8>,
     reported: usize,
     on_line: &'a Mutex<F>,
 }
 
-impl<'a, F: FnMut(&str)> Lines<'a, F> {
+impl<'a, F: FnMut(&str)> LineBuffer<'a, F> {
     fn new(on_line: &'a Mutex<F>) -> Self {
         Self { all: Vec::new(), reported: 0, on_line }
     }
@@ -283,7 +311,7 @@ impl<'a, F: FnMut(&str)> Lines<'a, F> {
     }
 }
 
-impl<F: FnMut(&str)> AsyncWrite for Lines<'_, F> {
+impl<F: FnMut(&str)> AsyncWrite for LineBuffer<'_, F> {
     fn poll_write(
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
@@ -338,7 +366,7 @@ mod tests {
         ) {
             let mut told = Vec::new();
             let tell = Mutex::new(|line: &str| told.push(line.to_owned()));
-            let mut lines = Lines::new(&tell);
+            let mut lines = LineBuffer::new(&tell);
             let mut rest = text.as_bytes();
             for cut in cuts {
                 let (now, later) = rest.split_at(cut.min(rest.len()));

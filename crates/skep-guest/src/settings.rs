@@ -65,7 +65,7 @@ exit 1
 "#;
 
 /// Timeout for two restarts of an engine.
-const DEADLINE: Duration = Duration::from_secs(300);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Replaces the settings with the keys `before` by `settings`, and restarts the engine. Keeps all
 /// others, including the mirror for the cluster's registry. Does nothing if the settings already
@@ -80,30 +80,37 @@ pub async fn set(
     settings: &Map<String, Value>,
     cancel: &CancellationToken,
 ) -> Result<(), GuestError> {
-    let text = read(guest, cancel).await?;
-    let Some(changed) = replaced(&text, before, settings) else { return Ok(()) };
+    let text = read_daemon_json(guest, cancel).await?;
+    let Some(changed) = replace_settings(&text, before, settings) else { return Ok(()) };
     let apply = Command::exclusive("changing the engine's settings", APPLY);
-    let apply = apply.arg(changed.len().to_string()).stdin(changed).deadline(DEADLINE);
+    let apply = apply.arg(changed.len().to_string()).stdin(changed).deadline(RESTART_TIMEOUT);
     guest.run(&apply, cancel).await.map(drop)
 }
 
 /// The text of a machine's `daemon.json`; empty if missing.
-pub(crate) async fn read(guest: &Guest, cancel: &CancellationToken) -> Result<Vec<u8>, GuestError> {
+pub(crate) async fn read_daemon_json(
+    guest: &Guest,
+    cancel: &CancellationToken,
+) -> Result<Vec<u8>, GuestError> {
     let read = Command::script(format!("reading {DAEMON}"), r#"[ ! -e "$1" ] || cat -- "$1""#);
     Ok(guest.run(&read.arg(DAEMON).as_root(), cancel).await?.stdout)
 }
 
 /// The keys in the text of a `daemon.json`; `None` if it is damaged.
-pub(crate) fn keys(text: &[u8]) -> Option<Map<String, Value>> {
+pub(crate) fn parse_settings(text: &[u8]) -> Option<Map<String, Value>> {
     match text.trim_ascii() {
         b"" => Some(Map::new()),
         text => serde_json::from_slice(text).ok(),
     }
 }
 
-fn replaced(text: &[u8], before: &[String], settings: &Map<String, Value>) -> Option<String> {
+fn replace_settings(
+    text: &[u8],
+    before: &[String],
+    settings: &Map<String, Value>,
+) -> Option<String> {
     // A damaged file keeps the engine from starting, so it is recreated.
-    let there = keys(text);
+    let there = parse_settings(text);
     let mut wanted = there.clone().unwrap_or_default();
     let own = own_mirror(&wanted);
     wanted.retain(|key, _| !before.contains(key));
@@ -150,7 +157,7 @@ mod tests {
         let set = |text: &str, before: &[&str], settings: Value| {
             let before: Vec<_> = before.iter().map(ToString::to_string).collect();
             let Value::Object(settings) = settings else { panic!("{settings}") };
-            let text = replaced(text.as_bytes(), &before, &settings)?;
+            let text = replace_settings(text.as_bytes(), &before, &settings)?;
             Some(serde_json::from_str::<Value>(&text).unwrap())
         };
         let there = r#"{"registry-mirrors":["http://127.0.0.1:5000","https://old"],"debug":true,"mtu":1400}"#;

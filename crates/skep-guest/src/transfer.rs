@@ -39,10 +39,10 @@ pub fn scp(from: End<'_>, to: End<'_>, how: Copying) -> Result<Vec<OsString>, Gu
     to.check()?;
     let ends = [from, to].map(End::access);
     match ends {
-        [Some(one), None] | [None, Some(one)] => argv.extend(shared(one.options()?)),
+        [Some(one), None] | [None, Some(one)] => argv.extend(scp_options(one.options()?)),
         [Some(one), Some(other)] => {
             argv.push("-3".into());
-            argv.extend(both(one, other)?);
+            argv.extend(two_host_options(one, other)?);
         }
         [None, None] => {}
     }
@@ -74,7 +74,7 @@ pub fn rsync(
             let mut ssh = OsString::from("ssh");
             for word in one.options()? {
                 ssh.push(" ");
-                ssh.push(quoted(&word));
+                ssh.push(quote_for_rsync(&word));
             }
             argv.extend(["-e".into(), ssh]);
         }
@@ -112,7 +112,7 @@ pub fn sshfs(
         command.push(" ");
         command.push(text.replace('"', ""));
     }
-    let host = host(access, user);
+    let host = user_at_host(access, user);
     Ok(vec![
         "sshfs".into(),
         "-o".into(),
@@ -141,28 +141,28 @@ impl<'a> End<'a> {
     /// As a URI, which can contain a port.
     fn of_scp(self) -> OsString {
         match self {
-            End::Here(path) => here(path),
+            End::Here(path) => local_path(path),
             End::There { access, user, path } => {
                 let user = user.unwrap_or(&access.user);
-                format!("scp://{user}@{}/{}", access.address(), percent(path)).into()
+                format!("scp://{user}@{}/{}", access.address(), percent_encode(path)).into()
             }
         }
     }
 
     fn of_rsync(self) -> OsString {
         match self {
-            End::Here(path) => here(path),
+            End::Here(path) => local_path(path),
             End::There { access, user, path } => {
                 // Older versions pass the path to the remote shell unquoted.
                 let dot = if path.starts_with('-') { "./" } else { "" };
-                format!("{}:{dot}{path}", host(access, user)).into()
+                format!("{}:{dot}{path}", user_at_host(access, user)).into()
             }
         }
     }
 }
 
 /// The user and the host. IPv6 addresses are in brackets.
-fn host(access: &Access, user: Option<&str>) -> String {
+fn user_at_host(access: &Access, user: Option<&str>) -> String {
     let user = user.unwrap_or(&access.user);
     match access.host {
         std::net::IpAddr::V4(host) => format!("{user}@{host}"),
@@ -181,7 +181,7 @@ pub fn plain(path: &OsStr) -> OsString {
 }
 
 /// A local path that cannot look like `HOST:PATH`.
-fn here(path: &OsStr) -> OsString {
+fn local_path(path: &OsStr) -> OsString {
     let text = path.to_string_lossy();
     let colon = text.find(':').unwrap_or(text.len());
     if colon < text.find('/').unwrap_or(text.len()) {
@@ -193,7 +193,7 @@ fn here(path: &OsStr) -> OsString {
 }
 
 /// A path in a URI.
-fn percent(path: &str) -> String {
+fn percent_encode(path: &str) -> String {
     let mut text = String::new();
     for byte in path.bytes() {
         match byte {
@@ -208,7 +208,7 @@ fn percent(path: &str) -> String {
 
 /// Quotes a word of the command for `rsync`, which splits it at spaces. Quotes are escaped by
 /// doubling them.
-fn quoted(word: &OsStr) -> String {
+fn quote_for_rsync(word: &OsStr) -> String {
     let text = word.to_string_lossy();
     if text.contains([' ', '"', '\'']) {
         format!("'{}'", text.replace('\'', "''"))
@@ -219,7 +219,7 @@ fn quoted(word: &OsStr) -> String {
 
 /// The `ssh` options for `scp`. The destination is in the URI, and the control socket is set with
 /// `-o`.
-fn shared(options: Vec<OsString>) -> Vec<OsString> {
+fn scp_options(options: Vec<OsString>) -> Vec<OsString> {
     let mut words = options.into_iter();
     let mut argv = Vec::new();
     while let Some(word) = words.next() {
@@ -238,9 +238,9 @@ fn shared(options: Vec<OsString>) -> Vec<OsString> {
 }
 
 /// The options for two machines at once: both private keys, both pinned host keys, and no master.
-fn both(one: &Access, other: &Access) -> Result<Vec<OsString>, GuestError> {
+fn two_host_options(one: &Access, other: &Access) -> Result<Vec<OsString>, GuestError> {
     let mut argv = Vec::new();
-    for word in shared(one.options()?) {
+    for word in scp_options(one.options()?) {
         let text = word.to_string_lossy().into_owned();
         if text.starts_with("-oControlPath=") {
             argv.push("-oControlPath=none".into());

@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{Command, Guest, GuestError};
 
 /// Timeout for the check, and for setting the clock.
-const DEADLINE: Duration = Duration::from_secs(10);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Prints the time, and the output of `df` for the file system with the engine's data.
 const LOOK: &str = r#"
@@ -46,7 +46,8 @@ impl Guest {
     /// # Errors
     /// As [`Guest::run`]; [`GuestError::Failed`] for unexpected output.
     pub async fn vitals(&self, cancel: &CancellationToken) -> Result<Vitals, GuestError> {
-        let command = Command::script("checking its clock and disk", LOOK).deadline(DEADLINE);
+        let command =
+            Command::script("checking its clock and disk", LOOK).deadline(COMMAND_TIMEOUT);
         let output = self.run(&command, cancel).await?;
         Vitals::parse(&output.text()).ok_or_else(|| self.failed(&command, 0, &output.stdout))
     }
@@ -62,7 +63,7 @@ impl Guest {
     ) -> Result<(), GuestError> {
         let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let command = Command::new("date").arg("-s").arg(format!("@{seconds}")).as_root();
-        self.run(&command.deadline(DEADLINE), cancel).await.map(drop)
+        self.run(&command.deadline(COMMAND_TIMEOUT), cancel).await.map(drop)
     }
 }
 

@@ -15,17 +15,17 @@ const BOUND: u64 = 1 << 20;
 const LINES: usize = 40;
 
 /// Truncates a console to its end, before its machine starts.
-pub(crate) fn begin(path: &Path) -> io::Result<()> {
-    cut(path, KEPT)
+pub(crate) fn truncate_for_start(path: &Path) -> io::Result<()> {
+    truncate_to(path, KEPT)
 }
 
 /// Truncates the console of a machine that may be running, if it is too long. QEMU always appends
 /// to the file; output during the truncation may be lost.
-pub(crate) fn bound(path: &Path) -> io::Result<()> {
-    cut(path, BOUND)
+pub(crate) fn truncate_if_long(path: &Path) -> io::Result<()> {
+    truncate_to(path, BOUND)
 }
 
-/// As [`bound`], for VirtualBox, which writes at its own offset: the end stays in its place, after a hole.
+/// As [`truncate_if_long`], for VirtualBox, which writes at its own offset: the end stays in its place, after a hole.
 pub(crate) fn bound_sparse(path: &Path) -> io::Result<()> {
     /// The unit of `st_blocks`, in bytes.
     const BLOCK: u64 = 512;
@@ -49,7 +49,7 @@ pub(crate) fn tail(path: &Path) -> io::Result<String> {
     Ok(last_lines(&end_of(path, KEPT)?))
 }
 
-fn cut(path: &Path, allowed: u64) -> io::Result<()> {
+fn truncate_to(path: &Path, allowed: u64) -> io::Result<()> {
     let file = OpenOptions::new().append(true).open(path);
     let mut file = match file {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -100,14 +100,14 @@ mod tests {
     fn a_console_is_cut_to_whole_lines_of_its_end() {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("console.log");
-        begin(&path).unwrap();
+        truncate_for_start(&path).unwrap();
         assert_eq!(tail(&path).unwrap(), "");
 
         let lines: String = (0..40_000).map(|number| format!("line {number}\r\n")).collect();
         std::fs::write(&path, &lines).unwrap();
-        bound(&path).unwrap();
+        truncate_if_long(&path).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().len(), lines.len() as u64);
-        begin(&path).unwrap();
+        truncate_for_start(&path).unwrap();
         let kept = std::fs::read_to_string(&path).unwrap();
         assert!(kept.len() as u64 <= KEPT && kept.starts_with("line "), "{}", &kept[..20]);
         assert!(lines.ends_with(&kept));
@@ -123,7 +123,7 @@ mod tests {
         let mut qemu = OpenOptions::new().append(true).create(true).open(&path).unwrap();
         qemu.write_all(&[b'x'; 2 << 20]).unwrap();
         qemu.write_all(b"\nbefore\n").unwrap();
-        bound(&path).unwrap();
+        truncate_if_long(&path).unwrap();
         qemu.write_all(b"after\n").unwrap();
         assert_eq!(tail(&path).unwrap(), "before\nafter\n");
     }

@@ -15,16 +15,17 @@ mod forwards;
 mod image;
 mod inventory;
 mod kernel;
-mod local;
+mod local_port;
 mod network;
 mod objects;
 pub(crate) mod options;
-mod own;
+mod own_container;
 mod preflight;
 mod privileges;
 mod proxies;
 mod relay;
 mod removal;
+mod replace;
 mod states;
 
 use std::{
@@ -54,7 +55,7 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    api::{api, is_status},
+    api::{api_error, is_status},
     privileges::Privileges,
 };
 pub use self::{
@@ -69,12 +70,12 @@ use crate::{
     shutdown::SHUTDOWN_TIMEOUT,
 };
 
-/// Timeout for a connection to the host's engine.
-const GREETING: Duration = Duration::from_secs(10);
+/// Timeout for a connection to a forwarded port.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the creation or removal of a container.
-const REQUEST: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between checks whether the engine has finished the request of an interrupted command.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The `container` driver.
 pub struct ContainerDriver {
@@ -137,7 +138,7 @@ impl ContainerDriver {
     /// Returns bollard's client of the engine.
     async fn client(&self) -> Result<&Docker, EngineError> {
         let engine = self.engine().await?;
-        self.client.get_or_try_init(async || api::client(engine)).await
+        self.client.get_or_try_init(async || api::typed_client(engine)).await
     }
 
     /// Finds the container of a machine by its labels.
@@ -156,7 +157,7 @@ impl ContainerDriver {
         let options =
             ListContainersOptions { all: true, filters: Some(filters), ..Default::default() };
         let found = self.client().await?.list_containers(Some(options)).await;
-        found.map_err(api("list containers"))
+        found.map_err(api_error("list containers"))
     }
 
     /// Lists the containers of a cluster's machines.
@@ -188,7 +189,7 @@ impl ContainerDriver {
         id: &MachineId,
         action: &'static str,
     ) -> Result<ContainerSummary, MachineError> {
-        let found = self.find(id).await.map_err(|source| refused(id, action, source))?;
+        let found = self.find(id).await.map_err(|source| engine_error(id, action, source))?;
         let found = found.filter(|container| !removal::is_leaving(container));
         found.ok_or_else(|| id.missing())
     }
@@ -198,10 +199,10 @@ impl ContainerDriver {
 impl Lifecycle for ContainerDriver {
     async fn preflight(&self, request: &Request, context: Context<'_>) -> Vec<Check> {
         let looked = context.cancel.run_until_cancelled(async {
-            let mut checks = Box::pin(preflight::look(self, request)).await;
+            let mut checks = Box::pin(preflight::run_checks(self, request)).await;
             checks.extend(crate::openssh::check_ssh(context.cancel).await);
             if request.new_network {
-                checks.extend(self.namesake(&request.cluster).await);
+                checks.extend(self.check_name_conflict(&request.cluster).await);
             }
             checks
         });
@@ -224,7 +225,9 @@ impl Lifecycle for ContainerDriver {
     }
 
     async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
-        let made = cancellable(work.context.cancel, Box::pin(self.make(plan, work))).await;
+        let made =
+            cancellable(work.context.cancel, Box::pin(self.create_container(plan, None, work)))
+                .await;
         if let Err(MachineError::Foreign { resource, .. }) = &made {
             // The existing resource has another owner, so nothing was created.
             work.journal.gone(resource)?;
@@ -253,16 +256,22 @@ impl Lifecycle for ContainerDriver {
                 ..Default::default()
             };
             let updated = docker.update_container(&container, update).await;
-            updated.map_err(|error| refused(id, "resize", api("update the container")(error)))?;
+            updated.map_err(|error| {
+                engine_error(id, "resize", api_error("update the container")(error))
+            })?;
             Ok(false)
         })
         .await
     }
 
+    async fn remount(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
+        cancellable(work.context.cancel, Box::pin(self.replace_container(plan, work))).await
+    }
+
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
         let (container, volume) = (objects::container(id), objects::volume(id));
         cancellable(work.context.cancel, async {
-            let refuse = |source| refused(id, "remove", source);
+            let refuse = |source| engine_error(id, "remove", source);
             let found = self.list(&id.cluster).await.map_err(refuse)?;
             let own = |resource: &Resource| *resource == container || *resource == volume;
             self.remove_labelled(own, found, work.journal).await?;
@@ -321,7 +330,8 @@ impl PowerControl for ContainerDriver {
                 }
                 other => other,
             };
-            started.map_err(|error| refused(id, "start", api("start")(error)))?;
+            started.map_err(|error| engine_error(id, "start", api_error("start")(error)))?;
+            self.find_saved_files(id).iter().try_for_each(|path| skep_store::file::remove(path))?;
             self.change_forwards(&id.cluster, events, |_| {}).await
         });
         cancellable(cancel, start).await
@@ -334,7 +344,7 @@ impl PowerControl for ContainerDriver {
             let seconds = scaled(SHUTDOWN_TIMEOUT).as_secs().try_into().ok();
             let options = StopContainerOptions { t: seconds, ..Default::default() };
             let stopped = docker.stop_container(&container, Some(options)).await;
-            stopped.map_err(|error| refused(id, "stop", api("stop")(error)))?;
+            stopped.map_err(|error| engine_error(id, "stop", api_error("stop")(error)))?;
             self.change_forwards(&id.cluster, context.events, |_| {}).await
         })
         .await
@@ -347,7 +357,7 @@ impl PowerControl for ContainerDriver {
             match docker.kill_container(&container, None::<KillContainerOptions>).await {
                 // It is not running.
                 Err(error) if is_status(&error, 409) => Ok(()),
-                other => other.map_err(|error| refused(id, "kill", api("kill")(error))),
+                other => other.map_err(|error| engine_error(id, "kill", api_error("kill")(error))),
             }?;
             self.change_forwards(&id.cluster, context.events, |_| {}).await
         })
@@ -358,7 +368,7 @@ impl PowerControl for ContainerDriver {
         &self,
         cluster: &ClusterName,
     ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
-        Box::pin(self.look_at_states(cluster)).await
+        Box::pin(self.read_states(cluster)).await
     }
 
     async fn console(&self, id: &MachineId) -> Result<String, MachineError> {
@@ -369,8 +379,9 @@ impl PowerControl for ContainerDriver {
         let mut text = String::new();
         let mut logs = std::pin::pin!(docker.logs(&container, Some(options)));
         while let Some(chunk) = logs.next().await {
-            let chunk =
-                chunk.map_err(|error| refused(id, "read the console of", api("logs")(error)))?;
+            let chunk = chunk.map_err(|error| {
+                engine_error(id, "read the console of", api_error("logs")(error))
+            })?;
             text.push_str(&chunk.to_string());
         }
         Ok(text)
@@ -410,7 +421,7 @@ impl Networking for ContainerDriver {
         cancellable(context.cancel, async {
             let machine = self.must_look(id, "publish ports of").await?;
             // Containers of the first releases have no label with their address.
-            let Some(own) = attach::labelled(&machine) else { return Ok(()) };
+            let Some(own) = attach::labeled_address(&machine) else { return Ok(()) };
             self.forward_machine(&id.cluster, own.addr(), ports, context.events).await
         })
         .await
@@ -422,7 +433,8 @@ impl Networking for ContainerDriver {
         port: Option<u16>,
         work: Work<'_>,
     ) -> Result<(), MachineError> {
-        cancellable(work.context.cancel, Box::pin(self.lead(id, port, work.journal))).await
+        cancellable(work.context.cancel, Box::pin(self.forward_local_port(id, port, work.journal)))
+            .await
     }
 }
 
@@ -447,7 +459,7 @@ impl Discovery for ContainerDriver {
         let docker = self.client().await.map_err(shared)?;
         let filters = Some(objects::cluster_filter(&self.store, cluster));
         let found = docker.list_volumes(Some(ListVolumesOptions { filters })).await;
-        let found = found.map_err(|error| shared(api("list volumes")(error)))?;
+        let found = found.map_err(|error| shared(api_error("list volumes")(error)))?;
         let machine =
             |labels: &HashMap<String, String>| labels.get(objects::MACHINE_LABEL)?.parse().ok();
         let volumes = found.volumes.unwrap_or_default();
@@ -455,7 +467,7 @@ impl Discovery for ContainerDriver {
     }
 
     async fn inventory(&self, cluster: &ClusterName) -> Result<Option<Inventory>, MachineError> {
-        self.look_through(cluster).await.map_err(|source| MachineError::Shared {
+        self.read_inventory(cluster).await.map_err(|source| MachineError::Shared {
             action: format!("inspect the machines of cluster {cluster}"),
             source,
         })
@@ -466,10 +478,10 @@ impl Suspension for ContainerDriver {}
 
 impl ContainerDriver {
     async fn docker(&self, id: &MachineId, action: &'static str) -> Result<&Docker, MachineError> {
-        self.client().await.map_err(|source| refused(id, action, source))
+        self.client().await.map_err(|source| engine_error(id, action, source))
     }
 }
 
-fn refused(id: &MachineId, action: &'static str, source: EngineError) -> MachineError {
+fn engine_error(id: &MachineId, action: &'static str, source: EngineError) -> MachineError {
     MachineError::Engine { machine: id.machine.clone(), action, source }
 }

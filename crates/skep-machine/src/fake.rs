@@ -5,29 +5,45 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt,
     net::Ipv4Addr,
+    panic::{RefUnwindSafe, UnwindSafe},
     path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
 use async_trait::async_trait;
 use ipnet::Ipv4Net;
 use skep_context::Context;
-use skep_model::{Check, ClusterName, MachineName, MachineState, Port, Transition};
+use skep_model::{Check, ClusterName, MachineName, MachineState, Port, Size, Transition};
+use skep_os::Seed;
 use skep_store::Resource;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     DriverOptions, MachineError, MachineId, MachinePlan, Reach, Request, Work,
     roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
-    shelf, subnet,
+    storage, subnet,
 };
 
 /// A driver whose machines exist only in memory.
 #[derive(Debug, Default)]
 pub struct FakeDriver {
     inner: Mutex<Inner>,
+    observer: OnceLock<Observer>,
+}
+
+struct Observer(Box<dyn Fn() + Send + Sync>);
+
+// The driver was unwind safe without an observer, which only reads it.
+impl UnwindSafe for Observer {}
+impl RefUnwindSafe for Observer {}
+
+impl fmt::Debug for Observer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Observer").finish_non_exhaustive()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -35,11 +51,14 @@ struct Inner {
     networks: BTreeMap<ClusterName, Ipv4Net>,
     machines: BTreeMap<MachineId, MachineState>,
     disks: BTreeMap<MachineId, Disk>,
+    /// The seed of each machine's latest disk.
+    seeds: BTreeMap<MachineId, Seed>,
     made: usize,
     pause: Duration,
     refuses: Option<(MachineName, Transition)>,
     refuses_clusters: bool,
     refuses_saved: bool,
+    reconfigures: bool,
 }
 
 /// The disk of a fake machine.
@@ -62,6 +81,7 @@ impl Inner {
         let certificate = certificate.unwrap_or_default();
         let disk = Disk { number: self.made, address: plan.address, certificate };
         self.disks.insert(plan.id.clone(), disk);
+        self.seeds.insert(plan.id.clone(), plan.seed.clone());
     }
 
     fn check_refusal(&self, id: &MachineId, transition: Transition) -> Result<(), MachineError> {
@@ -106,11 +126,32 @@ impl FakeDriver {
         self.lock().pause = time / 2;
     }
 
+    /// Lets machines be resized, which needs their restart, and lets ports of 127.0.0.1 be forwarded to them.
+    pub fn allow_reconfiguration(&self) {
+        self.lock().reconfigures = true;
+    }
+
+    /// Calls `observer` after each change of [`machines`](Self::machines). Only the first observer is kept.
+    pub fn on_change(&self, observer: impl Fn() + Send + Sync + 'static) {
+        self.observer.get_or_init(|| Observer(Box::new(observer)));
+    }
+
+    fn notify(&self) {
+        if let Some(Observer(observer)) = self.observer.get() {
+            observer();
+        }
+    }
+
     /// Returns all machines with their disks. A machine whose disk is left is [`MachineState::Absent`].
     pub fn machines(&self) -> Vec<(MachineId, MachineState, Disk)> {
         let inner = self.lock();
         let state = |id| inner.machines.get(id).copied().unwrap_or(MachineState::Absent);
         inner.disks.iter().map(|(id, disk)| (id.clone(), state(id), disk.clone())).collect()
+    }
+
+    /// Returns the seed with which a machine's latest disk was created.
+    pub fn seed(&self, id: &MachineId) -> Option<Seed> {
+        self.lock().seeds.get(id).cloned()
     }
 
     async fn pause(&self) {
@@ -125,11 +166,14 @@ impl FakeDriver {
         let mut inner = self.lock();
         inner.machines.remove(id);
         inner.disks.remove(id);
+        drop(inner);
+        self.notify();
     }
 
     /// Removes a machine without its disk, as `docker container prune` does.
     pub fn prune(&self, id: &MachineId) {
         self.lock().machines.remove(id);
+        self.notify();
     }
 
     fn check(cancel: &CancellationToken) -> Result<(), MachineError> {
@@ -154,6 +198,8 @@ impl FakeDriver {
             }
             None => return Err(id.missing()),
         }
+        drop(inner);
+        self.notify();
         Ok(())
     }
 }
@@ -167,8 +213,8 @@ fn on_loopback(taken: &[subnet::Taken]) -> Result<Ipv4Net, MachineError> {
         .ok_or(MachineError::NoFreeSubnet)
 }
 
-fn resource(id: &MachineId) -> Resource {
-    shelf::of_machine(shelf::kind::MACHINE, id)
+fn machine_resource(id: &MachineId) -> Resource {
+    storage::of_machine(storage::kind::MACHINE, id)
 }
 
 #[async_trait]
@@ -214,7 +260,7 @@ impl Lifecycle for FakeDriver {
     }
 
     async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
-        let resource = resource(&plan.id);
+        let resource = machine_resource(&plan.id);
         work.journal.intent(&resource)?;
         Self::check(work.context.cancel)?;
         self.pause().await;
@@ -224,17 +270,29 @@ impl Lifecycle for FakeDriver {
             return Err(refused);
         }
         self.lock().add_disk(plan);
+        self.notify();
         self.pause().await;
         Ok(work.journal.made(&resource)?)
     }
 
+    async fn resize(&self, id: &MachineId, _: Size, _: Context<'_>) -> Result<bool, MachineError> {
+        let inner = self.lock();
+        match inner.machines.get(id) {
+            _ if !inner.reconfigures => {
+                Err(id.refuse("resize", "its driver cannot resize machines"))
+            }
+            Some(state) => Ok(*state == MachineState::Running),
+            None => Err(id.missing()),
+        }
+    }
+
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
         Self::check(work.context.cancel)?;
-        work.journal.going(&resource(id))?;
+        work.journal.going(&machine_resource(id))?;
         self.pause().await;
         self.apply(id, Transition::Remove)?;
         self.pause().await;
-        Ok(work.journal.gone(&resource(id))?)
+        Ok(work.journal.gone(&machine_resource(id))?)
     }
 
     async fn remove_resource(
@@ -248,12 +306,13 @@ impl Lifecycle for FakeDriver {
         self.pause().await;
         {
             let mut inner = self.lock();
-            let machine = inner.machines.keys().find(|id| resource(id) == *found);
+            let machine = inner.machines.keys().find(|id| machine_resource(id) == *found);
             machine.map_or(Ok(()), |id| inner.check_refusal(id, Transition::Remove))?;
-            inner.machines.retain(|id, _| resource(id) != *found);
-            inner.disks.retain(|id, _| resource(id) != *found);
+            inner.machines.retain(|id, _| machine_resource(id) != *found);
+            inner.disks.retain(|id, _| machine_resource(id) != *found);
             inner.networks.retain(|name, _| found.kind != "network" || name.as_str() != found.name);
         }
+        self.notify();
         Ok(work.journal.gone(found)?)
     }
 }
@@ -316,6 +375,18 @@ impl Networking for FakeDriver {
         Ok(Reach::direct(address))
     }
 
+    async fn forward_localhost(
+        &self,
+        id: &MachineId,
+        port: Option<u16>,
+        _: Work<'_>,
+    ) -> Result<(), MachineError> {
+        if port.is_none() || self.lock().reconfigures {
+            return Ok(());
+        }
+        Err(id.refuse("lead to", "its driver does not forward ports of 127.0.0.1"))
+    }
+
     async fn publish(
         &self,
         id: &MachineId,
@@ -333,12 +404,12 @@ impl Networking for FakeDriver {
 #[async_trait]
 impl Discovery for FakeDriver {
     fn resource(&self, id: &MachineId) -> Resource {
-        resource(id)
+        machine_resource(id)
     }
 
     async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
         let inner = self.lock();
-        let machines = inner.disks.keys().filter(|id| id.cluster == *cluster).map(resource);
+        let machines = inner.disks.keys().filter(|id| id.cluster == *cluster).map(machine_resource);
         let networks = inner.networks.keys().filter(|name| *name == cluster);
         Ok(machines.chain(networks.map(|name| Resource::new("network", name.as_str()))).collect())
     }

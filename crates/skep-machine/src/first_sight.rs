@@ -24,7 +24,7 @@ pub async fn connect(
     pin(access, system, Context::new(&events, cancel).within(Duration::ZERO)).await?;
     match Guest::connect(access, cancel).await {
         Ok(guest) => Ok(guest),
-        Err(error) => Err(explained(access, error, cancel).await),
+        Err(error) => Err(explain_login_error(access, error, cancel).await),
     }
 }
 
@@ -64,11 +64,15 @@ pub async fn pin(
 pub async fn log_in(access: &Access, context: Context<'_>) -> Result<Guest, MachineError> {
     match Guest::wait(access, context).await {
         Ok(guest) => Ok(guest),
-        Err(error) => Err(explained(access, error, context.cancel).await),
+        Err(error) => Err(explain_login_error(access, error, context.cancel).await),
     }
 }
 
-async fn explained(access: &Access, error: GuestError, cancel: &CancellationToken) -> MachineError {
+async fn explain_login_error(
+    access: &Access,
+    error: GuestError,
+    cancel: &CancellationToken,
+) -> MachineError {
     let pinned = skep_read::text(&access.known_hosts, skep_read::limit::KEY).unwrap_or_default();
     adopt::explain(access, &pinned, error, cancel).await.into()
 }

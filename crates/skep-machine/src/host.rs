@@ -40,11 +40,11 @@ impl HostRoot {
     /// if the system does not show it.
     pub(crate) fn memory(&self, needed: u64, remedy: &str) -> Option<Check> {
         let available = platform::read_available_memory(&self.0)?;
-        let found = format!("{} available", megabytes(available));
+        let found = format!("{} available", format_megabytes(available));
         Some(if available >= needed {
             Check::pass("memory", found)
         } else {
-            Check::warn("memory", found, format!("{remedy}: {} needed", megabytes(needed)))
+            Check::warn("memory", found, format!("{remedy}: {} needed", format_megabytes(needed)))
         })
     }
 
@@ -87,20 +87,24 @@ impl HostRoot {
 
 /// Checks whether the file system of a directory has `needed` free bytes. The directory can be
 /// missing or inaccessible. `None` if the file system cannot be queried.
-pub(crate) fn disk(directory: &Path, needed: u64) -> Option<Check> {
+pub(crate) fn check_disk_space(directory: &Path, needed: u64) -> Option<Check> {
     // A parent directory shows the same file system.
     let stat = directory.ancestors().find_map(|above| rustix::fs::statvfs(above).ok())?;
     let free = stat.f_bavail * stat.f_frsize;
-    let found = format!("{} free at {}", megabytes(free), directory.display());
+    let found = format!("{} free at {}", format_megabytes(free), directory.display());
     Some(if free >= needed {
         Check::pass("disk space", found)
     } else {
-        Check::fail("disk space", found, format!("free some space: {} needed", megabytes(needed)))
+        Check::fail(
+            "disk space",
+            found,
+            format!("free some space: {} needed", format_megabytes(needed)),
+        )
     })
 }
 
 /// Formats a size as `512 MB`.
-pub(crate) fn megabytes(bytes: u64) -> String {
+pub(crate) fn format_megabytes(bytes: u64) -> String {
     format!("{} MB", bytes >> 20)
 }
 
@@ -112,9 +116,9 @@ mod tests {
 
     #[test]
     fn a_full_disk_stands_in_the_way() {
-        assert_eq!(disk(Path::new("/"), 0).unwrap().verdict, Verdict::Pass);
+        assert_eq!(check_disk_space(Path::new("/"), 0).unwrap().verdict, Verdict::Pass);
         for missing in ["/no/such/directory", "/no/such"] {
-            let check = disk(Path::new(missing), u64::MAX).unwrap();
+            let check = check_disk_space(Path::new(missing), u64::MAX).unwrap();
             assert_eq!(check.verdict, Verdict::Fail);
             assert!(check.fix.words().unwrap().contains("needed"));
         }

@@ -127,25 +127,29 @@ impl HostEngine {
             let arguments = arguments.iter().map(|word| (*word).to_owned());
             program.map(String::from).into_iter().chain(options).chain(arguments)
         };
+        if let Endpoint::Ssh(destination) = &self.endpoint()? {
+            let (host, socket) = split_socket(destination);
+            let remote = docker(vec![format!("--host=unix://{socket}")]).map(|word| quote(&word));
+            let ssh = ["ssh", "-T", "-oBatchMode=yes", "--", &format!("ssh://{host}")];
+            return Ok(ssh.map(String::from).into_iter().chain(remote).collect());
+        }
+        Ok(docker(self.docker_options()?).collect())
+    }
+
+    /// Returns the options with which this host's docker CLI reaches the engine.
+    ///
+    /// # Errors
+    /// [`EndpointError`] for an invalid address.
+    pub fn docker_options(&self) -> Result<Vec<String>, EndpointError> {
         let endpoint = self.endpoint()?;
         let mut options = vec![format!("--host={endpoint}")];
-        match (&endpoint, &self.certificates) {
-            (Endpoint::Ssh(destination), _) => {
-                let (host, socket) = split_socket(destination);
-                let remote =
-                    docker(vec![format!("--host=unix://{socket}")]).map(|word| quote(&word));
-                let ssh = ["ssh", "-T", "-oBatchMode=yes", "--", &format!("ssh://{host}")];
-                return Ok(ssh.map(String::from).into_iter().chain(remote).collect());
-            }
-            (Endpoint::Tcp(_), Some(directory)) => {
-                let ClientFiles { authority, certificate, key } = ClientFiles::of_docker(directory);
-                let files = [("cacert", authority), ("cert", certificate), ("key", key)];
-                options.push("--tlsverify".into());
-                options.extend(files.map(|(name, file)| format!("--tls{name}={}", file.display())));
-            }
-            _ => {}
+        if let (Endpoint::Tcp(_), Some(directory)) = (&endpoint, &self.certificates) {
+            let ClientFiles { authority, certificate, key } = ClientFiles::of_docker(directory);
+            let files = [("cacert", authority), ("cert", certificate), ("key", key)];
+            options.push("--tlsverify".into());
+            options.extend(files.map(|(name, file)| format!("--tls{name}={}", file.display())));
         }
-        Ok(docker(options).collect())
+        Ok(options)
     }
 }
 

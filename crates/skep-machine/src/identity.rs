@@ -19,15 +19,15 @@ pub(crate) fn digest(words: &[&str]) -> [u8; 16] {
 }
 
 /// Returns the first 8 bytes of [`digest`] as a number.
-pub(crate) fn number(words: &[&str]) -> u64 {
+pub(crate) fn digest_number(words: &[&str]) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = digest(words);
     u64::from_be_bytes([a, b, c, d, e, f, g, h])
 }
 
 /// Returns the path of a machine's socket in a directory. Linux limits the paths of sockets to 108
 /// bytes, so a hash replaces the names.
-pub(crate) fn socket(directory: &Path, store: &str, id: &MachineId, kind: &str) -> PathBuf {
-    let number = number(&[store, id.cluster.as_str(), id.machine.as_str()]);
+pub(crate) fn socket_path(directory: &Path, store: &str, id: &MachineId, kind: &str) -> PathBuf {
+    let number = digest_number(&[store, id.cluster.as_str(), id.machine.as_str()]);
     directory.join(format!("{number:016x}.{kind}"))
 }
 
@@ -41,7 +41,7 @@ mod tests {
             cluster: "demo".parse().unwrap(),
             machine: machine.parse().unwrap(),
         };
-        let socket = |store, machine| socket(Path::new("/run"), store, &id(machine), "qmp");
+        let socket = |store, machine| socket_path(Path::new("/run"), store, &id(machine), "qmp");
         assert_eq!(socket("a", "m1"), socket("a", "m1"));
         assert_ne!(socket("a", "m1"), socket("a", "m2"));
         assert_ne!(socket("a", "m1"), socket("b", "m1"));

@@ -51,12 +51,12 @@
     expect(dead_code, reason = "the drivers share modules, and each uses a part of them")
 )]
 
-mod cards;
 #[doc(hidden)]
 pub mod compat;
 mod console;
 #[cfg(feature = "container")]
 pub mod container;
+mod network_cards;
 #[cfg(not(feature = "container"))]
 pub mod container {
     //! The options of the driver `container`, which this build does not have.
@@ -106,10 +106,10 @@ pub mod qemu {
 mod ready;
 mod record;
 pub mod roles;
-mod shelf;
 mod shutdown;
 #[cfg(feature = "ssh")]
 pub mod ssh;
+mod storage;
 #[cfg(not(feature = "ssh"))]
 pub mod ssh {
     //! The options of the driver `ssh`, which this build does not have.

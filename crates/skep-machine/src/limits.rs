@@ -4,7 +4,7 @@
 
 use skep_model::{Advice, Check, Mount, Port, Setting};
 
-use crate::host::megabytes;
+use crate::host::format_megabytes;
 
 /// Names of the sizes in checks.
 const MEMORY: &str = "memory of a machine";
@@ -42,11 +42,11 @@ impl Flags {
     };
 
     pub(crate) fn memory(self, asked: Option<u64>, bounds: Bounds) -> Option<Check> {
-        bytes(MEMORY, self.memory, asked?, bounds)
+        check_bounds(MEMORY, self.memory, asked?, bounds)
     }
 
     pub(crate) fn disk(self, asked: Option<u64>, bounds: Bounds) -> Option<Check> {
-        bytes(DISK, self.disk, asked?, bounds)
+        check_bounds(DISK, self.disk, asked?, bounds)
     }
 
     /// Checks the requested number of processors; `all` is the maximum.
@@ -57,13 +57,22 @@ impl Flags {
     }
 }
 
-fn bytes(what: &str, flag: &str, asked: u64, Bounds { least, most }: Bounds) -> Option<Check> {
+fn check_bounds(
+    what: &str,
+    flag: &str,
+    asked: u64,
+    Bounds { least, most }: Bounds,
+) -> Option<Check> {
     if asked < least {
         let fix = format!("use at least {flag} {}", least >> 20);
-        return Some(Check::fail(what, megabytes(asked), fix));
+        return Some(Check::fail(what, format_megabytes(asked), fix));
     }
     let (most, why) = most.filter(|(most, _)| asked > *most)?;
-    Some(Check::fail(what, megabytes(asked), format!("{why}: use at most {flag} {}", most >> 20)))
+    Some(Check::fail(
+        what,
+        format_megabytes(asked),
+        format!("{why}: use at most {flag} {}", most >> 20),
+    ))
 }
 
 /// Returns a failed check for mounts, if the driver does not support them.

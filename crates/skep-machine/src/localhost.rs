@@ -1,6 +1,8 @@
 //! Ports of this host's 127.0.0.1 that are forwarded to machines.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+
+use skep_model::{Events, Port, Protocol};
 
 use crate::{MachineError, MachineId};
 
@@ -22,4 +24,17 @@ pub(crate) fn is_free(id: &MachineId, port: u16) -> Result<(), MachineError> {
             .take(TRIED)
             .find(|&port| bind(port).is_ok()),
     })
+}
+
+/// Returns whether a port can be published at 127.0.0.1, and warns if not.
+pub(crate) fn can_publish(port: Port, events: &Events) -> bool {
+    let address = (Ipv4Addr::LOCALHOST, port.host);
+    let bound = match port.protocol {
+        Protocol::Tcp => TcpListener::bind(address).map(drop),
+        Protocol::Udp => UdpSocket::bind(address).map(drop),
+    };
+    let warn = |error: &_| {
+        events.warn("", format!("cannot publish port {} at 127.0.0.1: {error}", port.host));
+    };
+    bound.inspect_err(warn).is_ok()
 }

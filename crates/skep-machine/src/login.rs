@@ -33,7 +33,7 @@ impl Login {
     /// Returns the login of a machine in the store at `layout` with the ID `store`. `sockets` is a
     /// directory with a short path that only this user can access. Accesses no files.
     pub fn new(layout: &Layout, sockets: &Path, store: &str, id: &MachineId) -> Self {
-        let socket = |kind| identity::socket(sockets, store, id, kind);
+        let socket = |kind| identity::socket_path(sockets, store, id, kind);
         let files = layout.cluster(&id.cluster).machine(&id.machine);
         let machine = id.machine.clone();
         Self { machine, files, control: socket("ssh"), engine: socket("sock") }
@@ -79,12 +79,22 @@ impl Login {
     ///
     /// # Errors
     /// [`MachineError::Store`].
-    pub fn bring(&self, private: &SecretString, public: Option<&str>) -> Result<(), MachineError> {
+    pub fn store_key(
+        &self,
+        private: &SecretString,
+        public: Option<&str>,
+    ) -> Result<(), MachineError> {
         let path = self.files.ssh_key();
         if let Some(public) = public {
             write_private(&path.with_extension("pub"), public.as_bytes())?;
         }
         Ok(kept::write(&path, private.expose_secret().as_bytes())?)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `store_key`")]
+    pub fn bring(&self, private: &SecretString, public: Option<&str>) -> Result<(), MachineError> {
+        self.store_key(private, public)
     }
 
     /// Returns whether the files exist.
@@ -114,7 +124,7 @@ impl Login {
         if system == System::Skep {
             let path = self.files.ssh_key();
             // The host key is written after this key.
-            if there(&path)?.is_none() && self.files.host_key().exists() {
+            if restore_key_pair(&path)?.is_none() && self.files.host_key().exists() {
                 return Err(MachineError::KeyLost { machine: self.machine.clone(), path });
             }
         } else {
@@ -123,7 +133,7 @@ impl Login {
         }
         let is_pin = |bytes: &[u8]| std::str::from_utf8(bytes).is_ok_and(is_known_hosts);
         if !kept::restore(&self.files.known_hosts(), is_pin)?
-            && let Some(host) = there(&self.files.host_key())?
+            && let Some(host) = restore_key_pair(&self.files.host_key())?
         {
             self.pin(reach, &host)?;
         }
@@ -140,7 +150,7 @@ impl Login {
 
     /// Returns the public key for logins, if the key exists and was created for this machine, not imported.
     pub fn own_public_key(&self) -> Option<String> {
-        let public = there(&self.files.ssh_key()).ok()??.public;
+        let public = restore_key_pair(&self.files.ssh_key()).ok()??.public;
         public.ends_with(&format!(" {}", self.key_name())).then_some(public)
     }
 
@@ -162,7 +172,7 @@ impl Login {
 /// Returns the key pair at `path` and `path.pub`. Creates it if there is no private key, and
 /// restores a lost public key from the private one.
 fn key_pair(path: &Path, comment: &str) -> Result<KeyPair, MachineError> {
-    if let Some(pair) = there(path)? {
+    if let Some(pair) = restore_key_pair(path)? {
         return Ok(pair);
     }
     let pair = KeyPair::generate(comment)?;
@@ -173,7 +183,7 @@ fn key_pair(path: &Path, comment: &str) -> Result<KeyPair, MachineError> {
 }
 
 /// Returns the key pair at `path` if the private key or its copy exists, and restores both files.
-fn there(path: &Path) -> Result<Option<KeyPair>, MachineError> {
+fn restore_key_pair(path: &Path) -> Result<Option<KeyPair>, MachineError> {
     // The last key that is checked is the valid one. It is kept, because each parse derives the public key.
     let parsed = Cell::new(None);
     let is_key = |bytes: &[u8]| {

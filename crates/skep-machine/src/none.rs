@@ -21,27 +21,27 @@ use crate::{
     DriverOptions, MachineError, MachineId, MachinePlan, Reach, Request, Work,
     record::Record,
     roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
-    shelf::Shelf,
+    storage::DriverStorage,
 };
 
 /// The `none` driver.
 #[derive(Debug)]
 pub struct NoneDriver {
-    shelf: Shelf,
+    storage: DriverStorage,
 }
 
 /// `none.json`
 #[derive(Debug, Serialize, Deserialize)]
-struct Known {
+struct EngineRecord {
     url: EngineUrl,
 }
 
-impl Record for Known {}
+impl Record for EngineRecord {}
 
 impl NoneDriver {
     /// Creates a driver for the machines of a store.
     pub fn new(layout: Layout) -> Self {
-        Self { shelf: Shelf::new(layout, "none") }
+        Self { storage: DriverStorage::new(layout, "none") }
     }
 
     fn refused(id: &MachineId, action: &'static str, done: &str) -> MachineError {
@@ -50,7 +50,7 @@ impl NoneDriver {
 }
 
 /// Returns the machine's resource, which journals list without the cluster's name.
-fn resource(id: &MachineId) -> Resource {
+fn machine_resource(id: &MachineId) -> Resource {
     Resource::new("engine", id.machine.as_str())
 }
 
@@ -75,12 +75,12 @@ impl Lifecycle for NoneDriver {
         let DriverOptions::None(Some(url)) = &plan.options else {
             return Err(plan.id.refuse("create", "its engine's URL is unknown"));
         };
-        let known = Known { url: url.clone() };
-        self.shelf.adopt(&plan.id, &resource(&plan.id), &known, work)
+        let known = EngineRecord { url: url.clone() };
+        self.storage.adopt(&plan.id, &machine_resource(&plan.id), &known, work)
     }
 
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
-        self.shelf.forget(id, &resource(id), work)
+        self.storage.forget(id, &machine_resource(id), work)
     }
 
     async fn remove_resource(
@@ -93,7 +93,7 @@ impl Lifecycle for NoneDriver {
         match resource.name.parse() {
             Ok(machine) if resource.kind == "engine" => {
                 let id = MachineId { cluster: cluster.clone(), machine };
-                self.shelf.forget(&id, resource, work)
+                self.storage.forget(&id, resource, work)
             }
             _ => Ok(work.journal.gone(resource)?),
         }
@@ -103,7 +103,7 @@ impl Lifecycle for NoneDriver {
 #[async_trait]
 impl PowerControl for NoneDriver {
     async fn start(&self, id: &MachineId, _: Context<'_>) -> Result<(), MachineError> {
-        self.shelf.load::<Known>(id).map(drop)
+        self.storage.load::<EngineRecord>(id).map(drop)
     }
 
     async fn stop(&self, id: &MachineId, _: Context<'_>) -> Result<(), MachineError> {
@@ -118,7 +118,7 @@ impl PowerControl for NoneDriver {
         &self,
         cluster: &ClusterName,
     ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
-        let machines = self.shelf.recorded(cluster)?.into_iter();
+        let machines = self.storage.recorded(cluster)?.into_iter();
         Ok(machines.map(|id| (id.machine, MachineState::Running)).collect())
     }
 }
@@ -145,11 +145,11 @@ impl Networking for NoneDriver {
 #[async_trait]
 impl Discovery for NoneDriver {
     fn resource(&self, id: &MachineId) -> Resource {
-        resource(id)
+        machine_resource(id)
     }
 
     async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
-        Ok(self.shelf.recorded(cluster)?.iter().map(resource).collect())
+        Ok(self.storage.recorded(cluster)?.iter().map(machine_resource).collect())
     }
 
     fn configured(
@@ -157,10 +157,10 @@ impl Discovery for NoneDriver {
         cluster: &ClusterName,
     ) -> Result<BTreeMap<MachineName, DriverOptions>, MachineError> {
         let engine = |id: MachineId| {
-            let Known { url } = self.shelf.load(&id)?;
+            let EngineRecord { url } = self.storage.load(&id)?;
             Ok((id.machine, DriverOptions::None(Some(url))))
         };
-        self.shelf.recorded(cluster)?.into_iter().map(engine).collect()
+        self.storage.recorded(cluster)?.into_iter().map(engine).collect()
     }
 }
 

@@ -45,6 +45,11 @@ impl DriverKind {
         }
     }
 
+    /// Returns whether its machines can mount directories of this host.
+    pub fn can_mount(self) -> bool {
+        matches!(self, DriverKind::Container | DriverKind::Qemu)
+    }
+
     /// Returns the features of machines with the driver's default options.
     pub fn features(self) -> Features {
         DriverOptions::from(self).features()
@@ -68,7 +73,7 @@ impl DriverOptions {
         match self {
             DriverOptions::Container => container::FEATURES,
             DriverOptions::Qemu(_) => qemu::FEATURES,
-            DriverOptions::Virtualbox(options) => virtualbox::features(options.as_deref()),
+            DriverOptions::Virtualbox(options) => virtualbox::machine_features(options.as_deref()),
             DriverOptions::Ssh(_) => ssh::FEATURES,
             DriverOptions::None(_) => none::FEATURES,
         }

@@ -165,7 +165,7 @@ pub struct Work<'a> {
 
 impl Work<'_> {
     /// Creates a resource, with its intent in the journal before and the outcome after.
-    pub(crate) async fn make<T>(
+    pub(crate) async fn create<T>(
         self,
         resource: &Resource,
         make: impl Future<Output = Result<T, MachineError>>,

@@ -17,20 +17,20 @@
 mod accel;
 mod addresses;
 mod arguments;
-mod boots;
+mod boot_queue;
 mod bridge;
 mod capacity;
 mod control;
+mod create;
 mod devices;
 mod failure;
 #[cfg(test)]
 mod fake;
 mod kvmclock;
-mod life;
-mod making;
 mod monitor;
 pub(crate) mod options;
 mod ports;
+mod power;
 mod preflight;
 mod priority;
 mod process;
@@ -40,7 +40,7 @@ mod record;
 mod saved;
 mod sharing;
 mod signal;
-mod starting;
+mod start;
 mod suspend;
 mod swarm_template;
 mod template;
@@ -69,11 +69,11 @@ use tokio::sync::{Mutex, OnceCell};
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    accel::{Host, NATIVE, Native},
-    life::Place,
+    accel::{AccelHost, NATIVE, NativeSupport},
+    power::MachinePaths,
     program::Qemu,
     record::{Cluster, Machine},
-    saved::After,
+    saved::AfterSave,
 };
 pub use self::{
     options::{Accel, OptionError, Options, Segment},
@@ -86,8 +86,8 @@ use crate::{
     host::HostRoot,
     identity,
     roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension, SwarmTemplates},
-    shelf::{
-        self, Shelf,
+    storage::{
+        self, DriverStorage,
         kind::{MACHINE, NETWORK},
         of_machine,
     },
@@ -109,7 +109,7 @@ const DISKS: &str = "img";
 /// The `qemu` driver.
 pub struct QemuDriver {
     host: HostRoot,
-    shelf: Shelf,
+    storage: DriverStorage,
     sockets: PathBuf,
     store: String,
     os: GuestSystems,
@@ -120,14 +120,14 @@ pub struct QemuDriver {
     /// Held during trials and builds, so that machines that are created or started in parallel share the results.
     trial: Mutex<Failures>,
     /// Held by the machine that boots next.
-    boots: Mutex<boots::Boots>,
+    boots: Mutex<boot_queue::BootQueue>,
 }
 
 /// Failures that are not repeated for each machine. They are not stored, because a later command can succeed.
 #[derive(Debug, Default)]
 struct Failures {
     /// Hardware acceleration that is unavailable for a temporary reason.
-    native: Option<Native>,
+    native: Option<NativeSupport>,
     /// The dependencies of templates that could not be created.
     templates: Vec<Vec<String>>,
 }
@@ -135,7 +135,7 @@ struct Failures {
 impl fmt::Debug for QemuDriver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("QemuDriver")
-            .field("root", &self.shelf.layout.root())
+            .field("root", &self.storage.layout.root())
             .finish_non_exhaustive()
     }
 }
@@ -153,11 +153,11 @@ impl QemuDriver {
         options: Options,
     ) -> Self {
         let (host, qemu, trial) = (HostRoot::new(root), OnceCell::new(), Mutex::default());
-        let (shelf, sockets) = (Shelf::new(layout.clone(), NAME), sockets.to_owned());
+        let (storage, sockets) = (DriverStorage::new(layout.clone(), NAME), sockets.to_owned());
         let (on_ports, boots) = (Vec::new(), Mutex::default());
         Self {
             host,
-            shelf,
+            storage,
             sockets,
             store: store.into(),
             os,
@@ -170,16 +170,16 @@ impl QemuDriver {
     }
 
     /// Returns the paths of a machine's files and sockets, whether or not it exists.
-    fn place(&self, id: &MachineId) -> Place {
-        let files = self.shelf.files(id, DISKS);
-        let socket = |directory: &Path, end| identity::socket(directory, &self.store, id, end);
+    fn paths(&self, id: &MachineId) -> MachinePaths {
+        let files = self.storage.files(id, DISKS);
+        let socket = |directory: &Path, end| identity::socket_path(directory, &self.store, id, end);
         // A service or another session may have started the machine with another directory for sockets in its
         // environment.
         let noted =
             skep_read::text(files.other(SOCKETS), skep_read::limit::RECORD).ok().map(PathBuf::from);
         let noted = noted.filter(|directory| socket(directory, "qmp").exists());
         let directory = noted.as_deref().unwrap_or(&self.sockets);
-        Place {
+        MachinePaths {
             id: id.clone(),
             monitor: socket(directory, "qmp"),
             control: socket(directory, "ctl"),
@@ -189,16 +189,16 @@ impl QemuDriver {
 
     /// Reads the record of a cluster, which must have been prepared.
     fn cluster(&self, cluster: &ClusterName) -> Result<Cluster, MachineError> {
-        self.shelf.cluster(cluster)
+        self.storage.cluster(cluster)
     }
 
     fn binary(&self, cluster: Option<&Cluster>) -> PathBuf {
         let chosen = self.options.binary.clone();
-        chosen.or_else(|| cluster?.binary.clone()).unwrap_or_else(program::usual)
+        chosen.or_else(|| cluster?.binary.clone()).unwrap_or_else(program::default_binary)
     }
 
     /// Returns the requested accelerator; `None` for the fastest that works.
-    fn asked(&self, cluster: Option<&Cluster>) -> Option<Accel> {
+    fn requested_accel(&self, cluster: Option<&Cluster>) -> Option<Accel> {
         self.options.accel.or_else(|| cluster?.accel)
     }
 
@@ -211,16 +211,16 @@ impl QemuDriver {
         events: Option<&Events>,
         cancel: &CancellationToken,
     ) -> Result<Accel, MachineError> {
-        let asked = self.asked(cluster);
+        let asked = self.requested_accel(cluster);
         if let Some(other) = asked.filter(|asked| *asked != NATIVE) {
             return Ok(other);
         }
-        let native = match accel::closed(&self.host) {
+        let native = match accel::check_access(&self.host) {
             Some(closed) => closed,
-            None => self.tried(asked, cluster, guest, events, cancel).await?,
+            None => self.native_support(asked, cluster, guest, events, cancel).await?,
         };
         match (native, asked) {
-            (Native::Fails { why, fix }, Some(accel)) => Err(MachineError::Acceleration {
+            (NativeSupport::Fails { why, fix }, Some(accel)) => Err(MachineError::Acceleration {
                 accel: accel.name(),
                 why,
                 fix: format!("{fix}; or choose --accel tcg"),
@@ -236,29 +236,33 @@ impl QemuDriver {
         cancel: &CancellationToken,
     ) -> Result<&Qemu, MachineError> {
         let binary = self.binary(cluster);
-        let asked = self.qemu.get_or_try_init(|| Qemu::ask(&binary, cancel));
+        let asked = self.qemu.get_or_try_init(|| Qemu::query(&binary, cancel));
         asked.await.map_err(not_asked)
     }
 
     /// Returns whether hardware acceleration works with a guest system's kernel, from an earlier trial or a new one. A
     /// failed trial is repeated for users who request the accelerator by name.
-    async fn tried(
+    async fn native_support(
         &self,
         asked: Option<Accel>,
         cluster: Option<&Cluster>,
         guest: &VmImage,
         events: Option<&Events>,
         cancel: &CancellationToken,
-    ) -> Result<Native, MachineError> {
+    ) -> Result<NativeSupport, MachineError> {
         let binary = self.binary(cluster);
         let version = &self.version(cluster, cancel).await?.version;
-        let host =
-            Host { root: &self.host, record: self.shelf.of_store(ACCEL), binary: &binary, version };
+        let host = AccelHost {
+            root: &self.host,
+            record: self.storage.of_store(ACCEL),
+            binary: &binary,
+            version,
+        };
 
         let mut failures = self.trial.lock().await;
         // Read under the lock: the start of another machine may have tried it meanwhile.
-        match host.known(guest).or_else(|| failures.native.clone()) {
-            Some(native) if asked.is_none() || native == Native::Works => return Ok(native),
+        match host.cached_trial(guest).or_else(|| failures.native.clone()) {
+            Some(native) if asked.is_none() || native == NativeSupport::Works => return Ok(native),
             _ => {}
         }
         let step = events
@@ -279,7 +283,7 @@ impl QemuDriver {
     }
 
     /// Returns the guest system of a machine's disk, which may be older than the current one.
-    fn image_of(&self, place: &Place, record: &Machine) -> Result<VmImage, MachineError> {
+    fn image_of(&self, paths: &MachinePaths, record: &Machine) -> Result<VmImage, MachineError> {
         let os = (self.os)()?;
         if os.vm_digest() == record.image
             && let Some(image) = os.cached_vm()?
@@ -298,34 +302,34 @@ impl QemuDriver {
             // This release can build its own guest system again, but not older ones.
             let again = os.vm_digest() == record.image;
             let advice = if again { Advice::BuildImage } else { Advice::RestoreImage };
-            place.id.refuse_for("start", Reason::new(text, advice))
+            paths.id.refuse_for("start", Reason::new(text, advice))
         })
     }
 
     /// Returns the number of running machines of a cluster.
-    fn alive(&self, cluster: &ClusterName) -> Result<usize, StoreError> {
-        let is_alive = |place: &&Place| process::is_alive(&place.pid()).unwrap_or(false);
+    fn count_running(&self, cluster: &ClusterName) -> Result<usize, StoreError> {
+        let is_alive = |paths: &&MachinePaths| process::is_alive(&paths.pid()).unwrap_or(false);
         Ok(self.machines(cluster)?.iter().filter(is_alive).count())
     }
 
     /// Returns the number of running machines in this store, and counts all machines of the cluster `wakes`, which is
     /// about to start.
     fn running(&self, wakes: Option<&ClusterName>) -> Result<usize, StoreError> {
-        let clusters = self.shelf.clusters::<Cluster>()?.into_iter();
+        let clusters = self.storage.clusters::<Cluster>()?.into_iter();
         let running = |(cluster, _)| match wakes == Some(&cluster) {
             true => Ok(self.machines(&cluster)?.len()),
-            false => self.alive(&cluster),
+            false => self.count_running(&cluster),
         };
         clusters.map(running).sum()
     }
 
     /// Returns the places of a cluster's machines. Some may be incomplete, or belong to another driver.
-    fn machines(&self, cluster: &ClusterName) -> Result<Vec<Place>, StoreError> {
-        Ok(self.shelf.machines(cluster)?.iter().map(|id| self.place(id)).collect())
+    fn machines(&self, cluster: &ClusterName) -> Result<Vec<MachinePaths>, StoreError> {
+        Ok(self.storage.machines(cluster)?.iter().map(|id| self.paths(id)).collect())
     }
 }
 
-fn processors() -> usize {
+fn processor_count() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
 }
 
@@ -342,8 +346,11 @@ fn not_asked(error: ProcessError) -> MachineError {
 #[async_trait]
 impl Lifecycle for QemuDriver {
     async fn preflight(&self, request: &Request, context: Context<'_>) -> Vec<Check> {
-        let looked =
-            context.cancel.run_until_cancelled(preflight::look(self, request, context.cancel));
+        let looked = context.cancel.run_until_cancelled(preflight::run_checks(
+            self,
+            request,
+            context.cancel,
+        ));
         let mut checks = looked.await.unwrap_or_default();
         checks.extend(crate::openssh::check_ssh(context.cancel).await);
         checks
@@ -356,10 +363,10 @@ impl Lifecycle for QemuDriver {
         work: Work<'_>,
     ) -> Result<Option<Ipv4Net>, MachineError> {
         let context = work.context;
-        let known = self.shelf.read_cluster::<Cluster>(cluster)?;
+        let known = self.storage.read_cluster::<Cluster>(cluster)?;
         let machines = self.machines(cluster)?;
         let own =
-            machines.iter().find_map(|place| self.image_of(place, &place.record().ok()?).ok());
+            machines.iter().find_map(|paths| self.image_of(paths, &paths.record().ok()?).ok());
         // In a cluster with machines, a missing guest system is built when a machine is added.
         let guest = match own {
             Some(guest) => Some(guest),
@@ -372,13 +379,13 @@ impl Lifecycle for QemuDriver {
         if let Some(guest) = guest {
             self.accel(known.as_ref(), &guest, Some(context.events), context.cancel).await?;
         }
-        let made = self.make_network(cluster, wanted);
-        work.make(&shelf::network(cluster), made).await.map(Some)
+        let made = self.create_network(cluster, wanted);
+        work.create(&storage::network_resource(cluster), made).await.map(Some)
     }
 
     async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
-        let made = Box::pin(self.make(plan, work.context));
-        work.make(&of_machine(MACHINE, &plan.id), made).await
+        let made = Box::pin(self.create_files(plan, work.context));
+        work.create(&of_machine(MACHINE, &plan.id), made).await
     }
 
     async fn resize(
@@ -388,17 +395,21 @@ impl Lifecycle for QemuDriver {
         context: Context<'_>,
     ) -> Result<bool, MachineError> {
         cancellable(context.cancel, async {
-            let place = self.place(id);
-            let mut record = place.record()?;
+            let paths = self.paths(id);
+            let mut record = paths.record()?;
             record.size = size.or(record.size);
-            place.files.write(&record)?;
-            Ok(place.process("resize")?.is_some())
+            paths.files.write(&record)?;
+            Ok(paths.process("resize")?.is_some())
         })
         .await
     }
 
+    async fn remount(&self, plan: &MachinePlan, _: Work<'_>) -> Result<(), MachineError> {
+        self.write_mounts(plan)
+    }
+
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
-        work.remove(&of_machine(MACHINE, id), self.clear(&self.place(id), "remove")).await
+        work.remove(&of_machine(MACHINE, id), self.remove_machine(&self.paths(id), "remove")).await
     }
 
     async fn remove_resource(
@@ -407,12 +418,12 @@ impl Lifecycle for QemuDriver {
         resource: &Resource,
         work: Work<'_>,
     ) -> Result<(), MachineError> {
-        match (resource.kind.as_str(), shelf::owner(cluster, resource)) {
+        match (resource.kind.as_str(), storage::resource_owner(cluster, resource)) {
             (MACHINE, Some(id)) => {
-                work.remove(resource, self.clear(&self.place(&id), "remove")).await
+                work.remove(resource, self.remove_machine(&self.paths(&id), "remove")).await
             }
             (NETWORK, _) if resource.name == cluster.as_str() => {
-                let path = self.shelf.cluster_record(cluster);
+                let path = self.storage.cluster_record(cluster);
                 work.remove(resource, async { Ok(skep_store::file::remove(&path)?) }).await
             }
             _ => Ok(work.journal.gone(resource)?),
@@ -423,15 +434,15 @@ impl Lifecycle for QemuDriver {
 #[async_trait]
 impl PowerControl for QemuDriver {
     async fn start(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
-        Box::pin(self.power_on(&self.place(id), context)).await.map(drop)
+        Box::pin(self.power_on(&self.paths(id), context)).await.map(drop)
     }
 
     async fn stop(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
-        cancellable(context.cancel, self.power_off(&self.place(id), context)).await
+        cancellable(context.cancel, self.power_off(&self.paths(id), context)).await
     }
 
     async fn kill(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
-        cancellable(context.cancel, self.cut_off(&self.place(id))).await
+        cancellable(context.cancel, self.force_off(&self.paths(id))).await
     }
 
     async fn states(
@@ -439,19 +450,19 @@ impl PowerControl for QemuDriver {
         cluster: &ClusterName,
     ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
         let machines = self.machines(cluster)?;
-        let states = join_all(machines.iter().map(Place::state)).await;
+        let states = join_all(machines.iter().map(MachinePaths::state)).await;
         let found = machines.into_iter().zip(states);
-        Ok(found.filter_map(|(place, state)| Some((place.id.machine, state?))).collect())
+        Ok(found.filter_map(|(paths, state)| Some((paths.id.machine, state?))).collect())
     }
 
     async fn console(&self, id: &MachineId) -> Result<String, MachineError> {
-        let place = self.place(id);
-        place.record()?;
-        let refuse = |error: io::Error| place.id.refuse("read the console of", error);
-        console::bound(&place.files.console()).map_err(refuse)?;
-        let mut text = console::tail(&place.files.console()).map_err(refuse)?;
-        if let Ok(status) = monitor::status(&place.monitor).await
-            && let Some(why) = life::held(status)
+        let paths = self.paths(id);
+        paths.record()?;
+        let refuse = |error: io::Error| paths.id.refuse("read the console of", error);
+        console::truncate_if_long(&paths.files.console()).map_err(refuse)?;
+        let mut text = console::tail(&paths.files.console()).map_err(refuse)?;
+        if let Ok(status) = monitor::status(&paths.monitor).await
+            && let Some(why) = power::pause_reason(status)
         {
             text.push_str(&format!("(QEMU holds the machine: {why}.)\n"));
         }
@@ -476,7 +487,20 @@ impl Networking for QemuDriver {
         ports: &[Port],
         context: Context<'_>,
     ) -> Result<(), MachineError> {
-        cancellable(context.cancel, self.forward(&self.place(id), ports)).await
+        cancellable(context.cancel, self.forward(&self.paths(id), ports)).await
+    }
+
+    async fn publish_at_localhost(
+        &self,
+        id: &MachineId,
+        ports: &[Port],
+        context: Context<'_>,
+    ) -> Result<(), MachineError> {
+        cancellable(
+            context.cancel,
+            self.forward_from_localhost(&self.paths(id), ports, context.events),
+        )
+        .await
     }
 
     async fn forward_localhost(
@@ -485,7 +509,7 @@ impl Networking for QemuDriver {
         port: Option<u16>,
         work: Work<'_>,
     ) -> Result<(), MachineError> {
-        cancellable(work.context.cancel, self.forward_loopback(&self.place(id), port)).await
+        cancellable(work.context.cancel, self.forward_loopback(&self.paths(id), port)).await
     }
 }
 
@@ -496,23 +520,23 @@ impl Discovery for QemuDriver {
     }
 
     async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
-        Ok(self.shelf.resources(cluster, &self.shelf.made(cluster)?))
+        Ok(self.storage.resources(cluster, &self.storage.created_machines(cluster)?))
     }
 
     async fn inventory(&self, cluster: &ClusterName) -> Result<Option<Inventory>, MachineError> {
-        let Some(network) = self.shelf.read_cluster::<Cluster>(cluster)? else { return Ok(None) };
+        let Some(network) = self.storage.read_cluster::<Cluster>(cluster)? else { return Ok(None) };
         let mut inventory =
             Inventory { subnet: network.subnet, publish: Vec::new(), machines: BTreeMap::new() };
-        for place in self.machines(cluster)? {
+        for paths in self.machines(cluster)? {
             // A directory without a record is not a machine yet.
-            let Some(machine) = place.files.read::<Machine>()? else { continue };
+            let Some(machine) = paths.files.read::<Machine>()? else { continue };
             let Machine { address, size, mounts, publish, .. } = machine;
             for port in publish {
                 if !inventory.publish.contains(&port) {
                     inventory.publish.push(port);
                 }
             }
-            inventory.machines.insert(place.id.machine, Built { address, size, mounts });
+            inventory.machines.insert(paths.id.machine, Built { address, size, mounts });
         }
         Ok(Some(inventory).filter(|all| !all.machines.is_empty()))
     }
@@ -521,11 +545,11 @@ impl Discovery for QemuDriver {
 #[async_trait]
 impl Suspension for QemuDriver {
     async fn suspend(&self, ids: &[MachineId], context: Context<'_>) -> Result<(), MachineError> {
-        Box::pin(self.save_all(ids, After::Ended, context.cancel)).await
+        Box::pin(self.save_all(ids, AfterSave::Ended, context.cancel)).await
     }
 
     async fn hold(&self, ids: &[MachineId], context: Context<'_>) -> Result<(), MachineError> {
-        Box::pin(self.save_all(ids, After::Held, context.cancel)).await
+        Box::pin(self.save_all(ids, AfterSave::Held, context.cancel)).await
     }
 
     async fn can_resume(
@@ -534,7 +558,7 @@ impl Suspension for QemuDriver {
         of: &Path,
         context: Context<'_>,
     ) -> Result<(), MachineError> {
-        cancellable(context.cancel, self.look_at_saved(cluster, of, context.cancel)).await
+        cancellable(context.cancel, self.check_saved_types(cluster, of, context.cancel)).await
     }
 
     async fn prepare_copy(
@@ -543,7 +567,7 @@ impl Suspension for QemuDriver {
         of: &Path,
         work: Work<'_>,
     ) -> Result<(), MachineError> {
-        work.make(&shelf::network(cluster), self.copy_network(cluster, of)).await
+        work.create(&storage::network_resource(cluster), self.copy_network(cluster, of)).await
     }
 
     async fn has_capacity(&self, cluster: &ClusterName, context: Context<'_>) -> bool {

@@ -30,7 +30,7 @@ pub(crate) fn write<T: Record>(path: &Path, record: &T) -> Result<(), StoreError
 /// run but does not is known to have stopped on its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Wanted {
+pub(crate) enum DesiredPower {
     /// Its creation has not finished.
     Made,
     /// It was never started.

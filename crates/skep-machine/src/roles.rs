@@ -68,6 +68,14 @@ pub trait Lifecycle: Send + Sync {
         Err(id.refuse("resize", "its driver cannot resize machines"))
     }
 
+    /// Gives a stopped machine the mounts of `plan`. It keeps its files.
+    ///
+    /// # Errors
+    /// [`MachineError::Driver`] if the driver does not support it.
+    async fn remount(&self, plan: &MachinePlan, _work: Work<'_>) -> Result<(), MachineError> {
+        Err(plan.id.refuse("change", "its driver cannot mount directories"))
+    }
+
     /// Removes a machine with all resources that only it uses.
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError>;
 
@@ -140,6 +148,17 @@ pub trait Networking: Send + Sync {
     /// Publishes `ports` of a machine at its host address, now and after each start. Succeeds if
     /// they are published already, or if this host reaches all ports directly.
     async fn publish(
+        &self,
+        _id: &MachineId,
+        _ports: &[Port],
+        _context: Context<'_>,
+    ) -> Result<(), MachineError> {
+        Ok(())
+    }
+
+    /// Also publishes `ports` of a running machine at this host's 127.0.0.1, now and after each start. Only warns of a port
+    /// that is taken. Does nothing if [`publish`](Self::publish) opens ports there.
+    async fn publish_at_localhost(
         &self,
         _id: &MachineId,
         _ports: &[Port],

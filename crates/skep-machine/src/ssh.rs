@@ -16,27 +16,27 @@ use skep_model::{Advice, Check, ClusterName, MachineName, MachineState, Reason, 
 use skep_store::{Layout, Resource};
 
 pub use self::options::Host;
-use self::probe::{Answer, probe};
+use self::probe::{ProbeResult, probe_host};
 use crate::{
     DriverOptions, MachineError, MachineId, MachinePlan, Reach, Request, Work,
     record::Record,
     roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
-    shelf::{Shelf, of_machine, owner},
+    storage::{DriverStorage, of_machine, resource_owner},
 };
 
 /// Kind of resource in the journal.
 const KIND: &str = "host";
 
 /// Timeout for the connection, and again for the banner, when only the state is queried.
-const LOOK: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The same for commands that need the host.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The `ssh` driver.
 #[derive(Debug)]
 pub struct SshDriver {
-    shelf: Shelf,
+    storage: DriverStorage,
 }
 
 /// `ssh.json`.
@@ -45,12 +45,12 @@ impl Record for Host {}
 impl SshDriver {
     /// Creates a driver for the machines of a store.
     pub fn new(layout: Layout) -> Self {
-        Self { shelf: Shelf::new(layout, "ssh") }
+        Self { storage: DriverStorage::new(layout, "ssh") }
     }
 
     /// Rejects a power operation, which is up to the host's owner.
     fn refuse(&self, id: &MachineId, action: &'static str) -> Result<(), MachineError> {
-        self.shelf.load::<Host>(id)?;
+        self.storage.load::<Host>(id)?;
         Err(MachineError::Unsupported {
             driver: "generic",
             action,
@@ -59,21 +59,21 @@ impl SshDriver {
     }
 }
 
-fn check(host: &Host, answer: Answer) -> Check {
+fn check_sshd(host: &Host, answer: ProbeResult) -> Check {
     let what = format!("SSH on {}", host.sshd());
     match answer {
-        Answer::Banner(banner) => Check::pass(what, banner),
-        Answer::Closed(reason) => {
+        ProbeResult::Banner(banner) => Check::pass(what, banner),
+        ProbeResult::Closed(reason) => {
             let fix = "check that the host is on and its sshd runs; {} sets another port";
             Check::fail(what, reason, Advice::set(fix, [Setting::SshPort]))
         }
         // OpenSSH 9.8 and later send this instead of a banner (`PerSourcePenalties`).
-        Answer::NotSsh(said) if said.starts_with("Not allowed at this time") => {
+        ProbeResult::NotSsh(said) if said.starts_with("Not allowed at this time") => {
             let fix = "its sshd blocks this host temporarily after failed logins: try again in a \
                        minute";
             Check::fail(what, format!("{said:?}"), fix)
         }
-        Answer::NotSsh(said) => {
+        ProbeResult::NotSsh(said) => {
             let found =
                 if said.is_empty() { "it sends no banner".into() } else { format!("{said:?}") };
             let fix = "another program uses this port: {} sets the port of the host's sshd";
@@ -98,8 +98,9 @@ impl Lifecycle for SshDriver {
                 fix,
             )];
         }
-        let answer = context.cancel.run_until_cancelled(probe(host, scaled(PATIENCE))).await;
-        answer.map(|answer| check(host, answer)).into_iter().collect()
+        let answer =
+            context.cancel.run_until_cancelled(probe_host(host, scaled(CONNECT_TIMEOUT))).await;
+        answer.map(|answer| check_sshd(host, answer)).into_iter().collect()
     }
 
     /// Records which host the machine is.
@@ -111,12 +112,12 @@ impl Lifecycle for SshDriver {
         if work.context.cancel.is_cancelled() {
             return Err(MachineError::Cancelled);
         }
-        self.shelf.adopt(&plan.id, &of_machine(KIND, &plan.id), host, work)
+        self.storage.adopt(&plan.id, &of_machine(KIND, &plan.id), host, work)
     }
 
     /// Removes the record. The host remains unchanged.
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
-        self.shelf.forget(id, &of_machine(KIND, id), work)
+        self.storage.forget(id, &of_machine(KIND, id), work)
     }
 
     async fn remove_resource(
@@ -125,8 +126,8 @@ impl Lifecycle for SshDriver {
         found: &Resource,
         work: Work<'_>,
     ) -> Result<(), MachineError> {
-        match owner(cluster, found) {
-            Some(id) if found.kind == KIND => self.shelf.forget(&id, found, work),
+        match resource_owner(cluster, found) {
+            Some(id) if found.kind == KIND => self.storage.forget(&id, found, work),
             // A resource of another driver, or an invalid name.
             _ => Ok(work.journal.gone(found)?),
         }
@@ -141,11 +142,11 @@ impl PowerControl for SshDriver {
         id: &MachineId,
         Context { cancel, .. }: Context<'_>,
     ) -> Result<(), MachineError> {
-        let host = self.shelf.load::<Host>(id)?;
-        match cancel.run_until_cancelled(probe(&host, scaled(PATIENCE))).await {
+        let host = self.storage.load::<Host>(id)?;
+        match cancel.run_until_cancelled(probe_host(&host, scaled(CONNECT_TIMEOUT))).await {
             None => Err(MachineError::Cancelled),
-            Some(Answer::Banner(_)) => Ok(()),
-            Some(Answer::Closed(_) | Answer::NotSsh(_)) => self.refuse(id, "start"),
+            Some(ProbeResult::Banner(_)) => Ok(()),
+            Some(ProbeResult::Closed(_) | ProbeResult::NotSsh(_)) => self.refuse(id, "start"),
         }
     }
 
@@ -162,12 +163,12 @@ impl PowerControl for SshDriver {
         &self,
         cluster: &ClusterName,
     ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
-        let each = self.shelf.recorded(cluster)?.into_iter().map(|id| async move {
-            let state = match self.shelf.load::<Host>(&id) {
+        let each = self.storage.recorded(cluster)?.into_iter().map(|id| async move {
+            let state = match self.storage.load::<Host>(&id) {
                 Err(_) => MachineState::Failed,
-                Ok(host) => match probe(&host, scaled(LOOK)).await {
-                    Answer::Banner(_) => MachineState::Running,
-                    Answer::Closed(_) | Answer::NotSsh(_) => MachineState::Stopped,
+                Ok(host) => match probe_host(&host, scaled(PROBE_TIMEOUT)).await {
+                    ProbeResult::Banner(_) => MachineState::Running,
+                    ProbeResult::Closed(_) | ProbeResult::NotSsh(_) => MachineState::Stopped,
                 },
             };
             (id.machine, state)
@@ -185,7 +186,7 @@ impl Networking for SshDriver {
     ) -> Result<Reach, MachineError> {
         let host = match options {
             DriverOptions::Ssh(Some(host)) => host.clone(),
-            _ => self.shelf.load(id)?,
+            _ => self.storage.load(id)?,
         };
         Ok(Reach { host: host.address.into(), ssh: host.ssh_port, engine: host.engine_port })
     }
@@ -198,7 +199,7 @@ impl Discovery for SshDriver {
     }
 
     async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
-        Ok(self.shelf.recorded(cluster)?.iter().map(|id| of_machine(KIND, id)).collect())
+        Ok(self.storage.recorded(cluster)?.iter().map(|id| of_machine(KIND, id)).collect())
     }
 
     fn configured(
@@ -206,10 +207,10 @@ impl Discovery for SshDriver {
         cluster: &ClusterName,
     ) -> Result<BTreeMap<MachineName, DriverOptions>, MachineError> {
         let host = |id: MachineId| {
-            let host = self.shelf.load(&id)?;
+            let host = self.storage.load(&id)?;
             Ok((id.machine, DriverOptions::Ssh(Some(host))))
         };
-        self.shelf.recorded(cluster)?.into_iter().map(host).collect()
+        self.storage.recorded(cluster)?.into_iter().map(host).collect()
     }
 }
 

@@ -24,12 +24,13 @@
 //! machines, `life` starts and stops them, and `states` polls them.
 
 mod arguments;
-mod life;
-mod making;
+mod create;
 mod network;
 mod networks_conf;
 pub(crate) mod options;
 mod parse;
+mod ports;
+mod power;
 mod preflight;
 mod program;
 mod record;
@@ -43,19 +44,19 @@ use std::{collections::BTreeMap, fmt, io, path::PathBuf, time::Duration};
 use async_trait::async_trait;
 use ipnet::Ipv4Net;
 use skep_context::{Context, cancellable};
-use skep_model::{Check, ClusterName, MachineName, MachineState};
+use skep_model::{Check, ClusterName, MachineName, MachineState, Port};
 use skep_store::{Layout, Resource, StoreError};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 pub use self::options::{Iso, Options, Share};
-use self::{life::Place, making::RemovalReason, program::VBoxManage, record::Cluster};
+use self::{create::RemovalReason, power::MachinePaths, program::VBoxManage, record::Cluster};
 pub use crate::vbox_error::{Refusal, VBoxError};
 use crate::{
     GuestSystems, Inventory, MachineError, MachineId, MachinePlan, Request, Work, console,
     roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
-    shelf::{
-        self, Shelf,
+    storage::{
+        self, DriverStorage,
         kind::{MACHINE, NETWORK},
         of_machine,
     },
@@ -96,7 +97,7 @@ pub struct Host {
 
 /// The `virtualbox` driver.
 pub struct VirtualBoxDriver {
-    shelf: Shelf,
+    storage: DriverStorage,
     store: String,
     os: GuestSystems,
     host: Host,
@@ -108,7 +109,7 @@ pub struct VirtualBoxDriver {
 impl fmt::Debug for VirtualBoxDriver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("VirtualBoxDriver")
-            .field("root", &self.shelf.layout.root())
+            .field("root", &self.storage.layout.root())
             .field("vbox", &self.vbox)
             .finish_non_exhaustive()
     }
@@ -119,9 +120,9 @@ impl VirtualBoxDriver {
     /// guest systems. Runs no program.
     pub fn new(layout: Layout, store: impl Into<String>, os: GuestSystems, host: Host) -> Self {
         let vbox = VBoxManage::new(host.runtime.join("virtualbox.lock"), host.holder.clone());
-        let shelf = Shelf::new(layout, "virtualbox");
+        let storage = DriverStorage::new(layout, "virtualbox");
         Self {
-            shelf,
+            storage,
             store: store.into(),
             os,
             host,
@@ -152,13 +153,13 @@ impl VirtualBoxDriver {
     }
 
     /// Returns the paths of a machine's files, whether it exists or not.
-    fn place(&self, id: &MachineId) -> Place {
-        Place { id: id.clone(), files: self.shelf.files(id, "vdi") }
+    fn paths(&self, id: &MachineId) -> MachinePaths {
+        MachinePaths { id: id.clone(), files: self.storage.files(id, "vdi") }
     }
 
     /// Reads the record of a cluster that must have been prepared.
     fn cluster(&self, cluster: &ClusterName) -> Result<Cluster, MachineError> {
-        self.shelf.cluster(cluster)
+        self.storage.cluster(cluster)
     }
 
     fn refuse(action: &str, error: VBoxError) -> MachineError {
@@ -169,16 +170,19 @@ impl VirtualBoxDriver {
     }
 
     /// Returns all machine directories of a cluster, even of machines that do not exist.
-    fn machines(&self, cluster: &ClusterName) -> Result<Vec<Place>, StoreError> {
-        Ok(self.shelf.machines(cluster)?.iter().map(|id| self.place(id)).collect())
+    fn machines(&self, cluster: &ClusterName) -> Result<Vec<MachinePaths>, StoreError> {
+        Ok(self.storage.machines(cluster)?.iter().map(|id| self.paths(id)).collect())
     }
 }
 
 #[async_trait]
 impl Lifecycle for VirtualBoxDriver {
     async fn preflight(&self, request: &Request, context: Context<'_>) -> Vec<Check> {
-        let looked =
-            context.cancel.run_until_cancelled(preflight::look(self, request, context.cancel));
+        let looked = context.cancel.run_until_cancelled(preflight::run_checks(
+            self,
+            request,
+            context.cancel,
+        ));
         let mut checks = looked.await.unwrap_or_default();
         checks.extend(crate::openssh::check_ssh(context.cancel).await);
         checks
@@ -190,16 +194,16 @@ impl Lifecycle for VirtualBoxDriver {
         wanted: Option<Ipv4Net>,
         work: Work<'_>,
     ) -> Result<Option<Ipv4Net>, MachineError> {
-        let network = shelf::network(cluster);
+        let network = storage::network_resource(cluster);
         if work.context.cancel.is_cancelled() {
             return Err(MachineError::Cancelled);
         }
         work.journal.intent(&network)?;
         // It checks the token itself, because a part of it must not be interrupted.
-        let made = Box::pin(self.make_network(cluster, wanted, work.context.cancel)).await;
+        let made = Box::pin(self.create_network(cluster, wanted, work.context.cancel)).await;
         match &made {
             Ok(_) => work.journal.made(&network)?,
-            Err(error) if error.is_refusal() && !self.shelf.cluster_record(cluster).exists() => {
+            Err(error) if error.is_refusal() && !self.storage.cluster_record(cluster).exists() => {
                 // It was rejected before anything was created.
                 work.journal.gone(&network)?;
             }
@@ -209,13 +213,13 @@ impl Lifecycle for VirtualBoxDriver {
     }
 
     async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
-        let made = Box::pin(self.make(plan, work.context));
-        work.make(&of_machine(MACHINE, &plan.id), made).await
+        let made = Box::pin(self.create_machine(plan, work.context));
+        work.create(&of_machine(MACHINE, &plan.id), made).await
     }
 
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
-        let place = self.place(id);
-        let clear = self.clear(&place, RemovalReason::Requested, work.context.cancel);
+        let paths = self.paths(id);
+        let clear = self.remove_machine(&paths, RemovalReason::Requested, work.context.cancel);
         work.remove(&of_machine(MACHINE, id), Box::pin(clear)).await
     }
 
@@ -225,10 +229,11 @@ impl Lifecycle for VirtualBoxDriver {
         resource: &Resource,
         work: Work<'_>,
     ) -> Result<(), MachineError> {
-        match (resource.kind.as_str(), shelf::owner(cluster, resource)) {
+        match (resource.kind.as_str(), storage::resource_owner(cluster, resource)) {
             (MACHINE, Some(id)) => {
-                let place = self.place(&id);
-                let clear = self.clear(&place, RemovalReason::Leftover, work.context.cancel);
+                let paths = self.paths(&id);
+                let clear =
+                    self.remove_machine(&paths, RemovalReason::Leftover, work.context.cancel);
                 work.remove(resource, Box::pin(clear)).await
             }
             (NETWORK, _) if resource.name == cluster.as_str() => {
@@ -248,15 +253,15 @@ impl PowerControl for VirtualBoxDriver {
         Context { cancel, .. }: Context<'_>,
     ) -> Result<(), MachineError> {
         // It checks the token itself, because a part of it must not be interrupted.
-        Box::pin(self.power_on(&self.place(id), cancel)).await
+        Box::pin(self.power_on(&self.paths(id), cancel)).await
     }
 
     async fn stop(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
-        cancellable(context.cancel, Box::pin(self.power_off(&self.place(id), context))).await
+        cancellable(context.cancel, Box::pin(self.power_off(&self.paths(id), context))).await
     }
 
     async fn kill(&self, id: &MachineId, context: Context<'_>) -> Result<(), MachineError> {
-        cancellable(context.cancel, Box::pin(self.cut_off(&self.place(id), context.cancel))).await
+        cancellable(context.cancel, Box::pin(self.force_off(&self.paths(id), context.cancel))).await
     }
 
     async fn states(
@@ -267,14 +272,24 @@ impl PowerControl for VirtualBoxDriver {
     }
 
     async fn console(&self, id: &MachineId) -> Result<String, MachineError> {
-        let place = self.place(id);
-        place.record()?;
-        let refuse = |error: io::Error| place.id.refuse("read the console of", error);
-        console::tail(&place.files.console()).map_err(refuse)
+        let paths = self.paths(id);
+        paths.record()?;
+        let refuse = |error: io::Error| paths.id.refuse("read the console of", error);
+        console::tail(&paths.files.console()).map_err(refuse)
     }
 }
 
-impl Networking for VirtualBoxDriver {}
+#[async_trait]
+impl Networking for VirtualBoxDriver {
+    async fn publish_at_localhost(
+        &self,
+        id: &MachineId,
+        ports: &[Port],
+        context: Context<'_>,
+    ) -> Result<(), MachineError> {
+        Box::pin(self.forward_from_localhost(&self.paths(id), ports, context)).await
+    }
+}
 
 #[async_trait]
 impl Discovery for VirtualBoxDriver {
@@ -283,11 +298,11 @@ impl Discovery for VirtualBoxDriver {
     }
 
     async fn resources(&self, cluster: &ClusterName) -> Result<Vec<Resource>, MachineError> {
-        Box::pin(self.found(cluster, &CancellationToken::new())).await
+        Box::pin(self.existing_resources(cluster, &CancellationToken::new())).await
     }
 
     async fn inventory(&self, cluster: &ClusterName) -> Result<Option<Inventory>, MachineError> {
-        Box::pin(self.look_through(cluster, &CancellationToken::new())).await
+        Box::pin(self.read_inventory(cluster, &CancellationToken::new())).await
     }
 }
 

@@ -32,6 +32,7 @@ pub mod mount;
 pub mod name;
 pub mod order;
 pub mod port;
+mod reading;
 pub mod role;
 pub mod size;
 
@@ -43,5 +44,6 @@ pub use mount::{Mount, MountError};
 pub use name::{ClusterName, MachineName, NameError};
 pub use order::natural;
 pub use port::{Port, PortError, Protocol};
+pub use reading::{Reading, ReadingKind};
 pub use role::Role;
 pub use size::{Bytes, Size, SizeError};

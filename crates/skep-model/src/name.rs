@@ -43,7 +43,7 @@ pub enum NameError {
     /// The name contains an invalid character.
     #[error(
         "the {kind} name `{name}` contains {character:?}; use only {}: try `{suggested}`",
-        characters(.kind)
+        allowed_characters(.kind)
     )]
     BadCharacter {
         kind: &'static str,
@@ -76,7 +76,7 @@ const MACHINE: &str = "machine";
 const CLUSTER: &str = "cluster";
 
 /// The allowed characters for a kind of name.
-fn characters(kind: &str) -> &'static str {
+fn allowed_characters(kind: &str) -> &'static str {
     if kind == MACHINE { "letters, digits, `-` and `.`" } else { "a-z, 0-9 and `-`" }
 }
 
@@ -85,19 +85,24 @@ fn is_allowed(kind: &str, c: char) -> bool {
     capitals_and_dots || c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-'
 }
 
-fn validate(kind: &'static str, text: &str) -> Result<(), NameError> {
+fn validate_name(kind: &'static str, text: &str) -> Result<(), NameError> {
     let length = text.chars().count();
     if length == 0 {
         return Err(NameError::Empty { kind });
     }
     if length > MAX_LENGTH {
         let head = text.chars().take(12).collect();
-        return Err(NameError::TooLong { kind, head, length, suggested: nearest(kind, text) });
+        return Err(NameError::TooLong {
+            kind,
+            head,
+            length,
+            suggested: nearest_valid_name(kind, text),
+        });
     }
     if text.starts_with('-') {
         return Err(NameError::LooksLikeOption { kind, name: text.into() });
     }
-    let (name, suggested) = (text.to_owned(), || nearest(kind, text));
+    let (name, suggested) = (text.to_owned(), || nearest_valid_name(kind, text));
     if let Some(character) = text.chars().find(|&c| !is_allowed(kind, c)) {
         return Err(NameError::BadCharacter { kind, name, character, suggested: suggested() });
     }
@@ -109,7 +114,7 @@ fn validate(kind: &'static str, text: &str) -> Result<(), NameError> {
 
 /// The most similar valid name: invalid characters become single hyphens, and the length is
 /// limited. If nothing remains, a name with a number.
-fn nearest(kind: &str, text: &str) -> String {
+fn nearest_valid_name(kind: &str, text: &str) -> String {
     let text = if kind == MACHINE { text.to_owned() } else { text.to_lowercase() };
     let replaced: String =
         text.chars().map(|c| if is_allowed(kind, c) { c } else { '-' }).collect();
@@ -139,7 +144,7 @@ macro_rules! name_type {
             type Err = NameError;
 
             fn from_str(text: &str) -> Result<Self, NameError> {
-                validate($kind, text).map(|()| Self(text.to_owned()))
+                validate_name($kind, text).map(|()| Self(text.to_owned()))
             }
         }
 
@@ -147,7 +152,7 @@ macro_rules! name_type {
             type Error = NameError;
 
             fn try_from(text: String) -> Result<Self, NameError> {
-                validate($kind, &text).map(|()| Self(text))
+                validate_name($kind, &text).map(|()| Self(text))
             }
         }
 

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::install::install;
+pub(crate) use self::install::install_archive;
 pub use self::{error::ArchiveError, export::Exported};
 use crate::{Builder, Release, Source, cache::is_digest, definition::REVISION, source, vm::FILES};
 
@@ -120,7 +120,7 @@ impl Manifest {
     /// # Errors
     /// [`ArchiveError::Architecture`], [`ArchiveError::OtherVersion`].
     fn check(&self, origin: &str) -> Result<(), ArchiveError> {
-        let host = source::architecture().unwrap_or_default();
+        let host = source::host_architecture().unwrap_or_default();
         if self.architecture != host {
             let (origin, found) = (origin.to_owned(), self.architecture.clone());
             return Err(ArchiveError::Architecture { origin, found, host });

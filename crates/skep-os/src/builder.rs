@@ -8,7 +8,7 @@ use std::{
 };
 
 use fs_err as fs;
-use skep_context::{after, poll_until};
+use skep_context::{deadline_after, poll_until};
 use skep_model::{Check, Events, event::Span};
 use skep_process::Program;
 use skep_store::StoreError;
@@ -17,21 +17,21 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Definition, Image, OsError, Source, SourceError,
     cache::Record,
-    debootstrap::{Debootstrap, Run, Variant, quoted},
+    debootstrap::{Debootstrap, Run, Variant, quote_path},
     definition::{GuestFile, SETUP},
-    lock::{BUILD, POLL, lock},
-    place::Place,
+    lock::{BUILD, POLL_INTERVAL, acquire_lock},
+    paths::BuildPaths,
     prebuilt::Prebuilt,
     preflight::{self, CACHE_BYTES, Mode, SCRATCH_BYTES, User},
     progress,
 };
 
 /// Timeout for removing remains of a failed build.
-const SWEEP: Duration = Duration::from_secs(20);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What is done on a host that cannot build a definition itself.
 #[derive(Debug, Clone, Default)]
-pub(crate) enum Otherwise {
+pub(crate) enum Fallback {
     /// It can.
     #[default]
     Build,
@@ -43,7 +43,7 @@ pub(crate) enum Otherwise {
 
 /// The digests of cached guest systems of an earlier release, which machines get instead of this program's.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Earlier {
+pub(crate) struct EarlierDigests {
     pub(crate) rootfs: Option<String>,
     pub(crate) vm: Option<String>,
 }
@@ -55,11 +55,11 @@ pub struct Builder {
     pub(crate) source: Source,
     definition: Definition,
     pub(crate) digest: String,
-    pub(crate) earlier: Earlier,
+    pub(crate) earlier: EarlierDigests,
     pub(crate) mmdebstrap: PathBuf,
     pub(crate) path: Vec<PathBuf>,
     pub(crate) prebuilt: Option<Arc<Prebuilt>>,
-    pub(crate) otherwise: Otherwise,
+    pub(crate) otherwise: Fallback,
     pub(crate) scratch: PathBuf,
     host: PathBuf,
 }
@@ -79,11 +79,11 @@ impl Builder {
             source,
             digest: definition.digest(),
             definition,
-            earlier: Earlier::default(),
+            earlier: EarlierDigests::default(),
             mmdebstrap: "mmdebstrap".into(),
             path: ["/usr/local/bin", "/usr/bin", "/bin"].map(PathBuf::from).to_vec(),
             prebuilt: None,
-            otherwise: Otherwise::Build,
+            otherwise: Fallback::Build,
             scratch: "/var/tmp".into(),
             host: "/".into(),
         }
@@ -140,13 +140,13 @@ impl Builder {
     /// # Errors
     /// [`OsError::Io`], [`OsError::Store`].
     pub fn cached(&self) -> Result<Option<Image>, OsError> {
-        Place::new(&self.cache, self.digest()).image()
+        BuildPaths::new(&self.cache, self.digest()).image()
     }
 
     /// The host's prerequisites for [`Builder::ensure`], with the findings. Changes nothing.
     pub fn preflight(&self) -> Vec<Check> {
         match self.check_rootfs() {
-            Some(check) => vec![check, preflight::room(&self.cache, CACHE_BYTES)],
+            Some(check) => vec![check, preflight::check_free_space(&self.cache, CACHE_BYTES)],
             None => self.preflight_build(),
         }
     }
@@ -154,19 +154,23 @@ impl Builder {
     /// The same for a build.
     pub(crate) fn preflight_build(&self) -> Vec<Check> {
         match &self.otherwise {
-            Otherwise::Build => {}
-            Otherwise::Other(own) => return own.preflight_build(),
-            Otherwise::Unsupported(error) => {
+            Fallback::Build => {}
+            Fallback::Other(own) => return own.preflight_build(),
+            Fallback::Unsupported(error) => {
                 let fix = crate::IMPORT_ADVICE;
                 return vec![Check::fail("guest system", error.to_string(), fix)];
             }
         }
         let root = &self.host;
         vec![
-            preflight::installed(&self.mmdebstrap, &self.path),
-            preflight::permitted(Mode::of_this_process(), root, &User::of_this_process(root)),
-            preflight::room(&self.scratch, SCRATCH_BYTES),
-            preflight::room(&self.cache, CACHE_BYTES),
+            preflight::check_installed(&self.mmdebstrap, &self.path),
+            preflight::check_permission(
+                Mode::of_this_process(),
+                root,
+                &User::of_this_process(root),
+            ),
+            preflight::check_free_space(&self.scratch, SCRATCH_BYTES),
+            preflight::check_free_space(&self.cache, CACHE_BYTES),
         ]
     }
 
@@ -190,65 +194,71 @@ impl Builder {
         events: &Events,
         cancel: &CancellationToken,
     ) -> Result<Image, OsError> {
-        let place = self.place();
-        if let Some(image) = place.image()? {
+        let paths = self.paths();
+        if let Some(image) = paths.image()? {
             return Ok(image);
         }
         if self.take_rootfs(events, cancel).await?
-            && let Some(image) = place.image()?
+            && let Some(image) = paths.image()?
         {
             return Ok(image);
         }
-        if let Otherwise::Other(own) = &self.otherwise {
+        if let Fallback::Other(own) = &self.otherwise {
             return Box::pin(own.ensure(events, cancel)).await;
         }
         let span = events.step("", "building the guest system");
-        let build = self.build(&place, &span, cancel);
-        let built = self.once(&place, &span, cancel, || place.image(), build).await;
-        ended(span, built)
+        let build = self.build(&paths, &span, cancel);
+        let built = self.build_once(&paths, &span, cancel, || paths.image(), build).await;
+        end_step(span, built)
     }
 
-    /// The existing content of `place`, or the result of another process that held the lock, or
+    /// The existing content of `paths`, or the result of another process that held the lock, or
     /// else the result of `build`.
-    pub(crate) async fn once<T>(
+    pub(crate) async fn build_once<T>(
         &self,
-        place: &Place,
+        paths: &BuildPaths,
         span: &Span,
         cancel: &CancellationToken,
         there: impl Fn() -> Result<Option<T>, OsError>,
         build: impl Future<Output = Result<T, OsError>>,
     ) -> Result<T, OsError> {
-        let _lock = lock(&place.lock(), BUILD, span, cancel).await?.ok_or(OsError::Cancelled)?;
+        let _lock =
+            acquire_lock(&paths.lock(), BUILD, span, cancel).await?.ok_or(OsError::Cancelled)?;
         match there() {
             Ok(Some(image)) => return Ok(image),
             Ok(None) | Err(OsError::Damaged { .. }) => {}
             Err(error) => return Err(error),
         }
         // The record is missing, or a size is wrong: a build was killed, or a file truncated.
-        self.sweep(place).await?;
+        self.sweep(paths).await?;
         let built = build.await;
         if built.is_err() {
-            self.sweep(place).await?;
+            self.sweep(paths).await?;
         }
         built
     }
 
     /// Removes a build's remains. Recently killed processes may still be running, and without root
     /// they created files of subordinate users.
-    pub(crate) async fn sweep(&self, place: &Place) -> Result<(), OsError> {
+    pub(crate) async fn sweep(&self, paths: &BuildPaths) -> Result<(), OsError> {
         let uncancelled = CancellationToken::new();
-        let polled = poll_until(&uncancelled, POLL, after(SWEEP), async || match place.clear() {
-            Err(error @ (OsError::Store(StoreError::Io { .. }) | OsError::Mounted { .. })) => {
-                self.remove_as_subordinate(place).await;
-                Ok(ControlFlow::Continue(error))
-            }
-            ended => ended.map(ControlFlow::Break),
-        });
+        let polled =
+            poll_until(&uncancelled, POLL_INTERVAL, deadline_after(CLEANUP_TIMEOUT), async || {
+                match paths.clear() {
+                    Err(
+                        error @ (OsError::Store(StoreError::Io { .. }) | OsError::Mounted { .. }),
+                    ) => {
+                        self.remove_as_subordinate(paths).await;
+                        Ok(ControlFlow::Continue(error))
+                    }
+                    ended => ended.map(ControlFlow::Break),
+                }
+            });
         polled.await?.met()
     }
 
-    async fn remove_as_subordinate(&self, place: &Place) {
-        let Ok(scratch) = skep_read::text(place.scratch_note(), skep_read::limit::RECORD) else {
+    async fn remove_as_subordinate(&self, paths: &BuildPaths) {
+        let Ok(scratch) = skep_read::text(paths.scratch_note(), skep_read::limit::RECORD) else {
             return;
         };
         if Mode::of_this_process() == Mode::Root {
@@ -257,21 +267,21 @@ impl Builder {
         let program = Program::new(&self.mmdebstrap)
             .args(["--unshare-helper", "find", &scratch, "-mindepth", "1", "-delete"])
             .directory("/")
-            .deadline(SWEEP);
+            .deadline(CLEANUP_TIMEOUT);
         // Ignore errors: the next attempt to remove the directory reports them.
         let _ = program.run(&CancellationToken::new()).await;
     }
 
     async fn build(
         &self,
-        place: &Place,
+        paths: &BuildPaths,
         span: &Span,
         cancel: &CancellationToken,
     ) -> Result<Image, OsError> {
-        if let Some(check) = preflight::obstacle(self.preflight_build()) {
+        if let Some(check) = preflight::first_failure(self.preflight_build()) {
             return Err(OsError::Preflight(check));
         }
-        let directory = place.directory();
+        let directory = paths.directory();
         skep_store::file::create_private_dir(&directory)?;
         let partial = directory.join("partial.tar");
         let files = directory.join("files.tar");
@@ -283,13 +293,16 @@ impl Builder {
             variant: Variant::Minimal,
             packages: self.definition.packages(),
             dpkg: self.definition.dpkg_options(),
-            hooks: vec![format!("tar-in {} /", quoted(&files)), format!("chroot \"$1\" {SETUP}")],
+            hooks: vec![
+                format!("tar-in {} /", quote_path(&files)),
+                format!("chroot \"$1\" {SETUP}"),
+            ],
             environment: Vec::new(),
             result: Some(&partial),
         };
         self.debootstrap()
-            .run(place, run, cancel, |line| {
-                if let Some(text) = progress::step(line) {
+            .run(paths, run, cancel, |line| {
+                if let Some(text) = progress::parse_step(line) {
                     span.progress(text);
                 }
                 engine = engine.take().or_else(|| progress::engine_version(line));
@@ -298,24 +311,24 @@ impl Builder {
 
         skep_store::file::remove(&files)?;
         let size = fs::metadata(&partial).map_err(OsError::io("read", &partial))?.len();
-        let rootfs = place.rootfs();
-        finish(&partial, &rootfs)?;
+        let rootfs = paths.rootfs();
+        sync_and_rename(&partial, &rootfs)?;
         let release = self.source.release.to_string();
-        place.complete(&Record::new(size, release, self.source.architecture.clone(), engine))?;
-        place.image()?.ok_or_else(|| {
+        paths.complete(&Record::new(size, release, self.source.architecture.clone(), engine))?;
+        paths.image()?.ok_or_else(|| {
             OsError::io("read", rootfs)(std::io::Error::other(
                 "it disappeared right after the build",
             ))
         })
     }
 
-    fn place(&self) -> Place {
-        Place::new(&self.cache, &self.digest)
+    fn paths(&self) -> BuildPaths {
+        BuildPaths::new(&self.cache, &self.digest)
     }
 }
 
 /// Ends the build's step. A cancelled build is reported as abandoned, not as failed.
-pub(crate) fn ended<T>(span: Span, built: Result<T, OsError>) -> Result<T, OsError> {
+pub(crate) fn end_step<T>(span: Span, built: Result<T, OsError>) -> Result<T, OsError> {
     match built {
         Err(OsError::Cancelled) => Err(OsError::Cancelled),
         other => span.end_with(other),
@@ -328,13 +341,13 @@ pub(crate) fn files_tar(files: &[GuestFile]) -> Vec<u8> {
     for file in files {
         let path = file.path.trim_start_matches('/');
         let regular = tar::EntryType::Regular;
-        crate::seed::append(&mut tar, path, regular, file.mode, file.content.as_bytes(), 0);
+        crate::seed::append_entry(&mut tar, path, regular, file.mode, file.content.as_bytes(), 0);
     }
-    crate::seed::finish(tar)
+    crate::seed::finish_archive(tar)
 }
 
 /// Syncs a file to disk, then moves it to its final path.
-pub(crate) fn finish(partial: &Path, path: &Path) -> Result<(), OsError> {
+pub(crate) fn sync_and_rename(partial: &Path, path: &Path) -> Result<(), OsError> {
     skep_read::open(partial)
         .and_then(|file| file.sync_all())
         .and_then(|()| fs::rename(partial, path))

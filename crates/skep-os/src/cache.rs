@@ -25,7 +25,8 @@ use serde::{Deserialize, Serialize};
 use skep_store::{Lock, StoreError};
 
 use crate::{
-    OsError, image::Image, iso, lock::holder, place::Place, scratch, template::Template, vm,
+    OsError, image::Image, iso, lock::describe_holder, paths::BuildPaths, scratch,
+    template::Template, vm,
 };
 
 /// The newest supported schema of `image.json`.
@@ -80,7 +81,7 @@ impl Record {
     }
 }
 
-impl Place {
+impl BuildPaths {
     /// The image, if complete. With an unreadable record, or a root file system of a different
     /// size, it is rebuilt.
     pub(crate) fn image(&self) -> Result<Option<Image>, OsError> {
@@ -172,10 +173,10 @@ pub fn list(cache: &Path) -> Result<Vec<Entry>, OsError> {
         let entry = entry.map_err(OsError::io("read", cache))?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if is_digest(&name) {
-            let place = Place::new(cache, &name);
-            found.push(match place.entry()? {
+            let paths = BuildPaths::new(cache, &name);
+            found.push(match paths.entry()? {
                 Some(entry) => entry,
-                None => Entry::Unfinished { building: is_locked(&place)?, digest: name },
+                None => Entry::Unfinished { building: is_locked(&paths)?, digest: name },
             });
         }
     }
@@ -196,10 +197,10 @@ pub fn remove(cache: &Path, prefix: &str) -> Result<String, OsError> {
         (false, Some(_), Some(_)) => return Err(OsError::Ambiguous(prefix.into())),
         _ => return Err(OsError::NotFound(prefix.into())),
     };
-    let place = Place::new(cache, &digest);
+    let paths = BuildPaths::new(cache, &digest);
     let what = format!("the guest system {}", &digest[..12]);
-    let _lock = Lock::try_acquire(&place.lock(), &what, &holder())?;
-    place.clear()?;
+    let _lock = Lock::try_acquire(&paths.lock(), &what, &describe_holder())?;
+    paths.clear()?;
     Ok(digest)
 }
 
@@ -207,8 +208,8 @@ pub(crate) fn is_digest(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-fn is_locked(place: &Place) -> Result<bool, OsError> {
-    match Lock::try_acquire(&place.lock(), "", "") {
+fn is_locked(paths: &BuildPaths) -> Result<bool, OsError> {
+    match Lock::try_acquire(&paths.lock(), "", "") {
         Ok(_) => Ok(false),
         Err(StoreError::Locked { .. }) => Ok(true),
         Err(error) => Err(error.into()),

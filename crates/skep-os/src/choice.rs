@@ -8,10 +8,10 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Builder, Entry, Import, OsError, Release, Source, SourceError,
     archive::Kind,
-    builder::{Earlier, Otherwise},
+    builder::{EarlierDigests, Fallback},
     cache,
     import::{Digest, ImportError, Origin},
-    place::Place,
+    paths::BuildPaths,
     prebuilt::Prebuilt,
     preflight,
     source::{self, DEBIAN_SUITE, Distribution},
@@ -32,12 +32,12 @@ impl Builder {
         source: Result<Source, SourceError>,
         prebuilt: Option<Arc<Prebuilt>>,
     ) -> Result<Self, OsError> {
-        let architecture = source::architecture()?;
+        let architecture = source::host_architecture()?;
         let debian = Release { distribution: Distribution::Debian, suite: DEBIAN_SUITE.to_owned() };
         let own = source.as_ref().ok().map(|source| source.release.clone());
         // One that cannot be read is reported when it is used.
         let entries = cache::list(cache).unwrap_or_default();
-        let newest = newest(cache, &entries, &architecture);
+        let newest = newest_release(cache, &entries, &architecture);
         let release = newest.or_else(|| prebuilt.is_some().then(|| debian.clone())).or(own);
         let release = release.unwrap_or_else(|| debian.clone());
         // Releases come with this one only.
@@ -50,11 +50,11 @@ impl Builder {
         };
         let mut builder = match source {
             Ok(source) if source.release == release => Self::new(cache, source),
-            Ok(source) => foreign(release, Otherwise::Other(Self::new(cache, source).into())),
-            Err(error) => foreign(release, Otherwise::Unsupported(error.into())),
+            Ok(source) => foreign(release, Fallback::Other(Self::new(cache, source).into())),
+            Err(error) => foreign(release, Fallback::Unsupported(error.into())),
         };
         builder.prebuilt = prebuilt;
-        builder.earlier = Earlier {
+        builder.earlier = EarlierDigests {
             rootfs: builder.find_earlier(Kind::Container, &builder.digest, &entries),
             vm: builder.find_earlier(Kind::Vm, &builder.current_vm_digest(), &entries),
         };
@@ -72,10 +72,11 @@ impl Builder {
         if found.iter().any(|(_, digest)| *digest == current) {
             return None;
         }
-        let is_imported = |digest: &str| Place::new(&self.cache, digest).import_mark().exists();
+        let is_imported =
+            |digest: &str| BuildPaths::new(&self.cache, digest).import_mark().exists();
         let cannot_build = || match self.otherwise {
-            Otherwise::Unsupported(_) => true,
-            _ => preflight::installed(&self.mmdebstrap, &self.path).verdict == Verdict::Fail,
+            Fallback::Unsupported(_) => true,
+            _ => preflight::check_installed(&self.mmdebstrap, &self.path).verdict == Verdict::Fail,
         };
         let has_no_other = || self.archive(kind).is_none() && cannot_build();
         let usable = found.into_iter().filter(|(_, digest)| is_imported(digest) || has_no_other());
@@ -88,7 +89,7 @@ impl Builder {
         events: &Events,
         cancel: &CancellationToken,
     ) -> Result<bool, OsError> {
-        self.take(Kind::Container, events, cancel).await
+        self.import_prebuilt(Kind::Container, events, cancel).await
     }
 
     /// The same for virtual machines.
@@ -97,10 +98,10 @@ impl Builder {
         events: &Events,
         cancel: &CancellationToken,
     ) -> Result<bool, OsError> {
-        self.take(Kind::Vm, events, cancel).await
+        self.import_prebuilt(Kind::Vm, events, cancel).await
     }
 
-    pub(crate) async fn take(
+    pub(crate) async fn import_prebuilt(
         &self,
         kind: Kind,
         events: &Events,
@@ -114,7 +115,7 @@ impl Builder {
         match Box::pin(import.take(events, cancel)).await {
             Ok(_) => Ok(true),
             Err(ImportError::Cancelled) => Err(OsError::Cancelled),
-            Err(error) if matches!(self.otherwise, Otherwise::Unsupported(_)) => {
+            Err(error) if matches!(self.otherwise, Fallback::Unsupported(_)) => {
                 Err(OsError::Prebuilt(Box::new(error)))
             }
             Err(error) => {
@@ -151,7 +152,7 @@ impl Builder {
 }
 
 /// The release of the newest guest system in the cache that this program has defined.
-fn newest(cache: &Path, entries: &[Entry], architecture: &str) -> Option<Release> {
+fn newest_release(cache: &Path, entries: &[Entry], architecture: &str) -> Option<Release> {
     let defined = entries.iter().filter_map(|entry| {
         let (release, built) = match entry {
             Entry::Whole(image) => (&image.release, image.built),

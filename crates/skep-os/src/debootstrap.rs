@@ -11,12 +11,12 @@ use skep_process::{ProcessError, Program};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    OsError, Source, apt_options::AptOptions, diagnosis::Diagnosis, place::Place, preflight::Mode,
-    scratch,
+    OsError, Source, apt_options::AptOptions, diagnosis::Diagnosis, paths::BuildPaths,
+    preflight::Mode, scratch,
 };
 
 /// Timeout of a run. Long enough for slow mirrors.
-const DEADLINE: Duration = Duration::from_secs(45 * 60);
+const RUN_TIMEOUT: Duration = Duration::from_secs(45 * 60);
 
 /// The time that new files get: with a constant one, the same packages give the same bytes. It is the day of Debian
 /// trixie's release, in seconds since 1970. See <https://reproducible-builds.org/specs/source-date-epoch/>.
@@ -73,21 +73,21 @@ pub(crate) struct Debootstrap<'a> {
 }
 
 impl Debootstrap<'_> {
-    /// Runs mmdebstrap in a temporary directory, which is recorded in `place` and removed
+    /// Runs mmdebstrap in a temporary directory, which is recorded in `paths` and removed
     /// afterwards. `line` receives the output.
     ///
     /// # Errors
     /// [`OsError`], derived from the messages of mmdebstrap, apt and dpkg.
     pub(crate) async fn run(
         &self,
-        place: &Place,
+        paths: &BuildPaths,
         run: Run<'_>,
         cancel: &CancellationToken,
         mut line: impl FnMut(&str),
     ) -> Result<(), OsError> {
-        let scratch = self.make_scratch(place)?;
+        let scratch = self.create_scratch(paths)?;
         let apt = apt_options(cancel).await?;
-        let isolation = isolation(cancel).await?;
+        let isolation = isolation_prefix(cancel).await?;
         let mut diagnosis = Diagnosis::default();
         let ran = self
             .command(&isolation, &scratch, &run, &apt)
@@ -98,7 +98,7 @@ impl Debootstrap<'_> {
             .await;
         ran.map_err(|error| diagnosis.explain(error, self.source, self.cache, self.scratch))?;
         scratch::remove(&scratch)?;
-        Ok(skep_store::file::remove(&place.scratch_note())?)
+        Ok(skep_store::file::remove(&paths.scratch_note())?)
     }
 
     fn command(
@@ -134,7 +134,7 @@ impl Debootstrap<'_> {
             .env("LC_ALL", "C.UTF-8")
             .env(EPOCH.0, EPOCH.1)
             .directory("/")
-            .deadline(DEADLINE);
+            .deadline(RUN_TIMEOUT);
         let program =
             run.environment.iter().fold(program, |program, (name, value)| program.env(name, value));
         apt.proxies
@@ -145,14 +145,14 @@ impl Debootstrap<'_> {
     /// Creates a directory for unpacking. It is recorded in the cache first, so that the remains of
     /// a killed build are found. Without root, subordinate users must be able to create files in
     /// it.
-    fn make_scratch(&self, place: &Place) -> Result<PathBuf, OsError> {
+    fn create_scratch(&self, paths: &BuildPaths) -> Result<PathBuf, OsError> {
         let mode = match Mode::of_this_process() {
             Mode::Root => 0o700,
             Mode::Unshare => 0o1777,
         };
-        let name = format!("skep-os-{}-{}", &place.digest()[..12], std::process::id());
+        let name = format!("skep-os-{}-{}", &paths.digest()[..12], std::process::id());
         let scratch = self.scratch.join(name);
-        let note = place.scratch_note();
+        let note = paths.scratch_note();
         skep_store::write_private(&note, scratch.to_string_lossy().as_bytes())?;
         fs::create_dir(&scratch).map_err(OsError::io("create", &scratch))?;
         fs::set_permissions(&scratch, std::fs::Permissions::from_mode(mode))
@@ -164,7 +164,7 @@ impl Debootstrap<'_> {
 /// The command prefix that runs a build as root in its own mount and process namespaces, so that
 /// its mounts and processes always end with it. Empty if root cannot create them (in a container);
 /// then mmdebstrap cannot mount either and works without mounts.
-async fn isolation(cancel: &CancellationToken) -> Result<Vec<&'static str>, OsError> {
+async fn isolation_prefix(cancel: &CancellationToken) -> Result<Vec<&'static str>, OsError> {
     const UNSHARE: [&str; 8] = [
         "unshare",
         "--mount",
@@ -196,6 +196,6 @@ async fn apt_options(cancel: &CancellationToken) -> Result<AptOptions, OsError> 
 }
 
 /// Quotes a path for a hook, which a shell parses.
-pub(crate) fn quoted(path: &Path) -> String {
+pub(crate) fn quote_path(path: &Path) -> String {
     format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
 }

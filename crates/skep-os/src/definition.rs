@@ -68,7 +68,7 @@ macro_rules! guest_file {
 /// The program in the guest that completes the file system after the installation.
 pub(crate) const SETUP: &str = "/usr/lib/skep/setup";
 
-const FILES: [GuestFile; 32] = [
+const FILES: [GuestFile; 34] = [
     guest_file!(0o755, "/usr/sbin/skep-init", "skep-init"),
     guest_file!(0o755, "/usr/lib/skep/apply-seed", "apply-seed"),
     guest_file!(0o644, "/usr/lib/skep/boot-settings", "boot-settings"),
@@ -76,11 +76,13 @@ const FILES: [GuestFile; 32] = [
     guest_file!(0o644, "/usr/lib/skep/devices", "devices"),
     guest_file!(0o755, "/usr/lib/skep/await-socket", "await-socket"),
     guest_file!(0o755, "/usr/lib/skep/forward-dns", "forward-dns"),
+    guest_file!(0o644, "/usr/lib/skep/host-gateway", "host-gateway"),
     guest_file!(0o644, "/usr/lib/skep/host-modules", "host-modules"),
     guest_file!(0o644, "/usr/lib/skep/identity", "identity"),
     guest_file!(0o644, "/usr/lib/skep/inherit-mtu", "inherit-mtu"),
     guest_file!(0o644, "/usr/lib/skep/open-tls", "open-tls"),
     guest_file!(0o755, "/usr/lib/skep/setup", "setup"),
+    guest_file!(0o755, "/etc/sv/clock/run", "sv/clock/run"),
     guest_file!(0o755, "/etc/sv/containerd/run", "sv/containerd/run"),
     guest_file!(0o755, "/etc/sv/containerd/log/run", "sv/containerd/log/run"),
     guest_file!(0o644, "/etc/sv/containerd/log/config", "sv/containerd/log/config"),
@@ -157,23 +159,23 @@ impl Definition {
         for file in self.files() {
             parts.extend([file.path.into(), format!("{:o}", file.mode), file.content.into()]);
         }
-        digest(parts)
+        digest_parts(parts)
     }
 }
 
 /// The SHA-256 of `parts`. Each is preceded by its length, so that different lists never have the
 /// same input.
-pub(crate) fn digest<T: AsRef<str>>(parts: impl IntoIterator<Item = T>) -> String {
+pub(crate) fn digest_parts<T: AsRef<str>>(parts: impl IntoIterator<Item = T>) -> String {
     let mut hash = Sha256::new();
     for part in parts {
         hash.update((part.as_ref().len() as u64).to_be_bytes());
         hash.update(part.as_ref());
     }
-    hex(&hash.finalize())
+    to_hex(&hash.finalize())
 }
 
 /// Bytes as lower-case hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
+pub(crate) fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -17,7 +17,7 @@
 mod download;
 mod error;
 mod request;
-mod shelf;
+mod storage;
 mod volume;
 
 use std::{
@@ -34,15 +34,15 @@ pub use crate::{netrc::Netrc, prebuilt::Network};
 
 use self::{
     download::{Download, Fetched},
-    shelf::Shelf,
+    storage::ImportStorage,
     volume::Content,
 };
 pub use self::{
     error::ImportError,
     request::{Digest, Name, Origin, RequestError},
-    shelf::{Imported, Item, list, remove},
+    storage::{Imported, Item, list, remove},
 };
-use crate::{Entry, archive, definition::hex, lock::lock, meter::Meter, preflight};
+use crate::{Entry, archive, definition::to_hex, lock::acquire_lock, meter::Meter, preflight};
 
 /// Size of the read buffer, in bytes.
 const CHUNK: usize = 1 << 20;
@@ -50,14 +50,14 @@ const CHUNK: usize = 1 << 20;
 /// What was imported.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Taken {
+pub enum ImportOutcome {
     /// A disc image.
     Iso(Imported),
     /// A guest system, as if it had been built here.
     Guest(Entry),
 }
 
-impl Taken {
+impl ImportOutcome {
     /// The digest it is listed under: 64 hex digits.
     pub fn digest(&self) -> &str {
         match self {
@@ -129,8 +129,8 @@ impl Import {
         cancel: &CancellationToken,
     ) -> Result<Imported, ImportError> {
         match self.import(false, events, cancel).await? {
-            Taken::Iso(imported) => Ok(imported),
-            Taken::Guest(_) => Err(self.not_an_image()),
+            ImportOutcome::Iso(imported) => Ok(imported),
+            ImportOutcome::Guest(_) => Err(self.not_an_image()),
         }
     }
 
@@ -143,7 +143,7 @@ impl Import {
         &self,
         events: &Events,
         cancel: &CancellationToken,
-    ) -> Result<Taken, ImportError> {
+    ) -> Result<ImportOutcome, ImportError> {
         self.import(true, events, cancel).await
     }
 
@@ -152,17 +152,17 @@ impl Import {
         guests: bool,
         events: &Events,
         cancel: &CancellationToken,
-    ) -> Result<Taken, ImportError> {
-        let shelf = Shelf::new(&self.cache);
-        if let Some(known) = self.known(&shelf)? {
-            return Ok(Taken::Iso(known));
+    ) -> Result<ImportOutcome, ImportError> {
+        let storage = ImportStorage::new(&self.cache);
+        if let Some(known) = self.find_cached(&storage)? {
+            return Ok(ImportOutcome::Iso(known));
         }
         let span = events.step("", format!("importing {}", self.origin));
         if self.digest.is_none() && self.origin.is_unprotected() {
             let text = "the image cannot be verified: it comes over plain http without --sha256";
             events.warn("", text);
         }
-        match Box::pin(self.bring(guests, &shelf, &span, cancel)).await {
+        match Box::pin(self.fetch_into_cache(guests, &storage, &span, cancel)).await {
             Err(ImportError::Cancelled) => Err(ImportError::Cancelled),
             result => span.end_with(result),
         }
@@ -173,37 +173,41 @@ impl Import {
     }
 
     /// The existing image with the expected digest, if there is one.
-    fn known(&self, shelf: &Shelf) -> Result<Option<Imported>, ImportError> {
+    fn find_cached(&self, storage: &ImportStorage) -> Result<Option<Imported>, ImportError> {
         let Some(digest) = &self.digest else { return Ok(None) };
-        let known = shelf.imported(digest.as_str())?;
-        known.map(|known| self.rename(shelf, known)).transpose()
+        let known = storage.imported(digest.as_str())?;
+        known.map(|known| self.rename(storage, known)).transpose()
     }
 
-    fn rename(&self, shelf: &Shelf, mut known: Imported) -> Result<Imported, ImportError> {
+    fn rename(
+        &self,
+        storage: &ImportStorage,
+        mut known: Imported,
+    ) -> Result<Imported, ImportError> {
         if let Some(name) = &self.name
             && name.as_str() != known.name
         {
             known.name = name.to_string();
-            shelf.write(&known)?;
+            storage.write(&known)?;
         }
         Ok(known)
     }
 
     /// Brings it into the cache; a guest system only if `guests` are welcome.
-    async fn bring(
+    async fn fetch_into_cache(
         &self,
         guests: bool,
-        shelf: &Shelf,
+        storage: &ImportStorage,
         span: &Span,
         cancel: &CancellationToken,
-    ) -> Result<Taken, ImportError> {
+    ) -> Result<ImportOutcome, ImportError> {
         let key = self.origin.key()?;
-        let lock = lock(&shelf.lock(&key), "the import", span, cancel).await?;
+        let lock = acquire_lock(&storage.lock(&key), "the import", span, cancel).await?;
         let _lock = lock.ok_or(ImportError::Cancelled)?;
-        if let Some(known) = self.known(shelf)? {
-            return Ok(Taken::Iso(known));
+        if let Some(known) = self.find_cached(storage)? {
+            return Ok(ImportOutcome::Iso(known));
         }
-        let part = shelf.part(&key);
+        let part = storage.partial_path(&key);
         match &self.origin {
             Origin::File(path) if volume::recognize(path, &self.origin)? == Content::Archive => {
                 self.check(path, span, cancel).await?;
@@ -217,10 +221,10 @@ impl Import {
                 copied?;
             }
             Origin::Url(url) => {
-                let download = Download::new(url, &self.network, &self.netrc, shelf, &key);
+                let download = Download::new(url, &self.network, &self.netrc, storage, &key);
                 if let Fetched::Known(known) = download.run(span, cancel).await? {
                     self.check_digest(&known.digest)?;
-                    return self.rename(shelf, known).map(Taken::Iso);
+                    return self.rename(storage, known).map(ImportOutcome::Iso);
                 }
             }
         }
@@ -229,23 +233,23 @@ impl Import {
             && !matches!(error, ImportError::Cancelled)
         {
             // This error is permanent.
-            shelf.discard(&key)?;
+            storage.discard(&key)?;
         }
         let (digest, content) = checked?;
         if content == Content::Archive {
             let unpacked = self.unpack(guests, &part, span, cancel).await;
             if unpacked.as_ref().err().is_none_or(ImportError::is_permanent) {
-                shelf.discard(&key)?;
+                storage.discard(&key)?;
             }
             return unpacked;
         }
         // Keep an existing name.
-        let before = shelf.imported(&digest)?.map(|known| known.name);
+        let before = storage.imported(&digest)?.map(|known| known.name);
         let given = self.name.as_ref().map(ToString::to_string);
         let name = given.or(before).unwrap_or_else(|| self.origin.file_name());
-        let imported = shelf.put(&part, &digest, &name, &self.origin.to_string())?;
-        shelf.note_digest(&key, &digest)?;
-        Ok(Taken::Iso(imported))
+        let imported = storage.put(&part, &digest, &name, &self.origin.to_string())?;
+        storage.note_digest(&key, &digest)?;
+        Ok(ImportOutcome::Iso(imported))
     }
 
     /// Unpacks the archive at `path`.
@@ -255,13 +259,13 @@ impl Import {
         path: &Path,
         span: &Span,
         cancel: &CancellationToken,
-    ) -> Result<Taken, ImportError> {
+    ) -> Result<ImportOutcome, ImportError> {
         if !guests {
             return Err(self.not_an_image());
         }
         let origin = self.origin.to_string();
-        let installed = archive::install(&self.cache, path, &origin, span, cancel).await;
-        Ok(installed.map(Taken::Guest)?)
+        let installed = archive::install_archive(&self.cache, path, &origin, span, cancel).await;
+        Ok(installed.map(ImportOutcome::Guest)?)
     }
 
     async fn copy(
@@ -274,7 +278,7 @@ impl Import {
         // Check the size before copying, because the file may be huge.
         volume::check(from, &self.origin)?;
         let size = fs::metadata(from).map_err(ImportError::file(from))?.len();
-        room(to, size)?;
+        check_free_space(to, size)?;
         let mut source = skep_read::open(from).map_err(ImportError::file(from))?.take(size);
         let mut target = fs::File::create(to).map_err(ImportError::writing(to, size))?;
         let (mut buffer, mut meter) = (vec![0; CHUNK], Meter::new(span, "copying", 0, Some(size)));
@@ -318,7 +322,7 @@ impl Import {
         }
         // Sync the file to disk before recording it as complete.
         file.sync_all().map_err(ImportError::writing(part, size))?;
-        let digest = hex(&hash.finalize());
+        let digest = to_hex(&hash.finalize());
         self.check_digest(&digest)?;
         Ok((digest, content))
     }
@@ -336,13 +340,18 @@ impl Import {
 }
 
 /// Checks that a file's disk has `needed` bytes of free space.
-fn room(file: &Path, needed: u64) -> Result<(), ImportError> {
+fn check_free_space(file: &Path, needed: u64) -> Result<(), ImportError> {
     let directory = file.parent().unwrap_or(Path::new("."));
     // If it is unknown, a later write fails.
-    match preflight::free(directory) {
+    match preflight::free_bytes(directory) {
         Some(free) if free < needed => {
             Err(ImportError::NoSpace { directory: directory.into(), needed, free })
         }
         _ => Ok(()),
     }
 }
+
+/// Earlier name of [`ImportOutcome`].
+#[doc(hidden)]
+#[deprecated(note = "use `ImportOutcome`")]
+pub use self::ImportOutcome as Taken;

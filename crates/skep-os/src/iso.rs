@@ -13,7 +13,7 @@ use std::{path::PathBuf, time::SystemTime};
 use serde::{Deserialize, Serialize};
 use skep_store::StoreError;
 
-use crate::{OsError, place::Place, vm::image::File};
+use crate::{OsError, paths::BuildPaths, vm::image::File};
 
 /// The newest supported schema of `iso.json`.
 const SCHEMA: u64 = 1;
@@ -55,20 +55,20 @@ struct Record {
 }
 
 impl IsoImage {
-    /// The image in `place`, if there is one.
+    /// The image in `paths`, if there is one.
     ///
     /// # Errors
     /// [`OsError::Damaged`] if it has changed since the build; [`OsError::Io`], [`OsError::Store`].
-    pub(crate) fn read(place: &Place) -> Result<Option<Self>, OsError> {
-        let record = match skep_store::read_json::<Record>(&place.iso_record(), SCHEMA) {
+    pub(crate) fn read(paths: &BuildPaths) -> Result<Option<Self>, OsError> {
+        let record = match skep_store::read_json::<Record>(&paths.iso_record(), SCHEMA) {
             Ok(Some(record)) => record,
             Ok(None) | Err(StoreError::Damaged { .. }) => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        record.iso.check(place, ISO)?;
+        record.iso.check(paths, ISO)?;
         Ok(Some(Self {
-            iso: place.directory().join(ISO),
-            digest: place.digest().to_owned(),
+            iso: paths.directory().join(ISO),
+            digest: paths.digest().to_owned(),
             size: record.iso.size,
             release: record.release,
             architecture: record.architecture,
@@ -79,16 +79,16 @@ impl IsoImage {
         }))
     }
 
-    /// Records the image in `place` as complete.
+    /// Records the image in `paths` as complete.
     pub(crate) fn write_record(
-        place: &Place,
+        paths: &BuildPaths,
         release: String,
         architecture: String,
         kernel: String,
         engine: Option<String>,
     ) -> Result<(), OsError> {
-        let iso = File::of(place, ISO)?;
+        let iso = File::of(paths, ISO)?;
         let record = Record { schema: SCHEMA, release, architecture, kernel, engine, iso };
-        Ok(skep_store::write_json(&place.iso_record(), &record)?)
+        Ok(skep_store::write_json(&paths.iso_record(), &record)?)
     }
 }

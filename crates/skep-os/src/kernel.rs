@@ -114,7 +114,7 @@ impl Kernel {
     /// The kernel for virtual machines, without drivers for physical hardware; `None` if virtual
     /// machines of this architecture are not supported.
     pub(crate) fn for_virtual_machines(release: &Release, architecture: &str) -> Option<Self> {
-        let package = package(release, architecture, "linux-image-virtual")?;
+        let package = kernel_package(release, architecture, "linux-image-virtual")?;
         // QEMU's ARM machine has no ACPI without firmware: its power button is a GPIO line.
         let button = (architecture == "arm64").then_some("drivers/input/keyboard/gpio_keys");
         Some(Self { package, modules: MODULES.into_iter().chain(button).collect() })
@@ -127,7 +127,7 @@ impl Kernel {
         architecture: &str,
         drivers: &[&'static str],
     ) -> Option<Self> {
-        let package = package(release, architecture, "linux-image-generic")?;
+        let package = kernel_package(release, architecture, "linux-image-generic")?;
         Some(Self { package, modules: [&MODULES, drivers].concat() })
     }
 
@@ -142,7 +142,11 @@ impl Kernel {
 }
 
 /// The kernel package of a release. Ubuntu has several by platform.
-fn package(release: &Release, architecture: &str, ubuntus: &'static str) -> Option<&'static str> {
+fn kernel_package(
+    release: &Release,
+    architecture: &str,
+    ubuntus: &'static str,
+) -> Option<&'static str> {
     match (release.distribution, architecture) {
         (Distribution::Debian, "amd64") => Some("linux-image-amd64"),
         (Distribution::Debian, "arm64") => Some("linux-image-arm64"),
@@ -183,10 +187,10 @@ impl Layer {
             Ok(())
         })?;
         let (release, dependencies) =
-            dependencies.ok_or_else(|| incomplete(path, "modules.dep"))?;
+            dependencies.ok_or_else(|| missing_part_error(path, "modules.dep"))?;
         for (part, name) in [(&kernel, "vmlinuz"), (&busybox, "busybox")] {
             if part.is_empty() {
-                return Err(incomplete(path, name));
+                return Err(missing_part_error(path, name));
             }
         }
         Ok(Self { path: path.to_owned(), release, kernel, busybox, dependencies })
@@ -211,7 +215,7 @@ impl Layer {
     }
 }
 
-fn incomplete(path: &Path, part: &str) -> OsError {
+fn missing_part_error(path: &Path, part: &str) -> OsError {
     OsError::io("read", path)(std::io::Error::other(format!("the kernel layer has no {part}")))
 }
 
@@ -374,8 +378,8 @@ mod tests {
         let path = home.path().join("a.tar");
         let mut tar = tar::Builder::new(Vec::new());
         let regular = tar::EntryType::Regular;
-        crate::seed::append(&mut tar, "boot/vmlinuz", regular, 0o644, &[0; 600], 0);
-        fs::write(&path, crate::seed::finish(tar)).unwrap();
+        crate::seed::append_entry(&mut tar, "boot/vmlinuz", regular, 0o644, &[0; 600], 0);
+        fs::write(&path, crate::seed::finish_archive(tar)).unwrap();
         assert_eq!(content_length(&path).unwrap(), 512 + 1024);
     }
 
@@ -390,10 +394,10 @@ mod tests {
         assert_eq!(unsigned_length(b"\x7fELF"), 4);
         let mut tar = tar::Builder::new(Vec::new());
         let (regular, directory) = (tar::EntryType::Regular, tar::EntryType::Directory);
-        crate::seed::append(&mut tar, "./usr/lib/", directory, 0o755, &[], 0);
-        crate::seed::append(&mut tar, "./usr/lib/a.ko", regular, 0o644, signed, 0);
-        crate::seed::append(&mut tar, "./usr/lib/b.txt", regular, 0o644, signed, 0);
-        fs::write(&path, crate::seed::finish(tar)).unwrap();
+        crate::seed::append_entry(&mut tar, "./usr/lib/", directory, 0o755, &[], 0);
+        crate::seed::append_entry(&mut tar, "./usr/lib/a.ko", regular, 0o644, signed, 0);
+        crate::seed::append_entry(&mut tar, "./usr/lib/b.txt", regular, 0o644, signed, 0);
+        fs::write(&path, crate::seed::finish_archive(tar)).unwrap();
         remove_signatures(&path).unwrap();
         let mut found = Vec::new();
         each_file(&path, |name, content| {
@@ -412,10 +416,10 @@ mod tests {
         let path = home.path().join("layer.tar");
         let mut tar = tar::Builder::new(Vec::new());
         let regular = tar::EntryType::Regular;
-        crate::seed::append(&mut tar, "./boot/vmlinuz", regular, 0o644, b"MZ", 0);
+        crate::seed::append_entry(&mut tar, "./boot/vmlinuz", regular, 0o644, b"MZ", 0);
         let name = "./usr/lib/modules/6.1/modules.dep";
-        crate::seed::append(&mut tar, name, regular, 0o644, b"", 0);
-        fs::write(&path, crate::seed::finish(tar)).unwrap();
+        crate::seed::append_entry(&mut tar, name, regular, 0o644, b"", 0);
+        fs::write(&path, crate::seed::finish_archive(tar)).unwrap();
         let OsError::Io { source, .. } = Layer::read(&path).unwrap_err() else { panic!() };
         assert_eq!(source.to_string(), "the kernel layer has no busybox");
     }

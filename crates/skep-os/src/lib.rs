@@ -56,7 +56,7 @@ mod lock;
 mod meter;
 mod netrc;
 mod pack;
-mod place;
+mod paths;
 mod prebuilt;
 mod preflight;
 mod progress;

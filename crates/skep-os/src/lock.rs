@@ -2,33 +2,33 @@
 
 use std::{future::ready, ops::ControlFlow, path::Path, time::Duration};
 
-use skep_context::{after, poll_until};
+use skep_context::{deadline_after, poll_until};
 use skep_model::event::Span;
 use skep_store::{Lock, StoreError};
 use tokio_util::sync::CancellationToken;
 
 /// Interval for checking the lock.
-pub(crate) const POLL: Duration = Duration::from_millis(50);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The lock for building a guest system.
 pub(crate) const BUILD: &str = "the build";
 
 /// This process's description for others that wait for it.
-pub(crate) fn holder() -> String {
+pub(crate) fn describe_holder() -> String {
     format!("process {}", std::process::id())
 }
 
 /// Takes the lock at `path` for `work` (`the build`). Reports the process that it waits for. `None`
 /// if cancelled.
-pub(crate) async fn lock(
+pub(crate) async fn acquire_lock(
     path: &Path,
     work: &str,
     span: &Span,
     cancel: &CancellationToken,
 ) -> Result<Option<Lock>, StoreError> {
     let mut shown = String::new();
-    let polled = poll_until(cancel, POLL, after(Duration::MAX), || {
-        ready(match Lock::try_acquire(path, work, &holder()) {
+    let polled = poll_until(cancel, POLL_INTERVAL, deadline_after(Duration::MAX), || {
+        ready(match Lock::try_acquire(path, work, &describe_holder()) {
             Err(StoreError::Locked { holder, .. }) => {
                 if shown != holder {
                     span.progress(format!("waiting for {work} by {holder}"));

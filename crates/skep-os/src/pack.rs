@@ -12,9 +12,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Builder, Image, OsError,
-    debootstrap::{EPOCH, Run, Variant, quoted},
+    debootstrap::{EPOCH, Run, Variant, quote_path},
     kernel::{self, GATHER, GATHERED, Kernel},
-    place::Place,
+    paths::BuildPaths,
     preflight::{self, SQFSTAR, Tool},
     progress,
 };
@@ -28,7 +28,7 @@ pub(crate) const PACK: &str = "head=$1 first=$2 second=$3; shift 3
 { head -c \"$head\" \"$first\" && cat \"$second\"; } | \"$@\" boot";
 
 /// Timeout for packing.
-const DEADLINE: Duration = Duration::from_secs(15 * 60);
+const PACK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 impl Builder {
     /// Returns the root file system, and builds it if needed. Runs `checks` first.
@@ -38,20 +38,20 @@ impl Builder {
         events: &Events,
         cancel: &CancellationToken,
     ) -> Result<Image, OsError> {
-        match preflight::obstacle(checks) {
+        match preflight::first_failure(checks) {
             Some(check) => Err(OsError::Preflight(check)),
             None => self.ensure_current(events, cancel).await,
         }
     }
 
-    /// Creates the layer, a tar in `place`: the kernel, its modules and the packages `more`. `hooks` run between
+    /// Creates the layer, a tar in `paths`: the kernel, its modules and the packages `more`. `hooks` run between
     /// gathering and downloading it.
     pub(crate) async fn layer(
         &self,
         kernel: Option<Kernel>,
         more: &[&'static str],
         hooks: Vec<String>,
-        place: &Place,
+        paths: &BuildPaths,
         span: &Span,
         cancel: &CancellationToken,
     ) -> Result<PathBuf, OsError> {
@@ -59,8 +59,8 @@ impl Builder {
             release: self.source.release.to_string(),
             architecture: self.source.architecture.clone(),
         })?;
-        let path = place.directory().join("layer.tar");
-        let download = format!("download {GATHERED} {}", quoted(&path));
+        let path = paths.directory().join("layer.tar");
+        let download = format!("download {GATHERED} {}", quote_path(&path));
         let run = Run {
             variant: Variant::Extract,
             packages: [&kernel.packages(), more].concat(),
@@ -69,15 +69,16 @@ impl Builder {
             environment: vec![("MODULES", kernel.modules())],
             result: None,
         };
-        let show =
-            |line: &str| progress::step(line).into_iter().for_each(|text| span.progress(text));
-        self.debootstrap().run(place, run, cancel, show).await?;
+        let show = |line: &str| {
+            progress::parse_step(line).into_iter().for_each(|text| span.progress(text));
+        };
+        self.debootstrap().run(paths, run, cancel, show).await?;
         Ok(path)
     }
 }
 
 /// The previous result, if complete. A damaged one is reported and recreated.
-pub(crate) fn whole<T>(
+pub(crate) fn discard_if_damaged<T>(
     packed: Result<Option<T>, OsError>,
     events: &Events,
 ) -> Result<Option<T>, OsError> {
@@ -91,7 +92,7 @@ pub(crate) fn whole<T>(
 }
 
 /// Packs the root file system and a layer into a squashfs, with `options` for sqfstar.
-pub(crate) async fn pack(
+pub(crate) async fn pack_squashfs(
     rootfs: &Path,
     layer: &Path,
     to: &Path,
@@ -106,12 +107,12 @@ pub(crate) async fn pack(
         .args(options)
         .arg(to)
         .env(EPOCH.0, EPOCH.1)
-        .deadline(DEADLINE);
-    run(SQFSTAR, program, cancel).await.map(drop)
+        .deadline(PACK_TIMEOUT);
+    run_tool(SQFSTAR, program, cancel).await.map(drop)
 }
 
 /// Runs a packing program; errors name its package.
-pub(crate) async fn run(
+pub(crate) async fn run_tool(
     tool: Tool,
     program: Program,
     cancel: &CancellationToken,

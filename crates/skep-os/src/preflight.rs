@@ -73,7 +73,7 @@ impl Tool {
 }
 
 /// Whether mmdebstrap, a name or path, exists; `path` is the search path for names.
-pub(crate) fn installed(program: &Path, path: &[std::path::PathBuf]) -> Check {
+pub(crate) fn check_installed(program: &Path, path: &[std::path::PathBuf]) -> Check {
     let what = "mmdebstrap";
     let named = program.components().count() == 1;
     let found = if named {
@@ -90,13 +90,13 @@ pub(crate) fn installed(program: &Path, path: &[std::path::PathBuf]) -> Check {
 }
 
 /// How many bytes are free on the disk of a directory; `None` if the system does not say.
-pub(crate) fn free(directory: &Path) -> Option<u64> {
+pub(crate) fn free_bytes(directory: &Path) -> Option<u64> {
     let status = rustix::fs::statvfs(directory).ok()?;
     Some(status.f_bavail.saturating_mul(status.f_frsize))
 }
 
 /// Whether `directory`, or its nearest existing parent, has `needed` bytes of free space.
-pub(crate) fn room(directory: &Path, needed: u64) -> Check {
+pub(crate) fn check_free_space(directory: &Path, needed: u64) -> Check {
     let what = format!("free disk space in {}", directory.display());
     let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
     let megabytes = |bytes: u64| format!("{} MB", bytes >> 20);
@@ -114,7 +114,7 @@ pub(crate) fn room(directory: &Path, needed: u64) -> Check {
 }
 
 /// Whether this user is permitted to build; `root` is `/` except in tests.
-pub(crate) fn permitted(mode: Mode, root: &Path, user: &User) -> Check {
+pub(crate) fn check_permission(mode: Mode, root: &Path, user: &User) -> Check {
     let what = "permission to create a root file system";
     if mode == Mode::Root {
         return Check::pass(what, "root");
@@ -197,7 +197,7 @@ fn has_subordinates(text: &str, user: &User) -> bool {
 }
 
 /// The first failed check.
-pub(crate) fn obstacle(checks: Vec<Check>) -> Option<Check> {
+pub(crate) fn first_failure(checks: Vec<Check>) -> Option<Check> {
     checks.into_iter().find(|check| check.verdict == Verdict::Fail)
 }
 
@@ -224,7 +224,7 @@ mod tests {
     fn without_root_each_missing_thing_is_named_with_its_fix() {
         let ids = "queen:1:65536\nbee:100000:65536\n";
         let check = |files: &[(&str, &str)]| {
-            let check = permitted(Mode::Unshare, host(files).path(), &bee());
+            let check = check_permission(Mode::Unshare, host(files).path(), &bee());
             format!("{:?}: {}; {}", check.verdict, check.found, check.fix.words().unwrap())
         };
         let told = [
@@ -239,15 +239,15 @@ mod tests {
 
     #[test]
     fn root_is_always_permitted() {
-        let check = permitted(Mode::Root, host(&[]).path(), &bee());
+        let check = check_permission(Mode::Root, host(&[]).path(), &bee());
         assert_eq!(check.verdict, Verdict::Pass);
     }
 
     #[test]
     fn room_is_looked_for_where_the_directory_will_be() {
         let home = tempfile::tempdir().unwrap();
-        assert_eq!(room(&home.path().join("not/yet"), 1).verdict, Verdict::Pass);
-        let check = room(home.path(), u64::MAX);
+        assert_eq!(check_free_space(&home.path().join("not/yet"), 1).verdict, Verdict::Pass);
+        let check = check_free_space(home.path(), u64::MAX);
         assert_eq!(check.verdict, Verdict::Fail);
         assert!(check.found.contains("MB of the"), "{}", check.found);
     }

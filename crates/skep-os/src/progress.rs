@@ -1,7 +1,7 @@
 //! Converts the output of mmdebstrap, apt and dpkg to progress messages.
 
 /// The build's progress from one line of output; `None` if unchanged.
-pub(crate) fn step(line: &str) -> Option<String> {
+pub(crate) fn parse_step(line: &str) -> Option<String> {
     if let Some(stage) = line.strip_prefix("I: ") {
         return stage_of(stage).map(String::from);
     }
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn a_build_as_it_is_told() {
         let output = include_str!("../tests/fixtures/mmdebstrap-success.txt");
-        let mut told: Vec<String> = output.lines().filter_map(step).collect();
+        let mut told: Vec<String> = output.lines().filter_map(parse_step).collect();
         told.dedup();
         insta::assert_snapshot!(told.join("\n"));
         let version = output.lines().find_map(engine_version);

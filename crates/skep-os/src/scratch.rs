@@ -30,7 +30,7 @@ pub(crate) fn remove(path: &Path) -> Result<(), OsError> {
         skep_read::bytes(table, skep_read::limit::SYSTEM).map_err(OsError::io("read", table))?;
     // The mount table contains the path without symbolic links.
     let real = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    if let Some(mount) = mounts(&mountinfo).find(|mount| mount.starts_with(&real)) {
+    if let Some(mount) = parse_mount_points(&mountinfo).find(|mount| mount.starts_with(&real)) {
         return Err(OsError::Mounted { path: path.to_owned(), mount });
     }
     Ok(skep_store::file::remove_dir(path)?)
@@ -38,12 +38,12 @@ pub(crate) fn remove(path: &Path) -> Result<(), OsError> {
 
 /// Parses the mount points of `/proc/pid/mountinfo` (proc(5)): the fifth field, in which a space, a
 /// tab, a newline and a backslash are written as `\` and three octal digits.
-fn mounts(mountinfo: &[u8]) -> impl Iterator<Item = PathBuf> {
+fn parse_mount_points(mountinfo: &[u8]) -> impl Iterator<Item = PathBuf> {
     let fields = mountinfo.split(|&byte| byte == b'\n');
-    fields.filter_map(|line| line.split(|&byte| byte == b' ').nth(4)).map(unescaped)
+    fields.filter_map(|line| line.split(|&byte| byte == b' ').nth(4)).map(unescape_path)
 }
 
-fn unescaped(field: &[u8]) -> PathBuf {
+fn unescape_path(field: &[u8]) -> PathBuf {
     let mut bytes = Vec::with_capacity(field.len());
     let mut rest = field;
     while let Some((&first, after)) = rest.split_first() {
@@ -74,7 +74,7 @@ mod tests {
         let table = b"27 1 0:25 / / rw,relatime - ext4 /dev/vda rw\n\
             47 27 0:27 / /var/tmp/a\\040b/dev/shm rw shared:3 - tmpfs tmpfs rw\n\
             48 27 0:27 / /var/tmp/back\\134slash rw - tmpfs tmpfs rw\nbroken\n";
-        let found: Vec<PathBuf> = mounts(table).collect();
+        let found: Vec<PathBuf> = parse_mount_points(table).collect();
         assert_eq!(
             found,
             [Path::new("/"), Path::new("/var/tmp/a b/dev/shm"), Path::new("/var/tmp/back\\slash")]
@@ -107,7 +107,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_table_is_read(table in prop::collection::vec(any::<u8>(), 0..200)) {
-            assert!(mounts(&table).count() <= table.len() + 1);
+            assert!(parse_mount_points(&table).count() <= table.len() + 1);
         }
     }
 }

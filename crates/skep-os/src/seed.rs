@@ -32,7 +32,7 @@ use sha2::{Digest, Sha256};
 use skep_model::{MachineName, Mount};
 use skep_pki::Anchor;
 
-use crate::{definition::hex, vm};
+use crate::{definition::to_hex, vm};
 
 /// The version of the seed's format.
 pub(crate) const VERSION: u32 = 2;
@@ -154,7 +154,7 @@ impl Seed {
     /// # Errors
     /// [`SeedError`] with the invalid value.
     pub fn to_tar(&self, mtime: SystemTime) -> Result<Vec<u8>, SeedError> {
-        Ok(finished(self.files()?, mtime))
+        Ok(pack_with_digest(self.files()?, mtime))
     }
 
     /// The shared part of the seed, as a tar like [`Seed::to_tar`]'s: certificates and engine
@@ -167,7 +167,7 @@ impl Seed {
         let mut files = self.shared_files()?;
         // A network file without a card: only the loopback interface is configured.
         files.insert("network".into(), File::public(""));
-        Ok(finished(files, UNIX_EPOCH))
+        Ok(pack_with_digest(files, UNIX_EPOCH))
     }
 
     fn files(&self) -> Result<BTreeMap<String, File>, SeedError> {
@@ -185,7 +185,8 @@ impl Seed {
             files.insert("network".into(), File::public(lines));
         }
         if !self.mounts.is_empty() {
-            let lines = self.mounts.iter().enumerate().map(|(number, mount)| line(number, mount));
+            let lines =
+                self.mounts.iter().enumerate().map(|(number, mount)| mount_line(number, mount));
             files.insert("mounts".into(), File::public(lines.collect::<Result<String, _>>()?));
         }
         Ok(files)
@@ -229,7 +230,7 @@ impl Seed {
 }
 
 /// `TAG rw|ro PATH`
-fn line(number: usize, mount: &Mount) -> Result<String, SeedError> {
+fn mount_line(number: usize, mount: &Mount) -> Result<String, SeedError> {
     let path = mount.machine.to_str().filter(|path| !path.contains(char::is_control));
     let path = path.ok_or_else(|| SeedError::Mount(mount.machine.clone()))?;
     let mode = if mount.read_only { "ro" } else { "rw" };
@@ -257,7 +258,7 @@ impl File {
 }
 
 /// Packs the files, and adds their common digest.
-fn finished(mut files: BTreeMap<String, File>, mtime: SystemTime) -> Vec<u8> {
+fn pack_with_digest(mut files: BTreeMap<String, File>, mtime: SystemTime) -> Vec<u8> {
     let mut hash = Sha256::new();
     for (path, file) in &files {
         for part in [path.as_bytes(), &file.content] {
@@ -265,18 +266,18 @@ fn finished(mut files: BTreeMap<String, File>, mtime: SystemTime) -> Vec<u8> {
             hash.update(part);
         }
     }
-    files.insert("digest".into(), File::public(format!("{}\n", hex(&hash.finalize()))));
+    files.insert("digest".into(), File::public(format!("{}\n", to_hex(&hash.finalize()))));
     let seconds = mtime.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    archive(&files, seconds)
+    pack_files(&files, seconds)
 }
 
 /// Packs the files, directories before their content, all owned by root.
-fn archive(files: &BTreeMap<String, File>, mtime: u64) -> Vec<u8> {
+fn pack_files(files: &BTreeMap<String, File>, mtime: u64) -> Vec<u8> {
     let mut tar = tar::Builder::new(Vec::new());
     let mut made = std::collections::BTreeSet::new();
     for path in ["var/lib/skep", DIRECTORY] {
         made.insert(path.to_owned());
-        append(&mut tar, &format!("{path}/"), tar::EntryType::Directory, 0o755, &[], mtime);
+        append_entry(&mut tar, &format!("{path}/"), tar::EntryType::Directory, 0o755, &[], mtime);
     }
     for (path, file) in files {
         let path = format!("{DIRECTORY}/{path}");
@@ -284,16 +285,16 @@ fn archive(files: &BTreeMap<String, File>, mtime: u64) -> Vec<u8> {
             let directory = &path[..end];
             if directory.len() > DIRECTORY.len() && made.insert(directory.to_owned()) {
                 let name = format!("{directory}/");
-                append(&mut tar, &name, tar::EntryType::Directory, 0o755, &[], mtime);
+                append_entry(&mut tar, &name, tar::EntryType::Directory, 0o755, &[], mtime);
             }
         }
-        append(&mut tar, &path, tar::EntryType::Regular, file.mode, &file.content, mtime);
+        append_entry(&mut tar, &path, tar::EntryType::Regular, file.mode, &file.content, mtime);
     }
-    finish(tar)
+    finish_archive(tar)
 }
 
 /// Adds one entry. Writing to memory cannot fail, and no path here is too long for the format.
-pub(crate) fn append(
+pub(crate) fn append_entry(
     tar: &mut tar::Builder<Vec<u8>>,
     path: &str,
     kind: tar::EntryType,
@@ -311,7 +312,7 @@ pub(crate) fn append(
     tar.append_data(&mut header, path, content).expect("writing to memory should succeed");
 }
 
-pub(crate) fn finish(tar: tar::Builder<Vec<u8>>) -> Vec<u8> {
+pub(crate) fn finish_archive(tar: tar::Builder<Vec<u8>>) -> Vec<u8> {
     let mut bytes = tar.into_inner().expect("finishing a tar archive in memory should succeed");
     bytes.flush().expect("flushing memory should succeed");
     bytes

@@ -155,16 +155,16 @@ impl Source {
     /// Reads `etc/os-release` and apt's configuration below `root` (`/` except in tests).
     pub fn detect(root: &Path) -> Result<Self, SourceError> {
         let host = host_release(root)?;
-        let architecture = architecture()?;
-        let repositories = repositories(root)?;
-        let mut source = choose(&host, &architecture, &repositories)
+        let architecture = host_architecture()?;
+        let repositories = read_repositories(root)?;
+        let mut source = choose_source(&host, &architecture, &repositories)
             .ok_or_else(|| SourceError::NoSource { release: host.clone() })?;
         let default = default_keyring(root, host.distribution);
         for mirror in &mut source.mirrors {
             if mirror.keyring.as_os_str().is_empty() {
                 mirror.keyring.clone_from(&default);
             }
-            if !below(root, &mirror.keyring).exists() {
+            if !under_root(root, &mirror.keyring).exists() {
                 return Err(SourceError::KeyringMissing {
                     path: mirror.keyring.clone(),
                     package: host.distribution.keyring_package(),
@@ -175,13 +175,13 @@ impl Source {
     }
 }
 
-fn below(root: &Path, path: &Path) -> PathBuf {
+fn under_root(root: &Path, path: &Path) -> PathBuf {
     root.join(path.strip_prefix("/").unwrap_or(path))
 }
 
 fn default_keyring(root: &Path, distribution: Distribution) -> PathBuf {
     let names = distribution.keyrings().map(PathBuf::from);
-    let found = names.iter().find(|path| below(root, path).exists());
+    let found = names.iter().find(|path| under_root(root, path).exists());
     found.unwrap_or(&names[0]).clone()
 }
 
@@ -189,13 +189,14 @@ fn host_release(root: &Path) -> Result<Release, SourceError> {
     if !platform::IS_LINUX {
         return Err(SourceError::NotSupported { found: platform::NAME.to_owned() });
     }
-    let text = read(&root.join("etc/os-release"))?.or(read(&root.join("usr/lib/os-release"))?);
+    let text = read_if_present(&root.join("etc/os-release"))?
+        .or(read_if_present(&root.join("usr/lib/os-release"))?);
     let host = text.as_deref().map(OsRelease::parse).unwrap_or_default();
     host.release().ok_or_else(|| SourceError::NotSupported { found: host.name() })
 }
 
 /// This host's processor architecture, in Debian's words.
-pub(crate) fn architecture() -> Result<String, SourceError> {
+pub(crate) fn host_architecture() -> Result<String, SourceError> {
     let name = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -209,10 +210,10 @@ pub(crate) fn architecture() -> Result<String, SourceError> {
 }
 
 /// All repositories in apt's configuration, in apt's order.
-fn repositories(root: &Path) -> Result<Vec<Repository>, SourceError> {
+fn read_repositories(root: &Path) -> Result<Vec<Repository>, SourceError> {
     let apt = root.join("etc/apt");
-    let mut found =
-        read(&apt.join("sources.list"))?.map_or_else(Vec::new, |text| apt::parse_list(&text));
+    let mut found = read_if_present(&apt.join("sources.list"))?
+        .map_or_else(Vec::new, |text| apt::parse_list(&text));
     let directory = apt.join("sources.list.d");
     let mut paths: Vec<PathBuf> = match fs::read_dir(&directory) {
         Ok(entries) => entries.filter_map(|entry| entry.ok().map(|entry| entry.path())).collect(),
@@ -226,7 +227,7 @@ fn repositories(root: &Path) -> Result<Vec<Repository>, SourceError> {
             Some("sources") => apt::parse_sources,
             _ => continue,
         };
-        found.extend(read(&path)?.map_or_else(Vec::new, |text| parse(&text)));
+        found.extend(read_if_present(&path)?.map_or_else(Vec::new, |text| parse(&text)));
     }
     for repository in &mut found {
         resolve_mirror_list(root, repository)?;
@@ -239,7 +240,7 @@ fn repositories(root: &Path) -> Result<Vec<Repository>, SourceError> {
 fn resolve_mirror_list(root: &Path, repository: &mut Repository) -> Result<(), SourceError> {
     let Some(path) = repository.uri.strip_prefix("mirror+file:") else { return Ok(()) };
     let path = Path::new("/").join(path.trim_start_matches('/'));
-    let text = read(&below(root, &path))?.unwrap_or_default();
+    let text = read_if_present(&under_root(root, &path))?.unwrap_or_default();
     let mut addresses = text.lines().filter_map(|line| line.split_whitespace().next());
     if let Some(address) = addresses.find(|word| !word.starts_with('#')) {
         repository.uri = address.trim_end_matches('/').to_owned();
@@ -248,7 +249,7 @@ fn resolve_mirror_list(root: &Path, repository: &mut Repository) -> Result<(), S
 }
 
 /// A file's text, or `None` if it does not exist.
-fn read(path: &Path) -> Result<Option<String>, SourceError> {
+fn read_if_present(path: &Path) -> Result<Option<String>, SourceError> {
     match skep_read::bytes(path, skep_read::limit::SYSTEM) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -257,7 +258,11 @@ fn read(path: &Path) -> Result<Option<String>, SourceError> {
 }
 
 /// Selects the archives for the guest; `None` if none is the distribution's own.
-fn choose(host: &Release, architecture: &str, repositories: &[Repository]) -> Option<Source> {
+fn choose_source(
+    host: &Release,
+    architecture: &str,
+    repositories: &[Repository],
+) -> Option<Source> {
     let own = |suites: &[String]| {
         let candidates = repositories.iter().filter(|repository| {
             suites.contains(&repository.suite)
@@ -269,7 +274,7 @@ fn choose(host: &Release, architecture: &str, repositories: &[Repository]) -> Op
             // Use the first match, as apt does.
             (
                 host.distribution.likelihood(repository),
-                std::cmp::Reverse(position(repositories, repository)),
+                std::cmp::Reverse(index_of(repositories, repository)),
             )
         })
     };
@@ -299,7 +304,7 @@ fn choose(host: &Release, architecture: &str, repositories: &[Repository]) -> Op
     })
 }
 
-fn position(repositories: &[Repository], one: &Repository) -> usize {
+fn index_of(repositories: &[Repository], one: &Repository) -> usize {
     repositories.iter().position(|other| std::ptr::eq(other, one)).unwrap_or(usize::MAX)
 }
 

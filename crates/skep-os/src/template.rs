@@ -22,7 +22,7 @@ use fs_err as fs;
 use serde::{Deserialize, Serialize};
 use skep_store::StoreError;
 
-use crate::{OsError, VmImage, definition, place::Place, vm::stamp};
+use crate::{OsError, VmImage, definition, paths::BuildPaths, vm::file_stamp};
 
 /// The newest supported schema of `template.json`.
 const SCHEMA: u64 = 1;
@@ -49,7 +49,7 @@ impl TemplateKey {
     /// in `parts` in common. `name` is the name in lists: `1024 MB, 1 processor`.
     pub fn new(image: &VmImage, memory: u64, name: String, parts: &[String]) -> Self {
         let all = ["template".to_owned(), image.digest.clone(), memory.to_string()];
-        let digest = definition::digest(all.iter().chain(parts));
+        let digest = definition::digest_parts(all.iter().chain(parts));
         let name = format!("{}, {name}", image.release);
         Self { digest, image: image.digest.clone(), name, memory, is_swarm: false }
     }
@@ -105,12 +105,12 @@ struct File {
 
 impl File {
     fn of(directory: &Path, name: &str) -> Result<(String, Self), OsError> {
-        let (size, modified) = stamp(&directory.join(name))?;
+        let (size, modified) = file_stamp(&directory.join(name))?;
         Ok((name.to_owned(), Self { size, modified }))
     }
 }
 
-impl Place {
+impl BuildPaths {
     /// The template, if it exists and its files are unchanged.
     pub(crate) fn template(&self) -> Result<Option<Template>, OsError> {
         let record = match skep_store::read_json::<Record>(&self.template_record(), SCHEMA) {
@@ -151,7 +151,7 @@ impl Template {
     /// # Errors
     /// [`OsError::Io`], [`OsError::Store`].
     pub fn find(cache: &Path, digest: &str) -> Result<Option<Self>, OsError> {
-        Place::new(cache, digest).template()
+        BuildPaths::new(cache, digest).template()
     }
 
     /// The files of a new template in `directory`.

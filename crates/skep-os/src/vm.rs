@@ -18,7 +18,7 @@ pub(crate) mod initramfs;
 
 pub(crate) use self::{
     disks::create_sparse,
-    image::{FILES, Record, digest, stamp},
+    image::{FILES, Record, file_stamp, hash_file},
 };
 pub use self::{
     disks::{DATA_LABEL, DEFAULT_DISK_BYTES, configuration_disk, copy_disk, make_data_disk},

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CaCertificate, Registry, certificate::short};
+use crate::{CaCertificate, Registry, certificate::short_fingerprint};
 
 /// A certificate, trusted for one registry or for all connections. Its serialized form is
 /// `{registry?, pem}`.
@@ -51,7 +51,7 @@ impl Anchor {
 impl fmt::Display for AnchorName {
     /// `0123456789abcdef for registry.example`, with the short fingerprint.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(short(&self.fingerprint))?;
+        f.write_str(short_fingerprint(&self.fingerprint))?;
         self.registry.as_ref().map_or(Ok(()), |registry| write!(f, " for {registry}"))
     }
 }

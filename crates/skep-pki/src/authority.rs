@@ -14,14 +14,14 @@ use secrecy::{ExposeSecret, SecretString};
 
 use crate::{
     PkiError,
-    inspect::{Inspected, Unreadable, public_key},
+    inspect::{CertificateFacts, Unreadable, public_key},
 };
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Certificates are valid from this long before their creation: the clock of a virtual machine is
 /// hours off if its hardware clock uses local time, or after a snapshot was restored.
-pub const BACKDATED: Duration = DAY;
+pub const BACKDATING_MARGIN: Duration = DAY;
 
 /// Validity of an authority.
 pub const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * DAY.as_secs());
@@ -67,7 +67,7 @@ impl Authority {
         if name.is_empty() || name.chars().count() > 64 {
             return Err(PkiError::BadName { name: name.into() });
         }
-        let mut params = template(name, now, now + AUTHORITY_LIFETIME)?;
+        let mut params = certificate_params(name, now, now + AUTHORITY_LIFETIME)?;
         // Forbid subordinate authorities.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -90,7 +90,7 @@ impl Authority {
     pub fn from_pem(certificate: &str, key: &SecretString) -> Result<Self, PkiError> {
         let what = "CA certificate";
         let unreadable = |reason| PkiError::Unreadable { what, reason };
-        let read = Inspected::read(certificate).map_err(unreadable)?;
+        let read = CertificateFacts::read(certificate).map_err(unreadable)?;
         if !read.is_authority {
             return Err(unreadable(Unreadable::NoAuthority));
         }
@@ -135,7 +135,7 @@ impl Authority {
         if names.is_empty() {
             return Err(PkiError::BadName { name: String::new() });
         }
-        let names = names.iter().map(|name| san(name.as_ref())).collect::<Result<_, _>>()?;
+        let names = names.iter().map(|name| parse_san(name.as_ref())).collect::<Result<_, _>>()?;
         self.issue("skep engine", names, ExtendedKeyUsagePurpose::ServerAuth, now)
     }
 
@@ -155,7 +155,7 @@ impl Authority {
         now: SystemTime,
     ) -> Result<Issued, PkiError> {
         let not_after = (now + LEAF_LIFETIME).min(self.not_after);
-        let mut params = template(name, now, not_after)?;
+        let mut params = certificate_params(name, now, not_after)?;
         params.subject_alt_names = alternative_names;
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -182,7 +182,7 @@ pub(crate) fn parse_key(key: &SecretString) -> Result<KeyPair, PkiError> {
         .map_err(|_| PkiError::Unreadable { what: "CA key", reason: Unreadable::NoKey })
 }
 
-fn template(
+fn certificate_params(
     name: &str,
     now: SystemTime,
     not_after: SystemTime,
@@ -191,7 +191,7 @@ fn template(
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "skep");
     params.distinguished_name.push(DnType::CommonName, name);
-    params.not_before = (now - BACKDATED).into();
+    params.not_before = (now - BACKDATING_MARGIN).into();
     params.not_after = not_after.into();
     params.serial_number = Some(serial_number()?);
     Ok(params)
@@ -206,7 +206,7 @@ fn serial_number() -> Result<SerialNumber, PkiError> {
     Ok(SerialNumber::from_slice(&bytes))
 }
 
-fn san(name: &str) -> Result<SanType, PkiError> {
+fn parse_san(name: &str) -> Result<SanType, PkiError> {
     if let Ok(address) = name.parse::<IpAddr>() {
         return Ok(SanType::IpAddress(address));
     }
@@ -241,6 +241,11 @@ fn is_host_name(name: &str) -> bool {
     };
     name.len() <= 253 && name.split('.').all(label)
 }
+
+/// Earlier name of [`BACKDATING_MARGIN`].
+#[doc(hidden)]
+#[deprecated(note = "use `BACKDATING_MARGIN`")]
+pub const BACKDATED: Duration = BACKDATING_MARGIN;
 
 #[cfg(test)]
 mod tests {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate, X509Version};
 
-use crate::{CertificateError, Place, pem, printable};
+use crate::{CertificateError, FileLocation, pem, printable};
 
 /// Number of fingerprint digits in names.
 const NAME_DIGITS: usize = 16;
@@ -20,7 +20,7 @@ const FILE_PREFIX: &str = "skep-";
 const FILE_SUFFIX: &str = ".crt";
 
 /// The first digits of a fingerprint, which identify a certificate.
-pub(crate) fn short(fingerprint: &str) -> &str {
+pub(crate) fn short_fingerprint(fingerprint: &str) -> &str {
     fingerprint.get(..NAME_DIGITS).unwrap_or(fingerprint)
 }
 
@@ -64,7 +64,7 @@ impl CaCertificate {
 
     /// The first 16 digits of the fingerprint.
     pub fn short_fingerprint(&self) -> &str {
-        short(&self.fingerprint)
+        short_fingerprint(&self.fingerprint)
     }
 
     /// The subject, `CN=…, O=…`, sanitized for display.
@@ -84,7 +84,7 @@ impl CaCertificate {
 
     /// The end of its validity in UTC: `2030-01-31 12:00 UTC`.
     pub fn expiry(&self) -> String {
-        date(self.not_after)
+        format_date(self.not_after)
     }
 
     /// Whether it is self-issued, as roots are.
@@ -117,7 +117,7 @@ impl CaCertificate {
     /// # Errors
     /// [`CertificateError::NotACertificate`] for any other text.
     pub fn from_pem(text: &str) -> Result<Self, CertificateError> {
-        let place = Place { file: "stored certificate".into(), line: None };
+        let place = FileLocation { file: "stored certificate".into(), line: None };
         let block = pem::blocks(text.as_bytes()).into_iter().next();
         let content = block.map(|block| block.content);
         match content.unwrap_or_else(|| Err("it has no PEM block".into())) {
@@ -127,7 +127,7 @@ impl CaCertificate {
     }
 
     /// Parses a certificate in DER.
-    pub(crate) fn from_der(der: Vec<u8>, place: Place) -> Result<Self, CertificateError> {
+    pub(crate) fn from_der(der: Vec<u8>, place: FileLocation) -> Result<Self, CertificateError> {
         let refused = |reason: &str| CertificateError::NotACertificate {
             place: place.clone(),
             reason: reason.to_owned(),
@@ -142,10 +142,10 @@ impl CaCertificate {
         let not_a_ca = not_a_ca(&certificate, issued_by_itself);
         let (not_before, not_after) = {
             let validity = certificate.validity();
-            (seconds(validity.not_before), seconds(validity.not_after))
+            (unix_seconds(validity.not_before), unix_seconds(validity.not_after))
         };
         let fingerprint = Sha256::digest(&der).iter().map(|byte| format!("{byte:02x}")).collect();
-        let pem = encode(&der);
+        let pem = encode_pem(&der);
         Ok(Self {
             der,
             pem,
@@ -159,19 +159,27 @@ impl CaCertificate {
     }
 
     /// Returns an error unless it is a CA certificate.
-    pub(crate) fn is_a_ca(&self, place: &Place) -> Result<(), CertificateError> {
+    pub(crate) fn is_a_ca(&self, place: &FileLocation) -> Result<(), CertificateError> {
         let (place, subject) = (place.clone(), self.subject.clone());
         self.not_a_ca
             .map_or(Ok(()), |reason| Err(CertificateError::NotACa { place, subject, reason }))
     }
 
     /// Returns an error if the certificate is not valid at `now`.
-    pub(crate) fn valid_at(&self, now: SystemTime, place: &Place) -> Result<(), CertificateError> {
+    pub(crate) fn valid_at(
+        &self,
+        now: SystemTime,
+        place: &FileLocation,
+    ) -> Result<(), CertificateError> {
         let (place, subject) = (place.clone(), self.subject.clone());
         if now > self.not_after() {
-            Err(CertificateError::Expired { place, subject, since: date(self.not_after) })
+            Err(CertificateError::Expired { place, subject, since: format_date(self.not_after) })
         } else if now < self.not_before() {
-            Err(CertificateError::NotYetValid { place, subject, from: date(self.not_before) })
+            Err(CertificateError::NotYetValid {
+                place,
+                subject,
+                from: format_date(self.not_before),
+            })
         } else {
             Ok(())
         }
@@ -228,7 +236,7 @@ fn not_a_ca(certificate: &X509Certificate<'_>, issued_by_itself: bool) -> Option
     }
 }
 
-fn encode(der: &[u8]) -> String {
+fn encode_pem(der: &[u8]) -> String {
     let text = STANDARD.encode(der);
     let mut pem = String::from("-----BEGIN CERTIFICATE-----\n");
     let mut rest = text.as_str();
@@ -242,7 +250,7 @@ fn encode(der: &[u8]) -> String {
     pem
 }
 
-fn seconds(time: ASN1Time) -> i64 {
+fn unix_seconds(time: ASN1Time) -> i64 {
     time.timestamp()
 }
 
@@ -257,7 +265,7 @@ fn system_time(seconds: i64) -> SystemTime {
     time.unwrap_or(UNIX_EPOCH)
 }
 
-fn date(seconds: i64) -> String {
+fn format_date(seconds: i64) -> String {
     match jiff::Timestamp::from_second(seconds) {
         Ok(time) => time.strftime("%Y-%m-%d %H:%M UTC").to_string(),
         Err(_) => format!("second {seconds} of the Unix epoch"),

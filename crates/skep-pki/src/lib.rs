@@ -35,16 +35,28 @@ mod server;
 pub mod store;
 
 pub use anchor::{Anchor, AnchorName};
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs for earlier versions use it")]
+#[deprecated]
+pub use authority::BACKDATED;
 pub use authority::{
-    AUTHORITY_LIFETIME, Authority, BACKDATED, Issued, LEAF_LIFETIME, is_server_name,
+    AUTHORITY_LIFETIME, Authority, BACKDATING_MARGIN, Issued, LEAF_LIFETIME, is_server_name,
 };
 pub use certificate::{CaCertificate, is_file_name_of};
 pub use error::PkiError;
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs for earlier versions use it")]
+#[deprecated]
+pub use inspect::RENEWED_BEFORE;
 pub use inspect::{
-    RENEWED_BEFORE, Unreadable, needs_renewal, organization_and_common_name, server_names,
+    RENEWAL_WINDOW, Unreadable, needs_renewal, organization_and_common_name, server_names,
     valid_until,
 };
 pub use printable::printable;
 pub use read::{CaCertificates, Note, Purpose, ReadError};
-pub use refusal::{CertificateError, MAX_FILE, Place};
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs for earlier versions use it")]
+#[deprecated]
+pub use refusal::Place;
+pub use refusal::{CertificateError, FileLocation, MAX_FILE};
 pub use server::{Registry, Server, ServerError};

@@ -23,13 +23,13 @@ pub(crate) fn blocks(text: &[u8]) -> Vec<Block> {
     let mut found: Vec<Block> = Vec::new();
     let mut open: Option<(String, usize, Vec<u8>)> = None;
     let cut_short = |label: &str| Err(format!("its {label} block is not terminated"));
-    for (number, line) in pieces(text) {
-        if let Some(label) = marker(line, "BEGIN ") {
+    for (number, line) in numbered_lines(text) {
+        if let Some(label) = marker_label(line, "BEGIN ") {
             if let Some((label, line, _)) = open.take() {
                 found.push(Block { content: cut_short(&label), label, line });
             }
             open = Some((label, number, Vec::new()));
-        } else if let Some(end) = marker(line, "END ") {
+        } else if let Some(end) = marker_label(line, "END ") {
             let Some((label, line, base64)) = open.take() else { continue };
             let content = if end == label {
                 STANDARD.decode(base64).map_err(|error| format!("its base64 is broken: {error}"))
@@ -55,14 +55,14 @@ pub(crate) fn private_key(text: &[u8]) -> Option<usize> {
         line.starts_with("--") && line.contains("PRIVATE KEY")
             || line.starts_with("PuTTY-User-Key-File-")
     };
-    pieces(text).find(|(_, piece)| begins(piece)).map(|(number, _)| number)
+    numbered_lines(text).find(|(_, piece)| begins(piece)).map(|(number, _)| number)
 }
 
 /// Whether DER is a private key: PKCS#1, PKCS#8 and SEC 1 start with a version of 0 or 1, and an
 /// encrypted PKCS#8 key is an algorithm followed by an octet string.
 pub(crate) fn is_private_key(der: &[u8]) -> bool {
-    let Some((0x30, inside, _)) = element(der) else { return false };
-    match element(inside) {
+    let Some((0x30, inside, _)) = split_element(der) else { return false };
+    match split_element(inside) {
         Some((0x02, [0 | 1], _)) => true,
         Some((0x30, algorithm, rest)) => {
             algorithm.first() == Some(&0x06) && rest.first() == Some(&0x04)
@@ -73,10 +73,10 @@ pub(crate) fn is_private_key(der: &[u8]) -> bool {
 
 /// Describes DER data that is not a certificate.
 pub(crate) fn describe(der: &[u8]) -> String {
-    let Some((0x30, inside, _)) = element(der) else {
+    let Some((0x30, inside, _)) = split_element(der) else {
         return "it is not an X.509 structure, or it is truncated".into();
     };
-    match element(inside) {
+    match split_element(inside) {
         Some((0x02, [3], _)) => {
             "it looks like a PKCS#12 archive, which may contain a private key; extract the \
              certificate"
@@ -97,13 +97,13 @@ pub(crate) fn describe(der: &[u8]) -> String {
 
 /// The first DER element with its header, without trailing data such as a line break or OpenSSL's
 /// additions to a `TRUSTED CERTIFICATE`.
-pub(crate) fn first(der: &[u8]) -> &[u8] {
-    let rest = element(der).map_or(0, |(_, _, rest)| rest.len());
+pub(crate) fn first_element(der: &[u8]) -> &[u8] {
+    let rest = split_element(der).map_or(0, |(_, _, rest)| rest.len());
     &der[..der.len() - rest]
 }
 
 /// The first DER element: tag, content, and remaining data.
-fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+fn split_element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&tag, rest) = der.split_first()?;
     let (&first, rest) = rest.split_first()?;
     let (length, rest) = if first < 0x80 {
@@ -119,7 +119,7 @@ fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
 
 /// Lines with their numbers, from 1, for any line ending. Lines with several markers, from files
 /// joined without a final line break, are split.
-fn pieces(text: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+fn numbered_lines(text: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
     let end = if text.contains(&b'\n') { b'\n' } else { b'\r' };
     let lines = text.split(move |&byte| byte == end).enumerate();
     lines.flat_map(|(number, line)| {
@@ -160,7 +160,7 @@ fn split_at_markers(line: &[u8]) -> Vec<&[u8]> {
     parts
 }
 
-fn marker(line: &[u8], kind: &str) -> Option<String> {
+fn marker_label(line: &[u8], kind: &str) -> Option<String> {
     let line = std::str::from_utf8(line).ok()?.trim();
     // The first block may follow a byte order mark.
     let line = line.strip_prefix('\u{feff}').unwrap_or(line);

@@ -8,7 +8,7 @@ use std::{
 
 use skep_model::listed::with_reasons;
 
-use crate::{CaCertificate, CertificateError, MAX_FILE, Place, pem, printable};
+use crate::{CaCertificate, CertificateError, FileLocation, MAX_FILE, pem, printable};
 
 /// Valid CA certificates for machines, without duplicates.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -35,16 +35,16 @@ pub enum Note {
     Twice {
         subject: String,
         /// The place of the first one.
-        first: Place,
+        first: FileLocation,
         /// The place of the duplicate.
-        again: Place,
+        again: FileLocation,
     },
     /// An expired or not yet valid certificate in a file with valid ones. It is omitted.
     LeftOut(CertificateError),
     /// A server's own certificate, for its registry.
-    Server { subject: String, place: Place },
+    Server { subject: String, place: FileLocation },
     /// An intermediate CA. Most programs trust it only together with its root.
-    Intermediate { subject: String, place: Place },
+    Intermediate { subject: String, place: FileLocation },
 }
 
 impl fmt::Display for Note {
@@ -77,11 +77,11 @@ pub enum ReadError {
         source: io::Error,
     },
     /// Invalid certificates, with all errors.
-    #[error(fmt = refused)]
+    #[error(fmt = format_refusal)]
     Refused(Vec<CertificateError>),
 }
 
-fn refused(errors: &[CertificateError], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn format_refusal(errors: &[CertificateError], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     with_reasons(f, "invalid CA certificates", errors)
 }
 
@@ -120,10 +120,10 @@ impl CaCertificates {
     ) -> Result<Self, Vec<CertificateError>> {
         let mut errors = Vec::new();
         let mut read = Self::default();
-        let mut taken: Vec<(CaCertificate, Place)> = Vec::new();
+        let mut taken: Vec<(CaCertificate, FileLocation)> = Vec::new();
         for (name, content) in files {
             let content = skep_read::plain(content.to_vec());
-            let pieces = match split(name, &content) {
+            let pieces = match split_certificates(name, &content) {
                 Ok(pieces) => pieces,
                 Err(error) => {
                     errors.push(error);
@@ -133,10 +133,10 @@ impl CaCertificates {
             let mut any = false;
             let mut untimely = Vec::new();
             for (piece, place) in pieces {
-                match judge(piece, &place, purpose, now) {
+                match validate_certificate(piece, &place, purpose, now) {
                     Ok(certificate) => {
                         any = true;
-                        read.take(certificate, place, &mut taken);
+                        read.add_unique(certificate, place, &mut taken);
                     }
                     Err(
                         error @ (CertificateError::Expired { .. }
@@ -158,11 +158,11 @@ impl CaCertificates {
         Ok(read)
     }
 
-    fn take(
+    fn add_unique(
         &mut self,
         certificate: CaCertificate,
-        place: Place,
-        taken: &mut Vec<(CaCertificate, Place)>,
+        place: FileLocation,
+        taken: &mut Vec<(CaCertificate, FileLocation)>,
     ) {
         let subject = certificate.subject().to_owned();
         if let Some((_, first)) = taken.iter().find(|(other, _)| *other == certificate) {
@@ -179,9 +179,9 @@ impl CaCertificates {
 }
 
 /// Adds a certificate if it is valid for the purpose.
-fn judge(
+fn validate_certificate(
     piece: Result<Vec<u8>, CertificateError>,
-    place: &Place,
+    place: &FileLocation,
     purpose: Purpose,
     now: SystemTime,
 ) -> Result<CaCertificate, CertificateError> {
@@ -200,10 +200,10 @@ fn judge(
 }
 
 /// A certificate in DER format or its parse error, with its place.
-type Piece = (Result<Vec<u8>, CertificateError>, Place);
+type LocatedDer = (Result<Vec<u8>, CertificateError>, FileLocation);
 
-fn split(name: &str, content: &[u8]) -> Result<Vec<Piece>, CertificateError> {
-    let place = |line| Place { file: name.to_owned(), line };
+fn split_certificates(name: &str, content: &[u8]) -> Result<Vec<LocatedDer>, CertificateError> {
+    let place = |line| FileLocation { file: name.to_owned(), line };
     let file = name.to_owned();
     if content.len() as u64 > MAX_FILE {
         return Err(CertificateError::TooLarge { file });
@@ -221,7 +221,7 @@ fn split(name: &str, content: &[u8]) -> Result<Vec<Piece>, CertificateError> {
     let mut blocks = pem::blocks(content);
     if blocks.is_empty() && content[0] == 0x30 {
         // Accept a final newline after a certificate. Other data indicates damage.
-        let first = pem::first(content);
+        let first = pem::first_element(content);
         let is_whole = content[first.len()..].trim_ascii().is_empty();
         let der = if is_whole { first } else { content };
         return Ok(vec![(Ok(der.to_owned()), place(None))]);
@@ -243,7 +243,7 @@ fn split(name: &str, content: &[u8]) -> Result<Vec<Piece>, CertificateError> {
             _ if !block.is_certificate() => {
                 Err(format!("it is a PEM block of \"{}\"", printable(&block.label)))
             }
-            "TRUSTED CERTIFICATE" => block.content.map(|der| pem::first(&der).to_owned()),
+            "TRUSTED CERTIFICATE" => block.content.map(|der| pem::first_element(&der).to_owned()),
             _ => block.content,
         };
         let refused = |reason| CertificateError::NotACertificate { place: place.clone(), reason };

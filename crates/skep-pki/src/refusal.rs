@@ -9,14 +9,14 @@ pub const MAX_FILE: u64 = 1_000_000;
 
 /// A file and, in a PEM file, a line.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct FileLocation {
     /// The file's name as given.
     pub file: String,
     /// The line at which the certificate begins, from 1.
     pub line: Option<usize>,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for FileLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&printable(&self.file))?;
         self.line.map_or(Ok(()), |line| write!(f, ", line {line}"))
@@ -40,21 +40,21 @@ pub enum CertificateError {
         "{0}: it contains a private key, which must not be copied to machines: use a file with the \
          certificate only"
     )]
-    PrivateKey(Place),
+    PrivateKey(FileLocation),
     #[error("{place}: invalid certificate: {reason}")]
     NotACertificate {
-        place: Place,
+        place: FileLocation,
         /// What the data is instead, or the parse error.
         reason: String,
     },
     #[error(
         "{place}: \"{subject}\" is not a CA: {reason}; use the certificate of the CA that issued it"
     )]
-    NotACa { place: Place, subject: String, reason: &'static str },
+    NotACa { place: FileLocation, subject: String, reason: &'static str },
     /// An expired certificate.
     #[error("{place}: \"{subject}\" expired on {since}")]
     Expired {
-        place: Place,
+        place: FileLocation,
         subject: String,
         /// The end of its validity, in UTC.
         since: String,
@@ -62,9 +62,14 @@ pub enum CertificateError {
     /// A certificate that is not valid yet.
     #[error("{place}: \"{subject}\" is not valid before {from}; is this host's clock right?")]
     NotYetValid {
-        place: Place,
+        place: FileLocation,
         subject: String,
         /// The start of its validity, in UTC.
         from: String,
     },
 }
+
+/// Earlier name of [`FileLocation`].
+#[doc(hidden)]
+#[deprecated(note = "use `FileLocation`")]
+pub type Place = FileLocation;

@@ -21,7 +21,7 @@ use skep_store::{Layout, Lock, StoreError, write_private};
 use crate::{
     Authority, PkiError,
     authority::{generate_key, parse_key},
-    inspect::{Inspected, fingerprint, public_key},
+    inspect::{CertificateFacts, key_fingerprint, public_key},
 };
 
 /// The authority's certificate.
@@ -48,7 +48,7 @@ pub fn load_or_create(
 ) -> Result<Authority, PkiError> {
     let directory = layout.certs();
     let _lock = Lock::acquire(&directory.join("lock"), holder, |_| {})?;
-    let authority = authority(&directory, now)?;
+    let authority = load_authority(&directory, now)?;
     renew_client(&directory, &authority, now)?;
     Ok(authority)
 }
@@ -60,8 +60,8 @@ pub fn load_or_create(
 pub fn new_client(layout: &Layout, holder: &str, now: SystemTime) -> Result<(), PkiError> {
     let directory = layout.certs();
     let _lock = Lock::acquire(&directory.join("lock"), holder, |_| {})?;
-    let authority = authority(&directory, now)?;
-    make_client(&directory, &authority, now)
+    let authority = load_authority(&directory, now)?;
+    create_client(&directory, &authority, now)
 }
 
 /// Restores the authority's key from its copy if it is lost or damaged; see [`skep_store::kept`].
@@ -70,8 +70,8 @@ pub fn new_client(layout: &Layout, holder: &str, now: SystemTime) -> Result<(), 
 /// [`PkiError::Store`].
 pub fn restore_key(directory: &Path) -> Result<(), PkiError> {
     // A key that does not match the certificate must not replace the copy.
-    let certificate = read(&directory.join(AUTHORITY)).ok().flatten();
-    let certificate = certificate.and_then(|text| Inspected::read(&text).ok());
+    let certificate = read_if_present(&directory.join(AUTHORITY)).ok().flatten();
+    let certificate = certificate.and_then(|text| CertificateFacts::read(&text).ok());
     let is_key = |bytes: &[u8]| {
         let text = String::from_utf8(bytes.to_vec()).map(SecretString::from);
         let key = text.ok().and_then(|text| parse_key(&text).ok());
@@ -83,52 +83,56 @@ pub fn restore_key(directory: &Path) -> Result<(), PkiError> {
     Ok(())
 }
 
-fn authority(directory: &Path, now: SystemTime) -> Result<Authority, PkiError> {
+fn load_authority(directory: &Path, now: SystemTime) -> Result<Authority, PkiError> {
     restore_key(directory)?;
-    let certificate = read(&directory.join(AUTHORITY))?;
-    let Some(key) = read(&directory.join(AUTHORITY_KEY))?.map(SecretString::from) else {
+    let certificate = read_if_present(&directory.join(AUTHORITY))?;
+    let Some(key) = read_if_present(&directory.join(AUTHORITY_KEY))?.map(SecretString::from) else {
         if certificate.is_some() {
-            return Err(unusable(directory, AUTHORITY_KEY, PkiError::KeyMissing));
+            return Err(unusable_error(directory, AUTHORITY_KEY, PkiError::KeyMissing));
         }
         let key = generate_key()?;
         skep_store::kept::write(&directory.join(AUTHORITY_KEY), key.serialize_pem().as_bytes())?;
-        return certify(directory, key, now);
+        return write_certificate(directory, key, now);
     };
-    let key_pair = parse_key(&key).map_err(|error| unusable(directory, AUTHORITY_KEY, error))?;
+    let key_pair =
+        parse_key(&key).map_err(|error| unusable_error(directory, AUTHORITY_KEY, error))?;
     let readable =
-        certificate.and_then(|text| Inspected::read(&text).ok().map(|read| (text, read)));
+        certificate.and_then(|text| CertificateFacts::read(&text).ok().map(|read| (text, read)));
     match readable {
         Some((_, read)) if read.public_key != public_key(&key_pair) => {
-            Err(unusable(directory, AUTHORITY_KEY, PkiError::KeyMismatch))
+            Err(unusable_error(directory, AUTHORITY_KEY, PkiError::KeyMismatch))
         }
-        Some((text, read)) if !read.is_due(now) => {
-            Authority::from_pem(&text, &key).map_err(|error| unusable(directory, AUTHORITY, error))
-        }
-        _ => certify(directory, key_pair, now),
+        Some((text, read)) if !read.is_due(now) => Authority::from_pem(&text, &key)
+            .map_err(|error| unusable_error(directory, AUTHORITY, error)),
+        _ => write_certificate(directory, key_pair, now),
     }
 }
 
 /// Writes a certificate for the key. Clients that trust an earlier certificate of the same key and
 /// name trust this one, too.
-fn certify(directory: &Path, key: KeyPair, now: SystemTime) -> Result<Authority, PkiError> {
-    let name = format!("skep authority {}", fingerprint(&key));
+fn write_certificate(
+    directory: &Path,
+    key: KeyPair,
+    now: SystemTime,
+) -> Result<Authority, PkiError> {
+    let name = format!("skep authority {}", key_fingerprint(&key));
     let authority = Authority::certify(&name, key, now)?;
     write_private(&directory.join(AUTHORITY), authority.certificate_pem().as_bytes())?;
     Ok(authority)
 }
 
 fn renew_client(directory: &Path, authority: &Authority, now: SystemTime) -> Result<(), PkiError> {
-    let certificate = read(&directory.join(CLIENT))?;
-    let key = read(&directory.join(CLIENT_KEY))?.map(SecretString::from);
+    let certificate = read_if_present(&directory.join(CLIENT))?;
+    let key = read_if_present(&directory.join(CLIENT_KEY))?.map(SecretString::from);
     if let (Some(certificate), Some(key)) = (certificate, key)
         && is_usable(&certificate, &key, authority, now)
     {
         return Ok(());
     }
-    make_client(directory, authority, now)
+    create_client(directory, authority, now)
 }
 
-fn make_client(directory: &Path, authority: &Authority, now: SystemTime) -> Result<(), PkiError> {
+fn create_client(directory: &Path, authority: &Authority, now: SystemTime) -> Result<(), PkiError> {
     let issued = authority.issue_client(now)?;
     // Write the certificate last, so that it never exists without its key.
     write_private(&directory.join(CLIENT_KEY), issued.key_pem.expose_secret().as_bytes())?;
@@ -137,21 +141,23 @@ fn make_client(directory: &Path, authority: &Authority, now: SystemTime) -> Resu
 }
 
 fn is_usable(certificate: &str, key: &SecretString, ca: &Authority, now: SystemTime) -> bool {
-    let (Ok(client), Ok(ca), Ok(key)) =
-        (Inspected::read(certificate), Inspected::read(ca.certificate_pem()), parse_key(key))
-    else {
+    let (Ok(client), Ok(ca), Ok(key)) = (
+        CertificateFacts::read(certificate),
+        CertificateFacts::read(ca.certificate_pem()),
+        parse_key(key),
+    ) else {
         return false;
     };
     !client.is_due(now) && client.public_key == public_key(&key) && client.is_signed_by(&ca)
 }
 
-fn unusable(directory: &Path, file: &'static str, reason: PkiError) -> PkiError {
+fn unusable_error(directory: &Path, file: &'static str, reason: PkiError) -> PkiError {
     PkiError::Stored { directory: directory.to_owned(), file, reason: Box::new(reason) }
 }
 
 /// A file's text, or `None` if it does not exist. Invalid UTF-8 is replaced, and then fails to
 /// parse.
-fn read(path: &Path) -> Result<Option<String>, PkiError> {
+fn read_if_present(path: &Path) -> Result<Option<String>, PkiError> {
     match skep_read::bytes(path, skep_read::limit::CERTIFICATES) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -166,7 +172,7 @@ mod tests {
     use skep_store::file::remove;
 
     use super::*;
-    use crate::{AUTHORITY_LIFETIME, LEAF_LIFETIME, RENEWED_BEFORE};
+    use crate::{AUTHORITY_LIFETIME, LEAF_LIFETIME, RENEWAL_WINDOW};
 
     const FILES: [&str; 4] = [AUTHORITY, AUTHORITY_KEY, CLIENT, CLIENT_KEY];
 
@@ -206,8 +212,8 @@ mod tests {
         /// Asserts that the stored files work with an engine that trusts `trusted`, an earlier
         /// certificate of the authority.
         fn assert_trusted_by(&self, trusted: &str, now: SystemTime) {
-            let trusted = Inspected::read(trusted).unwrap();
-            let client = Inspected::read(&self.text(CLIENT)).unwrap();
+            let trusted = CertificateFacts::read(trusted).unwrap();
+            let client = CertificateFacts::read(&self.text(CLIENT)).unwrap();
             let key = parse_key(&self.text(CLIENT_KEY).into()).unwrap();
             assert!(client.is_signed_by(&trusted));
             assert!(!client.is_due(now));
@@ -304,7 +310,7 @@ mod tests {
         let home = Home::new();
         home.load(now()).unwrap();
         let [trusted, _, first, _] = home.texts();
-        home.load(now() + LEAF_LIFETIME - RENEWED_BEFORE).unwrap();
+        home.load(now() + LEAF_LIFETIME - RENEWAL_WINDOW).unwrap();
         assert_eq!(home.text(CLIENT), first);
         let late = now() + LEAF_LIFETIME;
         home.load(late).unwrap();

@@ -15,7 +15,7 @@ use rustls::{
 };
 use secrecy::ExposeSecret;
 use skep_pki::{
-    Authority, BACKDATED, Issued, LEAF_LIFETIME, RENEWED_BEFORE, needs_renewal, valid_until,
+    Authority, BACKDATING_MARGIN, Issued, LEAF_LIFETIME, RENEWAL_WINDOW, needs_renewal, valid_until,
 };
 use x509_parser::prelude::parse_x509_pem;
 
@@ -128,9 +128,11 @@ fn certificates_are_valid_from_a_day_before_their_creation() {
     let server = authority.issue_server(&["manager1"], now()).unwrap();
     let client = authority.issue_client(now()).unwrap();
     let at = |time| handshake(&authority, &server, &client, "manager1", time);
-    at(now() - BACKDATED).unwrap();
+    at(now() - BACKDATING_MARGIN).unwrap();
     at(now() + LEAF_LIFETIME - SECOND).unwrap();
-    assert!(at(now() - BACKDATED - SECOND).unwrap_err().to_string().contains("not valid yet"));
+    assert!(
+        at(now() - BACKDATING_MARGIN - SECOND).unwrap_err().to_string().contains("not valid yet")
+    );
     assert!(at(now() + LEAF_LIFETIME + SECOND).unwrap_err().to_string().contains("expired"));
 }
 
@@ -188,12 +190,12 @@ fn a_certificate_needs_renewal_outside_its_validity_and_for_new_names() {
     let pem = issued.certificate_pem;
     let due = |at| needs_renewal(&pem, &names, at);
     assert!(!due(now()));
-    assert!(!due(now() - BACKDATED));
-    assert!(due(now() - BACKDATED - SECOND));
-    let last = now() + LEAF_LIFETIME - RENEWED_BEFORE;
+    assert!(!due(now() - BACKDATING_MARGIN));
+    assert!(due(now() - BACKDATING_MARGIN - SECOND));
+    let last = now() + LEAF_LIFETIME - RENEWAL_WINDOW;
     assert!(!due(last));
     assert!(due(last + SECOND));
-    assert!(due(now() + LEAF_LIFETIME + BACKDATED));
+    assert!(due(now() + LEAF_LIFETIME + BACKDATING_MARGIN));
 
     assert!(!needs_renewal(&pem, &["MANAGER1", "fd00:0::2"], now()));
     assert!(needs_renewal(&pem, &["manager1", "172.28.0.3"], now()));

@@ -75,7 +75,7 @@ pub enum ProcessError {
         source: io::Error,
     },
     /// Exit status other than 0.
-    #[error("`{command}` ended with {status}{}", indented(.stderr))]
+    #[error("`{command}` ended with {status}{}", indent_output(.stderr))]
     Failed {
         /// The command line, with masked secrets.
         command: String,
@@ -84,14 +84,14 @@ pub enum ProcessError {
         stderr: String,
     },
     /// The program exceeded its deadline and was killed.
-    #[error("`{command}` did not end within {} s and was killed{}", .deadline.as_secs_f32(), indented(.stderr))]
+    #[error("`{command}` did not end within {} s and was killed{}", .deadline.as_secs_f32(), indent_output(.stderr))]
     Deadline { command: String, deadline: Duration, stderr: String },
     /// The operation was cancelled and the program killed.
     #[error("`{command}` was interrupted")]
     Cancelled { command: String },
 }
 
-fn indented(stderr: &str) -> String {
+fn indent_output(stderr: &str) -> String {
     let text = stderr.trim();
     if text.is_empty() { String::new() } else { format!(":\n  {}", text.replace('\n', "\n  ")) }
 }
@@ -251,7 +251,7 @@ impl Program {
         mut line: impl FnMut(&str),
     ) -> Result<(ExitStatus, Output), ProcessError> {
         tracing::debug!(command = self.command_line(), "starting");
-        let mut child = Group(self.spawn()?);
+        let mut child = GroupGuard(self.spawn()?);
         let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
         let ended = {
             // Boxed, because it would enlarge every future that runs a program.
@@ -279,7 +279,7 @@ impl Program {
 
     async fn drive(
         &self,
-        child: &mut Armed,
+        child: &mut GuardedChild,
         stdout: &mut Vec<u8>,
         stderr: &mut Vec<u8>,
         line: &mut impl FnMut(&str),
@@ -308,8 +308,8 @@ impl Program {
         };
         let read = async {
             tokio::try_join!(
-                collect(out, stdout, lines_to.clone()),
-                collect(err, stderr, lines_to.clone()),
+                collect_output(out, stdout, lines_to.clone()),
+                collect_output(err, stderr, lines_to.clone()),
             )?;
             drop(lines_to);
             Ok::<_, io::Error>(())
@@ -318,7 +318,7 @@ impl Program {
         child.child.wait().await
     }
 
-    fn spawn(&self) -> Result<Armed, ProcessError> {
+    fn spawn(&self) -> Result<GuardedChild, ProcessError> {
         let first = if self.is_tied { OsStr::new("/bin/sh") } else { &self.program };
         #[expect(clippy::disallowed_methods, reason = "this crate is where programs are started")]
         let mut command = tokio::process::Command::new(first);
@@ -348,7 +348,7 @@ impl Program {
                 self.io(source)
             }
         })?;
-        Ok(Armed { group: child.id(), child })
+        Ok(GuardedChild { group: child.id(), child })
     }
 
     fn io(&self, source: io::Error) -> ProcessError {
@@ -362,7 +362,8 @@ impl Program {
     /// The command line for display: quoted where necessary, with masked secrets.
     pub fn command_line(&self) -> String {
         let words = std::iter::once(&self.program).chain(&self.args);
-        let line = words.map(|word| quote(&word.to_string_lossy())).collect::<Vec<_>>().join(" ");
+        let line =
+            words.map(|word| quote_word(&word.to_string_lossy())).collect::<Vec<_>>().join(" ");
         self.mask(line)
     }
 
@@ -377,7 +378,7 @@ impl Program {
     }
 }
 
-async fn collect(
+async fn collect_output(
     pipe: Option<impl AsyncRead + Unpin>,
     all: &mut Vec<u8>,
     lines: tokio::sync::mpsc::UnboundedSender<String>,
@@ -401,7 +402,7 @@ async fn collect(
     }
 }
 
-fn quote(word: &str) -> String {
+fn quote_word(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./=:,@%+".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
         word.to_owned()
@@ -412,12 +413,12 @@ fn quote(word: &str) -> String {
 
 /// A child process and its process group.
 #[derive(Debug)]
-struct Armed {
+struct GuardedChild {
     child: Child,
     group: Option<u32>,
 }
 
-impl Armed {
+impl GuardedChild {
     fn disarm(&mut self) {
         self.group = None;
     }
@@ -425,9 +426,9 @@ impl Armed {
 
 /// Kills the process group when dropped, unless the child was waited for.
 #[derive(Debug)]
-struct Group(Armed);
+struct GroupGuard(GuardedChild);
 
-impl Drop for Group {
+impl Drop for GroupGuard {
     fn drop(&mut self) {
         if let Some(pid) = self.0.group.and_then(|id| rustix::process::Pid::from_raw(id as i32)) {
             // The program may have exited, and `drop` cannot return errors.

@@ -92,7 +92,7 @@ async fn a_tied_program_has_its_arguments_and_status() {
 #[tokio::test]
 async fn a_tied_program_is_killed_when_its_parent_is_gone() {
     let mut child =
-        Group(Program::new("tail").args(["-f", "/dev/null"]).tie_to_parent().spawn().unwrap());
+        GroupGuard(Program::new("tail").args(["-f", "/dev/null"]).tie_to_parent().spawn().unwrap());
     // The system closes the pipes of a killed parent.
     drop(child.0.child.stdin.take());
     let status = tokio::time::timeout(Duration::from_secs(60), child.0.child.wait()).await;

@@ -45,7 +45,7 @@ pub enum Refusal {
         what: &'static str,
     },
     /// It exceeds the limit.
-    #[error("it has {}; the limit is {}", size_text(*.size, *.limit), amount(*.limit))]
+    #[error("it has {}; the limit is {}", size_text(*.size, *.limit), format_size(*.limit))]
     TooLong {
         /// The length in bytes, if it is known without reading the input.
         size: Option<u64>,
@@ -73,7 +73,7 @@ fn size_text(size: Option<u64>, limit: u64) -> String {
 }
 
 /// `511999 bytes`, `1048576 bytes (1 MiB)`.
-fn amount(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     let rounded = [(1 << 20, "MiB"), (1 << 10, "KiB")];
     match rounded.iter().find(|(unit, _)| bytes >= *unit && bytes.is_multiple_of(*unit)) {
         Some((unit, name)) => format!("{bytes} bytes ({} {name})", bytes / unit),
@@ -98,7 +98,7 @@ pub fn refusal(error: &io::Error) -> Option<&Refusal> {
 }
 
 /// The kind of a file that is not regular, for messages.
-fn kind(kind: FileType) -> &'static str {
+fn describe_file_type(kind: FileType) -> &'static str {
     match kind {
         kind if kind.is_dir() => "a directory",
         kind if kind.is_fifo() => "a named pipe",
@@ -108,10 +108,10 @@ fn kind(kind: FileType) -> &'static str {
     }
 }
 
-fn check(data: &std::fs::Metadata) -> io::Result<()> {
+fn require_regular(data: &std::fs::Metadata) -> io::Result<()> {
     match data.is_file() {
         true => Ok(()),
-        false => Err(Refusal::NotRegular { what: kind(data.file_type()) }.into()),
+        false => Err(Refusal::NotRegular { what: describe_file_type(data.file_type()) }.into()),
     }
 }
 
@@ -127,11 +127,11 @@ fn open_with_size(path: &Path) -> io::Result<(File, u64)> {
     // Check before opening, because opening some devices has side effects, and again afterwards,
     // because the file may have been replaced. Without O_NONBLOCK, opening a named pipe would
     // block.
-    check(&std::fs::metadata(path)?)?;
+    require_regular(&std::fs::metadata(path)?)?;
     let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
     let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
     let data = file.metadata()?;
-    check(&data)?;
+    require_regular(&data)?;
     Ok((file, data.len()))
 }
 
@@ -145,7 +145,7 @@ pub fn bytes(path: impl AsRef<Path>, limit: u64) -> io::Result<Vec<u8>> {
         return Err(Refusal::TooLong { size: Some(size), limit }.into());
     }
     // Files in /proc have the size 0, and other files may grow while they are read.
-    fill(Vec::with_capacity(usize::try_from(size).unwrap_or_default()), file, limit)
+    read_limited(Vec::with_capacity(usize::try_from(size).unwrap_or_default()), file, limit)
 }
 
 /// As [`bytes`], for text. UTF-16 with a byte order mark, and Windows line endings are converted,
@@ -177,11 +177,11 @@ pub fn lines(path: impl AsRef<Path>, limit: u64, line: usize) -> io::Result<Stri
 /// # Errors
 /// [`Refusal::TooLong`], and errors of `from`.
 pub fn to_end(from: impl Read, limit: u64) -> io::Result<Vec<u8>> {
-    fill(Vec::new(), from, limit)
+    read_limited(Vec::new(), from, limit)
 }
 
 /// Reads into `bytes`, whose capacity is the size of the first read.
-fn fill(mut bytes: Vec<u8>, from: impl Read, limit: u64) -> io::Result<Vec<u8>> {
+fn read_limited(mut bytes: Vec<u8>, from: impl Read, limit: u64) -> io::Result<Vec<u8>> {
     from.take(limit.saturating_add(1)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > limit {
         return Err(Refusal::TooLong { size: None, limit }.into());

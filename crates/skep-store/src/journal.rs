@@ -143,7 +143,7 @@ impl Journal {
     /// # Errors
     /// As [`Journal::outstanding`].
     pub fn leaving_in(path: &Path) -> Result<Vec<Resource>, StoreError> {
-        Self::look(path, |stage| stage == Stage::Going)
+        Self::read_resources(path, |stage| stage == Stage::Going)
     }
 
     /// Resources of an interrupted creation, which the driver's program may still be executing.
@@ -160,22 +160,25 @@ impl Journal {
     /// # Errors
     /// As [`Journal::outstanding`].
     pub fn made_in(path: &Path) -> Result<Vec<Resource>, StoreError> {
-        Self::look(path, |stage| stage == Stage::Made)
+        Self::read_resources(path, |stage| stage == Stage::Made)
     }
 
     fn replay(&self, wanted: impl Fn(Stage) -> bool) -> Result<Vec<Resource>, StoreError> {
-        Self::look(&self.path, wanted)
+        Self::read_resources(&self.path, wanted)
     }
 
-    fn look(path: &Path, wanted: impl Fn(Stage) -> bool) -> Result<Vec<Resource>, StoreError> {
+    fn read_resources(
+        path: &Path,
+        wanted: impl Fn(Stage) -> bool,
+    ) -> Result<Vec<Resource>, StoreError> {
         let bytes = match skep_read::bytes(path, skep_read::limit::JOURNAL) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             read => read.map_err(StoreError::io("read", path))?,
         };
-        let (found, foreign) = replay(&String::from_utf8_lossy(&bytes), wanted)
+        let (found, foreign) = replay_lines(&String::from_utf8_lossy(&bytes), wanted)
             .map_err(|unknown| StoreError::Newer { path: path.to_owned(), unknown })?;
         if let Some(line) = foreign {
-            kept::notice(format!(
+            kept::record_notice(format!(
                 "{} is damaged (line {line}): skipping unreadable lines; affected objects are \
                  found by their labels",
                 path.display()
@@ -224,7 +227,7 @@ fn unless_full(written: Result<(), StoreError>) -> Result<(), StoreError> {
 
 /// All existing resources in a `wanted` state, and the first invalid line, or the kind of a newer
 /// skep's line.
-fn replay(
+fn replay_lines(
     text: &str,
     wanted: impl Fn(Stage) -> bool,
 ) -> Result<(Vec<Resource>, Option<usize>), String> {

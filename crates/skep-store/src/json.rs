@@ -28,7 +28,7 @@ pub fn read_record<T: DeserializeOwned>(path: &Path, known: u64) -> Result<Optio
         });
         match (read, unknown) {
             (Ok(_), Some(unknown)) => Err(StoreError::Newer { path: path.to_owned(), unknown }),
-            (read, _) => read.map_err(damaged(path)),
+            (read, _) => read.map_err(damaged_error(path)),
         }
     })
 }
@@ -42,7 +42,7 @@ pub fn read_record<T: DeserializeOwned>(path: &Path, known: u64) -> Result<Optio
 /// # Errors
 /// [`StoreError::Damaged`] for invalid content, [`StoreError::NewerSchema`], [`StoreError::Io`].
 pub fn read_json<T: DeserializeOwned>(path: &Path, known: u64) -> Result<Option<T>, StoreError> {
-    read_with(path, known, |path, value| serde_json::from_value(value).map_err(damaged(path)))
+    read_with(path, known, |path, value| serde_json::from_value(value).map_err(damaged_error(path)))
 }
 
 /// The field with a file's version.
@@ -63,7 +63,7 @@ fn read_with<T>(
                 // The next change writes it.
                 if other.is_err() {
                     let bytes = skep_read::bytes(copy_of(path), skep_read::limit::RECORD);
-                    kept::put_back(path, &bytes.map_err(StoreError::io("read", path))?)?;
+                    kept::restore_from_copy(path, &bytes.map_err(StoreError::io("read", path))?)?;
                 }
                 Ok(Some(value))
             }
@@ -72,7 +72,7 @@ fn read_with<T>(
     }
 }
 
-fn damaged<E: Into<Damage>>(path: &Path) -> impl Fn(E) -> StoreError {
+fn damaged_error<E: Into<Damage>>(path: &Path) -> impl Fn(E) -> StoreError {
     move |error| StoreError::Damaged { path: path.to_owned(), reason: error.into() }
 }
 
@@ -87,11 +87,11 @@ fn read_one<T>(
         Err(error) => return Err(StoreError::io("read", path)(error)),
     };
     if bytes.is_empty() {
-        return Err(damaged(path)(Damage::Empty));
+        return Err(damaged_error(path)(Damage::Empty));
     }
-    let value: Value = serde_json::from_slice(&bytes).map_err(damaged(path))?;
+    let value: Value = serde_json::from_slice(&bytes).map_err(damaged_error(path))?;
     let schema = value.get(SCHEMA).and_then(Value::as_u64);
-    let found = schema.ok_or_else(|| damaged(path)(Damage::NoSchema))?;
+    let found = schema.ok_or_else(|| damaged_error(path)(Damage::NoSchema))?;
     if found > known {
         return Err(StoreError::NewerSchema { path: path.to_owned(), found, known });
     }
@@ -103,7 +103,7 @@ fn read_one<T>(
 /// # Errors
 /// [`StoreError::Io`].
 pub fn write_json<T: Serialize>(path: &Path, value: &T) -> Result<(), StoreError> {
-    write_private(path, &text(path, value)?)
+    write_private(path, &to_json(path, value)?)
 }
 
 /// As [`write_json`], with a copy, for irreplaceable records; see [`mod@kept`].
@@ -111,10 +111,10 @@ pub fn write_json<T: Serialize>(path: &Path, value: &T) -> Result<(), StoreError
 /// # Errors
 /// [`StoreError::Io`].
 pub fn write_record<T: Serialize>(path: &Path, value: &T) -> Result<(), StoreError> {
-    kept::write(path, &text(path, value)?)
+    kept::write(path, &to_json(path, value)?)
 }
 
-fn text<T: Serialize>(path: &Path, value: &T) -> Result<Vec<u8>, StoreError> {
+fn to_json<T: Serialize>(path: &Path, value: &T) -> Result<Vec<u8>, StoreError> {
     let text = serde_json::to_vec_pretty(value);
     text.map_err(|error| StoreError::io("write", path)(io::Error::other(error)))
 }

@@ -42,17 +42,17 @@ pub fn restore(path: &Path, is_good: impl Fn(&[u8]) -> bool) -> Result<bool, Sto
     match (read(path).filter(|own| is_good(own)), read(&copy)) {
         (Some(own), Some(kept)) if own == kept => Ok(true),
         (Some(own), _) => file::write_private(&copy, &own).map(|()| true),
-        (None, Some(kept)) if is_good(&kept) => put_back(path, &kept).map(|()| true),
+        (None, Some(kept)) if is_good(&kept) => restore_from_copy(path, &kept).map(|()| true),
         (None, _) => Ok(false),
     }
 }
 
 /// Replaces a damaged or missing file with `bytes`, the copy's content.
-pub(crate) fn put_back(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
+pub(crate) fn restore_from_copy(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
     let what = if path.exists() { "damaged" } else { "missing" };
     set_aside(path)?;
     file::write_private(path, bytes)?;
-    notice(format!("{} was {what} and was restored from its copy", path.display()));
+    record_notice(format!("{} was {what} and was restored from its copy", path.display()));
     Ok(())
 }
 
@@ -72,7 +72,7 @@ pub fn set_aside(path: &Path) -> Result<(), StoreError> {
 }
 
 /// Records a notice that is not an error of the current operation.
-pub(crate) fn notice(text: String) {
+pub(crate) fn record_notice(text: String) {
     let mut notices = NOTICES.lock().unwrap_or_else(PoisonError::into_inner);
     if !notices.contains(&text) {
         notices.push(text);

@@ -9,6 +9,7 @@
 //!   clusters/NAME/
 //!     lock                         held by the one command that changes the cluster
 //!     locks/NAME                   held by a command that works on one machine of it
+//!     locks/.quorum                held by a command that stops, restarts, adds or removes managers
 //!     cluster.json                 what was asked for
 //!     journal                      what was made (see `journal`)
 //!     making/NAME                  there while a `machine create` is at it

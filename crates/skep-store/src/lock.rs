@@ -50,9 +50,9 @@ impl Lock {
         lock: fn(&File) -> Result<(), TryLockError>,
     ) -> Result<Self, StoreError> {
         loop {
-            let mut file = open(path)?;
+            let mut file = open_lock_file(path)?;
             match lock(&file) {
-                Ok(()) if is_still_at(&file, path) => return Ok(sign(file, holder)),
+                Ok(()) if is_still_at(&file, path) => return Ok(write_holder(file, holder)),
                 // The holder has removed the file with its directory. New processes would lock
                 // another file, so start over.
                 Ok(()) => {}
@@ -77,7 +77,7 @@ impl Lock {
         holder: &str,
         waiting: impl FnOnce(&str),
     ) -> Result<Self, StoreError> {
-        let mut file = open(path)?;
+        let mut file = open_lock_file(path)?;
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
@@ -86,11 +86,11 @@ impl Lock {
             }
             Err(TryLockError::Error(source)) => return Err(StoreError::io("lock", path)(source)),
         }
-        Ok(sign(file, holder))
+        Ok(write_holder(file, holder))
     }
 }
 
-fn open(path: &Path) -> Result<File, StoreError> {
+fn open_lock_file(path: &Path) -> Result<File, StoreError> {
     if let Some(directory) = path.parent() {
         create_private_dir(directory)?;
     }
@@ -112,7 +112,7 @@ fn is_still_at(file: &File, path: &Path) -> bool {
     matches!((file.metadata(), fs_err::metadata(path)), (Ok(own), Ok(found)) if same(&own, &found))
 }
 
-fn sign(mut file: File, holder: &str) -> Lock {
+fn write_holder(mut file: File, holder: &str) -> Lock {
     let write = |file: &mut File| {
         file.set_len(0)?;
         file.seek(SeekFrom::Start(0))?;
@@ -164,11 +164,11 @@ mod tests {
     fn a_removed_lock_file_is_recreated() {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("lock");
-        let old = open(&path).unwrap();
+        let old = open_lock_file(&path).unwrap();
         assert!(is_still_at(&old, &path));
         crate::file::remove(&path).unwrap();
         assert!(!is_still_at(&old, &path));
-        let _other = open(&path).unwrap();
+        let _other = open_lock_file(&path).unwrap();
         assert!(!is_still_at(&old, &path), "another file of that name is another lock");
         let _held = Lock::try_acquire(&path, "x", "a").unwrap();
         Lock::try_acquire(&path, "x", "b").unwrap_err();

@@ -72,7 +72,7 @@ impl<'a> Datum<'a> {
                     json => self.part(field.of, |value| value.get(json)),
                 };
                 let part = part.filter(|part| !part.value.is_null());
-                Ok(part.unwrap_or_else(|| zero(field.of)))
+                Ok(part.unwrap_or_else(|| zero_value(field.of)))
             }
             (Type::Map(_) | Type::Json | Type::Header, Value::Object(_) | Value::Null) => {
                 Ok(entry(self.element()).unwrap_or_else(|| Self::made(Value::Null)))
@@ -107,7 +107,7 @@ impl<'a> Datum<'a> {
                 .map(|at| part(at.into(), whole.part(of, |value| value.get(at))))
                 .collect(),
             (Value::Object(_), Type::Record(_) | Type::Row(_) | Type::Struct(_)) => None,
-            (Value::Object(map), _) => sorted(map)
+            (Value::Object(map), _) => sorted_entries(map)
                 .into_iter()
                 .map(|(name, _)| {
                     part(name.as_str().into(), whole.part(of, |value| value.get(name)))
@@ -139,14 +139,14 @@ impl<'a> Datum<'a> {
 }
 
 /// A map's entries, sorted by key.
-pub(crate) fn sorted(map: &Map<String, Value>) -> Vec<(&String, &Value)> {
+pub(crate) fn sorted_entries(map: &Map<String, Value>) -> Vec<(&String, &Value)> {
     let mut entries: Vec<_> = map.iter().collect();
     entries.sort_by_key(|(name, _)| *name);
     entries
 }
 
 /// The value of a missing field.
-pub(crate) fn zero<'a>(of: Type) -> Datum<'a> {
+pub(crate) fn zero_value<'a>(of: Type) -> Datum<'a> {
     let value = match of {
         Type::Text => json!(""),
         Type::Number | Type::Duration => json!(0),

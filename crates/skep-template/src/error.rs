@@ -25,7 +25,7 @@ pub struct ExecutionError {
 }
 
 /// The line of a byte offset, from 1.
-pub(crate) fn line(text: &str, offset: usize) -> usize {
+pub(crate) fn line_number(text: &str, offset: usize) -> usize {
     1 + text.bytes().take(offset).filter(|&byte| byte == b'\n').count()
 }
 
@@ -42,6 +42,6 @@ impl ExecutionError {
         if text.chars().count() > CONTEXT {
             at.push_str("...");
         }
-        Self { line: line(source, start), column, at, reason, missing: None }
+        Self { line: line_number(source, start), column, at, reason, missing: None }
     }
 }

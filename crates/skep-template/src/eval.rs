@@ -7,8 +7,8 @@ use crate::{
     datum::{Datum, NoField},
     error::ExecutionError,
     functions::call,
-    parse::{Base, Block, Command, Kind, Node, Operand, Pipe, Place},
-    print::{LABEL, inner, outer},
+    parse::{Base, Block, ByteRange, Command, Kind, Node, Operand, Pipe},
+    print::{LABEL, format_nested, format_top_level},
 };
 
 pub(crate) fn render(
@@ -19,7 +19,7 @@ pub(crate) fn render(
 ) -> Result<String, ExecutionError> {
     let root = Datum::new(value, of);
     let variables = vec![("", root.clone())];
-    let mut run = Run { source, variables, out: String::new() };
+    let mut run = Evaluator { source, variables, out: String::new() };
     run.nodes(nodes, &root)?;
     Ok(run.out)
 }
@@ -32,15 +32,15 @@ enum Flow {
     Continue,
 }
 
-struct Run<'a> {
+struct Evaluator<'a> {
     source: &'a str,
     /// The variables in scope, innermost last; `$` has an empty name.
     variables: Vec<(&'a str, Datum<'a>)>,
     out: String,
 }
 
-impl<'a> Run<'a> {
-    fn error(&self, place: Place, reason: impl Into<String>) -> ExecutionError {
+impl<'a> Evaluator<'a> {
+    fn error(&self, place: ByteRange, reason: impl Into<String>) -> ExecutionError {
         ExecutionError::new(self.source, place, reason.into())
     }
 
@@ -54,7 +54,7 @@ impl<'a> Run<'a> {
                 Node::Action(pipe) => {
                     let value = self.pipe(pipe, dot)?;
                     if pipe.variables.is_empty() {
-                        let text = outer(&value);
+                        let text = format_top_level(&value);
                         self.out.push_str(&text);
                     }
                     Flow::On
@@ -91,7 +91,7 @@ impl<'a> Run<'a> {
     fn range(&mut self, block: &'a Block, dot: &Datum<'a>) -> Result<Flow, ExecutionError> {
         let value = self.commands(&block.pipe, dot)?;
         let entries = value.entries().ok_or_else(|| {
-            let text = format!("range can't iterate over {}", inner(&value));
+            let text = format!("range can't iterate over {}", format_nested(&value));
             self.error(block.pipe.place, text)
         })?;
         if entries.is_empty() {
@@ -137,7 +137,7 @@ impl<'a> Run<'a> {
         for command in &pipe.commands {
             given = Some(self.command(command, given, dot)?);
         }
-        Ok(given.unwrap_or_else(nothing))
+        Ok(given.unwrap_or_else(null_datum))
     }
 
     fn command(
@@ -146,7 +146,7 @@ impl<'a> Run<'a> {
         given: Option<Datum<'a>>,
         dot: &Datum<'a>,
     ) -> Result<Datum<'a>, ExecutionError> {
-        let Some((first, rest)) = command.operands.split_first() else { return Ok(nothing()) };
+        let Some((first, rest)) = command.operands.split_first() else { return Ok(null_datum()) };
         let name = match &first.base {
             Base::Function(name) if first.fields.is_empty() => Some(name),
             _ if rest.is_empty() && given.is_none() => return self.operand(first, dot),
@@ -204,7 +204,7 @@ impl<'a> Run<'a> {
         name: &str,
         operands: &'a [Operand],
         given: Option<Datum<'a>>,
-        place: Place,
+        place: ByteRange,
         dot: &Datum<'a>,
     ) -> Result<Datum<'a>, ExecutionError> {
         let mut last = None;
@@ -229,7 +229,7 @@ impl<'a> Run<'a> {
             Base::Literal(value) => Datum::new(value, Type::Json),
             Base::Variable(name) => {
                 let known = self.variables.iter().rev().find(|(known, _)| known == name);
-                known.map_or_else(nothing, |(_, value)| value.clone())
+                known.map_or_else(null_datum, |(_, value)| value.clone())
             }
             Base::Function(name) => {
                 call(name, &[]).map_err(|error| self.error(operand.place, error.to_string()))?
@@ -247,6 +247,6 @@ impl<'a> Run<'a> {
     }
 }
 
-fn nothing<'a>() -> Datum<'a> {
+fn null_datum<'a>() -> Datum<'a> {
     Datum::made(Value::Null)
 }

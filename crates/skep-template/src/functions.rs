@@ -9,8 +9,8 @@ use serde_json::{Value, ser::PrettyFormatter};
 
 use crate::{
     Type,
-    datum::{Datum, zero},
-    print::{bytes, in_order, inner},
+    datum::{Datum, zero_value},
+    print::{decode_bytes, format_nested, in_order},
     printf::printf,
 };
 
@@ -53,7 +53,7 @@ pub(crate) enum CallError {
     Failed {
         name: String,
         #[source]
-        reason: Unfit,
+        reason: ArgumentError,
     },
     #[error("expected string; found {0}")]
     NoText(String),
@@ -67,7 +67,7 @@ pub(crate) enum CallError {
 
 /// Invalid arguments.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unfit {
+pub(crate) enum ArgumentError {
     #[error("{0}")]
     Words(&'static str),
     /// The failed operation, and the value's type.
@@ -104,25 +104,25 @@ pub(crate) fn call<'a>(name: &str, arguments: &[Datum<'a>]) -> Result<Datum<'a>,
             }
             Ok(Datum::made(equal))
         }
-        ("eq", _) => Err(failed(Unfit::Words("missing argument for comparison"))),
+        ("eq", _) => Err(failed(ArgumentError::Words("missing argument for comparison"))),
         ("ne" | "lt" | "le" | "gt" | "ge", [a, b]) => {
-            compare(name, &a.value, &b.value).map(Datum::made).map_err(failed)
+            compare_values(name, &a.value, &b.value).map(Datum::made).map_err(failed)
         }
-        ("len", [of]) => length(of).map(Datum::made).map_err(failed),
+        ("len", [of]) => length_of(of).map(Datum::made).map_err(failed),
         ("index", [of, places @ ..]) => {
-            places.iter().try_fold(of.clone(), |of, place| index(&of, place)).map_err(failed)
+            places.iter().try_fold(of.clone(), |of, place| index_into(&of, place)).map_err(failed)
         }
-        ("slice", [of, bounds @ ..]) if bounds.len() <= 2 => slice(of, bounds).map_err(failed),
-        ("json", [of]) => Ok(Datum::made(json(of))),
-        ("prettyjson", [of]) => Ok(Datum::made(pretty(&in_order(of))?)),
-        ("print", all) => Ok(Datum::made(print(all))),
+        ("slice", [of, bounds @ ..]) if bounds.len() <= 2 => slice_of(of, bounds).map_err(failed),
+        ("json", [of]) => Ok(Datum::made(to_json(of))),
+        ("prettyjson", [of]) => Ok(Datum::made(pretty_json(&in_order(of))?)),
+        ("print", all) => Ok(Datum::made(print_values(all))),
         ("println", all) => {
-            let words: Vec<_> = all.iter().map(inner).collect();
+            let words: Vec<_> = all.iter().map(format_nested).collect();
             Ok(Datum::made(format!("{}\n", words.join(" "))))
         }
         ("printf", [format, rest @ ..]) => match &*format.value {
             Value::String(format) => Ok(Datum::made(printf(format, rest))),
-            _ => Err(CallError::NoText(inner(format))),
+            _ => Err(CallError::NoText(format_nested(format))),
         },
         ("ne" | "lt" | "le" | "gt" | "ge", _) => Err(wrong("2")),
         ("not" | "len" | "json" | "prettyjson", _) => Err(wrong("1")),
@@ -136,7 +136,7 @@ pub(crate) fn call<'a>(name: &str, arguments: &[Datum<'a>]) -> Result<Datum<'a>,
 const ESCAPED: [char; 5] = ['<', '>', '&', '\u{2028}', '\u{2029}'];
 
 /// Escapes the characters in JSON that Go's encoder escapes.
-pub fn escaped(json: &str) -> String {
+pub fn escape_json(json: &str) -> String {
     // These characters only occur within strings.
     let escape = |text: String, letter: &char| {
         text.replace(*letter, &format!("\\u{:04x}", u32::from(*letter)))
@@ -145,16 +145,16 @@ pub fn escaped(json: &str) -> String {
 }
 
 /// docker does not escape a template's output, except in lists.
-fn json(of: &Datum<'_>) -> String {
+fn to_json(of: &Datum<'_>) -> String {
     let text = in_order(of).to_string();
-    if matches!(of.of, Type::Row(_)) { escaped(&text) } else { text }
+    if matches!(of.of, Type::Row(_)) { escape_json(&text) } else { text }
 }
 
 /// Formats JSON with an indent of four spaces, as in docker-machine's files.
 ///
 /// # Errors
 /// Errors of `serde_json`, which do not occur for values in memory.
-pub fn pretty(value: &Value) -> Result<String, serde_json::Error> {
+pub fn pretty_json(value: &Value) -> Result<String, serde_json::Error> {
     let mut text = Vec::new();
     let formatter = PrettyFormatter::with_indent(b"    ");
     let mut serializer = serde_json::Serializer::with_formatter(&mut text, formatter);
@@ -163,32 +163,32 @@ pub fn pretty(value: &Value) -> Result<String, serde_json::Error> {
 }
 
 /// Go inserts a space between two values if neither is a string.
-fn print(arguments: &[Datum<'_>]) -> String {
+fn print_values(arguments: &[Datum<'_>]) -> String {
     let mut text = String::new();
     let mut after_text = true;
     for datum in arguments {
         if !after_text && !datum.value.is_string() {
             text.push(' ');
         }
-        text.push_str(&inner(datum));
+        text.push_str(&format_nested(datum));
         after_text = datum.value.is_string();
     }
     text
 }
 
-fn is_equal(a: &Value, b: &Value) -> Result<bool, Unfit> {
+fn is_equal(a: &Value, b: &Value) -> Result<bool, ArgumentError> {
     match (a, b) {
         (Value::Number(a), Value::Number(b)) => Ok(a == b || a.as_f64() == b.as_f64()),
         (Value::String(_), Value::String(_)) | (Value::Bool(_), Value::Bool(_)) => Ok(a == b),
         (Value::Null, _) | (_, Value::Null) => Ok(a == b),
         (Value::Array(_) | Value::Object(_), _) | (_, Value::Array(_) | Value::Object(_)) => {
-            Err(Unfit::Words("non-comparable type"))
+            Err(ArgumentError::Words("non-comparable type"))
         }
-        _ => Err(Unfit::Words("incompatible types for comparison")),
+        _ => Err(ArgumentError::Words("incompatible types for comparison")),
     }
 }
 
-fn compare(name: &str, a: &Value, b: &Value) -> Result<bool, Unfit> {
+fn compare_values(name: &str, a: &Value, b: &Value) -> Result<bool, ArgumentError> {
     if name == "ne" {
         return is_equal(a, b).map(|equal| !equal);
     }
@@ -197,7 +197,7 @@ fn compare(name: &str, a: &Value, b: &Value) -> Result<bool, Unfit> {
         (Value::String(a), Value::String(b)) => Some(a.cmp(b)),
         _ => None,
     };
-    let order = order.ok_or(Unfit::Words("invalid type for comparison"))?;
+    let order = order.ok_or(ArgumentError::Words("invalid type for comparison"))?;
     Ok(match name {
         "lt" => order == Ordering::Less,
         "le" => order != Ordering::Greater,
@@ -206,51 +206,52 @@ fn compare(name: &str, a: &Value, b: &Value) -> Result<bool, Unfit> {
     })
 }
 
-fn length(of: &Datum<'_>) -> Result<usize, Unfit> {
+fn length_of(of: &Datum<'_>) -> Result<usize, ArgumentError> {
     match (&*of.value, of.of) {
-        (Value::String(text), Type::Bytes) => Ok(bytes(text).len()),
+        (Value::String(text), Type::Bytes) => Ok(decode_bytes(text).len()),
         (Value::String(text), _) => Ok(text.len()),
         (Value::Array(list), _) => Ok(list.len()),
         (Value::Object(map), _) => Ok(map.len()),
         (Value::Null, Type::Map(_) | Type::List(_) | Type::Bytes) => Ok(0),
-        (Value::Null, _) => Err(Unfit::Words("len of nil pointer")),
-        _ => Err(Unfit::Type("len of", of.type_name())),
+        (Value::Null, _) => Err(ArgumentError::Words("len of nil pointer")),
+        _ => Err(ArgumentError::Type("len of", of.type_name())),
     }
 }
 
-fn index<'a>(of: &Datum<'a>, place: &Datum<'_>) -> Result<Datum<'a>, Unfit> {
+fn index_into<'a>(of: &Datum<'a>, place: &Datum<'_>) -> Result<Datum<'a>, ArgumentError> {
     let number = |length: usize| {
         let number = place.value.as_i64();
-        let number = number
-            .ok_or_else(|| Unfit::Type("cannot index slice/array with", place.type_name()))?;
+        let number = number.ok_or_else(|| {
+            ArgumentError::Type("cannot index slice/array with", place.type_name())
+        })?;
         usize::try_from(number)
             .ok()
             .filter(|&number| number < length)
-            .ok_or_else(|| Unfit::Range(number.to_string()))
+            .ok_or_else(|| ArgumentError::Range(number.to_string()))
     };
     let element = of.element();
     match (&*of.value, of.of) {
         (Value::Array(list), _) => {
             let at = number(list.len())?;
-            Ok(of.part(element, |value| value.get(at)).unwrap_or_else(|| zero(element)))
+            Ok(of.part(element, |value| value.get(at)).unwrap_or_else(|| zero_value(element)))
         }
         (Value::String(text), _) => Ok(Datum::made(text.as_bytes()[number(text.len())?])),
         (Value::Object(_), _) | (Value::Null, Type::Map(_)) => match &*place.value {
             Value::String(name) => {
-                Ok(of.part(element, |value| value.get(name)).unwrap_or_else(|| zero(element)))
+                Ok(of.part(element, |value| value.get(name)).unwrap_or_else(|| zero_value(element)))
             }
-            _ => Err(Unfit::Key(place.type_name())),
+            _ => Err(ArgumentError::Key(place.type_name())),
         },
-        (Value::Null, Type::List(_)) => Err(Unfit::Range(inner(place))),
-        (Value::Null, _) => Err(Unfit::Words("index of untyped nil")),
-        _ => Err(Unfit::Type("can't index item of", of.type_name())),
+        (Value::Null, Type::List(_)) => Err(ArgumentError::Range(format_nested(place))),
+        (Value::Null, _) => Err(ArgumentError::Words("index of untyped nil")),
+        _ => Err(ArgumentError::Type("can't index item of", of.type_name())),
     }
 }
 
-fn slice<'a>(of: &Datum<'a>, bounds: &[Datum<'_>]) -> Result<Datum<'a>, Unfit> {
+fn slice_of<'a>(of: &Datum<'a>, bounds: &[Datum<'_>]) -> Result<Datum<'a>, ArgumentError> {
     let length = match &*of.value {
-        Value::String(_) | Value::Array(_) => length(of)?,
-        _ => return Err(Unfit::Type("can't slice item of", of.type_name())),
+        Value::String(_) | Value::Array(_) => length_of(of)?,
+        _ => return Err(ArgumentError::Type("can't slice item of", of.type_name())),
     };
     let bound = |place: usize, otherwise: usize| match bounds.get(place) {
         None => Ok(otherwise),
@@ -259,11 +260,11 @@ fn slice<'a>(of: &Datum<'a>, bounds: &[Datum<'_>]) -> Result<Datum<'a>, Unfit> {
             .as_i64()
             .and_then(|bound| usize::try_from(bound).ok())
             .filter(|&bound| bound <= length)
-            .ok_or_else(|| Unfit::Range(inner(bound))),
+            .ok_or_else(|| ArgumentError::Range(format_nested(bound))),
     };
     let (start, end) = (bound(0, 0)?, bound(1, length)?);
     if start > end {
-        return Err(Unfit::Bounds { start, end });
+        return Err(ArgumentError::Bounds { start, end });
     }
     let value = match &*of.value {
         Value::String(text) => {
@@ -274,3 +275,13 @@ fn slice<'a>(of: &Datum<'a>, bounds: &[Datum<'_>]) -> Result<Datum<'a>, Unfit> {
     };
     Ok(Datum { value: Cow::Owned(value), of: of.of })
 }
+
+/// Earlier name of [`escape_json`].
+#[doc(hidden)]
+#[deprecated(note = "use `escape_json`")]
+pub use self::escape_json as escaped;
+
+/// Earlier name of [`pretty_json`].
+#[doc(hidden)]
+#[deprecated(note = "use `pretty_json`")]
+pub use self::pretty_json as pretty;

@@ -2,7 +2,7 @@
 
 use serde_json::Number;
 
-use crate::error::{ParseError, line};
+use crate::error::{ParseError, line_number};
 
 /// A token of an action, or text between two actions.
 #[derive(Debug, Clone, PartialEq)]
@@ -39,7 +39,7 @@ pub(crate) struct Item {
     pub(crate) spaced: bool,
 }
 
-pub(crate) fn lex(source: &str) -> Result<Vec<Item>, ParseError> {
+pub(crate) fn tokenize_source(source: &str) -> Result<Vec<Item>, ParseError> {
     let mut lexer = Lexer { source, at: 0, action: None, items: Vec::new() };
     lexer.all()?;
     Ok(lexer.items)
@@ -60,8 +60,8 @@ impl<'a> Lexer<'a> {
 
     fn error(&self, reason: impl Into<String>) -> ParseError {
         let mut reason = reason.into();
-        let here = line(self.source, self.at);
-        let began = self.action.map_or(here, |start| line(self.source, start));
+        let here = line_number(self.source, self.at);
+        let began = self.action.map_or(here, |start| line_number(self.source, start));
         if began != here {
             let how = if reason.ends_with(" action") { "" } else { " in action" };
             reason = format!("{reason}{how} started at :{began}");
@@ -241,7 +241,7 @@ impl<'a> Lexer<'a> {
                     return Ok(Token::Quoted(text));
                 }
                 '\n' => break,
-                '\\' => match escape(&mut characters) {
+                '\\' => match read_escape(&mut characters) {
                     Some(character) => text.push(character),
                     None => return Err(self.error("invalid syntax")),
                 },
@@ -255,7 +255,7 @@ impl<'a> Lexer<'a> {
         let rest = self.rest();
         let mut characters = rest.char_indices().skip(1);
         let character = match characters.next() {
-            Some((_, '\\')) => escape(&mut characters),
+            Some((_, '\\')) => read_escape(&mut characters),
             Some((_, character)) if character != '\'' => Some(character),
             _ => None,
         };
@@ -298,7 +298,7 @@ impl<'a> Lexer<'a> {
 }
 
 /// Reads an escape after its backslash, and returns its character.
-fn escape(characters: &mut impl Iterator<Item = (usize, char)>) -> Option<char> {
+fn read_escape(characters: &mut impl Iterator<Item = (usize, char)>) -> Option<char> {
     let (_, kind) = characters.next()?;
     let mut digits = |count: usize| {
         let mut code: u32 = 0;

@@ -37,8 +37,14 @@ mod time;
 mod types;
 
 pub use error::{ExecutionError, ParseError};
+pub use functions::{escape_json, pretty_json};
+#[doc(hidden)]
+#[deprecated]
 pub use functions::{escaped, pretty};
+#[doc(hidden)]
+#[deprecated]
 pub use print::bytes;
+pub use print::decode_bytes;
 pub use template::Template;
 pub use time::{duration_text, time_text};
 pub use types::{Field, Struct, Type};

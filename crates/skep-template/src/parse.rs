@@ -3,16 +3,16 @@
 use serde_json::Value;
 
 use crate::{
-    error::{ParseError, line},
+    error::{ParseError, line_number},
     functions,
-    lex::{Item, Token, lex},
+    lex::{Item, Token, tokenize_source},
 };
 
 /// Maximum nesting depth of blocks and brackets.
 const DEPTH: usize = 64;
 
 /// A range of bytes in a template.
-pub(crate) type Place = (usize, usize);
+pub(crate) type ByteRange = (usize, usize);
 
 #[derive(Debug, Clone)]
 pub(crate) enum Node {
@@ -47,14 +47,14 @@ pub(crate) struct Pipe {
     pub(crate) variables: Vec<String>,
     pub(crate) declares: bool,
     pub(crate) commands: Vec<Command>,
-    pub(crate) place: Place,
+    pub(crate) place: ByteRange,
 }
 
 /// A value, or a function call.
 #[derive(Debug, Clone)]
 pub(crate) struct Command {
     pub(crate) operands: Vec<Operand>,
-    pub(crate) place: Place,
+    pub(crate) place: ByteRange,
 }
 
 /// A value with a chain of fields.
@@ -62,7 +62,7 @@ pub(crate) struct Command {
 pub(crate) struct Operand {
     pub(crate) base: Base,
     pub(crate) fields: Vec<String>,
-    pub(crate) place: Place,
+    pub(crate) place: ByteRange,
 }
 
 #[derive(Debug, Clone)]
@@ -88,21 +88,21 @@ pub(crate) fn each_text(nodes: &mut [Node], with: &impl Fn(&mut String)) {
     }
 }
 
-pub(crate) fn parse(source: &str) -> Result<Vec<Node>, ParseError> {
-    let items = lex(source)?;
+pub(crate) fn parse_template(source: &str) -> Result<Vec<Node>, ParseError> {
+    let items = tokenize_source(source)?;
     let mut parser =
         Parser { source, items, next: 0, depth: 0, ranges: 0, variables: vec![String::new()] };
     let (nodes, end) = parser.list()?;
     match end {
-        Ending::Template => Ok(nodes),
-        Ending::End => Err(parser.error("unexpected {{end}}")),
-        Ending::Else => Err(parser.error("unexpected {{else}}")),
+        Terminator::Template => Ok(nodes),
+        Terminator::End => Err(parser.error("unexpected {{end}}")),
+        Terminator::Else => Err(parser.error("unexpected {{else}}")),
     }
 }
 
 /// The token that ended a list of nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Ending {
+enum Terminator {
     Template,
     End,
     /// The action was read up to the token after `else`.
@@ -145,7 +145,7 @@ impl Parser<'_> {
 
     fn error(&self, reason: impl Into<String>) -> ParseError {
         let at = self.items.get(self.next.saturating_sub(1)).map_or(0, |item| item.start);
-        ParseError { line: line(self.source, at), reason: reason.into() }
+        ParseError { line: line_number(self.source, at), reason: reason.into() }
     }
 
     fn unexpected(&mut self, context: &str) -> ParseError {
@@ -172,7 +172,7 @@ impl Parser<'_> {
     }
 
     /// Reads nodes up to the end of the template or the enclosing block.
-    fn list(&mut self) -> Result<(Vec<Node>, Ending), ParseError> {
+    fn list(&mut self) -> Result<(Vec<Node>, Terminator), ParseError> {
         let mut nodes = Vec::new();
         loop {
             match self.take() {
@@ -181,16 +181,16 @@ impl Parser<'_> {
                     Token::Word(word) if word == "end" => {
                         self.next += 1;
                         self.close("end")?;
-                        return Ok((nodes, Ending::End));
+                        return Ok((nodes, Terminator::End));
                     }
                     Token::Word(word) if word == "else" => {
                         self.next += 1;
-                        return Ok((nodes, Ending::Else));
+                        return Ok((nodes, Terminator::Else));
                     }
                     Token::Word(word) => nodes.push(self.keyword(&word)?),
                     _ => nodes.push(self.action()?),
                 },
-                _ => return Ok((nodes, Ending::Template)),
+                _ => return Ok((nodes, Terminator::Template)),
             }
         }
     }
@@ -250,9 +250,9 @@ impl Parser<'_> {
         self.ranges -= inner;
         let mut otherwise = Vec::new();
         match ending {
-            Ending::Template => return Err(self.error("unexpected EOF")),
-            Ending::End => {}
-            Ending::Else => match self.peek().clone() {
+            Terminator::Template => return Err(self.error("unexpected EOF")),
+            Terminator::End => {}
+            Terminator::Else => match self.peek().clone() {
                 // `else if` and `else with` are blocks in the other branch that share its end.
                 Token::Word(word) if word == "if" && kind == Kind::If => {
                     self.next += 1;
@@ -267,9 +267,9 @@ impl Parser<'_> {
                     let (nodes, ending) = self.list()?;
                     otherwise = nodes;
                     match ending {
-                        Ending::End => {}
-                        Ending::Template => return Err(self.error("unexpected EOF")),
-                        Ending::Else => return Err(self.error("expected end; found {{else}}")),
+                        Terminator::End => {}
+                        Terminator::Template => return Err(self.error("unexpected EOF")),
+                        Terminator::Else => return Err(self.error("expected end; found {{else}}")),
                     }
                 }
             },

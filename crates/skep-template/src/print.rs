@@ -7,36 +7,36 @@ use serde_json::{Number, Value};
 
 use crate::{
     Type,
-    datum::{Datum, sorted},
+    datum::{Datum, sorted_entries},
     time::{duration_text, time_text},
 };
 
 /// The output of an action for a value.
-pub(crate) fn outer(datum: &Datum<'_>) -> String {
+pub(crate) fn format_top_level(datum: &Datum<'_>) -> String {
     match (datum.of, &*datum.value) {
         (Type::Json | Type::Strict | Type::Header, Value::Null) => "<no value>".to_owned(),
-        _ => inner(datum),
+        _ => format_nested(datum),
     }
 }
 
 /// Prints a nested value, or one for `%v`.
-pub(crate) fn inner(datum: &Datum<'_>) -> String {
+pub(crate) fn format_nested(datum: &Datum<'_>) -> String {
     let mut text = String::new();
-    write(&mut text, datum);
+    write_datum(&mut text, datum);
     text
 }
 
-fn write(text: &mut String, datum: &Datum<'_>) {
+fn write_datum(text: &mut String, datum: &Datum<'_>) {
     match (datum.of, &*datum.value) {
         (Type::Struct(of), _) if of.field(STRING).is_some() => {
-            return datum.field(STRING).iter().for_each(|string| write(text, string));
+            return datum.field(STRING).iter().for_each(|string| write_datum(text, string));
         }
         (Type::Struct(of), _) => {
             let fields = of.fields.iter().filter_map(|field| datum.field(field.name).ok());
             return write_all(text, ("{", "}"), fields);
         }
         (Type::Pointer(to), value) if !value.is_null() => {
-            return write(text, &Datum { value: datum.value.clone(), of: *to });
+            return write_datum(text, &Datum { value: datum.value.clone(), of: *to });
         }
         (Type::Map(_), Value::Null) => return text.push_str("map[]"),
         // In a struct, null is a nil slice.
@@ -48,7 +48,7 @@ fn write(text: &mut String, datum: &Datum<'_>) {
             return text.push_str(&duration_text(of.as_i64().unwrap_or_default()));
         }
         (Type::Bytes, Value::String(of)) => {
-            let bytes: Vec<_> = bytes(of).iter().map(u8::to_string).collect();
+            let bytes: Vec<_> = decode_bytes(of).iter().map(u8::to_string).collect();
             return text.push_str(&format!("[{}]", bytes.join(" ")));
         }
         _ => {}
@@ -58,8 +58,8 @@ fn write(text: &mut String, datum: &Datum<'_>) {
         Value::String(string) => text.push_str(string),
         // Writing to a string cannot fail.
         Value::Bool(truth) => drop(write!(text, "{truth}")),
-        Value::Number(number) => text.push_str(&digits(number)),
-        Value::Array(_) => write_all(text, ("[", "]"), parts(datum)),
+        Value::Number(number) => text.push_str(&format_number(number)),
+        Value::Array(_) => write_all(text, ("[", "]"), entry_values(datum)),
         Value::Object(map) if matches!(datum.of, Type::Record(_) | Type::Row(_)) => {
             let of = datum.element();
             write_all(text, ("{", "}"), map.values().map(|value| Datum::new(value, of)));
@@ -68,9 +68,9 @@ fn write(text: &mut String, datum: &Datum<'_>) {
             text.push_str("map[");
             for (place, (name, value)) in datum.entries().into_iter().flatten().enumerate() {
                 text.push_str(if place == 0 { "" } else { " " });
-                write(text, &name);
+                write_datum(text, &name);
                 text.push(':');
-                write(text, &value);
+                write_datum(text, &value);
             }
             text.push(']');
         }
@@ -78,11 +78,11 @@ fn write(text: &mut String, datum: &Datum<'_>) {
 }
 
 /// Decodes base64, which JSON uses for bytes.
-pub fn bytes(text: &str) -> Vec<u8> {
+pub fn decode_bytes(text: &str) -> Vec<u8> {
     STANDARD.decode(text).unwrap_or_default()
 }
 
-fn parts<'a>(datum: &Datum<'a>) -> impl Iterator<Item = Datum<'a>> {
+fn entry_values<'a>(datum: &Datum<'a>) -> impl Iterator<Item = Datum<'a>> {
     datum.entries().into_iter().flatten().map(|(_, value)| value)
 }
 
@@ -94,13 +94,13 @@ fn write_all<'a>(
     text.push_str(open);
     for (place, datum) in all.enumerate() {
         text.push_str(if place == 0 { "" } else { " " });
-        write(text, &datum);
+        write_datum(text, &datum);
     }
     text.push_str(close);
 }
 
 /// Prints a number; integers without a decimal point.
-pub(crate) fn digits(number: &Number) -> String {
+pub(crate) fn format_number(number: &Number) -> String {
     let text = number.to_string();
     text.strip_suffix(".0").map(str::to_owned).unwrap_or(text)
 }
@@ -129,10 +129,16 @@ pub(crate) const LABEL: &str = "Label";
 
 fn by_name(value: &Value) -> Value {
     match value {
-        Value::Object(map) => {
-            sorted(map).into_iter().map(|(name, value)| (name.clone(), by_name(value))).collect()
-        }
+        Value::Object(map) => sorted_entries(map)
+            .into_iter()
+            .map(|(name, value)| (name.clone(), by_name(value)))
+            .collect(),
         Value::Array(list) => list.iter().map(by_name).collect(),
         other => other.clone(),
     }
 }
+
+/// Earlier name of [`decode_bytes`].
+#[doc(hidden)]
+#[deprecated(note = "use `decode_bytes`")]
+pub use self::decode_bytes as bytes;

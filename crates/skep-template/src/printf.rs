@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::{
     Type,
     datum::Datum,
-    print::{bytes, digits, inner},
+    print::{decode_bytes, format_nested, format_number},
 };
 
 /// Maximum width of a verb. Go's limit is a million.
@@ -42,9 +42,9 @@ pub(crate) fn printf(format: &str, arguments: &[Datum<'_>]) -> String {
                 _ => verb.blank = true,
             }
         }
-        verb.width = number(&mut characters).unwrap_or_default();
+        verb.width = read_number(&mut characters).unwrap_or_default();
         if characters.next_if_eq(&'.').is_some() {
-            verb.precision = Some(number(&mut characters).unwrap_or_default());
+            verb.precision = Some(read_number(&mut characters).unwrap_or_default());
         }
         match characters.next() {
             None => text.push_str("%!(NOVERB)"),
@@ -56,14 +56,14 @@ pub(crate) fn printf(format: &str, arguments: &[Datum<'_>]) -> String {
         }
     }
     let left: Vec<String> =
-        arguments.map(|value| format!("{}={}", value.type_name(), inner(value))).collect();
+        arguments.map(|value| format!("{}={}", value.type_name(), format_nested(value))).collect();
     if !left.is_empty() {
         text.push_str(&format!("%!(EXTRA {})", left.join(", ")));
     }
     text
 }
 
-fn number(characters: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<usize> {
+fn read_number(characters: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<usize> {
     let mut number: Option<usize> = None;
     while let Some(digit) = characters.next_if(char::is_ascii_digit) {
         let digit = digit.to_digit(10).unwrap_or_default() as usize;
@@ -77,24 +77,26 @@ impl Verb {
         let datum = &datum.target();
         let text = match (letter, &*datum.value) {
             ('v' | 's', Value::Number(_)) if matches!(datum.of, Type::Duration) => {
-                Some(inner(datum))
+                Some(format_nested(datum))
             }
-            ('v', Value::Number(number)) => Some(self.sign(digits(number))),
-            ('v', Value::String(text)) if self.sharp => Some(quoted(text)),
+            ('v', Value::Number(number)) => Some(self.sign(format_number(number))),
+            ('v', Value::String(text)) if self.sharp => Some(quote_string(text)),
             ('s', Value::String(text)) if matches!(datum.of, Type::Bytes) => {
-                Some(self.cut(&String::from_utf8_lossy(&bytes(text))))
+                Some(self.cut(&String::from_utf8_lossy(&decode_bytes(text))))
             }
             ('v', _) | ('s', Value::String(_) | Value::Array(_) | Value::Object(_)) => {
-                Some(self.cut(&inner(datum)))
+                Some(self.cut(&format_nested(datum)))
             }
-            ('q', Value::String(text)) => Some(quoted(text)),
+            ('q', Value::String(text)) => Some(quote_string(text)),
             ('q', Value::Array(_)) => {
                 let each = datum.entries().into_iter().flatten();
                 let each = each.map(|(_, value)| self.print('q', &value));
                 Some(format!("[{}]", each.collect::<Vec<_>>().join(" ")))
             }
             ('t', Value::Bool(truth)) => Some(truth.to_string()),
-            ('d', Value::Number(number)) if !number.is_f64() => Some(self.sign(digits(number))),
+            ('d', Value::Number(number)) if !number.is_f64() => {
+                Some(self.sign(format_number(number)))
+            }
             // Numbers in maps come from JSON, where Go treats them as floats.
             ('d', Value::Number(number)) => number
                 .as_f64()
@@ -111,7 +113,7 @@ impl Verb {
                 let precision = self.precision.unwrap_or(6).min(1000);
                 number.as_f64().map(|number| self.sign(format!("{number:.precision$}")))
             }
-            ('g', Value::Number(number)) => Some(self.sign(digits(number))),
+            ('g', Value::Number(number)) => Some(self.sign(format_number(number))),
             ('c', Value::Number(number)) => number
                 .as_u64()
                 .and_then(|code| char::from_u32(code.try_into().ok()?))
@@ -122,7 +124,7 @@ impl Verb {
         match text {
             Some(text) => self.pad(&text, is_number),
             None if datum.value.is_null() => format!("%!{letter}(<nil>)"),
-            None => format!("%!{letter}({}={})", datum.type_name(), inner(datum)),
+            None => format!("%!{letter}({}={})", datum.type_name(), format_nested(datum)),
         }
     }
 
@@ -155,7 +157,7 @@ impl Verb {
 }
 
 /// Quotes a string in Go's format.
-fn quoted(text: &str) -> String {
+fn quote_string(text: &str) -> String {
     let mut word = String::from('"');
     for character in text.chars() {
         match character {

@@ -17,7 +17,7 @@ impl Template {
     /// # Errors
     /// [`ParseError`], with Go's message.
     pub fn parse(source: &str) -> Result<Self, ParseError> {
-        let nodes = parse::parse(source)?;
+        let nodes = parse::parse_template(source)?;
         Ok(Self { source: source.to_owned(), nodes })
     }
 

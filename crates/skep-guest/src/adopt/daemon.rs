@@ -1,6 +1,6 @@
 //! The engine's `daemon.json`, with skep's settings beside those of the host's owner.
 //!
-//! Changed values are recorded ([`Before`]) and restored one by one, so that later changes by the
+//! Changed values are recorded ([`OriginalSettings`]) and restored one by one, so that later changes by the
 //! owner are kept.
 
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::Damage;
 
-/// The newest supported schema of [`Before`].
+/// The newest supported schema of [`OriginalSettings`].
 const SCHEMA: u64 = 1;
 
 /// The notations for the engine's default socket. `fd://` is a socket from systemd.
@@ -18,7 +18,7 @@ const OWN_SOCKETS: [&str; 4] =
 /// The values in `daemon.json` before skep changed them. Stored as `before.json` among skep's files
 /// on the host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Before {
+pub struct OriginalSettings {
     schema: u64,
     existed: bool,
     /// The previous values of the keys that skep has set. New keys are omitted.
@@ -37,7 +37,7 @@ pub struct Merged {
 
 /// The engine's listen addresses: its socket, `port` on every interface, and the compatible ones
 /// `found` on its command line and in its file.
-pub(crate) fn hosts(port: u16, found: &[String]) -> Vec<Value> {
+pub(crate) fn listen_addresses(port: u16, found: &[String]) -> Vec<Value> {
     let ours = format!(":{port}");
     let is_own = |host: &String| OWN_SOCKETS.contains(&host.as_str());
     let mut hosts: Vec<String> =
@@ -101,7 +101,7 @@ pub(crate) fn merge(
         written.insert(key.clone(), value.clone());
         merged.insert(key.clone(), value);
     }
-    let before = Before { schema: SCHEMA, existed, keys, written };
+    let before = OriginalSettings { schema: SCHEMA, existed, keys, written };
     let before = serde_json::to_string_pretty(&before).map_err(Damage::Unwritable)?;
     Ok(Merged { text: format!("{:#}\n", Value::Object(merged)), before: format!("{before}\n") })
 }
@@ -119,8 +119,9 @@ pub(crate) fn give_back(
 }
 
 /// The settings that skep has written, without the values of the host's owner in lists; `before` is the record.
-pub(crate) fn own(before: &str) -> Result<Map<String, Value>, Damage> {
-    let Before { keys, written, .. } = serde_json::from_str(before).map_err(Damage::Before)?;
+pub(crate) fn own_settings(before: &str) -> Result<Map<String, Value>, Damage> {
+    let OriginalSettings { keys, written, .. } =
+        serde_json::from_str(before).map_err(Damage::Before)?;
     let own = written.into_iter().map(|(key, value)| {
         let value = match (value, keys.get(&key)) {
             (Value::Array(all), Some(Value::Array(theirs))) => {
@@ -144,7 +145,7 @@ fn give_back_keys(
         serde_json::from_str(found).map_err(Damage::NoObject)?
     };
     let Some(before) = before else { return Ok(Some(keys)) };
-    let before: Before = serde_json::from_str(before).map_err(Damage::Before)?;
+    let before: OriginalSettings = serde_json::from_str(before).map_err(Damage::Before)?;
     for (key, written) in &before.written {
         // Values changed since then belong to the owner.
         if keys.get(key) != Some(written) {
@@ -157,6 +158,11 @@ fn give_back_keys(
     }
     Ok(Some(keys).filter(|keys| before.existed || !keys.is_empty()))
 }
+
+/// Earlier name of [`OriginalSettings`].
+#[doc(hidden)]
+#[deprecated(note = "use `OriginalSettings`")]
+pub type Before = OriginalSettings;
 
 #[cfg(test)]
 mod tests {
@@ -240,7 +246,7 @@ mod tests {
     fn addresses_go_together() {
         let listen = |found: &[&str]| {
             let found: Vec<_> = found.iter().map(|&host| host.to_owned()).collect();
-            let hosts = hosts(2376, &found);
+            let hosts = listen_addresses(2376, &found);
             hosts.iter().map(|host| host.as_str().unwrap().to_owned()).collect::<Vec<_>>()
         };
         let usual = ["unix:///var/run/docker.sock", "tcp://0.0.0.0:2376"];

@@ -5,11 +5,11 @@ use std::time::Duration;
 use skep_context::Context;
 use tokio_util::sync::CancellationToken;
 
-use super::{AdoptError, Found, Packages, System};
-use crate::{Command, Guest, exclusive::BUSY};
+use super::{AdoptError, HostFacts, Packages, System};
+use crate::{Command, Guest, exclusive::BUSY_TIMEOUT};
 
 /// Timeout for downloading and installing packages, once no other package manager is busy.
-const PACKAGES: Duration = Duration::from_secs(900);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Starts the engine now and at each boot.
 const ENABLE: &str = r#"
@@ -61,8 +61,12 @@ fi
 ///
 /// # Errors
 /// [`AdoptError::CannotInstall`]; as [`Guest::run`].
-pub async fn install(guest: &Guest, found: &Found, context: Context<'_>) -> Result<(), AdoptError> {
-    let script = match packages(guest, found)? {
+pub async fn install(
+    guest: &Guest,
+    found: &HostFacts,
+    context: Context<'_>,
+) -> Result<(), AdoptError> {
+    let script = match package_manager(guest, found)? {
         Packages::Apt => APT,
         Packages::Dnf => DNF,
         Packages::Apk => APK,
@@ -72,7 +76,7 @@ pub async fn install(guest: &Guest, found: &Found, context: Context<'_>) -> Resu
     let script = format!("{script}{ENABLE}");
     let what = "installing an engine";
     let step = context.events.step(guest.machine(), what);
-    let command = Command::packages(what, &script).deadline(BUSY + PACKAGES);
+    let command = Command::packages(what, &script).deadline(BUSY_TIMEOUT + INSTALL_TIMEOUT);
     let done = guest.run_with(&command, context.cancel, |line| {
         if !line.trim().is_empty() {
             step.progress(skep_pki::printable(line));
@@ -89,16 +93,16 @@ pub async fn install(guest: &Guest, found: &Found, context: Context<'_>) -> Resu
 /// As [`Guest::run`].
 pub async fn add_to_group(
     guest: &Guest,
-    found: &Found,
+    found: &HostFacts,
     cancel: &CancellationToken,
 ) -> Result<(), AdoptError> {
     let join = Command::exclusive("granting the user access to the engine", JOIN);
-    let join = join.args([guest.access().user.as_str(), found.places().state]);
+    let join = join.args([guest.access().user.as_str(), found.paths().state]);
     guest.run(&join, cancel).await?;
     Ok(())
 }
 
-fn packages(guest: &Guest, found: &Found) -> Result<Packages, AdoptError> {
+fn package_manager(guest: &Guest, found: &HostFacts) -> Result<Packages, AdoptError> {
     let refused = |reason: &str| AdoptError::CannotInstall {
         machine: guest.machine().to_owned(),
         system: found.name.clone(),

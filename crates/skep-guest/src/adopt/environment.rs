@@ -4,10 +4,10 @@
 //! The format, `KEY="VALUE"`, is the same for shells and for systemd's `EnvironmentFile=`
 //! (systemd.exec(5)).
 
-use super::system::unquote;
+use super::system::unquote_value;
 
 /// The file's text for variables `KEY=VALUE`.
-pub(super) fn write(env: &[String]) -> String {
+pub(super) fn format_variables(env: &[String]) -> String {
     let line = |variable: &String| {
         let (name, value) = variable.split_once('=').unwrap_or((variable, ""));
         let mut line = format!("{name}=\"");
@@ -23,9 +23,9 @@ pub(super) fn write(env: &[String]) -> String {
 }
 
 /// The variables in the file's text.
-pub(super) fn read(text: &str) -> Vec<String> {
+pub(super) fn parse_variables(text: &str) -> Vec<String> {
     let pairs = text.lines().filter_map(|line| line.split_once('='));
-    pairs.map(|(name, value)| format!("{name}={}", unquote(value))).collect()
+    pairs.map(|(name, value)| format!("{name}={}", unquote_value(value))).collect()
 }
 
 const BLOCK: [&str; 2] = ["# skep: the engine's environment", "# skep: end"];
@@ -77,8 +77,8 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("environment");
         let env = ["A=it's 50% of $HOME `id` \"\\".to_owned(), "NO_PROXY=a b".to_owned()];
-        let text = write(&env);
-        assert_eq!(read(&text), env);
+        let text = format_variables(&env);
+        assert_eq!(parse_variables(&text), env);
         std::fs::write(&path, text).unwrap();
         let script = with_block("X=1\n", path.to_str()) + "env | grep -e ^A= -e ^NO_PROXY= -e ^X=";
         let sh = Program::new("sh").args(["-euc", &script]).env_remove("NO_PROXY");

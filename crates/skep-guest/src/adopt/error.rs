@@ -49,7 +49,7 @@ pub enum AdoptError {
     #[error(
         "sudo asks {user} on {machine} for a password: log in as root (--ssh-user root), or allow \
          {user} to use sudo without one, with the line `{user} ALL=(ALL) NOPASSWD: ALL` in \
-         /etc/sudoers.d/{user}{}", said(.reason)
+         /etc/sudoers.d/{user}{}", quote_reason(.reason)
     )]
     SudoPassword {
         machine: String,
@@ -147,6 +147,6 @@ impl AdoptError {
     }
 }
 
-fn said(reason: &str) -> String {
+fn quote_reason(reason: &str) -> String {
     if reason.is_empty() { String::new() } else { format!(" (it says: {reason})") }
 }

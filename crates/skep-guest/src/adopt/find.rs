@@ -8,7 +8,7 @@ use std::{
 };
 
 /// Timeout for resolving a host name.
-const RESOLVE: Duration = Duration::from_secs(10);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The default names of private keys, in ssh's order.
 const KEYS: [&str; 3] = ["id_ed25519", "id_ecdsa", "id_rsa"];
@@ -16,7 +16,7 @@ const KEYS: [&str; 3] = ["id_ed25519", "id_ecdsa", "id_rsa"];
 /// Why a host has no address.
 #[derive(Debug, thiserror::Error)]
 pub enum NoAddress {
-    #[error("no response within {} s", RESOLVE.as_secs())]
+    #[error("no response within {} s", RESOLVE_TIMEOUT.as_secs())]
     Silent,
     #[error(transparent)]
     Unresolved(io::Error),
@@ -30,7 +30,7 @@ pub async fn resolve(host: &str) -> Result<Ipv4Addr, NoAddress> {
     if let Ok(address) = host.parse() {
         return Ok(address);
     }
-    let found = tokio::time::timeout(RESOLVE, tokio::net::lookup_host((host, 0))).await;
+    let found = tokio::time::timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host((host, 0))).await;
     let found = found.map_err(|_| NoAddress::Silent)?.map_err(NoAddress::Unresolved)?;
     let mut addresses = found.filter_map(|address| match address.ip() {
         IpAddr::V4(address) => Some(address),

@@ -6,7 +6,7 @@
 use serde_json::{Map, Value};
 
 /// The flag for a key, which is singular where `daemon.json` has the plural.
-pub(super) fn name(key: &str) -> &str {
+pub(super) fn flag_name(key: &str) -> &str {
     match key {
         "insecure-registries" => "insecure-registry",
         "authorization-plugins"
@@ -32,7 +32,7 @@ pub(super) fn remove<'o>(
     options: &'o Map<String, Value>,
 ) -> (Vec<(&'o str, String)>, String) {
     let (mut removed, mut rest) = (Vec::new(), Vec::new());
-    let mut words = words(command).into_iter();
+    let mut words = split_words(command).into_iter();
     while let Some(word) = words.next() {
         let (flag, value) = match word.strip_prefix("-H").filter(|value| !value.is_empty()) {
             Some(value) => ("-H", Some(value.trim_start_matches('='))),
@@ -64,11 +64,11 @@ fn is_flag(flag: &str, key: &str) -> bool {
         _ => "",
     };
     flag == short
-        || flag.strip_prefix('-').is_some_and(|flag| flag.trim_start_matches('-') == name(key))
+        || flag.strip_prefix('-').is_some_and(|flag| flag.trim_start_matches('-') == flag_name(key))
 }
 
 /// The words of a command line, with their quotes.
-fn words(command: &str) -> Vec<&str> {
+fn split_words(command: &str) -> Vec<&str> {
     let mut quote = None;
     let words = command.split(|c: char| {
         match quote {

@@ -8,13 +8,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Access, Command, Guest, GuestError, Obstacle,
-    access::{check_jump, through},
+    access::{check_jump, jump_arguments},
     check_user,
     command::{for_login_shell, quote},
 };
 
 /// Timeout of a login.
-const LOGIN: Duration = Duration::from_secs(30);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Adds the line `$1` to the authorized keys.
 const ADD: &str = r#"
@@ -47,28 +47,28 @@ pub async fn try_login(
     key: Option<&Path>,
     cancel: &CancellationToken,
 ) -> Result<(), GuestError> {
-    run(access, key, "true", cancel).await
+    run_ssh(access, key, "true", cancel).await
 }
 
 /// Authorizes the public key `public` (one line) on the host.
 ///
 /// # Errors
 /// As [`try_login`].
-pub async fn introduce(
+pub async fn authorize_key(
     access: &Access,
     key: Option<&Path>,
     public: &str,
     cancel: &CancellationToken,
 ) -> Result<(), GuestError> {
     let line = format!("sh -euc {} sh {}", quote(ADD), quote(public.trim()));
-    run(access, key, &for_login_shell(&line), cancel).await
+    run_ssh(access, key, &for_login_shell(&line), cancel).await
 }
 
 /// Removes an authorized key from the host.
 ///
 /// # Errors
 /// As [`Guest::run`].
-pub async fn forget(
+pub async fn revoke_key(
     guest: &Guest,
     public: &str,
     cancel: &CancellationToken,
@@ -78,13 +78,16 @@ pub async fn forget(
     guest.run(&remove, cancel).await.map(drop)
 }
 
-async fn run(
+async fn run_ssh(
     access: &Access,
     key: Option<&Path>,
     line: &str,
     cancel: &CancellationToken,
 ) -> Result<(), GuestError> {
-    let program = Program::new("ssh").args(arguments(access, key)?).arg(line).deadline(LOGIN);
+    let program = Program::new("ssh")
+        .args(ssh_arguments(access, key)?)
+        .arg(line)
+        .deadline(skep_context::scaled(LOGIN_TIMEOUT));
     let machine = || access.machine.clone();
     let (status, output) = program.run_any(cancel).await.map_err(|source| match source {
         ProcessError::Cancelled { .. } => {
@@ -101,7 +104,7 @@ async fn run(
 
 /// Unlike all other logins, this one uses the user's configuration, agent and keys. The host's key
 /// must be the pinned one.
-fn arguments(access: &Access, key: Option<&Path>) -> Result<Vec<OsString>, GuestError> {
+fn ssh_arguments(access: &Access, key: Option<&Path>) -> Result<Vec<OsString>, GuestError> {
     check_user(&access.user)?;
     let mut words: Vec<OsString> = [
         "-aTx",
@@ -122,7 +125,7 @@ fn arguments(access: &Access, key: Option<&Path>) -> Result<Vec<OsString>, Guest
     words.push(format!("-oUserKnownHostsFile=\"{}\"", access.pinned()?).into());
     if let Some(jump) = &access.jump {
         check_jump(jump)?;
-        let way = through(jump, "[%h]:%p");
+        let way = jump_arguments(jump, "[%h]:%p");
         let way: Vec<_> = way.iter().map(|word| quote(word)).collect();
         words.push(format!("-oProxyCommand=ssh {}", way.join(" ")).into());
     }
@@ -136,6 +139,16 @@ fn arguments(access: &Access, key: Option<&Path>) -> Result<Vec<OsString>, Guest
     Ok(words)
 }
 
+/// Earlier name of [`authorize_key`].
+#[doc(hidden)]
+#[deprecated(note = "use `authorize_key`")]
+pub use self::authorize_key as introduce;
+
+/// Earlier name of [`revoke_key`].
+#[doc(hidden)]
+#[deprecated(note = "use `revoke_key`")]
+pub use self::revoke_key as forget;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -144,7 +157,7 @@ mod tests {
     #[test]
     fn the_agent_takes_part_in_this_login_only() {
         let words = |key: Option<&Path>| {
-            let words = arguments(&access("/k"), key).unwrap();
+            let words = ssh_arguments(&access("/k"), key).unwrap();
             words.iter().map(|word| word.to_string_lossy().into_owned()).collect::<Vec<_>>()
         };
         let all = words(None).join(" ");

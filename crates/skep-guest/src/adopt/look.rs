@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     AdoptError, Init, Packages, System, flags,
-    places::Places,
+    paths::HostPaths,
     sudo,
     system::Release,
     unit::{Unit, UnitVariables},
@@ -73,7 +73,7 @@ file managers "$root${data:-/var/lib/docker}/swarm/state.json"
 
 /// Facts about a host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct HostFacts {
     pub system: System,
     /// The system's name: `Debian GNU/Linux 12 (bookworm)`.
     pub name: String,
@@ -127,16 +127,19 @@ pub struct Membership {
 ///
 /// # Errors
 /// [`AdoptError::NoSudo`], [`AdoptError::SudoPassword`]; as [`Guest::run`].
-pub async fn look(guest: &Guest, cancel: &CancellationToken) -> Result<Found, AdoptError> {
+pub async fn collect_facts(
+    guest: &Guest,
+    cancel: &CancellationToken,
+) -> Result<HostFacts, AdoptError> {
     sudo::check(guest, cancel).await?;
     let look = Command::script("inspecting the host", LOOK)
         .args([String::new(), guest.access().user.clone()])
         .as_root();
     let output = guest.run(&look, cancel).await?;
-    Ok(Found::parse(&String::from_utf8_lossy(&output.stdout)))
+    Ok(HostFacts::parse(&String::from_utf8_lossy(&output.stdout)))
 }
 
-impl Found {
+impl HostFacts {
     /// Parses the output of [`LOOK`]; unknown lines are ignored.
     fn parse(text: &str) -> Self {
         let mut facts: Vec<(&str, &str)> = Vec::new();
@@ -168,8 +171,8 @@ impl Found {
             is_running: fact("running").is_some(),
             hostname: fact("hostname").unwrap_or_default().to_owned(),
             owner: file("owner").and_then(|text| serde_json::from_str(&text).ok()),
-            swarm: file("node").as_deref().and_then(membership),
-            managers: file("managers").as_deref().map(managers).unwrap_or_default(),
+            swarm: file("node").as_deref().and_then(parse_membership),
+            managers: file("managers").as_deref().map(parse_managers).unwrap_or_default(),
             ca: file("ca"),
             certificate: file("certificate"),
             is_member: fact("member").is_some(),
@@ -222,8 +225,8 @@ impl Found {
         (daemon["firewall-backend"] == "nftables").then_some("\"firewall-backend\": \"nftables\"")
     }
 
-    pub(super) fn places(&self) -> Places {
-        Places::of(self.system)
+    pub(super) fn paths(&self) -> HostPaths {
+        HostPaths::of(self.system)
     }
 }
 
@@ -235,13 +238,13 @@ fn release_of(text: &str) -> String {
 
 /// Parses a node certificate: its subject contains the swarm as organization and the node as common
 /// name.
-fn membership(pem: &str) -> Option<Membership> {
+fn parse_membership(pem: &str) -> Option<Membership> {
     let (swarm, node) = skep_pki::organization_and_common_name(pem)?;
     Some(Membership { swarm, node })
 }
 
 /// The addresses in swarmkit's `state.json`: `[{"node_id": "…", "addr": "10.0.0.5:2377"}]`.
-fn managers(text: &str) -> Vec<String> {
+fn parse_managers(text: &str) -> Vec<String> {
     #[derive(Deserialize)]
     struct Peer {
         addr: String,
@@ -251,6 +254,16 @@ fn managers(text: &str) -> Vec<String> {
     addresses.sort_unstable();
     addresses
 }
+
+/// Earlier name of [`HostFacts`].
+#[doc(hidden)]
+#[deprecated(note = "use `HostFacts`")]
+pub type Found = HostFacts;
+
+/// Earlier name of [`collect_facts`].
+#[doc(hidden)]
+#[deprecated(note = "use `collect_facts`")]
+pub use self::collect_facts as look;
 
 #[cfg(test)]
 pub(super) mod tests {
@@ -262,12 +275,12 @@ pub(super) mod tests {
     use super::*;
 
     /// Looks at a directory that stands for a host's root.
-    pub(in crate::adopt) async fn look_below(root: &Path) -> Found {
+    pub(in crate::adopt) async fn look_below(root: &Path) -> HostFacts {
         let sh = Program::new("sh").args(["-euc", LOOK, "sh"]).arg(root).arg("nobody");
         // A host brings its own programs.
         let path = format!("{}/bin:/usr/sbin:/usr/bin:/sbin:/bin", root.display());
         let output = sh.env("PATH", path).run(&CancellationToken::new()).await.unwrap();
-        Found::parse(&output.text())
+        HostFacts::parse(&output.text())
     }
 
     pub(in crate::adopt) fn put(root: &Path, path: &str, text: &str) {
@@ -332,9 +345,9 @@ pub(super) mod tests {
     #[test]
     fn an_engine_that_no_swarm_takes_is_known_by_its_settings() {
         let excludes = |daemon: &str| {
-            Found { daemon: Some(daemon.into()), ..Found::default() }.excludes_swarm()
+            HostFacts { daemon: Some(daemon.into()), ..HostFacts::default() }.excludes_swarm()
         };
-        assert_eq!(Found::default().excludes_swarm(), None);
+        assert_eq!(HostFacts::default().excludes_swarm(), None);
         assert!(excludes(r#"{"live-restore": true}"#).unwrap().contains("live-restore"));
         assert!(excludes(r#"{"firewall-backend": "nftables"}"#).unwrap().contains("nftables"));
         let fine = r#"{"live-restore": false, "firewall-backend": "iptables"}"#;
@@ -348,7 +361,7 @@ pub(super) mod tests {
                 "# /usr/lib/systemd/system/docker.service\nEnvironmentFile=-/etc/sysconfig/docker\n\
                  ExecStart=/usr/bin/dockerd {flags} $OPTIONS\n"
             );
-            let found = Found {
+            let found = HostFacts {
                 init: Some(Init::Systemd),
                 daemon: Some(daemon.into()),
                 unit: Unit::parse(&unit),
@@ -358,7 +371,7 @@ pub(super) mod tests {
                     ("default".into(), "DOCKER_OPTS=--live-restore\n".into()),
                     ("sysconfig".into(), format!("OPTIONS=\"--selinux-enabled \\\n{options}\"\n")),
                 ],
-                ..Found::default()
+                ..HostFacts::default()
             };
             found.swarm_conflict()
         };
@@ -379,7 +392,7 @@ pub(super) mod tests {
     proptest! {
         #[test]
         fn any_answer_is_read(text in "(@ |file |\\||init |node\n|owner\n|\\{\\}|\n|[a-z ]){0,30}") {
-            Found::parse(&text);
+            HostFacts::parse(&text);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use tokio_util::sync::CancellationToken;
 
-use super::{AdoptError, Found};
+use super::{AdoptError, HostFacts};
 use crate::{Command, Guest};
 
 /// Sets the running system's host name. Minimal systems, such as Arch's, have no program for it;
@@ -62,7 +62,7 @@ rm -f -- "$root$state/hostname.before"
 /// As [`Guest::run`].
 pub async fn rename(
     guest: &Guest,
-    found: &Found,
+    found: &HostFacts,
     cancel: &CancellationToken,
 ) -> Result<bool, AdoptError> {
     if found.hostname == guest.machine() {
@@ -71,8 +71,8 @@ pub async fn rename(
     let rename = Command::exclusive("naming the host", format!("{SET_HOSTNAME}{RENAME}")).args([
         "",
         guest.machine(),
-        found.places().state,
-        file(found),
+        found.paths().state,
+        hostname_path(found),
     ]);
     guest.run(&rename, cancel).await?;
     Ok(true)
@@ -81,16 +81,16 @@ pub async fn rename(
 /// Restores the host's previous name, if it was changed.
 pub(super) async fn give_back(
     guest: &Guest,
-    found: &Found,
+    found: &HostFacts,
     cancel: &CancellationToken,
 ) -> Result<(), AdoptError> {
     let unname = Command::exclusive("restoring the host's name", format!("{SET_HOSTNAME}{UNNAME}"))
-        .args(["", found.places().state, file(found)]);
+        .args(["", found.paths().state, hostname_path(found)]);
     guest.run(&unname, cancel).await?;
     Ok(())
 }
 
-fn file(found: &Found) -> &'static str {
+fn hostname_path(found: &HostFacts) -> &'static str {
     if found.system.has_profile() { "/var/lib/boot2docker/etc/hostname" } else { "/etc/hostname" }
 }
 

@@ -26,10 +26,10 @@ const KINDS: [&str; 3] = ["ssh-ed25519", "ecdsa-sha2-", "ssh-rsa"];
 const EACH: u64 = 10;
 
 /// Timeout for the connection, and again for the banner.
-const PATIENCE: Duration = Duration::from_secs(4);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Retry interval for an unresponsive host.
-const POLL: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits for the host's sshd, up to the context's deadline plus the current attempt, and returns the lines that pin
 /// its keys, for the file [`Access::known_hosts`]. Writes nothing.
@@ -41,7 +41,7 @@ pub async fn pin(access: &Access, context: Context<'_>) -> Result<String, AdoptE
     let step = context.events.step(&access.machine, "reading its host key");
     let pinned = async {
         wait_for_sshd(access, context).await?;
-        let keys = scan(access, context.cancel).await?;
+        let keys = scan_keys(access, context.cancel).await?;
         if keys.is_empty() {
             return Err(AdoptError::NoHostKey {
                 machine: access.machine.clone(),
@@ -76,10 +76,10 @@ pub async fn known_keys(
     let program = Program::new("ssh-keygen").args(["-F", &name, "-f"]).arg(file);
     match program.deadline(Duration::from_secs(EACH)).run_any(cancel).await {
         Ok((_, output)) => {
-            let keys = keys(&String::from_utf8_lossy(&output.stdout)).into_iter();
+            let keys = parse_keyscan(&String::from_utf8_lossy(&output.stdout)).into_iter();
             Ok(keys.map(|key| known_hosts_line(access.host, access.port, &key)).collect())
         }
-        Err(error) => Err(unread(access, error)),
+        Err(error) => Err(scan_error(access, error)),
     }
 }
 
@@ -103,7 +103,7 @@ pub async fn explain(
     }
     let pinned: Vec<_> = pinned.lines().filter_map(|line| line.split_once(' ')).collect();
     let Some((_, pinned)) = pinned.first() else { return error.into() };
-    let shown = scan(access, cancel).await.unwrap_or_default();
+    let shown = scan_keys(access, cancel).await.unwrap_or_default();
     let kind = |key: &str| key.split(' ').next().unwrap_or_default().to_owned();
     let same = shown.iter().find(|key| kind(key) == kind(pinned)).or(shown.first());
     let Some(shown) = same else { return error.into() };
@@ -118,8 +118,10 @@ pub async fn explain(
 
 async fn wait_for_sshd(access: &Access, context: Context<'_>) -> Result<(), GuestError> {
     let (begin, cancel) = (Instant::now(), context.cancel);
-    let polled = poll_until(cancel, POLL, context.deadline(), async || {
-        let answer = cancel.run_until_cancelled(probe_way(access, PATIENCE)).await;
+    let polled = poll_until(cancel, RETRY_INTERVAL, context.deadline(), async || {
+        let answer = cancel
+            .run_until_cancelled(probe_way(access, skep_context::scaled(CONNECT_TIMEOUT)))
+            .await;
         let cancelled = || Guest::cancelled(access, "reading its host key");
         Ok(match answer.ok_or_else(cancelled)? {
             Ok(()) => ControlFlow::Break(()),
@@ -131,7 +133,7 @@ async fn wait_for_sshd(access: &Access, context: Context<'_>) -> Result<(), Gues
 }
 
 /// The keys of a host, best first: `ssh-ed25519 AAAA…`.
-async fn scan(access: &Access, cancel: &CancellationToken) -> Result<Vec<String>, AdoptError> {
+async fn scan_keys(access: &Access, cancel: &CancellationToken) -> Result<Vec<String>, AdoptError> {
     if access.jump.is_some() {
         return scan_through(access, cancel).await;
     }
@@ -141,13 +143,13 @@ async fn scan(access: &Access, cancel: &CancellationToken) -> Result<Vec<String>
         .deadline(Duration::from_secs(EACH * 4));
     match program.run_any(cancel).await {
         // Ignore the status: it is an error if any key type is missing.
-        Ok((_, output)) => Ok(keys(&String::from_utf8_lossy(&output.stdout))),
-        Err(error) => Err(unread(access, error)),
+        Ok((_, output)) => Ok(parse_keyscan(&String::from_utf8_lossy(&output.stdout))),
+        Err(error) => Err(scan_error(access, error)),
     }
 }
 
 /// Why the host's keys were not read.
-fn unread(access: &Access, error: ProcessError) -> AdoptError {
+fn scan_error(access: &Access, error: ProcessError) -> AdoptError {
     match error {
         ProcessError::Cancelled { .. } => Guest::cancelled(access, "reading its host key").into(),
         source => AdoptError::Scan { machine: access.machine.clone(), source },
@@ -171,13 +173,13 @@ async fn scan_through(
     // The file may not exist.
     let _ = fs_err::remove_file(&seen);
     match ended {
-        Ok(_) => Ok(keys(&text)),
-        Err(error) => Err(unread(access, error)),
+        Ok(_) => Ok(parse_keyscan(&text)),
+        Err(error) => Err(scan_error(access, error)),
     }
 }
 
 /// Parses the output of `ssh-keyscan`: `HOST KIND KEY`, or `[HOST]:PORT KIND KEY`.
-fn keys(text: &str) -> Vec<String> {
+fn parse_keyscan(text: &str) -> Vec<String> {
     let key = |line: &str| {
         let mut words = line.split_whitespace();
         let (_, kind, key) = (words.next()?, words.next()?, words.next()?);
@@ -218,8 +220,8 @@ mod tests {
             "# 10.0.0.2:22 SSH-2.0-OpenSSH_9.2\n[10.0.0.2]:2222 {ecdsa}\n10.0.0.2 {ED25519}\n\
              10.0.0.2 ssh-ed25519 junk\n10.0.0.2 {ED25519}\nwrite_hostkey: no\n"
         );
-        assert_eq!(keys(&text), [ED25519, ecdsa]);
-        assert!(keys("").is_empty());
+        assert_eq!(parse_keyscan(&text), [ED25519, ecdsa]);
+        assert!(parse_keyscan("").is_empty());
         insta::assert_snapshot!(fingerprint(ED25519), @"ED25519 SHA256:T7SvZ2cslqpPj6nKzitCBHHlpVF3r3MvLwmFL0fk0IE");
         assert!(fingerprint(ecdsa).starts_with("ECDSA SHA256:"));
     }

@@ -18,7 +18,7 @@ const LINK: &str = "[ /run -ef /var/run ] || ln -sf /var/run/docker.sock /run/do
 
 /// An option that the profile cannot represent, with the reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unfit {
+pub struct UnsupportedOption {
     pub option: String,
     pub reason: &'static str,
 }
@@ -27,23 +27,23 @@ pub struct Unfit {
 /// in `daemon.json`.
 ///
 /// # Errors
-/// [`Unfit`] for a value that cannot be a command-line argument.
+/// [`UnsupportedOption`] for a value that cannot be a command-line argument.
 pub(crate) fn write(
     port: u16,
     env: &[String],
     options: &Map<String, Value>,
-) -> Result<String, Unfit> {
+) -> Result<String, UnsupportedOption> {
     let mut extra = String::new();
     let mut storage = None;
     for (key, value) in options {
         match (key.as_str(), value) {
-            ("storage-driver", Value::String(driver)) => storage = Some(word(key, driver)?),
+            ("storage-driver", Value::String(driver)) => storage = Some(shell_word(key, driver)?),
             (_, Value::Array(values)) => {
                 for value in values {
-                    flag(&mut extra, flags::name(key), value)?;
+                    append_flag(&mut extra, flags::flag_name(key), value)?;
                 }
             }
-            (_, value) => flag(&mut extra, key, value)?,
+            (_, value) => append_flag(&mut extra, key, value)?,
         }
     }
     let mut text = format!(
@@ -64,30 +64,35 @@ pub(crate) fn write(
     Ok(text)
 }
 
-fn flag(extra: &mut String, key: &str, value: &Value) -> Result<(), Unfit> {
+fn append_flag(extra: &mut String, key: &str, value: &Value) -> Result<(), UnsupportedOption> {
     let value = match value {
         Value::String(text) => text.clone(),
         Value::Bool(_) | Value::Number(_) => value.to_string(),
         Value::Null | Value::Array(_) | Value::Object(_) => {
             let reason = "boot2docker does not support this value";
-            return Err(Unfit { option: key.to_owned(), reason });
+            return Err(UnsupportedOption { option: key.to_owned(), reason });
         }
     };
     // Writing to a string cannot fail.
-    let _ = writeln!(extra, "--{}={}", word(key, key)?, word(key, &value)?);
+    let _ = writeln!(extra, "--{}={}", shell_word(key, key)?, shell_word(key, &value)?);
     Ok(())
 }
 
 /// A word that the shell splits only at spaces.
-fn word(key: &str, value: &str) -> Result<String, Unfit> {
+fn shell_word(key: &str, value: &str) -> Result<String, UnsupportedOption> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+,=".contains(c);
     if value.chars().all(plain) {
         Ok(value.to_owned())
     } else {
         let reason = "boot2docker supports only letters, digits and -_./:@%+,=";
-        Err(Unfit { option: key.to_owned(), reason })
+        Err(UnsupportedOption { option: key.to_owned(), reason })
     }
 }
+
+/// Earlier name of [`UnsupportedOption`].
+#[doc(hidden)]
+#[deprecated(note = "use `UnsupportedOption`")]
+pub type Unfit = UnsupportedOption;
 
 #[cfg(test)]
 mod tests {

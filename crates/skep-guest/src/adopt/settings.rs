@@ -20,17 +20,17 @@ use serde_json::{Map, Value};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    AdoptError, Damage, Found, Init, Owner, daemon, environment, flags, name, places::Places,
+    AdoptError, Damage, HostFacts, Init, Owner, daemon, environment, flags, name, paths::HostPaths,
     profile, unit,
 };
 use crate::{
     Command, Guest,
     certificate::{RESTART_SCRIPT, remove_all},
-    file::{Member, archive},
+    file::{Member, build_archive},
 };
 
 /// Timeout for an engine's restart.
-const RESTART: Duration = Duration::from_secs(180);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Installs an archive's files below the root directory `$1`, except identical ones: the first `$3` names of `$4…`,
 /// in order; removes the files named after them. Prints the changes. `$2` is the directory of skep's own files.
@@ -161,22 +161,22 @@ impl File {
 
 /// Files to install and to remove.
 #[derive(Debug, Clone, Default)]
-struct Change {
+struct FileChanges {
     files: Vec<File>,
     gone: Vec<String>,
 }
 
-impl Change {
+impl FileChanges {
     /// The arguments of [`PLACE`] after the first.
-    fn arguments(&self, places: Places) -> Vec<String> {
-        let mut arguments = vec![places.state.to_owned(), self.files.len().to_string()];
+    fn arguments(&self, paths: HostPaths) -> Vec<String> {
+        let mut arguments = vec![paths.state.to_owned(), self.files.len().to_string()];
         arguments.extend(self.files.iter().map(|file| file.path.clone()));
         arguments.extend(self.gone.iter().cloned());
         arguments
     }
 
     fn archive(&self) -> Vec<u8> {
-        archive(self.files.iter().map(|file| Member {
+        build_archive(self.files.iter().map(|file| Member {
             name: file.path.trim_start_matches('/'),
             mode: file.mode,
             bytes: file.content.expose_secret().as_bytes(),
@@ -191,14 +191,14 @@ impl Change {
 /// as [`Guest::run`].
 pub async fn apply(
     guest: &Guest,
-    found: &Found,
+    found: &HostFacts,
     settings: &Settings,
     cancel: &CancellationToken,
 ) -> Result<bool, AdoptError> {
-    let change = plan(guest.machine(), found, settings)?;
+    let change = plan_changes(guest.machine(), found, settings)?;
     let place = Command::exclusive("writing the engine's settings", PLACE)
         .arg("")
-        .args(change.arguments(found.places()))
+        .args(change.arguments(found.paths()))
         .stdin(change.archive());
     let changed = guest.run(&place, cancel).await?.text();
     let own = ["/owner.json", "/before.json"];
@@ -212,12 +212,12 @@ pub async fn apply(
 /// As [`Guest::run`].
 pub async fn restart_for_settings(
     guest: &Guest,
-    found: &Found,
+    found: &HostFacts,
     cancel: &CancellationToken,
 ) -> Result<(), AdoptError> {
     let script = format!("{RESTART_SCRIPT}\nrm -f -- \"$1/restart-due\"\n");
-    let restart = Command::exclusive("restarting the engine", script).arg(found.places().state);
-    guest.run(&restart.deadline(RESTART), cancel).await?;
+    let restart = Command::exclusive("restarting the engine", script).arg(found.paths().state);
+    guest.run(&restart.deadline(RESTART_TIMEOUT), cancel).await?;
     Ok(())
 }
 
@@ -228,14 +228,14 @@ pub async fn restart_for_settings(
 /// [`AdoptError::Damaged`] before anything is changed; as [`Guest::run`].
 pub async fn release(
     guest: &Guest,
-    found: &Found,
+    found: &HostFacts,
     cancel: &CancellationToken,
 ) -> Result<(), AdoptError> {
     let change = plan_release(guest.machine(), found)?;
-    let places = found.places();
+    let paths = found.paths();
     let place = Command::exclusive("restoring the engine's settings", PLACE)
         .arg("")
-        .args(change.arguments(places))
+        .args(change.arguments(paths))
         .stdin(change.archive());
     let changed = guest.run(&place, cancel).await?.text();
     let roots = remove_all(guest, cancel).await?;
@@ -248,21 +248,25 @@ pub async fn release(
     };
     // Markers go last, so that an interrupted release can be repeated. If the engine does not
     // start, its owner must repair it; the host is released anyway.
-    let forget = Command::exclusive("removing skep's files", FORGET).args(["", places.state]);
+    let forget = Command::exclusive("removing skep's files", FORGET).args(["", paths.state]);
     guest.run(&forget, cancel).await?;
     restarted
 }
 
-fn plan(machine: &str, found: &Found, settings: &Settings) -> Result<Change, AdoptError> {
-    let places = found.places();
-    let mut change = Change::default();
+fn plan_changes(
+    machine: &str,
+    found: &HostFacts,
+    settings: &Settings,
+) -> Result<FileChanges, AdoptError> {
+    let paths = found.paths();
+    let mut change = FileChanges::default();
     let owner = serde_json::to_string_pretty(&settings.owner).unwrap_or_default();
-    change.files.push(File::new(format!("{}/owner.json", places.state), format!("{owner}\n")));
+    change.files.push(File::new(format!("{}/owner.json", paths.state), format!("{owner}\n")));
     if let Some(tls) = &settings.tls {
-        change.files.push(File::private(places.key, tls.key.expose_secret()));
-        change.files.push(File::new(places.ca, &*tls.ca));
+        change.files.push(File::private(paths.key, tls.key.expose_secret()));
+        change.files.push(File::new(paths.ca, &*tls.ca));
         // Written last, so that an interrupted step is repeated.
-        change.files.push(File::new(places.certificate, &*tls.certificate));
+        change.files.push(File::new(paths.certificate, &*tls.certificate));
     }
     if found.system.has_profile() {
         let text = profile::write(settings.port, &settings.env, &settings.options);
@@ -284,22 +288,22 @@ fn plan(machine: &str, found: &Found, settings: &Settings) -> Result<Change, Ado
     let mut hosts = daemon::hosts_of(text, before).map_err(damaged)?;
     hosts.extend(found.unit.hosts.iter().cloned());
     let mut wanted = settings.options.clone();
-    wanted.insert("hosts".into(), daemon::hosts(settings.port, &hosts).into());
+    wanted.insert("hosts".into(), daemon::listen_addresses(settings.port, &hosts).into());
     wanted.insert("tlsverify".into(), true.into());
-    wanted.insert("tlscacert".into(), places.ca.into());
-    wanted.insert("tlscert".into(), places.certificate.into());
-    wanted.insert("tlskey".into(), places.key.into());
+    wanted.insert("tlscacert".into(), paths.ca.into());
+    wanted.insert("tlscert".into(), paths.certificate.into());
+    wanted.insert("tlskey".into(), paths.key.into());
     check_flags(machine, found, &wanted)?;
     add_flags(found, &mut wanted);
     let merged = daemon::merge(text, before, &wanted).map_err(damaged)?;
-    change.files.push(File::private(format!("{}/before.json", places.state), merged.before));
+    change.files.push(File::private(format!("{}/before.json", paths.state), merged.before));
     change.files.push(File::private(DAEMON, merged.text));
-    let path = format!("{}/environment", places.state);
+    let path = format!("{}/environment", paths.state);
     let path = if settings.env.is_empty() {
         change.gone.push(path);
         None
     } else {
-        change.files.push(File::private(&*path, environment::write(&settings.env)));
+        change.files.push(File::private(&*path, environment::format_variables(&settings.env)));
         Some(path)
     };
     match (init, found.unit.drop_in(&wanted, path.as_deref())) {
@@ -313,33 +317,33 @@ fn plan(machine: &str, found: &Found, settings: &Settings) -> Result<Change, Ado
 }
 
 /// The host's script of variables with another block of skep, if it changes.
-fn variables_file(found: &Found, init: Init, path: Option<&str>) -> Option<File> {
+fn variables_file(found: &HostFacts, init: Init, path: Option<&str>) -> Option<File> {
     let name = variables_of(init);
-    let old = variables(found, name);
+    let old = variables_text(found, name);
     let new = environment::with_block(old, path);
     (new != old).then(|| File::new(format!("/etc/{name}/docker"), new))
 }
 
 /// The variables and options of a host's engine that [`apply`] has written; `None` where they cannot be told from its
 /// owner's.
-pub fn written(found: &Found) -> Option<(Vec<String>, Map<String, Value>)> {
+pub fn written(found: &HostFacts) -> Option<(Vec<String>, Map<String, Value>)> {
     const ALWAYS: [&str; 5] = ["hosts", "tlsverify", "tlscacert", "tlscert", "tlskey"];
-    let mut options = daemon::own(found.before.as_deref()?).ok()?;
+    let mut options = daemon::own_settings(found.before.as_deref()?).ok()?;
     options.retain(|key, _| !ALWAYS.contains(&key.as_str()));
     let env = match (&found.environment, found.init?) {
-        (Some(text), _) => environment::read(text),
+        (Some(text), _) => environment::parse_variables(text),
         // An earlier release has written them.
         (None, Init::Systemd) => found.unit_variables.own.clone(),
-        (None, init) => environment::in_block(variables(found, variables_of(init))),
+        (None, init) => environment::in_block(variables_text(found, variables_of(init))),
     };
     Some((env, options))
 }
 
-fn plan_release(machine: &str, found: &Found) -> Result<Change, AdoptError> {
-    let mut change = Change::default();
+fn plan_release(machine: &str, found: &HostFacts) -> Result<FileChanges, AdoptError> {
+    let mut change = FileChanges::default();
     if found.system.has_profile() {
-        let places = found.places();
-        let files = [profile::PROFILE, places.ca, places.certificate, places.key];
+        let paths = found.paths();
+        let files = [profile::PROFILE, paths.ca, paths.certificate, paths.key];
         change.gone.extend(files.map(str::to_owned));
         return Ok(change);
     }
@@ -367,7 +371,7 @@ fn variables_of(init: Init) -> &'static str {
     }
 }
 
-fn variables<'a>(found: &'a Found, name: &str) -> &'a str {
+fn variables_text<'a>(found: &'a HostFacts, name: &str) -> &'a str {
     let file = found.variables.iter().find(|file| file.0 == name);
     file.map_or("", |file| file.1.as_str())
 }
@@ -376,12 +380,12 @@ fn variables<'a>(found: &'a Found, name: &str) -> &'a str {
 /// not change flags in files of variables.
 fn check_flags(
     machine: &str,
-    found: &Found,
+    found: &HostFacts,
     wanted: &Map<String, Value>,
 ) -> Result<(), AdoptError> {
     for (path, command) in found.flags() {
         if let Some((key, _)) = flags::remove(&command, wanted).0.first() {
-            let reason = Damage::Flag(format!("--{}", flags::name(key)));
+            let reason = Damage::Flag(format!("--{}", flags::flag_name(key)));
             return Err(AdoptError::Damaged { machine: machine.to_owned(), path, reason });
         }
     }
@@ -390,7 +394,7 @@ fn check_flags(
 
 /// Adds the values of repeatable flags, such as labels, on the engine's command line to the same
 /// options in `daemon.json`: the drop-in removes these flags.
-fn add_flags(found: &Found, wanted: &mut Map<String, Value>) {
+fn add_flags(found: &HostFacts, wanted: &mut Map<String, Value>) {
     let command = found.unit.command.as_deref().unwrap_or_default();
     let options = wanted.clone();
     for (key, value) in flags::remove(command, &options).0 {

@@ -18,10 +18,10 @@ fi
 pub(super) async fn check(guest: &Guest, cancel: &CancellationToken) -> Result<(), AdoptError> {
     let ask = Command::script("checking sudo", ASK);
     let answer = guest.run(&ask, cancel).await?.text();
-    understand(&answer, guest.machine(), &guest.access().user)
+    parse_answer(&answer, guest.machine(), &guest.access().user)
 }
 
-fn understand(answer: &str, machine: &str, user: &str) -> Result<(), AdoptError> {
+fn parse_answer(answer: &str, machine: &str, user: &str) -> Result<(), AdoptError> {
     let (machine, user) = (machine.to_owned(), user.to_owned());
     match answer.split_once(' ').unwrap_or((answer, "")) {
         ("root" | "sudo", _) => Ok(()),
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn what_keeps_from_being_root_is_told_with_its_fix() {
-        let ask = |answer| understand(answer, "box", "ann");
+        let ask = |answer| parse_answer(answer, "box", "ann");
         assert!(ask("root").is_ok() && ask("sudo").is_ok());
         insta::assert_snapshot!(ask("missing").unwrap_err(), @"ann on box is not root, and there is no sudo: log in as root (--ssh-user root), or install sudo");
         insta::assert_snapshot!(ask("password sudo: a password is required").unwrap_err(), @"sudo asks ann on box for a password: log in as root (--ssh-user root), or allow ann to use sudo without one, with the line `ann ALL=(ALL) NOPASSWD: ALL` in /etc/sudoers.d/ann");

@@ -55,7 +55,7 @@ impl Release {
     pub(crate) fn parse(text: &str) -> Self {
         let field = |name: &str| {
             let mut values = text.lines().filter_map(|line| line.trim().strip_prefix(name));
-            values.next_back().map(unquote).filter(|value| !value.is_empty())
+            values.next_back().map(unquote_value).filter(|value| !value.is_empty())
         };
         let id = field("ID=").unwrap_or_default();
         let like = field("ID_LIKE=").unwrap_or_default();
@@ -121,7 +121,7 @@ impl Packages {
 }
 
 /// Unquotes a value as a shell does.
-pub(super) fn unquote(value: &str) -> String {
+pub(super) fn unquote_value(value: &str) -> String {
     let value = value.trim();
     let quoted = |mark: char| value.strip_prefix(mark).and_then(|rest| rest.strip_suffix(mark));
     let inner = quoted('"').or_else(|| quoted('\'')).unwrap_or(value);

@@ -36,21 +36,21 @@ pub(super) struct UnitVariables {
 impl UnitVariables {
     /// As [`Unit::parse`].
     pub(super) fn parse(text: &str) -> Self {
-        let (own, others) = lines(text);
+        let (own, others) = split_drop_in(text);
         let files = others.iter().filter_map(|line| line.strip_prefix("EnvironmentFile="));
         Self {
             files: files.map(|file| file.trim_start_matches('-').to_owned()).collect(),
             own: own
                 .iter()
                 .filter_map(|line| line.strip_prefix("Environment="))
-                .map(unquote)
+                .map(unquote_word)
                 .collect(),
         }
     }
 }
 
 /// Returns the joined lines of skep's drop-in, and those of the other files. Each file follows a line with its path.
-fn lines(text: &str) -> (Vec<String>, Vec<String>) {
+fn split_drop_in(text: &str) -> (Vec<String>, Vec<String>) {
     let (mut own, mut others, mut is_own) = (Vec::new(), Vec::new(), false);
     for line in text.replace("\\\n", " ").lines() {
         if let Some(path) = line.strip_prefix("# /") {
@@ -64,7 +64,7 @@ fn lines(text: &str) -> (Vec<String>, Vec<String>) {
 impl Unit {
     /// Parses the output of `systemctl cat docker.service`.
     pub(crate) fn parse(text: &str) -> Self {
-        let (_, lines) = lines(text);
+        let (_, lines) = split_drop_in(text);
         let command = lines.iter().rev().find_map(|line| line.strip_prefix("ExecStart="));
         // An empty value resets all previous ones.
         let command =
@@ -104,7 +104,7 @@ impl Unit {
 }
 
 /// Unquotes a word for systemd, with escaped specifiers.
-fn unquote(word: &str) -> String {
+fn unquote_word(word: &str) -> String {
     let word = word.trim();
     let word = word.strip_prefix('"').and_then(|word| word.strip_suffix('"')).unwrap_or(word);
     let mut chars = word.chars();

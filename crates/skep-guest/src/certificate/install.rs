@@ -12,14 +12,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Command, Guest, GuestError, Requirement,
-    file::{Member, archive},
+    file::{Member, build_archive},
     wait_until_ready,
 };
 
 use super::script::{self, State};
 
 /// Timeout for an engine's restart.
-const RESTART: Duration = Duration::from_secs(180);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Changes to a machine's certificates.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub async fn bring_up_to_date(
     unwanted: &[AnchorName],
     cancel: &CancellationToken,
 ) -> Result<Changed, GuestError> {
-    let state = look(guest, cancel).await?;
+    let state = read_state(guest, cancel).await?;
     let new: Vec<&Anchor> = wanted
         .iter()
         .filter(|anchor| {
@@ -80,7 +80,7 @@ pub async fn bring_up_to_date(
         let directory = place.map_or(script::SYSTEM.into(), script::registry_directory);
         let place = Command::exclusive("copying CA certificates", script::PLACE)
             .args([directory, own.len().to_string()])
-            .stdin(archive(own.iter().zip(&names).map(|(certificate, name)| Member {
+            .stdin(build_archive(own.iter().zip(&names).map(|(certificate, name)| Member {
                 name,
                 mode: 0o644,
                 bytes: certificate.pem().as_bytes(),
@@ -97,13 +97,14 @@ pub async fn bring_up_to_date(
         paths.push(file.path.clone());
         gone.push(name.clone());
     }
-    remove(guest, &aside, &removed, cancel).await?;
+    remove_certificates(guest, &aside, &removed, cancel).await?;
     let fresh = !aside.is_empty() || state.update || state.damaged;
     let updated = new.iter().any(|anchor| anchor.registry.is_none()) || fresh || state.is_stale();
     if updated {
-        update(guest, fresh, cancel).await?;
+        update_trust_store(guest, fresh, cancel).await?;
     }
-    let restart_due = if updated { look(guest, cancel).await?.restart } else { state.restart };
+    let restart_due =
+        if updated { read_state(guest, cancel).await?.restart } else { state.restart };
     let new = new.into_iter().map(Anchor::name).collect();
     Ok(Changed { new, gone, repaired: state.damaged, restart_due })
 }
@@ -113,7 +114,7 @@ pub async fn bring_up_to_date(
 /// # Errors
 /// As [`Guest::run`].
 pub async fn list(guest: &Guest, cancel: &CancellationToken) -> Result<Vec<Listed>, GuestError> {
-    let state = look(guest, cancel).await?;
+    let state = read_state(guest, cancel).await?;
     let listed = state.files.iter().map(|file| Listed {
         registry: file.registry.clone(),
         file: file.path.rsplit('/').next().unwrap_or_default().to_owned(),
@@ -129,16 +130,16 @@ pub(crate) async fn remove_all(
     guest: &Guest,
     cancel: &CancellationToken,
 ) -> Result<bool, GuestError> {
-    let state = look(guest, cancel).await?;
+    let state = read_state(guest, cancel).await?;
     let of = |system: bool| -> Vec<String> {
         let files = state.files.iter().filter(|file| file.registry.is_none() == system);
         files.map(|file| file.path.clone()).collect()
     };
     let system = of(true);
-    remove(guest, &system, &of(false), cancel).await?;
+    remove_certificates(guest, &system, &of(false), cancel).await?;
     let changed = !system.is_empty() || state.update;
     if changed {
-        update(guest, true, cancel).await?;
+        update_trust_store(guest, true, cancel).await?;
     }
     Ok(changed)
 }
@@ -179,15 +180,15 @@ pub async fn of_engine(
 /// As [`Guest::run`]; [`GuestError::NotReady`].
 pub async fn restart_engine(guest: &Guest, cancel: &CancellationToken) -> Result<(), GuestError> {
     let restart = Command::exclusive("restarting the engine", script::RESTART);
-    guest.run(&restart.deadline(RESTART), cancel).await?;
+    guest.run(&restart.deadline(RESTART_TIMEOUT), cancel).await?;
     // The caller already reports a step.
     let events = Events::none();
-    let context = Context::new(&events, cancel).within(skep_context::scaled(RESTART));
+    let context = Context::new(&events, cancel).within(skep_context::scaled(RESTART_TIMEOUT));
     wait_until_ready(guest, &[Requirement::engine()], context).await
 }
 
 /// Moves system roots to a separate directory, and deletes those of registries.
-async fn remove(
+async fn remove_certificates(
     guest: &Guest,
     system: &[String],
     registries: &[String],
@@ -202,13 +203,13 @@ async fn remove(
     Ok(())
 }
 
-async fn look(guest: &Guest, cancel: &CancellationToken) -> Result<State, GuestError> {
+async fn read_state(guest: &Guest, cancel: &CancellationToken) -> Result<State, GuestError> {
     let look = Command::script("checking the CA certificates", script::STATE).as_root();
     let output = guest.run(&look, cancel).await?;
     Ok(State::parse(&String::from_utf8_lossy(&output.stdout)))
 }
 
-async fn update(
+async fn update_trust_store(
     guest: &Guest,
     removed: bool,
     cancel: &CancellationToken,

@@ -310,6 +310,13 @@ else
     echo "nothing that starts the engine was found (runit, systemd, OpenRC, /etc/init.d/docker)" >&2
     exit 1
 fi
+# An engine that ends while it removes an overlay network leaves the interface behind, and the next one cannot create it
+# (moby/libnetwork#1765). Those of the new engine are here only for a moment.
+for link in /sys/class/net/vx-??????-?????; do
+    index=$(cat "$link/ifindex" 2>/dev/null) || continue
+    sleep 2
+    [ "$(cat "$link/ifindex" 2>/dev/null)" != "$index" ] || ip link delete "${link##*/}" || :
+done
 "#;
 
 #[derive(Debug, Default, PartialEq, Eq)]

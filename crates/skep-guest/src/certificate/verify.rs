@@ -102,12 +102,12 @@ pub async fn verify(
     registry: Option<&Registry>,
     cancel: &CancellationToken,
 ) -> Result<Verification, GuestError> {
-    let trusting_system = command(server, "system", registry).args(verified_name(server));
+    let trusting_system = handshake_command(server, "system", registry).args(verified_name(server));
     let machine = shake_hands(guest, trusting_system, cancel).await?;
     let connected = !matches!(machine, Handshake::Unreachable { .. } | Handshake::Failed { .. });
     let roots = if connected && !roots.is_empty() {
         let pems: String = roots.iter().map(CaCertificate::pem).collect();
-        Some(shake_hands(guest, command(server, "", None).stdin(pems), cancel).await?)
+        Some(shake_hands(guest, handshake_command(server, "", None).stdin(pems), cancel).await?)
     } else {
         None
     };
@@ -115,7 +115,7 @@ pub async fn verify(
     Ok(Verification { server: server.with_port(HTTPS), machine, roots, restart_due })
 }
 
-fn command(server: &Server, bundle: &str, registry: Option<&Registry>) -> Command {
+fn handshake_command(server: &Server, bundle: &str, registry: Option<&Registry>) -> Command {
     let directory = registry.map_or("/nonexistent".into(), registry_directory);
     let command = Command::script("a TLS handshake", SCRIPT)
         .args([server.with_port(HTTPS), bundle.to_owned(), directory])
@@ -143,11 +143,11 @@ async fn shake_hands(
     if output.code == 127 {
         return Err(guest.failed(&command, output.code, &output.stdout));
     }
-    Ok(understand(output.code, &String::from_utf8_lossy(&output.stdout)))
+    Ok(parse_handshake(output.code, &String::from_utf8_lossy(&output.stdout)))
 }
 
 /// Understands what `openssl s_client` said.
-fn understand(code: i32, text: &str) -> Handshake {
+fn parse_handshake(code: i32, text: &str) -> Handshake {
     let after = |marker: &'static str| {
         text.lines().filter_map(move |line| Some(line.split_once(marker)?.1.trim()))
     };
@@ -160,7 +160,7 @@ fn understand(code: i32, text: &str) -> Handshake {
         return Handshake::Unreachable { reason: format!("no answer within {HANDSHAKE} s") };
     }
     if !text.contains("CONNECTED(") {
-        return Handshake::Unreachable { reason: unreachable(text) };
+        return Handshake::Unreachable { reason: connection_failure(text) };
     }
     // `verify error:num=20:unable to get local issuer certificate`
     let errors: Vec<(u32, &str)> = after("verify error:num=")
@@ -181,11 +181,11 @@ fn understand(code: i32, text: &str) -> Handshake {
     if shown && text.contains("Verification: OK") {
         return Handshake::Trusted { root: root() };
     }
-    Handshake::Failed { reason: failure(text) }
+    Handshake::Failed { reason: handshake_failure(text) }
 }
 
 /// Messages of `s_client` for a failed connection.
-fn unreachable(text: &str) -> String {
+fn connection_failure(text: &str) -> String {
     let said = ["BIO_lookup_ex:", "gethostbyname:", "BIO_connect:", "BIO_ADDR", "connect:errno="];
     let line = text.lines().find(|line| said.iter().any(|word| line.contains(word)));
     let reason = line.and_then(openssl_reason).unwrap_or_else(|| last_line(text));
@@ -193,7 +193,7 @@ fn unreachable(text: &str) -> String {
 }
 
 /// Messages of `s_client` for a failed handshake.
-fn failure(text: &str) -> String {
+fn handshake_failure(text: &str) -> String {
     let line = text.lines().find(|line| line.contains(":error:"));
     let reason = line.and_then(openssl_reason);
     let silent = || "the server ended the connection without a certificate".to_owned();
@@ -234,9 +234,9 @@ mod tests {
     fn a_verified_chain_is_trusted() {
         let text = format!("{CHAIN}{CONNECTED}Verification: OK\n{SEALED}DONE\n");
         let root = "O=Lab, CN=Lab Root".to_owned();
-        assert_eq!(understand(0, &text), Handshake::Trusted { root: root.clone() });
+        assert_eq!(parse_handshake(0, &text), Handshake::Trusted { root: root.clone() });
         // It wants a certificate of ours, which it says after it has shown its own.
-        assert_eq!(understand(1, &text), Handshake::Trusted { root });
+        assert_eq!(parse_handshake(1, &text), Handshake::Trusted { root });
     }
 
     #[test]
@@ -245,16 +245,16 @@ mod tests {
         let chain = "depth=1 CN=I\nverify error:num=20:unable to get local issuer certificate\n";
         let end = format!("{CONNECTED}Verification error: hostname mismatch\n{SEALED}");
         let reason = "hostname mismatch".into();
-        let wrong_name = understand(0, &format!("{name}{CHAIN}{end}"));
+        let wrong_name = parse_handshake(0, &format!("{name}{CHAIN}{end}"));
         assert_eq!(wrong_name, Handshake::WrongName { reason });
         let reason = "unable to get local issuer certificate".into();
-        let untrusted = understand(0, &format!("{name}{chain}{end}"));
+        let untrusted = parse_handshake(0, &format!("{name}{chain}{end}"));
         assert_eq!(untrusted, Handshake::Untrusted { reason });
     }
 
     #[test]
     fn no_connection_says_why() {
-        let unreachable = |code, text| match understand(code, text) {
+        let unreachable = |code, text| match parse_handshake(code, text) {
             Handshake::Unreachable { reason } => reason,
             other => panic!("{other:?}"),
         };
@@ -272,15 +272,15 @@ mod tests {
         let error = "4057:error:0A00010B:SSL routines:tls_validate_record_header:wrong version number:../ssl/record/methods/tlsany_meth.c:77:\n";
         let text = format!("{error}CONNECTED(00000003)\n---\n{nothing}");
         let reason = "wrong version number".into();
-        assert_eq!(understand(1, &text), Handshake::Failed { reason });
+        assert_eq!(parse_handshake(1, &text), Handshake::Failed { reason });
         let text = format!("write:errno=104\nCONNECTED(00000003)\n---\n{nothing}");
-        assert!(matches!(understand(1, &text), Handshake::Failed { .. }));
+        assert!(matches!(parse_handshake(1, &text), Handshake::Failed { .. }));
     }
 
     proptest! {
         #[test]
         fn whatever_is_said_is_understood(code in 0i32..256, text in "(?s).{0,60}|(:error:|:|depth=| |[a-z]){0,20}") {
-            understand(code, &text);
+            parse_handshake(code, &text);
         }
     }
 }

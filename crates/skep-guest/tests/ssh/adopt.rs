@@ -25,7 +25,7 @@ async fn a_host_is_believed_at_first_sight() {
     let guest = sshd.wait(SOON).await.unwrap();
     if sshd.access.user == "root" {
         // It is this very host, of which a test knows no more than that it is one.
-        let found = adopt::look(&guest, &sshd.cancel).await.unwrap();
+        let found = adopt::collect_facts(&guest, &sshd.cancel).await.unwrap();
         assert!(!found.name.is_empty() && !found.hostname.is_empty(), "{found:?}");
     }
 }

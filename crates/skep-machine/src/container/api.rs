@@ -9,11 +9,11 @@ use bollard::{ClientVersion, Docker, errors::Error as ApiError};
 use skep_engine::{Engine, EngineError};
 
 /// Timeout for the head of a response. Its body can stream without a limit.
-const HEAD: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns bollard's typed client of an engine. Use it only to read and create objects, because its
 /// models drop unknown fields, and never for secrets, because it logs bodies at debug level.
-pub(super) fn client(engine: &Engine) -> Result<Docker, EngineError> {
+pub(super) fn typed_client(engine: &Engine) -> Result<Docker, EngineError> {
     let (version, engine) = (engine.api_version(), engine.clone());
     let socket = engine.socket().to_path_buf();
     let version =
@@ -26,7 +26,7 @@ pub(super) fn client(engine: &Engine) -> Result<Docker, EngineError> {
     Docker::connect_with_custom_transport(
         transport,
         address,
-        skep_context::scaled(HEAD).as_secs(),
+        skep_context::scaled(RESPONSE_TIMEOUT).as_secs(),
         &version,
     )
     .map_err(|error| EngineError::Broken {
@@ -37,7 +37,7 @@ pub(super) fn client(engine: &Engine) -> Result<Docker, EngineError> {
 }
 
 /// Converts an error of `request` (`create the container`), for `map_err`.
-pub(super) fn api(request: &'static str) -> impl Fn(ApiError) -> EngineError {
+pub(super) fn api_error(request: &'static str) -> impl Fn(ApiError) -> EngineError {
     move |error| match error {
         ApiError::DockerResponseServerError { status_code, message } => {
             EngineError::Api { request: request.into(), status: status_code, message }

@@ -17,18 +17,18 @@ use skep_model::ClusterName;
 
 use super::{
     ContainerDriver,
-    api::{api, is_status},
+    api::{api_error, is_status},
     objects,
 };
 use crate::{MachineError, MachineId};
 
 /// Returns a machine's address, with the prefix of its network, from the label of its container.
-pub(super) fn labelled(container: &ContainerSummary) -> Option<Ipv4Net> {
+pub(super) fn labeled_address(container: &ContainerSummary) -> Option<Ipv4Net> {
     container.labels.as_ref()?.get(objects::ADDRESS_LABEL)?.parse().ok()
 }
 
 /// Returns the endpoint of a container in its cluster's network.
-fn endpoint<'a>(
+fn find_endpoint<'a>(
     container: &'a ContainerSummary,
     cluster: &ClusterName,
 ) -> Option<&'a EndpointSettings> {
@@ -46,8 +46,9 @@ fn is_at(endpoint: &EndpointSettings, address: Ipv4Addr) -> bool {
 /// Returns whether a running container is on its cluster's network, at its own address if that is
 /// known (containers of earlier releases have no label with it).
 pub(super) fn is_attached(container: &ContainerSummary, cluster: &ClusterName) -> bool {
-    endpoint(container, cluster)
-        .is_some_and(|endpoint| labelled(container).is_none_or(|own| is_at(endpoint, own.addr())))
+    find_endpoint(container, cluster).is_some_and(|endpoint| {
+        labeled_address(container).is_none_or(|own| is_at(endpoint, own.addr()))
+    })
 }
 
 impl ContainerDriver {
@@ -58,17 +59,17 @@ impl ContainerDriver {
         container: &ContainerSummary,
     ) -> Result<(), MachineError> {
         // Without the label only `create` knows the address.
-        let Some(own) = labelled(container) else { return Ok(()) };
-        let refuse = |source| super::refused(id, "start", source);
+        let Some(own) = labeled_address(container) else { return Ok(()) };
+        let refuse = |source| super::engine_error(id, "start", source);
         let name = objects::network(&id.cluster).name;
         let docker = self.docker(id, "start").await?;
         match docker.inspect_network(&name, None::<InspectNetworkOptions>).await {
             Ok(_) => {}
             // The journal still lists it since its first creation.
             Err(error) if is_status(&error, 404) => {
-                self.make_network(&id.cluster, Some(own.trunc())).await?;
+                self.create_network(&id.cluster, Some(own.trunc())).await?;
             }
-            Err(error) => return Err(refuse(api("inspect the network")(error))),
+            Err(error) => return Err(refuse(api_error("inspect the network")(error))),
         }
         self.attach(id, container, own.addr()).await.map_err(refuse)?;
         self.join_network(&id.cluster, own.trunc()).await.map_err(refuse)
@@ -84,8 +85,8 @@ impl ContainerDriver {
         let docker = self.client().await?;
         let network = objects::network(&id.cluster).name;
         let inspected = docker.inspect_network(&network, None::<InspectNetworkOptions>).await;
-        let now = inspected.map_err(api("inspect the network"))?.id;
-        let attached = endpoint(container, &id.cluster);
+        let now = inspected.map_err(api_error("inspect the network"))?.id;
+        let attached = find_endpoint(container, &id.cluster);
         if attached.is_some_and(|found| found.network_id == now && is_at(found, address)) {
             return Ok(());
         }
@@ -93,10 +94,10 @@ impl ContainerDriver {
         if attached.is_some() {
             let request = NetworkDisconnectRequest { container: id.clone(), force: Some(true) };
             let gone = docker.disconnect_network(&network, request).await;
-            gone.map_err(api("disconnect from the network"))?;
+            gone.map_err(api_error("disconnect from the network"))?;
         }
-        let endpoint_config = Some(objects::endpoint(address));
+        let endpoint_config = Some(objects::endpoint_settings(address));
         let request = NetworkConnectRequest { container: id, endpoint_config };
-        docker.connect_network(&network, request).await.map_err(api("connect to the network"))
+        docker.connect_network(&network, request).await.map_err(api_error("connect to the network"))
     }
 }

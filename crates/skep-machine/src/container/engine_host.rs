@@ -17,14 +17,14 @@ use super::{
     ContainerDriver,
     api::is_status,
     kernel::{self, Ipvs},
-    objects, own,
+    objects, own_container,
     privileges::Privileges,
 };
 use crate::{roles::Networking as _, subnet};
 
 /// Where the engine runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Location {
+pub(super) enum EngineLocation {
     /// On this host.
     Here,
     /// On this host, and skep in one of its containers.
@@ -46,9 +46,9 @@ impl ContainerDriver {
 
     /// Finds where the engine runs, without a network of a cluster to test. Most hosts with an engine have the same
     /// address on its bridge, so the kernel must be the same, too.
-    pub(super) async fn locate_engine(&self, info: &EngineInfo) -> Location {
+    pub(super) async fn locate_engine(&self, info: &EngineInfo) -> EngineLocation {
         if self.own_container().await.is_some() {
-            return Location::Around;
+            return EngineLocation::Around;
         }
         let gateway = self.inspect_bridge().await.and_then(|network| {
             let config = network.ipam?.config?.into_iter().next()?;
@@ -58,9 +58,12 @@ impl ContainerDriver {
         });
         let has_kernel =
             rustix::system::uname().release().to_bytes() == info.kernel_version.as_bytes();
-        match self.host_engine.socket.is_ok() && has_kernel && gateway.is_none_or(own::is_here) {
-            true => Location::Here,
-            false => Location::Elsewhere,
+        match self.host_engine.socket.is_ok()
+            && has_kernel
+            && gateway.is_none_or(own_container::is_here)
+        {
+            true => EngineLocation::Here,
+            false => EngineLocation::Elsewhere,
         }
     }
 
@@ -70,9 +73,9 @@ impl ContainerDriver {
     }
 
     /// Returns whether the engine's kernel `release` has IPVS.
-    pub(super) async fn find_ipvs(&self, release: &str, location: Location) -> Ipvs {
+    pub(super) async fn find_ipvs(&self, release: &str, location: EngineLocation) -> Ipvs {
         let module = format!("{}/{release}/kernel/net/netfilter/ipvs", objects::MODULES);
-        if location == Location::Here {
+        if location == EngineLocation::Here {
             kernel::find_ipvs(&self.host, release)
         } else if has_directory(self, "/proc/net/ip_vs").await {
             Ipvs::Present
@@ -117,12 +120,15 @@ impl ContainerDriver {
 
 /// Returns whether the engine's host has a directory.
 async fn has_directory(driver: &ContainerDriver, path: &str) -> bool {
-    missing(driver, vec![objects::read_only(path)]).await.is_none()
+    find_unmountable(driver, vec![objects::read_only(path)]).await.is_none()
 }
 
 /// Returns the first directory that the engine cannot mount. The engine checks the mounts of a new
 /// container before its image, and no image has this name, so that no container is created.
-pub(super) async fn missing(driver: &ContainerDriver, mounts: Vec<Mount>) -> Option<String> {
+pub(super) async fn find_unmountable(
+    driver: &ContainerDriver,
+    mounts: Vec<Mount>,
+) -> Option<String> {
     const NO_IMAGE: &str = "skep-os:none";
     if mounts.is_empty() {
         return None;

@@ -6,23 +6,23 @@ use std::time::Duration;
 use bollard::query_parameters::CreateImageOptions;
 use futures_util::{StreamExt, TryStreamExt};
 use skep_context::cancellable;
-use skep_engine::{Engine, image::ImageSummary};
+use skep_engine::image::ImageSummary;
 use skep_os::Builder;
 use tokio_util::sync::CancellationToken;
 
-use super::{ContainerDriver, GREETING, Socket, api::api};
-use crate::{MachineError, Work, shelf};
+use super::{ContainerDriver, Socket, api::api_error};
+use crate::{HostEngine, MachineError, Work, storage};
 
 /// Timeout for an import.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
-pub(super) fn tag(os: &Builder) -> String {
+pub(super) fn image_tag(os: &Builder) -> String {
     skep_os::container::image_reference(os.digest())
 }
 
 pub(super) async fn is_present(driver: &ContainerDriver, os: &Builder) -> bool {
     match driver.client().await {
-        Ok(docker) => docker.inspect_image(&tag(os)).await.is_ok(),
+        Ok(docker) => docker.inspect_image(&image_tag(os)).await.is_ok(),
         Err(_) => false,
     }
 }
@@ -36,54 +36,75 @@ pub struct GuestImage {
     pub size: u64,
 }
 
-/// Returns the images of guest systems in the engine at `socket`, of all stores.
+impl HostEngine {
+    /// Returns the images of guest systems, of all stores.
+    ///
+    /// # Errors
+    /// [`MachineError::Shared`]: the engine does not answer.
+    pub async fn list_guest_images(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<GuestImage>, MachineError> {
+        let all = async { self.connect(cancel).await?.images(cancel).await };
+        let all = all.await.map_err(|source| MachineError::Shared {
+            action: "list the images of the Docker Engine".into(),
+            source,
+        })?;
+        let guest = |image: &ImageSummary| {
+            let mut names = image.repo_tags.iter();
+            let digest = names.find_map(|name| skep_os::container::digest_of_reference(name))?;
+            Some(GuestImage { digest: digest.to_owned(), size: image.size })
+        };
+        Ok(all.iter().filter_map(guest).collect())
+    }
+
+    /// Removes the image of the guest system with this digest. Returns whether it existed.
+    ///
+    /// # Errors
+    /// [`MachineError::Shared`]: the engine does not answer, or machines use the image.
+    pub async fn remove_guest_image(
+        &self,
+        digest: &str,
+        cancel: &CancellationToken,
+    ) -> Result<bool, MachineError> {
+        let image = skep_os::container::image_reference(digest);
+        let remove =
+            async { self.connect(cancel).await?.remove_image(&image, false, cancel).await };
+        let action = format!("remove the image {image} from the Docker Engine");
+        remove.await.map_err(|source| MachineError::Shared { action, source })
+    }
+}
+
+/// [`HostEngine::list_guest_images`] for the engine at `socket`.
 ///
 /// # Errors
-/// [`MachineError::Shared`]: the engine does not answer.
+/// Those of that method.
 pub async fn images(
     socket: &Socket,
     cancel: &CancellationToken,
 ) -> Result<Vec<GuestImage>, MachineError> {
-    let all =
-        async { Engine::connect(&socket.clone()?, GREETING, cancel).await?.images(cancel).await };
-    let all = all.await.map_err(|source| MachineError::Shared {
-        action: "list the images of the Docker Engine".into(),
-        source,
-    })?;
-    let guest = |image: &ImageSummary| {
-        let mut digests =
-            image.repo_tags.iter().filter_map(|name| skep_os::container::digest_of_reference(name));
-        Some(GuestImage { digest: digests.next()?.to_owned(), size: image.size })
-    };
-    Ok(all.iter().filter_map(guest).collect())
+    HostEngine::new(socket.clone()).list_guest_images(cancel).await
 }
 
-/// Removes the image of the guest system with this digest from the engine at `socket`. Returns
-/// whether it existed.
+/// [`HostEngine::remove_guest_image`] for the engine at `socket`.
 ///
 /// # Errors
-/// [`MachineError::Shared`]: the engine does not answer, or machines use the image.
+/// Those of that method.
 pub async fn remove_image(
     socket: &Socket,
     digest: &str,
     cancel: &CancellationToken,
 ) -> Result<bool, MachineError> {
-    let image = skep_os::container::image_reference(digest);
-    let remove = async {
-        let engine = Engine::connect(&socket.clone()?, GREETING, cancel).await?;
-        engine.remove_image(&image, false, cancel).await
-    };
-    let action = format!("remove the image {image} from the Docker Engine");
-    remove.await.map_err(|source| MachineError::Shared { action, source })
+    HostEngine::new(socket.clone()).remove_guest_image(digest, cancel).await
 }
 
 /// Ensures that the engine has the image. Builds the guest system if necessary. A driver checks
 /// this once, because the preparation of a cluster and all its new machines need the same image.
 pub(super) async fn ensure(driver: &ContainerDriver, work: Work<'_>) -> Result<(), MachineError> {
-    driver.image.get_or_try_init(|| bring(driver, work)).await.copied()
+    driver.image.get_or_try_init(|| build_and_import(driver, work)).await.copied()
 }
 
-async fn bring(driver: &ContainerDriver, work: Work<'_>) -> Result<(), MachineError> {
+async fn build_and_import(driver: &ContainerDriver, work: Work<'_>) -> Result<(), MachineError> {
     let os = (driver.os)()?;
     if is_present(driver, &os).await {
         return Ok(());
@@ -92,7 +113,7 @@ async fn bring(driver: &ContainerDriver, work: Work<'_>) -> Result<(), MachineEr
     // Parallel imports would leave an untagged image behind.
     let lock_path = os.cache().join(format!("{}.import.lock", image.digest));
     let _lock = cancellable(work.context.cancel, async {
-        Ok::<_, MachineError>(shelf::lock(&lock_path, "").await?)
+        Ok::<_, MachineError>(storage::lock(&lock_path, "").await?)
     })
     .await?;
     // On some hosts, another definition was built than the preferred one.
@@ -101,11 +122,14 @@ async fn bring(driver: &ContainerDriver, work: Work<'_>) -> Result<(), MachineEr
         return Ok(());
     }
     let step = work.context.events.step("", "loading the guest system into the Docker Engine");
-    let imported = cancellable(work.context.cancel, import(driver, &image)).await;
+    let imported = cancellable(work.context.cancel, import_rootfs(driver, &image)).await;
     step.end_with(imported)
 }
 
-async fn import(driver: &ContainerDriver, image: &skep_os::Image) -> Result<(), MachineError> {
+async fn import_rootfs(
+    driver: &ContainerDriver,
+    image: &skep_os::Image,
+) -> Result<(), MachineError> {
     let action = || format!("load {} into the Docker Engine", image.rootfs.display());
     let shared = |source| MachineError::Shared { action: action(), source };
     let file = skep_read::open(&image.rootfs).map(tokio::fs::File::from_std).map_err(|source| {
@@ -126,7 +150,7 @@ async fn import(driver: &ContainerDriver, image: &skep_os::Image) -> Result<(), 
     let body = bollard::body_try_stream(body.map_err(std::io::Error::other));
     let mut progress = std::pin::pin!(docker.create_image(Some(options), Some(body), None));
     while let Some(step) = progress.next().await {
-        step.map_err(|error| shared(api("import the image")(error)))?;
+        step.map_err(|error| shared(api_error("import the image")(error)))?;
     }
     Ok(())
 }
@@ -146,7 +170,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let cache = home.path().join("os");
         let os = move || Ok(Builder::new(&cache, Source::detect(std::path::Path::new("/"))?));
-        let image = format!("GET /images/{}/json", tag(&os().unwrap()));
+        let image = format!("GET /images/{}/json", image_tag(&os().unwrap()));
         let fake =
             FakeEngine::start([(image.as_str(), vec![(200, json!({"Id": "sha256:a"}))])]).await;
         let socket = fake.engine.socket().to_owned();

@@ -10,12 +10,12 @@ use ipnet::Ipv4Net;
 use skep_engine::EngineError;
 use skep_model::{ClusterName, MachineName, Mount, Size};
 
-use super::{ContainerDriver, api::api, attach::labelled, objects};
+use super::{ContainerDriver, api::api_error, attach::labeled_address, objects};
 use crate::{Built, Inventory};
 
 impl ContainerDriver {
     /// Returns the machines of a cluster. `None` if there are none, or if an address is unknown.
-    pub(super) async fn look_through(
+    pub(super) async fn read_inventory(
         &self,
         cluster: &ClusterName,
     ) -> Result<Option<Inventory>, EngineError> {
@@ -24,16 +24,17 @@ impl ContainerDriver {
         let (mut subnet, _) = self.networks(cluster).await?;
         let mut machines = BTreeMap::new();
         for container in found {
-            let Some(name) = machine(&container) else { continue };
+            let Some(name) = machine_name(&container) else { continue };
             let id = container.id.as_deref().unwrap_or_default();
             let inspected = docker.inspect_container(id, None::<InspectContainerOptions>).await;
-            let inspected = inspected.map_err(api("inspect a container"))?;
-            let own = labelled(&container);
+            let inspected = inspected.map_err(api_error("inspect a container"))?;
+            let own = labeled_address(&container);
             subnet = subnet.or(own.map(|own| own.trunc()));
             // Containers of the first releases have no label with their address.
-            let asked = || address(inspected.network_settings.as_ref()?, cluster);
+            let asked = || requested_address(inspected.network_settings.as_ref()?, cluster);
             let Some(address) = own.map(|own| own.addr()).or_else(asked) else { return Ok(None) };
-            machines.insert(name, built(address, &inspected.host_config.unwrap_or_default()));
+            machines
+                .insert(name, read_machine(address, &inspected.host_config.unwrap_or_default()));
         }
         if machines.is_empty() {
             return Ok(None);
@@ -43,18 +44,18 @@ impl ContainerDriver {
     }
 }
 
-fn machine(container: &ContainerSummary) -> Option<MachineName> {
+fn machine_name(container: &ContainerSummary) -> Option<MachineName> {
     container.labels.as_ref()?.get(objects::MACHINE_LABEL)?.parse().ok()
 }
 
 /// Returns the address that a container requests in its cluster's network.
-fn address(networks: &NetworkSettings, cluster: &ClusterName) -> Option<Ipv4Addr> {
+fn requested_address(networks: &NetworkSettings, cluster: &ClusterName) -> Option<Ipv4Addr> {
     let own = networks.networks.as_ref()?.get(&objects::network(cluster).name)?;
     own.ipam_config.as_ref()?.ipv4_address.as_ref()?.parse().ok()
 }
 
 /// Reads a machine from the configuration that [`objects::container_request`] gave its container.
-fn built(address: Ipv4Addr, config: &HostConfig) -> Built {
+fn read_machine(address: Ipv4Addr, config: &HostConfig) -> Built {
     let positive = |number: Option<i64>| number.and_then(|number| u64::try_from(number).ok());
     let cpus = positive(config.nano_cpus).map(|cpus| cpus / 1_000_000_000);
     let mounts = config.mounts.iter().flatten().filter_map(|mount| {
@@ -98,10 +99,10 @@ mod tests {
         let request =
             objects::container_request("store", &plan, subnet, "image", &privileges, true);
         let found = ContainerSummary { labels: request.labels, ..Default::default() };
-        assert_eq!(machine(&found), Some(plan.id.machine.clone()));
-        let own = labelled(&found).unwrap();
+        assert_eq!(machine_name(&found), Some(plan.id.machine.clone()));
+        let own = labeled_address(&found).unwrap();
         assert_eq!(Some(own.trunc()), subnet);
-        let built = built(own.addr(), &request.host_config.unwrap());
+        let built = read_machine(own.addr(), &request.host_config.unwrap());
         assert_eq!(built, Built { address, size: plan.size, mounts: plan.mounts });
     }
 }

@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     ContainerDriver,
-    api::{api, gone_is_fine},
-    attach::labelled,
+    api::{api_error, gone_is_fine},
+    attach::labeled_address,
     objects,
 };
 use crate::{MachineError, Work, subnet};
@@ -29,7 +29,7 @@ impl ContainerDriver {
     ) -> Result<(Option<Ipv4Net>, Vec<subnet::Taken>), EngineError> {
         let docker = self.client().await?;
         let networks = docker.list_networks(None::<ListNetworksOptions>);
-        let networks = networks.await.map_err(api("list networks"))?;
+        let networks = networks.await.map_err(api_error("list networks"))?;
         // Listed after the networks, because the machines of a network that is removed in between
         // keep their addresses.
         let filters = [("label".to_owned(), vec![objects::ADDRESS_LABEL.to_owned()])].into();
@@ -52,7 +52,7 @@ impl ContainerDriver {
         }
         // After the engine's networks, whose names are more helpful than those of their routes.
         taken.extend(self.host.routes());
-        taken.extend(claims(&machines, &labels));
+        taken.extend(claimed_subnets(&machines, &labels));
         Ok((own, taken))
     }
 
@@ -82,26 +82,27 @@ impl ContainerDriver {
         let action = || format!("create the network {}", network.name);
         let shared = |source| MachineError::Shared { action: action(), source };
         let (there, _) = self.networks(cluster).await.map_err(shared)?;
-        let make = || work.make(&network, Box::pin(self.make_network(cluster, wanted)));
+        let make = || work.create(&network, Box::pin(self.create_network(cluster, wanted)));
         if there.is_some() {
             return make().await;
         }
-        let (docker, claim) = (self.client().await.map_err(shared)?, objects::claim(cluster));
+        let (docker, claim) =
+            (self.client().await.map_err(shared)?, objects::claim_volume(cluster));
         let claimed = async {
             let labels = objects::cluster_labels(&self.store, cluster);
             let request = objects::volume_request(&claim, labels.clone());
             let claimed = docker.create_volume(request).await;
-            let claimed = claimed.map_err(|error| shared(api("create a volume")(error)))?;
+            let claimed = claimed.map_err(|error| shared(api_error("create a volume")(error)))?;
             if claimed.labels == labels {
                 return Ok(());
             }
             Err(MachineError::Foreign { resource: network.clone(), cluster: cluster.clone() })
         };
-        work.make(&claim, claimed).await?;
+        work.create(&claim, claimed).await?;
         let made = make().await;
         let removed = work.remove(&claim, async {
             let removed = docker.remove_volume(&claim.name, None::<RemoveVolumeOptions>).await;
-            gone_is_fine(removed).map_err(|error| shared(api("remove a volume")(error)))
+            gone_is_fine(removed).map_err(|error| shared(api_error("remove a volume")(error)))
         });
         removed.await?;
         made
@@ -109,7 +110,7 @@ impl ContainerDriver {
 
     /// Returns a failed check if another store has a cluster of this name, because their networks
     /// and machines would have the same names.
-    pub(super) async fn namesake(&self, cluster: &ClusterName) -> Option<Check> {
+    pub(super) async fn check_name_conflict(&self, cluster: &ClusterName) -> Option<Check> {
         let docker = self.client().await.ok()?;
         let own = objects::cluster_labels(&self.store, cluster);
         let name = objects::network(cluster).name;
@@ -124,7 +125,7 @@ impl ContainerDriver {
         })
     }
 
-    pub(super) async fn make_network(
+    pub(super) async fn create_network(
         &self,
         cluster: &ClusterName,
         wanted: Option<Ipv4Net>,
@@ -144,12 +145,12 @@ impl ContainerDriver {
         loop {
             let subnet = match (subnet::choose(wanted, &taken), wanted) {
                 (Err(refused), Some(wanted)) => {
-                    return Err(self.kept_from(cluster, wanted, refused).await);
+                    return Err(self.network_error(cluster, wanted, refused).await);
                 }
                 (chosen, _) => chosen?,
             };
             let request = objects::network_request(&self.store, cluster, subnet, mtu);
-            match create(engine, &request).await {
+            match create_if_missing(engine, &request).await {
                 Ok(()) => return Ok(subnet),
                 // Another client has taken it since the query.
                 Err(EngineError::Api { message, .. }) if message.contains("overlaps") => {
@@ -169,7 +170,7 @@ impl ContainerDriver {
 
     /// Returns the error for a network that cannot be created. If machines have their addresses in
     /// it, the fix is to remove the conflicting network.
-    async fn kept_from(
+    async fn network_error(
         &self,
         cluster: &ClusterName,
         wanted: Ipv4Net,
@@ -199,7 +200,10 @@ impl ContainerDriver {
 
 /// Returns the networks that machines have their addresses in. Empty if the cluster has machines
 /// itself: it returns to its own network, even if another cluster is about to use it.
-fn claims(machines: &[ContainerSummary], own: &HashMap<String, String>) -> Vec<subnet::Taken> {
+fn claimed_subnets(
+    machines: &[ContainerSummary],
+    own: &HashMap<String, String>,
+) -> Vec<subnet::Taken> {
     let label =
         |machine: &ContainerSummary, name: &str| machine.labels.as_ref()?.get(name).cloned();
     let is_own = |machine: &ContainerSummary| {
@@ -211,7 +215,7 @@ fn claims(machines: &[ContainerSummary], own: &HashMap<String, String>) -> Vec<s
     let claim = |machine: &ContainerSummary| {
         let cluster = label(machine, objects::CLUSTER_LABEL)?;
         let by = format!("the network of the machines of cluster {cluster}");
-        Some(subnet::Taken { subnet: labelled(machine)?.trunc(), by })
+        Some(subnet::Taken { subnet: labeled_address(machine)?.trunc(), by })
     };
     machines.iter().filter_map(claim).collect()
 }
@@ -219,7 +223,10 @@ fn claims(machines: &[ContainerSummary], own: &HashMap<String, String>) -> Vec<s
 /// Creates a network, unless one of its name exists. Engines before 25 only check that if the
 /// request contains `CheckDuplicate`, which newer API versions no longer have. The name of two
 /// networks would identify neither of them.
-async fn create(engine: &Engine, request: &NetworkCreateRequest) -> Result<(), EngineError> {
+async fn create_if_missing(
+    engine: &Engine,
+    request: &NetworkCreateRequest,
+) -> Result<(), EngineError> {
     let mut request = serde_json::json!(request);
     request["CheckDuplicate"] = true.into();
     // Callers cancel by dropping the future.

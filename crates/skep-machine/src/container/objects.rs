@@ -49,18 +49,18 @@ pub(super) fn network(cluster: &ClusterName) -> Resource {
 }
 
 /// Returns the volume that prevents two stores from creating networks of one name at once.
-pub(super) fn claim(cluster: &ClusterName) -> Resource {
+pub(super) fn claim_volume(cluster: &ClusterName) -> Resource {
     Resource::new(kind::VOLUME, format!("skep-{cluster}_claim"))
 }
 
 /// Returns the container that forwards a port of this host's 127.0.0.1 to a machine. Names of
 /// machines have no underscore, so no machine's container has this name.
-pub(super) fn localhost(cluster: &ClusterName) -> Resource {
+pub(super) fn localhost_container(cluster: &ClusterName) -> Resource {
     Resource::new(kind::CONTAINER, format!("skep-{cluster}_localhost"))
 }
 
 /// Returns the container at which a cluster's relay ends.
-pub(super) fn relay(cluster: &ClusterName) -> Resource {
+pub(super) fn relay_container(cluster: &ClusterName) -> Resource {
     Resource::new(kind::CONTAINER, format!("skep-{cluster}_relay"))
 }
 
@@ -117,7 +117,7 @@ pub(super) fn volume_request(
 }
 
 /// Returns socat's argument to listen on a port of 127.0.0.1.
-pub(super) fn listen(port: u16) -> String {
+pub(super) fn listen_argument(port: u16) -> String {
     format!("TCP-LISTEN:{port},bind=127.0.0.1,reuseaddr,fork,nodelay")
 }
 
@@ -132,7 +132,7 @@ pub(super) fn localhost_request(
     ContainerCreateBody {
         image: Some(image.to_owned()),
         entrypoint: Some(vec!["socat".into()]),
-        cmd: Some(vec![listen(port), format!("TCP:{address}:{port},nodelay")]),
+        cmd: Some(vec![listen_argument(port), format!("TCP:{address}:{port},nodelay")]),
         labels: Some(cluster_labels(store, cluster)),
         host_config: Some(HostConfig {
             network_mode: Some("host".into()),
@@ -188,7 +188,7 @@ pub(super) fn relay_request(
 }
 
 /// Defines the mount of a host's directory in a machine.
-pub(super) fn mount(mount: &skep_model::Mount) -> Mount {
+pub(super) fn bind_mount(mount: &skep_model::Mount) -> Mount {
     Mount {
         target: Some(mount.machine.display().to_string()),
         source: Some(mount.host.display().to_string()),
@@ -206,11 +206,11 @@ pub(super) const HOST_NETWORK: &str = "/run/skep-host-network";
 
 /// Defines a read-only mount of a directory of the engine's host, at the same path.
 pub(super) fn read_only(path: &str) -> Mount {
-    mount(&skep_model::Mount { host: path.into(), machine: path.into(), read_only: true })
+    bind_mount(&skep_model::Mount { host: path.into(), machine: path.into(), read_only: true })
 }
 
 /// Defines a connection to a network at a fixed address.
-pub(super) fn endpoint(address: Ipv4Addr) -> EndpointSettings {
+pub(super) fn endpoint_settings(address: Ipv4Addr) -> EndpointSettings {
     let address =
         EndpointIpamConfig { ipv4_address: Some(address.to_string()), ..Default::default() };
     EndpointSettings { ipam_config: Some(address), ..Default::default() }
@@ -219,7 +219,10 @@ pub(super) fn endpoint(address: Ipv4Addr) -> EndpointSettings {
 /// Defines a new container's connection to its cluster's network.
 fn connect_at(cluster: &ClusterName, address: Ipv4Addr) -> NetworkingConfig {
     NetworkingConfig {
-        endpoints_config: Some(HashMap::from([(network(cluster).name, endpoint(address))])),
+        endpoints_config: Some(HashMap::from([(
+            network(cluster).name,
+            endpoint_settings(address),
+        )])),
     }
 }
 
@@ -248,9 +251,9 @@ pub(super) fn container_request(
         // The guest loads modules of the host's kernel: ip_vs, vxlan.
         mounts.push(read_only(MODULES));
         let (host, machine) = ("/proc/1/ns/net".into(), HOST_NETWORK.into());
-        mounts.push(mount(&skep_model::Mount { host, machine, read_only: false }));
+        mounts.push(bind_mount(&skep_model::Mount { host, machine, read_only: false }));
     }
-    mounts.extend(plan.mounts.iter().map(mount));
+    mounts.extend(plan.mounts.iter().map(bind_mount));
     let tmpfs = ["/run", "/tmp"].map(|path| (path.to_owned(), "exec".to_owned()));
     let mut host_config = HostConfig {
         mounts: Some(mounts),

@@ -8,7 +8,7 @@ use skep_model::{Advice, Check, Port, Protocol, Setting};
 
 use super::{
     ContainerDriver, ESP, IPVS,
-    engine_host::{self, Location},
+    engine_host::{self, EngineLocation},
     image, kernel, objects,
     privileges::Privileges,
     proxies,
@@ -29,8 +29,10 @@ const MEMORY_PER_MACHINE: u64 = 160 << 20;
 /// Minimum memory for an engine, and for a swarm node without tasks, in bytes (measured: 64 MB
 /// suffice, 32 MB do not). Docker itself requires 6 MB.
 const LEAST_MEMORY: u64 = 64 << 20;
+/// inotify instances of a machine with a few tasks.
+const INOTIFY_PER_MACHINE: usize = 10;
 
-/// `GET /info`, with a field that [`EngineInfo`] lacks.
+/// `GET /info`, with fields that [`EngineInfo`] lacks.
 #[derive(Debug, Deserialize)]
 struct Info {
     #[serde(flatten)]
@@ -38,9 +40,12 @@ struct Info {
     /// `name=userns`, `name=seccomp,profile=builtin`.
     #[serde(rename = "SecurityOptions")]
     security: Option<Vec<String>>,
+    /// `1` or `2`.
+    #[serde(rename = "CgroupVersion")]
+    cgroups: Option<String>,
 }
 
-pub(super) async fn look(driver: &ContainerDriver, request: &Request) -> Vec<Check> {
+pub(super) async fn run_checks(driver: &ContainerDriver, request: &Request) -> Vec<Check> {
     let engine = match driver.engine().await {
         Ok(engine) => engine,
         Err(error) => {
@@ -51,12 +56,13 @@ pub(super) async fn look(driver: &ContainerDriver, request: &Request) -> Vec<Che
         }
     };
     let cancel = tokio_util::sync::CancellationToken::new();
-    let Info { engine: info, security } = match engine.get_json("/info", &[], &cancel).await {
-        Ok(info) => info,
-        Err(error) => {
-            return vec![Check::fail("Docker Engine", error.to_string(), "restart the engine")];
-        }
-    };
+    let Info { engine: info, security, cgroups } =
+        match engine.get_json("/info", &[], &cancel).await {
+            Ok(info) => info,
+            Err(error) => {
+                return vec![Check::fail("Docker Engine", error.to_string(), "restart the engine")];
+            }
+        };
     let mut checks = vec![Check::pass(
         "Docker Engine",
         format!("{} (API {})", info.server_version, engine.api_version()),
@@ -66,17 +72,17 @@ pub(super) async fn look(driver: &ContainerDriver, request: &Request) -> Vec<Che
         checks.push(Check::fail("Linux containers", info.os_type.clone(), fix));
     }
     let location = driver.locate_engine(&info).await;
-    let is_here = location != Location::Elsewhere;
+    let is_here = location != EngineLocation::Elsewhere;
     checks.push(check_location(location, driver.relays.is_some()));
     if is_here {
-        checks.push(privileges(&driver.read_privileges().await));
+        checks.push(check_privileges(&driver.read_privileges().await));
     } else {
         checks.extend(check_architecture(&info.architecture));
     }
     checks.extend(user_namespaces(&security.unwrap_or_default()));
     checks.extend(proxies::check_proxies(&driver.host_engine.proxies));
     let release = &info.kernel_version;
-    checks.push(ipvs(driver.find_ipvs(release, location).await, release));
+    checks.push(check_ipvs(driver.find_ipvs(release, location).await, release));
     if is_here && kernel::lacks_esp(&driver.host, release) {
         let found = format!("missing in {release}: encrypted overlay networks carry nothing");
         checks.push(Check::warn(
@@ -84,6 +90,9 @@ pub(super) async fn look(driver: &ContainerDriver, request: &Request) -> Vec<Che
             found,
             "omit the option `encrypted`, or use virtual machines",
         ));
+    }
+    if is_here && cgroups.as_deref() == Some("2") {
+        checks.extend(check_inotify(&driver.host, request.new_machines));
     }
     let mut needed = request.new_machines as u64 * DISK_PER_MACHINE;
     match (driver.os)() {
@@ -105,14 +114,14 @@ pub(super) async fn look(driver: &ContainerDriver, request: &Request) -> Vec<Che
         }
     }
     if is_here {
-        checks.extend(host::disk(Path::new(&info.data_root), needed));
+        checks.extend(host::check_disk_space(Path::new(&info.data_root), needed));
         let memory = request.new_machines as u64 * MEMORY_PER_MACHINE;
         checks.extend(driver.host.memory(memory, "close other programs, or create fewer machines"));
     }
     if request.new_network {
-        checks.push(network(driver, request).await);
+        checks.push(check_network(driver, request).await);
     }
-    checks.extend(Box::pin(mounts(driver, request)).await);
+    checks.extend(Box::pin(check_mounts(driver, request)).await);
     let most = Some(info.memory).filter(|&all| all > 0).map(|all| (all, limits::ALL_MEMORY));
     checks.extend(
         Flags::ALL_DRIVERS.memory(request.size.memory, Bounds { least: LEAST_MEMORY, most }),
@@ -131,20 +140,23 @@ pub(super) async fn look(driver: &ContainerDriver, request: &Request) -> Vec<Che
 
 /// Returns a failed check for a directory that the engine does not see. An engine from a snap, for
 /// example, has its own `/tmp`.
-async fn mounts(driver: &ContainerDriver, request: &Request) -> Option<Check> {
-    let path =
-        engine_host::missing(driver, request.mounts.iter().map(objects::mount).collect()).await?;
+async fn check_mounts(driver: &ContainerDriver, request: &Request) -> Option<Check> {
+    let path = engine_host::find_unmountable(
+        driver,
+        request.mounts.iter().map(objects::bind_mount).collect(),
+    )
+    .await?;
     let found = format!("the engine does not see {path}: it has other directories than this host");
     let fix = "use {} with a directory that both have, such as one in your home directory";
     Some(Check::fail("directories for machines", found, Advice::set(fix, [Setting::Mount])))
 }
 
 /// Returns a failed check for a UDP port that would have to be forwarded.
-fn check_port(port: Port, location: Location) -> Option<Check> {
+fn check_port(port: Port, location: EngineLocation) -> Option<Check> {
     match (port.protocol, location) {
         (Protocol::Tcp, _) => None,
-        (_, Location::Here | Location::Around) => limits::same_port(port),
-        (_, Location::Elsewhere) => Some(Check::fail(
+        (_, EngineLocation::Here | EngineLocation::Around) => limits::same_port(port),
+        (_, EngineLocation::Elsewhere) => Some(Check::fail(
             format!("published port {port}"),
             "only TCP is forwarded from an engine on another host",
             "omit this port",
@@ -152,18 +164,18 @@ fn check_port(port: Port, location: Location) -> Option<Check> {
     }
 }
 
-fn check_location(location: Location, can_relay: bool) -> Check {
+fn check_location(location: EngineLocation, can_relay: bool) -> Check {
     const WHAT: &str = "engine on this host";
     match location {
-        Location::Here => Check::pass(WHAT, "machines are reached at their own addresses"),
-        Location::Around => Check::pass(
+        EngineLocation::Here => Check::pass(WHAT, "machines are reached at their own addresses"),
+        EngineLocation::Around => Check::pass(
             WHAT,
             "skep runs in one of its containers, which joins the machines' network",
         ),
-        Location::Elsewhere if can_relay => {
+        EngineLocation::Elsewhere if can_relay => {
             Check::pass("engine on another host", "machines are reached at ports of 127.0.0.1")
         }
-        Location::Elsewhere => Check::fail(
+        EngineLocation::Elsewhere => Check::fail(
             WHAT,
             "its machines would be unreachable",
             "run this program where the engine runs",
@@ -180,16 +192,16 @@ fn check_architecture(found: &str) -> Option<Check> {
     })
 }
 
-fn privileges(found: &Privileges) -> Check {
+fn check_privileges(found: &Privileges) -> Check {
     const WHAT: &str = "privileges of the engine";
     match found {
         Privileges::Full => Check::pass(WHAT, "full"),
-        Privileges::Without(missing) if found.fatal().is_empty() => {
+        Privileges::Without(missing) if found.missing_required().is_empty() => {
             Check::pass(WHAT, format!("all but {}", missing.join(", ")))
         }
         Privileges::Without(_) => Check::fail(
             WHAT,
-            format!("it lacks {}", found.fatal().join(", ")),
+            format!("it lacks {}", found.missing_required().join(", ")),
             "run the Docker Engine outside a restricted container",
         ),
     }
@@ -209,7 +221,7 @@ fn user_namespaces(security: &[String]) -> Option<Check> {
     Some(Check::fail("user namespaces", found, Advice::set("use {} qemu", [Setting::Driver])))
 }
 
-fn ipvs(found: kernel::Ipvs, release: &str) -> Check {
+fn check_ipvs(found: kernel::Ipvs, release: &str) -> Check {
     const WHAT: &str = IPVS;
     match found {
         kernel::Ipvs::Present => Check::pass(WHAT, "present"),
@@ -224,7 +236,22 @@ fn ipvs(found: kernel::Ipvs, release: &str) -> Check {
     }
 }
 
-async fn network(driver: &ContainerDriver, request: &Request) -> Check {
+/// With cgroup v2, containerd watches each container with an inotify instance. Machines and their tasks share root's
+/// limit with the host's services, which report "Too many open files" beyond it.
+fn check_inotify(host: &host::HostRoot, machines: usize) -> Option<Check> {
+    const WHAT: &str = "inotify instances";
+    let limit = host.text("/proc/sys/fs/inotify/max_user_instances").ok()?;
+    let (limit, needed) = (limit.trim().parse::<usize>().ok()?, machines * INOTIFY_PER_MACHINE);
+    let found = format!("{limit}, of which each machine and each task takes one");
+    if needed <= limit {
+        return Some(Check::pass(WHAT, found));
+    }
+    let enough = (2 * needed).next_power_of_two();
+    let fix = format!("run `sudo sysctl fs.inotify.max_user_instances={enough}`");
+    Some(Check::warn(WHAT, found, fix))
+}
+
+async fn check_network(driver: &ContainerDriver, request: &Request) -> Check {
     const WHAT: &str = "subnet";
     let fix = Advice::set("choose another with {}", [Setting::Subnet]);
     match driver.networks(&request.cluster).await {
@@ -273,14 +300,26 @@ mod tests {
             mounts: Vec::new(),
             options: DriverOptions::Container,
         };
-        let checks = look(&driver, &request).await;
+        let checks = run_checks(&driver, &request).await;
         let check = checks.iter().find(|check| check.found.contains("userns-remap")).unwrap();
         assert_eq!(check.verdict, Verdict::Fail);
     }
 
     #[test]
+    fn the_default_limit_of_inotify_is_too_low_for_large_clusters() {
+        let root = tempfile::tempdir().unwrap();
+        let host = host::HostRoot::new(root.path());
+        assert!(check_inotify(&host, 4).is_none());
+        let directory = host.path("/proc/sys/fs/inotify");
+        fs_err::create_dir_all(&directory).unwrap();
+        fs_err::write(directory.join("max_user_instances"), "128\n").unwrap();
+        let verdicts = [4, 20].map(|machines| check_inotify(&host, machines).unwrap().verdict);
+        assert_eq!(verdicts, [Verdict::Pass, Verdict::Warn]);
+    }
+
+    #[test]
     fn a_kernel_without_ipvs_is_told_plainly() {
-        let check = ipvs(kernel::Ipvs::Absent, "6.18");
+        let check = check_ipvs(kernel::Ipvs::Absent, "6.18");
         assert_eq!(check.verdict, Verdict::Warn);
         assert!(check.found.contains("published ports"));
     }

@@ -64,7 +64,7 @@ impl Privileges {
     pub(super) fn from_status(status: &str) -> Option<Self> {
         let hex = status.lines().find_map(|line| line.strip_prefix("CapBnd:"))?;
         let bounding = u64::from_str_radix(hex.trim(), 16).ok()?;
-        let missing: Vec<_> = names(!bounding).collect();
+        let missing: Vec<_> = capability_names(!bounding).collect();
         Some(if missing.iter().all(|name| NEWEST.contains(name)) {
             Privileges::Full
         } else {
@@ -73,7 +73,7 @@ impl Privileges {
     }
 
     /// Returns the missing capabilities that a node requires.
-    pub(super) fn fatal(&self) -> Vec<&'static str> {
+    pub(super) fn missing_required(&self) -> Vec<&'static str> {
         match self {
             Privileges::Full => Vec::new(),
             Privileges::Without(missing) => {
@@ -89,7 +89,7 @@ impl Privileges {
             Privileges::Full => config.privileged = Some(true),
             Privileges::Without(missing) => {
                 let there = |name: &&str| !missing.contains(name) && !NEWEST.contains(name);
-                let there = names(u64::MAX).filter(there);
+                let there = capability_names(u64::MAX).filter(there);
                 config.cap_drop = Some(vec!["ALL".into()]);
                 config.cap_add = Some(there.map(str::to_owned).collect());
                 config.security_opt = Some(
@@ -107,7 +107,7 @@ impl Privileges {
 }
 
 /// Returns the names of the capabilities in a set of bits.
-fn names(set: u64) -> impl Iterator<Item = &'static str> {
+fn capability_names(set: u64) -> impl Iterator<Item = &'static str> {
     let numbered = CAPABILITIES.split_whitespace().enumerate();
     numbered.filter(move |(number, _)| set >> number & 1 == 1).map(|(_, name)| name)
 }
@@ -160,12 +160,12 @@ mod tests {
     fn what_the_engine_lacks_is_neither_asked_for_nor_named() {
         let found = Privileges::from_status(&status("000001fffeffffff")).unwrap();
         assert_eq!(found, Privileges::Without(vec!["SYS_RESOURCE"]));
-        assert!(found.fatal().is_empty());
+        assert!(found.missing_required().is_empty());
         let mut config = HostConfig::default();
         found.apply(&mut config);
         assert_eq!(config.cap_drop, Some(vec!["ALL".to_owned()]));
         let added = config.cap_add.unwrap_or_default();
-        assert_eq!(added.len(), names(u64::MAX).count() - NEWEST.len() - 1);
+        assert_eq!(added.len(), capability_names(u64::MAX).count() - NEWEST.len() - 1);
         assert!(!added.iter().any(|name| name == "SYS_RESOURCE"));
         assert_eq!(config.privileged, None);
     }
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn an_ordinary_containers_set_is_too_small() {
         let found = Privileges::from_status(&status("00000000a80425fb")).unwrap();
-        assert_eq!(found.fatal(), ["NET_ADMIN", "SYS_ADMIN"]);
+        assert_eq!(found.missing_required(), ["NET_ADMIN", "SYS_ADMIN"]);
     }
 
     #[tokio::test]

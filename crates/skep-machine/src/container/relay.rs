@@ -16,14 +16,14 @@ use skep_store::{Layout, Lock};
 
 use super::{
     ContainerDriver,
-    api::api,
-    attach::labelled,
+    api::api_error,
+    attach::labeled_address,
     forwards::{BLOCK, Forward, Forwards, Purpose},
-    objects, own, removal,
+    objects, own_container, removal,
 };
 use crate::{
     MachineError, identity,
-    shelf::{self, Shelf},
+    storage::{self, DriverStorage},
     subnet,
 };
 
@@ -33,7 +33,7 @@ const BLOCKS: std::ops::Range<u16> = 20..39;
 /// The store of a driver that can forward ports.
 #[derive(Debug)]
 pub(super) struct RelayStore {
-    shelf: Shelf,
+    pub(super) storage: DriverStorage,
     runtime: PathBuf,
 }
 
@@ -43,13 +43,13 @@ impl ContainerDriver {
     #[must_use]
     pub fn with_store(self, layout: Layout, runtime: PathBuf) -> Self {
         Self {
-            relays: Some(RelayStore { shelf: Shelf::new(layout, "container"), runtime }),
+            relays: Some(RelayStore { storage: DriverStorage::new(layout, "container"), runtime }),
             ..self
         }
     }
 
     pub(super) fn read_forwards(&self, cluster: &ClusterName) -> Result<Forwards, MachineError> {
-        let read = self.relays.as_ref().map(|store| store.shelf.read_cluster(cluster));
+        let read = self.relays.as_ref().map(|store| store.storage.read_cluster(cluster));
         Ok(read.transpose()?.flatten().unwrap_or_default())
     }
 
@@ -59,27 +59,29 @@ impl ContainerDriver {
         cluster: &ClusterName,
         subnet: Ipv4Net,
     ) -> Result<(), MachineError> {
-        let Some(RelayStore { shelf, .. }) = &self.relays else { return Ok(()) };
-        let is_here = self.host_engine.socket.is_ok() && own::is_here(subnet::gateway(subnet));
+        let Some(RelayStore { storage, .. }) = &self.relays else { return Ok(()) };
+        let is_here =
+            self.host_engine.socket.is_ok() && own_container::is_here(subnet::gateway(subnet));
         let is_remote = !is_here && self.own_container().await.is_none();
-        self.host_engine.remember(shelf.layout.root(), is_remote)?;
+        self.host_engine.remember(storage.layout.root(), is_remote)?;
         if !is_remote || self.read_forwards(cluster)?.block.is_some() {
             return Ok(());
         }
-        let others = shelf.clusters::<Forwards>()?;
+        let others = storage.clusters::<Forwards>()?;
         let is_free = |block: &u16| {
             !others.iter().any(|(_, other)| other.block == Some(*block))
                 && (*block..block + BLOCK)
                     .all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
         };
         // Clusters of other stores may be stopped, so each store and cluster begins elsewhere.
-        let start = identity::number(&[&self.store, cluster.as_str()]) as usize % BLOCKS.len();
+        let start =
+            identity::digest_number(&[&self.store, cluster.as_str()]) as usize % BLOCKS.len();
         let mut blocks = BLOCKS.cycle().skip(start).take(BLOCKS.len()).map(|number| number * BLOCK);
         let block = blocks.find(is_free).ok_or_else(|| MachineError::Host {
             action: format!("find ports of 127.0.0.1 for cluster {cluster}"),
             reason: Reason::new("all are in use", Advice::from("remove another cluster")),
         })?;
-        Ok(shelf.write_cluster(cluster, &Forwards { block: Some(block), list: Vec::new() })?)
+        Ok(storage.write_cluster(cluster, &Forwards { block: Some(block), list: Vec::new() })?)
     }
 
     /// Forwards the ports of a machine. The relay carries only TCP.
@@ -118,7 +120,7 @@ impl ContainerDriver {
         let before = self.read_forwards(cluster)?;
         let after = changed(before.clone());
         if after != before {
-            store.shelf.write_cluster(cluster, &after)?;
+            store.storage.write_cluster(cluster, &after)?;
         }
         let relay = self.find_relay(store, cluster);
         match Box::pin(self.apply_forwards(cluster, &relay, &before.list, &after.list, events))
@@ -158,16 +160,16 @@ impl ContainerDriver {
         }
         let machines = self.list_machines(cluster).await?;
         let remaining: Vec<_> =
-            machines.iter().filter_map(labelled).map(|own| own.addr()).collect();
+            machines.iter().filter_map(labeled_address).map(|own| own.addr()).collect();
         self.change_forwards(cluster, &Events::none(), |all| all.retain_machines(&remaining)).await
     }
 
     /// Stops a cluster's relay and forgets its ports, before its network is removed.
     pub(super) async fn remove_relay(&self, cluster: &ClusterName) -> Result<(), MachineError> {
         let Some(store) = &self.relays else { return Ok(()) };
-        if store.shelf.cluster_record(cluster).exists() {
+        if store.storage.cluster_record(cluster).exists() {
             self.stop_relay(cluster, &self.find_relay(store, cluster)).await?;
-            skep_store::file::remove(&store.shelf.cluster_record(cluster))?;
+            skep_store::file::remove(&store.storage.cluster_record(cluster))?;
             skep_store::file::remove(&self.name_socket(store, cluster).with_extension("lock"))?;
         }
         Ok(())
@@ -222,18 +224,18 @@ impl ContainerDriver {
         self.stop_relay(cluster, relay).await?;
         let action = || format!("connect to the network of cluster {cluster} through the engine");
         let shared = |source| MachineError::Shared { action: action(), source };
-        let name = objects::relay(cluster).name;
+        let name = objects::relay_container(cluster).name;
         let command =
             self.host_engine.docker_command(&["start", "--attach", "--interactive", &name]);
         let command = command.map_err(|error| shared(error.into()))?;
         let options = CreateContainerOptions { name: Some(name), ..Default::default() };
         // The engine would assign the first free address, which may be that of a stopped machine.
-        let address = labelled(machine).and_then(|own| own.hosts().next_back());
+        let address = labeled_address(machine).and_then(|own| own.hosts().next_back());
         let image = machine.image.as_deref().unwrap_or_default();
         let request = objects::relay_request(&self.store, cluster, image, address);
         let created =
             self.client().await.map_err(shared)?.create_container(Some(options), request).await;
-        created.map_err(|error| shared(api("create a container")(error)))?;
+        created.map_err(|error| shared(api_error("create a container")(error)))?;
         relay.start(&command).await.map_err(|error| MachineError::Host {
             action: action(),
             reason: Reason::new(
@@ -247,7 +249,7 @@ impl ContainerDriver {
 
     async fn stop_relay(&self, cluster: &ClusterName, relay: &Relay) -> Result<(), MachineError> {
         relay.stop().await?;
-        let resource = objects::relay(cluster);
+        let resource = objects::relay_container(cluster);
         let removed = async {
             for found in self.list(cluster).await?.iter().filter(|found| found.resource == resource)
             {
@@ -265,7 +267,7 @@ impl ContainerDriver {
     }
 
     fn name_socket(&self, store: &RelayStore, cluster: &ClusterName) -> PathBuf {
-        let number = identity::number(&[&self.store, cluster.as_str(), "relay"]);
+        let number = identity::digest_number(&[&self.store, cluster.as_str(), "relay"]);
         store.runtime.join(format!("{number:016x}.ssh"))
     }
 
@@ -274,6 +276,6 @@ impl ContainerDriver {
         store: &RelayStore,
         cluster: &ClusterName,
     ) -> Result<Lock, MachineError> {
-        Ok(shelf::lock(&self.name_socket(store, cluster).with_extension("lock"), "").await?)
+        Ok(storage::lock(&self.name_socket(store, cluster).with_extension("lock"), "").await?)
     }
 }

@@ -18,20 +18,20 @@ use skep_store::{Journal, Resource};
 use tokio::time::Instant;
 
 use super::{
-    ContainerDriver, POLL, REQUEST,
-    api::{api, gone_is_fine, is_status},
+    ContainerDriver, POLL_INTERVAL, REQUEST_TIMEOUT,
+    api::{api_error, gone_is_fine, is_status},
     objects::{self, kind},
 };
 use crate::MachineError;
 
 /// A resource of a cluster on the host's engine.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct LabeledResource {
     pub(super) resource: Resource,
     pub(super) id: String,
 }
 
-impl Found {
+impl LabeledResource {
     fn new(kind: &str, name: impl Into<String>, id: impl Into<String>) -> Self {
         Self { resource: Resource::new(kind, name), id: id.into() }
     }
@@ -39,7 +39,10 @@ impl Found {
 
 impl ContainerDriver {
     /// Returns all resources with a cluster's labels, machines before the resources that they use.
-    pub(super) async fn list(&self, cluster: &ClusterName) -> Result<Vec<Found>, EngineError> {
+    pub(super) async fn list(
+        &self,
+        cluster: &ClusterName,
+    ) -> Result<Vec<LabeledResource>, EngineError> {
         let docker = self.client().await?;
         let filters = Some(objects::cluster_filter(&self.store, cluster));
         let containers =
@@ -49,16 +52,17 @@ impl ContainerDriver {
             docker.list_volumes(Some(ListVolumesOptions { filters: filters.clone() })),
             docker.list_networks(Some(ListNetworksOptions { filters })),
         )
-        .map_err(api("list its containers, volumes and networks"))?;
+        .map_err(api_error("list its containers, volumes and networks"))?;
         let containers = containers.into_iter().filter_map(|found| {
             let name = found.names?.into_iter().next()?;
-            Some(Found::new(kind::CONTAINER, name.trim_start_matches('/'), found.id?))
+            Some(LabeledResource::new(kind::CONTAINER, name.trim_start_matches('/'), found.id?))
         });
         let volumes = volumes.volumes.unwrap_or_default().into_iter();
-        let volumes = volumes.map(|found| Found::new(kind::VOLUME, &found.name, &found.name));
+        let volumes =
+            volumes.map(|found| LabeledResource::new(kind::VOLUME, &found.name, &found.name));
         let networks = networks.into_iter();
-        let networks =
-            networks.filter_map(|found| Some(Found::new(kind::NETWORK, found.name?, found.id?)));
+        let networks = networks
+            .filter_map(|found| Some(LabeledResource::new(kind::NETWORK, found.name?, found.id?)));
         Ok(containers.chain(volumes).chain(networks).collect())
     }
 
@@ -67,20 +71,21 @@ impl ContainerDriver {
     pub(super) async fn remove_labelled(
         &self,
         wanted: impl Fn(&Resource) -> bool,
-        found: Vec<Found>,
+        found: Vec<LabeledResource>,
         journal: &Journal,
     ) -> Result<(), MachineError> {
         let shared = |resource: &Resource| {
             let action = format!("remove {resource}");
             move |source| MachineError::Shared { action, source }
         };
-        for Found { resource, id } in found.iter().filter(|found| wanted(&found.resource)) {
+        for LabeledResource { resource, id } in found.iter().filter(|found| wanted(&found.resource))
+        {
             journal.going(resource)?;
             let docker = self.client().await.map_err(shared(resource))?;
             if resource.kind == kind::NETWORK {
                 self.leave_network(id).await;
             }
-            patiently(docker, &resource.kind, id).await.map_err(shared(resource))?;
+            remove_with_retries(docker, &resource.kind, id).await.map_err(shared(resource))?;
         }
         Ok(())
     }
@@ -94,23 +99,23 @@ pub(super) fn is_leaving(container: &ContainerSummary) -> bool {
 
 /// Removes a container with its anonymous volumes, even if it is running. Succeeds if it does not exist.
 pub(super) async fn remove_container(docker: &Docker, id: &str) -> Result<(), EngineError> {
-    patiently(docker, kind::CONTAINER, id).await
+    remove_with_retries(docker, kind::CONTAINER, id).await
 }
 
-/// Retries a removal until it succeeds, fails permanently, or exceeds [`REQUEST`].
-async fn patiently(docker: &Docker, what: &str, id: &str) -> Result<(), EngineError> {
-    let end = Instant::now() + skep_context::scaled(REQUEST);
+/// Retries a removal until it succeeds, fails permanently, or exceeds [`REQUEST_TIMEOUT`].
+async fn remove_with_retries(docker: &Docker, what: &str, id: &str) -> Result<(), EngineError> {
+    let end = Instant::now() + skep_context::scaled(REQUEST_TIMEOUT);
     loop {
-        match remove(docker, what, id).await {
-            Err(error) if Instant::now() < end && passes(docker, what, id, &error).await => {
-                tokio::time::sleep(POLL).await;
+        match remove_once(docker, what, id).await {
+            Err(error) if Instant::now() < end && is_transient(docker, what, id, &error).await => {
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-            ended => return gone_is_fine(ended).map_err(api("remove it")),
+            ended => return gone_is_fine(ended).map_err(api_error("remove it")),
         }
     }
 }
 
-async fn remove(docker: &Docker, what: &str, id: &str) -> Result<(), ApiError> {
+async fn remove_once(docker: &Docker, what: &str, id: &str) -> Result<(), ApiError> {
     match what {
         kind::CONTAINER => {
             let options = RemoveContainerOptions { force: true, v: true, ..Default::default() };
@@ -123,7 +128,7 @@ async fn remove(docker: &Docker, what: &str, id: &str) -> Result<(), ApiError> {
 
 /// Returns whether an error is temporary: the engine is already removing the resource, for an
 /// interrupted command, or the last container that uses it.
-async fn passes(docker: &Docker, what: &str, id: &str, error: &ApiError) -> bool {
+async fn is_transient(docker: &Docker, what: &str, id: &str, error: &ApiError) -> bool {
     match what {
         kind::CONTAINER => is_status(error, 409),
         kind::VOLUME => is_status(error, 409) && !is_used(docker, "volume", id).await,

@@ -11,12 +11,12 @@ use crate::MachineError;
 impl ContainerDriver {
     /// Returns the state of each machine of a cluster. Also restores the connection to
     /// their network, because commands query the states before they connect to a machine.
-    pub(super) async fn look_at_states(
+    pub(super) async fn read_states(
         &self,
         cluster: &ClusterName,
     ) -> Result<BTreeMap<MachineName, MachineState>, MachineError> {
         let found = self.list_machines(cluster).await?;
-        if let Some(address) = found.iter().find_map(attach::labelled) {
+        if let Some(address) = found.iter().find_map(attach::labeled_address) {
             // If this fails, the connection to a machine reports the error.
             let _ = self.join_network(cluster, address.trunc()).await;
             let _ = self.restore_relay(cluster).await;
@@ -26,7 +26,7 @@ impl ContainerDriver {
             .filter_map(|container| {
                 let name = container.labels.as_ref()?.get(objects::MACHINE_LABEL)?.parse().ok()?;
                 // Omits machines that are being removed.
-                Some((name, state(&container, cluster)?))
+                Some((name, machine_state(&container, cluster)?))
             })
             .collect())
     }
@@ -37,7 +37,7 @@ impl ContainerDriver {
 /// the exit code is 0, 137 (killed), 143 (terminated), or 2, with which runc exits if it has not
 /// started the machine's first process yet; after a reboot of the host it is 255. A running machine that was disconnected from its
 /// network has failed, because it cannot be used.
-fn state(container: &ContainerSummary, cluster: &ClusterName) -> Option<MachineState> {
+fn machine_state(container: &ContainerSummary, cluster: &ClusterName) -> Option<MachineState> {
     use ContainerSummaryStateEnum as Found;
     let ended_as_asked = |status: &str| {
         ["Exited (0)", "Exited (2)", "Exited (137)", "Exited (143)", "Exited (255)"]
@@ -81,7 +81,7 @@ mod tests {
     }
 
     fn state(container: &ContainerSummary) -> Option<MachineState> {
-        super::state(container, &"demo".parse().unwrap())
+        super::machine_state(container, &"demo".parse().unwrap())
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub(super) const NATIVE: Accel = if cfg!(target_os = "macos") { Accel::Hvf } els
 /// Whether [`NATIVE`] works here.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Native {
+pub(super) enum NativeSupport {
     /// The kernel that machines use has booted.
     Works,
     /// A guest's firmware has started. The kernel was not tried yet.
@@ -48,7 +48,7 @@ pub(super) enum Native {
 
 /// A host, its QEMU, and the record of its trials.
 #[derive(Debug)]
-pub(super) struct Host<'a> {
+pub(super) struct AccelHost<'a> {
     pub(super) root: &'a HostRoot,
     /// `accel.json`.
     pub(super) record: PathBuf,
@@ -63,14 +63,17 @@ struct Record {
     /// What all results depend on.
     key: String,
     /// Results by guest system, because machines keep the one with which they were created.
-    guests: BTreeMap<String, Native>,
+    guests: BTreeMap<String, NativeSupport>,
 }
 
-impl Host<'_> {
+impl AccelHost<'_> {
     /// Returns the result of an earlier trial of a guest's kernel.
-    pub(super) fn known(&self, guest: &VmImage) -> Option<Native> {
+    pub(super) fn cached_trial(&self, guest: &VmImage) -> Option<NativeSupport> {
         let mut guests = self.read()?.guests;
-        let works = guests.get(&name(guest)).filter(|native| **native == Native::Works).cloned();
+        let works = guests
+            .get(&image_key(guest))
+            .filter(|native| **native == NativeSupport::Works)
+            .cloned();
         works.or_else(|| guests.remove(&failure_name(guest)))
     }
 
@@ -79,7 +82,7 @@ impl Host<'_> {
         &self,
         guest: &VmImage,
         cancel: &CancellationToken,
-    ) -> Result<Native, ProcessError> {
+    ) -> Result<NativeSupport, ProcessError> {
         self.try_kernel_for(Some(NATIVE), guest, cancel).await
     }
 
@@ -88,34 +91,39 @@ impl Host<'_> {
         asked: Option<Accel>,
         guest: &VmImage,
         cancel: &CancellationToken,
-    ) -> Result<Native, ProcessError> {
+    ) -> Result<NativeSupport, ProcessError> {
         let limits = Limits::new(asked == Some(NATIVE));
         let why = |said| format!("the guest's kernel does not start with {NATIVE} ({said})");
-        Ok(match trial::kernel(self.binary, NATIVE, guest, limits, cancel).await? {
-            Outcome::Good => Native::Works,
-            Outcome::Bad(said) => broken(why(said)),
-            Outcome::Late(said) => Native::Fails { why: why(said), fix: late_fix() },
+        Ok(match trial::boot_kernel(self.binary, NATIVE, guest, limits, cancel).await? {
+            Outcome::Good => NativeSupport::Works,
+            Outcome::Bad(said) => native_failure(why(said)),
+            Outcome::Late(said) => NativeSupport::Fails { why: why(said), fix: late_fix() },
         })
     }
 
     pub(super) async fn try_firmware(
         &self,
         cancel: &CancellationToken,
-    ) -> Result<Native, ProcessError> {
+    ) -> Result<NativeSupport, ProcessError> {
         let why = |said| format!("a guest does not start with {NATIVE} ({said})");
-        Ok(match trial::firmware(self.binary, NATIVE, cancel).await? {
-            Outcome::Good => Native::Untried,
-            Outcome::Bad(said) => broken(why(said)),
-            Outcome::Late(said) => Native::Late { why: why(said) },
+        Ok(match trial::boot_firmware(self.binary, NATIVE, cancel).await? {
+            Outcome::Good => NativeSupport::Untried,
+            Outcome::Bad(said) => native_failure(why(said)),
+            Outcome::Late(said) => NativeSupport::Late { why: why(said) },
         })
     }
 
     /// Records the result of a trial of a guest's kernel.
-    pub(super) fn remember(&self, guest: &VmImage, native: &Native) -> Result<(), StoreError> {
+    pub(super) fn remember(
+        &self,
+        guest: &VmImage,
+        native: &NativeSupport,
+    ) -> Result<(), StoreError> {
         let key = self.key();
         let mut record =
             self.read().unwrap_or(Record { schema: SCHEMA, key, guests: BTreeMap::new() });
-        let name = if *native == Native::Works { name(guest) } else { failure_name(guest) };
+        let name =
+            if *native == NativeSupport::Works { image_key(guest) } else { failure_name(guest) };
         record.guests.insert(name, native.clone());
         skep_store::write_json(&self.record, &record)
     }
@@ -133,7 +141,7 @@ impl Host<'_> {
         // Not its time, which udev changes whenever a virtual machine starts or ends.
         let device = fs_err::metadata(&kvm).map_or(0, |meta| meta.rdev());
         let parts = [
-            format!("{} {} {}", self.binary.display(), self.version, stamp(self.binary)),
+            format!("{} {} {}", self.binary.display(), self.version, file_stamp(self.binary)),
             format!("{device} {}", is_open(&kvm)),
             boot.trim().to_owned(),
         ];
@@ -141,7 +149,7 @@ impl Host<'_> {
     }
 }
 
-impl Native {
+impl NativeSupport {
     /// Returns the accelerator for machines: the requested one, or the fastest that works.
     pub(super) fn choose(&self, asked: Option<Accel>) -> Accel {
         asked.unwrap_or(match self {
@@ -199,18 +207,18 @@ impl Native {
 }
 
 /// Returns a key for a guest system. It changes if the same digest is built again with a later kernel.
-fn name(guest: &VmImage) -> String {
-    let [kernel, initramfs] = [&guest.kernel, &guest.initramfs].map(|path| stamp(path));
+fn image_key(guest: &VmImage) -> String {
+    let [kernel, initramfs] = [&guest.kernel, &guest.initramfs].map(|path| file_stamp(path));
     format!("{} {} {kernel} {initramfs}", guest.digest, guest.kernel_release)
 }
 
 /// Returns the key for a failure, which says nothing about a trial with longer limits.
 fn failure_name(guest: &VmImage) -> String {
     let within = Limits::extended().map(|limit| format!(" within {} s", limit.as_secs()));
-    name(guest) + within.as_deref().unwrap_or_default()
+    image_key(guest) + within.as_deref().unwrap_or_default()
 }
 
-fn stamp(path: &Path) -> String {
+fn file_stamp(path: &Path) -> String {
     fs_err::metadata(path).map_or_else(
         |_| String::from("absent"),
         |meta| format!("{}:{}:{:o}:{}", meta.uid(), meta.gid(), meta.mode(), meta.mtime()),
@@ -222,7 +230,7 @@ fn is_open(kvm: &Path) -> bool {
 }
 
 /// Returns the reason if this user has no access to the accelerator, which needs no trial.
-pub(super) fn closed(host: &HostRoot) -> Option<Native> {
+pub(super) fn check_access(host: &HostRoot) -> Option<NativeSupport> {
     let kvm = host.path(KVM);
     if NATIVE != Accel::Kvm || is_open(&kvm) {
         return None;
@@ -235,7 +243,7 @@ pub(super) fn closed(host: &HostRoot) -> Option<Native> {
                    nested virtualization on its host";
         (format!("{KVM} does not exist"), fix)
     };
-    Some(Native::Fails { why, fix: fix.into() })
+    Some(NativeSupport::Fails { why, fix: fix.into() })
 }
 
 /// Failures that can pass at any time, by the system's message, each with its fix.
@@ -255,9 +263,9 @@ fn late_fix() -> String {
     format!("if this host is slow, use a longer timeout; otherwise {REPAIR}")
 }
 
-fn broken(why: String) -> Native {
+fn native_failure(why: String) -> NativeSupport {
     let fix = temporary_fix(&why).unwrap_or(REPAIR);
-    Native::Fails { why, fix: fix.into() }
+    NativeSupport::Fails { why, fix: fix.into() }
 }
 
 #[cfg(test)]
@@ -266,33 +274,33 @@ mod tests {
 
     use super::{super::fake::guest_system, *};
 
-    fn fails() -> Native {
-        Native::Fails { why: "it is broken".into(), fix: "repair it".into() }
+    fn fails() -> NativeSupport {
+        NativeSupport::Fails { why: "it is broken".into(), fix: "repair it".into() }
     }
 
     #[test]
     fn what_is_asked_for_is_taken_and_auto_takes_what_works() {
-        assert_eq!(Native::Works.choose(None), NATIVE);
+        assert_eq!(NativeSupport::Works.choose(None), NATIVE);
         assert_eq!(fails().choose(None), Accel::Tcg);
         assert_eq!(fails().choose(Some(NATIVE)), NATIVE);
         assert_eq!(fails().check(None).verdict, Verdict::Warn);
         let check = fails().check(Some(NATIVE));
         assert_eq!((check.verdict, &*check.found), (Verdict::Fail, "it is broken"));
         assert_eq!(fails().check(Some(Accel::Tcg)).verdict, Verdict::Pass);
-        assert_eq!(Native::Works.check(None).verdict, Verdict::Pass);
+        assert_eq!(NativeSupport::Works.check(None).verdict, Verdict::Pass);
     }
 
     #[test]
     fn output_of_the_firmware_does_not_prove_that_the_kernel_runs() {
-        assert_eq!(Native::Untried.choose(None), Accel::Tcg);
-        let check = Native::Untried.check(None);
+        assert_eq!(NativeSupport::Untried.choose(None), Accel::Tcg);
+        let check = NativeSupport::Untried.check(None);
         assert_eq!(check.verdict, Verdict::Pass);
         assert!(check.found.contains("the kernel is tested"), "{}", check.found);
     }
 
     #[test]
     fn a_late_firmware_does_not_refuse_a_requested_accelerator() {
-        let late = Native::Late { why: "no output".into() };
+        let late = NativeSupport::Late { why: "no output".into() };
         assert_eq!(late.check(Some(NATIVE)).verdict, Verdict::Pass);
         assert_eq!(late.check(None).verdict, Verdict::Warn);
     }
@@ -301,8 +309,8 @@ mod tests {
     fn the_device_is_looked_for_below_the_hosts_root() {
         let root = tempfile::tempdir().unwrap();
         let host = HostRoot::new(root.path());
-        let why = || match closed(&host) {
-            Some(Native::Fails { why, .. }) => why,
+        let why = || match check_access(&host) {
+            Some(NativeSupport::Fails { why, .. }) => why,
             other => format!("{other:?}"),
         };
         if NATIVE == Accel::Kvm {
@@ -316,7 +324,7 @@ mod tests {
     #[test]
     fn an_accelerator_of_another_system_is_refused() {
         let foreign = if NATIVE == Accel::Kvm { Accel::Hvf } else { Accel::Kvm };
-        assert_eq!(Native::Works.check(Some(foreign)).verdict, Verdict::Fail);
+        assert_eq!(NativeSupport::Works.check(Some(foreign)).verdict, Verdict::Fail);
     }
 
     #[test]
@@ -324,30 +332,30 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let (binary, record) = (home.path().join("qemu"), home.path().join("accel.json"));
         let root = &HostRoot::new(home.path());
-        let host = Host { root, record: record.clone(), binary: &binary, version: "10.0.2" };
+        let host = AccelHost { root, record: record.clone(), binary: &binary, version: "10.0.2" };
         let [one, other] = ["1", "2"].map(|digest| guest_system(home.path(), digest));
-        assert_eq!(host.known(&one), None);
+        assert_eq!(host.cached_trial(&one), None);
         fs_err::create_dir(root.path("/dev")).unwrap();
         let device = fs_err::File::create(root.path(KVM)).unwrap();
-        host.remember(&one, &Native::Works).unwrap();
+        host.remember(&one, &NativeSupport::Works).unwrap();
         host.remember(&other, &fails()).unwrap();
         device.file().set_modified(std::time::UNIX_EPOCH).unwrap();
         // Each guest system has its own result.
-        assert_eq!(host.known(&one), Some(Native::Works));
-        assert_eq!(host.known(&other), Some(fails()));
+        assert_eq!(host.cached_trial(&one), Some(NativeSupport::Works));
+        assert_eq!(host.cached_trial(&other), Some(fails()));
 
-        let newer = Host { root, record: record.clone(), binary: &binary, version: "10.0.3" };
-        assert_eq!(newer.known(&one), None);
+        let newer = AccelHost { root, record: record.clone(), binary: &binary, version: "10.0.3" };
+        assert_eq!(newer.cached_trial(&one), None);
         let later = VmImage { kernel_release: "6.12.108".into(), ..one.clone() };
-        assert_eq!(host.known(&later), None);
+        assert_eq!(host.cached_trial(&later), None);
         fs_err::write(&one.kernel, "built anew").unwrap();
-        assert_eq!(host.known(&one), None);
+        assert_eq!(host.cached_trial(&one), None);
 
         // Earlier releases only tried a firmware.
         let earlier = serde_json::json!({ "schema": 1, "key": host.key(), "native": "works" });
         fs_err::write(&record, earlier.to_string()).unwrap();
-        assert_eq!(host.known(&one), None);
-        host.remember(&one, &Native::Works).unwrap();
-        assert_eq!(host.known(&one), Some(Native::Works));
+        assert_eq!(host.cached_trial(&one), None);
+        host.remember(&one, &NativeSupport::Works).unwrap();
+        assert_eq!(host.cached_trial(&one), Some(NativeSupport::Works));
     }
 }

@@ -22,9 +22,9 @@ use skep_model::{ClusterName, Port, Protocol};
 
 use crate::{
     Reach,
-    cards::Nat,
     host::HostRoot,
-    identity::{digest, number},
+    identity::{digest, digest_number},
+    network_cards::Nat,
     subnet,
 };
 
@@ -55,7 +55,7 @@ pub(super) fn host_networks(
     cluster: &ClusterName,
 ) -> impl Iterator<Item = Ipv4Net> + use<> {
     const COUNT: u64 = 191 * 256;
-    let start = number(&[store, cluster.as_str(), "host"]) % COUNT;
+    let start = digest_number(&[store, cluster.as_str(), "host"]) % COUNT;
     let nets = (0..COUNT).map(move |step| {
         let [.., second, third] = ((start + step) % COUNT).to_be_bytes();
         Ipv4Net::new_assert(Ipv4Addr::new(127, 64 + second, third, 0), 24)
@@ -66,7 +66,7 @@ pub(super) fn host_networks(
 /// Returns the multicast groups that a cluster can use, each with a UDP port, in the order in which
 /// they are tried. They have organization-local scope (RFC 2365), and systems do not assign the
 /// ports automatically.
-pub(super) fn groups(
+pub(super) fn multicast_groups(
     store: &str,
     cluster: &ClusterName,
 ) -> impl Iterator<Item = (Ipv4Addr, u16)> + use<> {
@@ -92,13 +92,16 @@ pub(super) fn reach(network: Ipv4Net, address: Ipv4Addr) -> Reach {
 }
 
 /// Formats a forwarded port for QEMU: `tcp:127.64.0.100:8080-198.51.100.15:80`.
-pub(super) fn forward(host: Ipv4Addr, port: &Port) -> String {
+pub(super) fn format_forward(host: Ipv4Addr, port: &Port) -> String {
     format!("{}:{host}:{}-{}:{}", port.protocol, port.host, OUTER.machine, port.machine)
 }
 
 /// Formats the forward from a port of 127.0.0.1 to the same port of a machine.
 pub(super) fn forward_localhost(port: u16) -> String {
-    forward(Ipv4Addr::LOCALHOST, &Port { host: port, machine: port, protocol: Protocol::Tcp })
+    format_forward(
+        Ipv4Addr::LOCALHOST,
+        &Port { host: port, machine: port, protocol: Protocol::Tcp },
+    )
 }
 
 /// Checks whether this user can open a port at one of this host's addresses now.
@@ -207,8 +210,11 @@ mod tests {
     #[test]
     fn a_forward_names_both_ends() {
         let host = Ipv4Addr::new(127, 70, 3, 100);
-        assert_eq!(forward(host, &ALWAYS[0]), "tcp:127.70.3.100:2222-198.51.100.15:22");
-        assert_eq!(forward(host, &port("1053:53/udp")), "udp:127.70.3.100:1053-198.51.100.15:53");
+        assert_eq!(format_forward(host, &ALWAYS[0]), "tcp:127.70.3.100:2222-198.51.100.15:22");
+        assert_eq!(
+            format_forward(host, &port("1053:53/udp")),
+            "udp:127.70.3.100:1053-198.51.100.15:53"
+        );
     }
 
     #[test]
@@ -260,7 +266,7 @@ mod tests {
     proptest! {
         #[test]
         fn groups_are_of_an_organisations_own_scope(store in "[a-f0-9]{1,8}", name in "[a-z]{1,9}") {
-            for (group, port) in groups(&store, &cluster(&name)) {
+            for (group, port) in multicast_groups(&store, &cluster(&name)) {
                 prop_assert!(group.is_multicast());
                 prop_assert!(Ipv4Net::new_assert(Ipv4Addr::new(239, 192, 0, 0), 14).contains(&group));
                 prop_assert!((20_000..30_000).contains(&port));

@@ -18,7 +18,7 @@ use super::{
     record::{PID, Wire},
     signal,
 };
-use crate::{cards::Nat, shelf::Files};
+use crate::{network_cards::Nat, storage::MachineFiles};
 
 /// Everything that QEMU's arguments depend on.
 #[derive(Debug, Clone)]
@@ -38,7 +38,7 @@ pub(super) struct Launch {
     pub(super) kernel: PathBuf,
     pub(super) initramfs: PathBuf,
     pub(super) base: PathBuf,
-    pub(super) files: Files,
+    pub(super) files: MachineFiles,
     pub(super) monitor: PathBuf,
     /// The socket of the guest's control port.
     pub(super) control: PathBuf,
@@ -46,11 +46,11 @@ pub(super) struct Launch {
     pub(super) macs: [String; 2],
     /// Directories of this host that the machine mounts.
     pub(super) mounts: Vec<Mount>,
-    /// `None` for [`Begin::Template`] and [`Begin::Shared`].
+    /// `None` for [`StartMode::Template`] and [`StartMode::Shared`].
     pub(super) network: Option<Network>,
     /// The devices of the suspended machine that is resumed; empty otherwise.
     pub(super) devices: Devices,
-    pub(super) begin: Begin,
+    pub(super) begin: StartMode,
 }
 
 /// A machine's ports on this host, and its connection to the other nodes.
@@ -63,12 +63,14 @@ pub(super) struct Network {
     pub(super) on_ports: Option<PathBuf>,
     /// The port of 127.0.0.1 that is forwarded to the same port of the machine.
     pub(super) localhost: Option<u16>,
+    /// The published ports that are open at 127.0.0.1, too.
+    pub(super) at_localhost: Vec<Port>,
     pub(super) wire: Wire,
 }
 
 /// How a machine starts.
 #[derive(Debug, Clone)]
-pub(super) enum Begin {
+pub(super) enum StartMode {
     Boot,
     /// Boots with its memory in a file from which other machines start. QEMU ends with skep.
     Template {
@@ -96,7 +98,7 @@ pub(super) fn control_port(architecture: &str) -> Option<&'static str> {
 }
 
 /// Returns arguments for an accelerator, and for a processor with all features that it supports.
-pub(super) fn accelerated(accel: Accel, emulated_cpu: &str) -> [&str; 4] {
+pub(super) fn accel_arguments(accel: Accel, emulated_cpu: &str) -> [&str; 4] {
     match accel {
         Accel::Tcg => ["-accel", "tcg,thread=multi", "-cpu", emulated_cpu],
         Accel::Kvm => ["-accel", "kvm", "-cpu", "host"],
@@ -106,10 +108,10 @@ pub(super) fn accelerated(accel: Accel, emulated_cpu: &str) -> [&str; 4] {
 
 /// Returns arguments for a machine without default devices, user configuration and display.
 pub(super) fn bare_machine(architecture: &str) -> [&'static str; 6] {
-    ["-machine", kind(architecture), "-nodefaults", "-no-user-config", "-display", "none"]
+    ["-machine", machine_type(architecture), "-nodefaults", "-no-user-config", "-display", "none"]
 }
 
-fn kind(architecture: &str) -> &'static str {
+fn machine_type(architecture: &str) -> &'static str {
     if architecture == "aarch64" { "virt" } else { "q35" }
 }
 
@@ -122,8 +124,8 @@ impl Launch {
     pub(super) fn arguments(&self) -> Vec<OsString> {
         let mut all: Vec<OsString> = vec!["-name".into(), format!("guest={}", self.name).into()];
         all.extend(bare_machine(self.architecture).map(OsString::from));
-        all[3] = format!("{},memory-backend={MEMORY}", kind(self.architecture)).into();
-        all.extend(accelerated(self.accel, &self.emulated_cpu).map(OsString::from));
+        all[3] = format!("{},memory-backend={MEMORY}", machine_type(self.architecture)).into();
+        all.extend(accel_arguments(self.accel, &self.emulated_cpu).map(OsString::from));
         let mut add = |option: &str, value: &dyn AsRef<OsStr>| {
             all.extend([OsString::from(option), value.as_ref().to_owned()]);
         };
@@ -176,10 +178,13 @@ impl Launch {
         add("-device", &"virtio-rng-pci");
         // A kernel that panics ends QEMU instead of rebooting in a loop.
         all.push("-no-reboot".into());
-        if matches!(self.begin, Begin::Warm { .. } | Begin::Saved | Begin::Shared { .. }) {
+        if matches!(
+            self.begin,
+            StartMode::Warm { .. } | StartMode::Saved | StartMode::Shared { .. }
+        ) {
             all.extend(["-incoming".into(), "defer".into()]);
         }
-        if !matches!(self.begin, Begin::Template { .. } | Begin::Shared { .. }) {
+        if !matches!(self.begin, StartMode::Template { .. } | StartMode::Shared { .. }) {
             all.extend(["-pidfile".into(), self.files.other(PID).into(), "-daemonize".into()]);
         }
         self.devices.put_into(all)
@@ -188,11 +193,11 @@ impl Launch {
     fn memory_backend(&self) -> OsString {
         let size = format!("id={MEMORY},size={}M", self.memory >> 20);
         match &self.begin {
-            Begin::Boot | Begin::Saved => format!("memory-backend-ram,{size}").into(),
-            Begin::Template { memory } | Begin::Shared { memory } => {
+            StartMode::Boot | StartMode::Saved => format!("memory-backend-ram,{size}").into(),
+            StartMode::Template { memory } | StartMode::Shared { memory } => {
                 with_path(&format!("memory-backend-file,{size},share=on,mem-path="), memory)
             }
-            Begin::Warm { memory } => {
+            StartMode::Warm { memory } => {
                 let private = "share=off,readonly=on,rom=off";
                 with_path(&format!("memory-backend-file,{size},{private},mem-path="), memory)
             }
@@ -212,15 +217,18 @@ impl Launch {
         let Nat { net, gateway: host, names, .. } = addresses::OUTER;
         let mut text =
             format!("user,id={},ipv6=off,net={net},host={host},dns={names}", monitor::OUTER);
-        let Some(Network { host, publish, on_ports, localhost, .. }) = &self.network else {
+        let Some(Network { host, publish, on_ports, localhost, at_localhost, .. }) = &self.network
+        else {
             return text;
         };
-        let own = ALWAYS.iter().chain(publish).map(|port| addresses::forward(*host, port));
-        for rule in own.chain(localhost.map(addresses::forward_localhost)) {
+        let own = ALWAYS.iter().chain(publish).map(|port| addresses::format_forward(*host, port));
+        let local =
+            at_localhost.iter().map(|port| addresses::format_forward(Ipv4Addr::LOCALHOST, port));
+        for rule in own.chain(local).chain(localhost.map(addresses::forward_localhost)) {
             text.push_str(",hostfwd=");
             text.push_str(&rule);
         }
-        text.extend(on_ports.as_deref().and_then(signal::rule));
+        text.extend(on_ports.as_deref().and_then(signal::guestfwd_rule));
         text
     }
 
@@ -253,12 +261,12 @@ mod tests {
     use skep_store::Layout;
 
     use super::*;
-    use crate::{MachineId, shelf::Shelf};
+    use crate::{MachineId, storage::DriverStorage};
 
     fn launch() -> Launch {
         let id =
             MachineId { cluster: "demo".parse().unwrap(), machine: "worker1".parse().unwrap() };
-        let shelf = Shelf::new(Layout::new("/store"), "qemu");
+        let storage = DriverStorage::new(Layout::new("/store"), "qemu");
         Launch {
             name: "demo/worker1".into(),
             architecture: "x86_64",
@@ -270,7 +278,7 @@ mod tests {
             kernel: "/store/os/d/vmlinuz".into(),
             initramfs: "/store/os/d/initramfs".into(),
             base: "/store/os/d/base.squashfs".into(),
-            files: shelf.files(&id, "img"),
+            files: storage.files(&id, "img"),
             monitor: "/run/skep/0123.qmp".into(),
             control: "/run/skep/0123.ctl".into(),
             macs: ["52:54:00:00:00:01".into(), "52:54:00:00:00:02".into()],
@@ -280,10 +288,11 @@ mod tests {
                 publish: vec!["8080:80".parse().unwrap(), "53/udp".parse().unwrap()],
                 on_ports: Some("/store/ports.sh".into()),
                 localhost: Some(5000),
+                at_localhost: Vec::new(),
                 wire: Wire::Multicast { group: Ipv4Addr::new(239, 192, 1, 2), port: 20_123 },
             }),
             devices: Devices::default(),
-            begin: Begin::Boot,
+            begin: StartMode::Boot,
         }
     }
 
@@ -320,6 +329,7 @@ mod tests {
                 publish: Vec::new(),
                 on_ports: None,
                 localhost: None,
+                at_localhost: Vec::new(),
                 wire: Wire::Bridge { name: "br0".into() },
             }),
             ..launch()
@@ -329,13 +339,13 @@ mod tests {
 
     #[test]
     fn one_that_others_start_from_is_connected_to_nothing_and_ends_with_skep() {
-        let begin = Begin::Template { memory: "/store/os/t/memory".into() };
+        let begin = StartMode::Template { memory: "/store/os/t/memory".into() };
         insta::assert_snapshot!(shown(&Launch { network: None, begin, ..launch() }));
     }
 
     #[test]
     fn one_that_starts_from_it_has_its_memory_and_waits() {
-        let begin = Begin::Warm { memory: "/store/os/t/memory".into() };
+        let begin = StartMode::Warm { memory: "/store/os/t/memory".into() };
         insta::assert_snapshot!(shown(&Launch { begin, ..launch() }));
     }
 

@@ -17,10 +17,15 @@ const LIST: &str = "etc/qemu/bridge.conf";
 
 /// Checks what a bridge needs on the host whose root directory is `root`.
 pub(super) fn checks(root: &Path, bridge: &str, is_root: bool) -> Vec<Check> {
-    vec![there(root, bridge), helper(root, is_root), listed(root, bridge), taps(root)]
+    vec![
+        check_interface(root, bridge),
+        check_helper(root, is_root),
+        check_acl(root, bridge),
+        check_tun_device(root),
+    ]
 }
 
-fn there(root: &Path, bridge: &str) -> Check {
+fn check_interface(root: &Path, bridge: &str) -> Check {
     let what = format!("bridge {bridge}");
     let interface = root.join("sys/class/net").join(bridge);
     if interface.join("bridge").is_dir() {
@@ -35,7 +40,7 @@ fn there(root: &Path, bridge: &str) -> Check {
     }
 }
 
-fn helper(root: &Path, is_root: bool) -> Check {
+fn check_helper(root: &Path, is_root: bool) -> Check {
     use std::os::unix::fs::MetadataExt;
     const WHAT: &str = "qemu-bridge-helper";
     let found: Option<(PathBuf, u32)> = HELPERS.iter().find_map(|path| {
@@ -53,7 +58,7 @@ fn helper(root: &Path, is_root: bool) -> Check {
     }
 }
 
-fn listed(root: &Path, bridge: &str) -> Check {
+fn check_acl(root: &Path, bridge: &str) -> Check {
     let what = format!("/{LIST}");
     let add = format!("`sudo mkdir -p /etc/qemu && echo 'allow {bridge}' | sudo tee -a /{LIST}`");
     match skep_read::text(root.join(LIST), skep_read::limit::SYSTEM) {
@@ -62,7 +67,7 @@ fn listed(root: &Path, bridge: &str) -> Check {
         }
         // The list can be readable for some users only.
         Err(error) => Check::warn(what, format!("cannot be read ({error})"), add),
-        Ok(text) => match permitted(&text, bridge) {
+        Ok(text) => match is_permitted(&text, bridge) {
             Some(true) => Check::pass(what, format!("allows {bridge}")),
             Some(false) => {
                 let fix = format!("remove the line `deny {bridge}` or `deny all` from it");
@@ -73,7 +78,7 @@ fn listed(root: &Path, bridge: &str) -> Check {
     }
 }
 
-fn taps(root: &Path) -> Check {
+fn check_tun_device(root: &Path) -> Check {
     const WHAT: &str = "/dev/net/tun";
     if root.join("dev/net/tun").exists() {
         Check::pass(WHAT, "there")
@@ -85,7 +90,7 @@ fn taps(root: &Path) -> Check {
 /// Whether the helper's list permits a bridge. As in the helper, a denial overrides a permission,
 /// in any order. `None` if the list does not mention the bridge; files that it includes are not
 /// read.
-fn permitted(list: &str, bridge: &str) -> Option<bool> {
+fn is_permitted(list: &str, bridge: &str) -> Option<bool> {
     let rules = list.lines().filter_map(|line| {
         let mut words = line.split('#').next()?.split_whitespace();
         Some((words.next()?, words.next()?))
@@ -110,10 +115,10 @@ mod tests {
 
     #[test]
     fn the_list_is_read_as_the_helper_reads_it() {
-        assert_eq!(permitted("allow br0\n", "br0"), Some(true));
-        assert_eq!(permitted("  allow all # everybody\n", "br0"), Some(true));
-        assert_eq!(permitted("allow br0\ndeny all\n", "br0"), Some(false));
-        assert_eq!(permitted("allow br1\n# allow br0\ninclude /x\n", "br0"), None);
+        assert_eq!(is_permitted("allow br0\n", "br0"), Some(true));
+        assert_eq!(is_permitted("  allow all # everybody\n", "br0"), Some(true));
+        assert_eq!(is_permitted("allow br0\ndeny all\n", "br0"), Some(false));
+        assert_eq!(is_permitted("allow br1\n# allow br0\ninclude /x\n", "br0"), None);
     }
 
     #[test]
@@ -149,7 +154,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_list_is_survived(text in "\\PC{0,200}") {
-            permitted(&text, "br0");
+            is_permitted(&text, "br0");
         }
     }
 }

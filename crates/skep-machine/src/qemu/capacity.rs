@@ -6,13 +6,13 @@ use skep_context::pause;
 use skep_model::ClusterName;
 use tokio_util::sync::CancellationToken;
 
-use super::{Accel, EMULATED, QemuDriver, processors};
+use super::{Accel, EMULATED, QemuDriver, processor_count};
 use crate::{MachineError, host::HostRoot};
 
 /// The share of the processors that stays free, because a swarm becomes busy when one node responds late.
 const RESERVE: f64 = 0.25;
 /// The duration of one measurement.
-const SAMPLE: Duration = Duration::from_secs(2);
+const SAMPLE_PERIOD: Duration = Duration::from_secs(2);
 /// The number of measurements. A clone is busy for some seconds, until its nodes have new certificates.
 const SAMPLES: usize = 15;
 
@@ -22,11 +22,12 @@ impl QemuDriver {
         if !self.emulates(cluster, cancel).await.unwrap_or(false) {
             return true;
         }
-        if self.running(Some(cluster)).is_ok_and(|machines| machines > EMULATED * processors()) {
+        if self.running(Some(cluster)).is_ok_and(|machines| machines > EMULATED * processor_count())
+        {
             return false;
         }
         let machines = self.machines(cluster).map_or(0, |machines| machines.len());
-        let needed = machines as f64 / EMULATED as f64 + processors() as f64 * RESERVE;
+        let needed = machines as f64 / EMULATED as f64 + processor_count() as f64 * RESERVE;
         becomes_idle(&self.host, needed, cancel).await
     }
 
@@ -47,9 +48,9 @@ impl QemuDriver {
 async fn becomes_idle(host: &HostRoot, needed: f64, cancel: &CancellationToken) -> bool {
     for _ in 0..SAMPLES {
         let Some(before) = host.idle_time() else { return true };
-        pause(cancel, SAMPLE).await;
+        pause(cancel, SAMPLE_PERIOD).await;
         let idle = host.idle_time().unwrap_or_default().saturating_sub(before);
-        if idle >= SAMPLE.mul_f64(needed) {
+        if idle >= SAMPLE_PERIOD.mul_f64(needed) {
             return true;
         }
     }

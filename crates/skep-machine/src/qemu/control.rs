@@ -18,9 +18,9 @@ use tokio::{
 
 /// How long a guest has to respond. It takes a fraction of a second, a second under emulation, and several seconds on a
 /// busy host.
-const DEADLINE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same for a guest that boots.
-const BOOT: Duration = Duration::from_secs(240);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The longest response, in bytes.
 const LINE: u64 = 1024;
@@ -67,30 +67,30 @@ impl Control {
 
     /// Waits until the guest accepts commands, which it reports once.
     pub(super) async fn hello(&mut self) -> Result<(), ControlError> {
-        self.answer("hello", scaled(BOOT)).await.map(drop)
+        self.answer("hello", scaled(BOOT_TIMEOUT)).await.map(drop)
     }
 
     /// Waits until the engine responds, and the programs that a swarm node starts first are in memory.
     pub(super) async fn ready(&mut self) -> Result<(), ControlError> {
-        self.ask("ready", scaled(BOOT)).await.map(drop)
+        self.request("ready", scaled(BOOT_TIMEOUT)).await.map(drop)
     }
 
     /// Stops the TLS endpoint, which copies of the machine then start on demand.
     pub(super) async fn park(&mut self) -> Result<(), ControlError> {
-        self.ask("park", scaled(DEADLINE)).await.map(drop)
+        self.request("park", scaled(RESPONSE_TIMEOUT)).await.map(drop)
     }
 
     /// Sets the guest's clock, and applies the seed on its configuration disk.
-    pub(super) async fn become_another(&mut self) -> Result<Resumed, ControlError> {
-        self.ask(&format!("become {}", now()), scaled(DEADLINE)).await
+    pub(super) async fn apply_identity(&mut self) -> Result<Resumed, ControlError> {
+        self.request(&format!("become {}", unix_seconds()), scaled(RESPONSE_TIMEOUT)).await
     }
 
     /// Sets the guest's clock, which was paused with the machine.
     pub(super) async fn set_clock(&mut self) -> Result<Resumed, ControlError> {
-        self.ask(&format!("clock {}", now()), scaled(DEADLINE)).await
+        self.request(&format!("clock {}", unix_seconds()), scaled(RESPONSE_TIMEOUT)).await
     }
 
-    async fn ask(&mut self, line: &str, deadline: Duration) -> Result<Resumed, ControlError> {
+    async fn request(&mut self, line: &str, deadline: Duration) -> Result<Resumed, ControlError> {
         self.stream.write_all(format!("{line}\n").as_bytes()).await?;
         let more = self.answer("ok", deadline).await?;
         Ok(Resumed { node_ended: more.strip_prefix("ended ").map(str::to_owned) })
@@ -118,7 +118,7 @@ impl Control {
     clippy::disallowed_methods,
     reason = "a guest's clock is set to now, not to when a command began"
 )]
-pub(super) fn now() -> u64 {
+pub(super) fn unix_seconds() -> u64 {
     let now = SystemTime::now() + Duration::from_millis(500);
     now.duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs())
 }

@@ -57,7 +57,7 @@ impl Devices {
     /// Returns the devices of a QEMU that was started with `arguments`.
     pub(super) fn of<'a>(arguments: impl Iterator<Item = &'a str>) -> Self {
         let all: Vec<_> = arguments.map(str::to_owned).collect();
-        let seen = options(&all).filter(|option| is_seen(&option[0]));
+        let seen = split_options(&all).filter(|option| is_seen(&option[0]));
         Self { kind: None, arguments: seen.flatten().cloned().collect() }
     }
 
@@ -94,7 +94,7 @@ impl Devices {
     }
 
     fn value(&self, name: &str) -> Option<&str> {
-        let mut options = options(&self.arguments);
+        let mut options = split_options(&self.arguments);
         options.find(|option| option[0] == name)?.get(1).map(String::as_str)
     }
 
@@ -102,7 +102,7 @@ impl Devices {
     pub(super) fn put_into(&self, all: Vec<OsString>) -> Vec<OsString> {
         let mut all = all;
         if !self.arguments.is_empty() {
-            let own = options(&all).filter(|option| {
+            let own = split_options(&all).filter(|option| {
                 !is_seen(&option[0]) && (option[0] != "-object" || self.has_memory_object())
             });
             let own: Vec<_> = own.flatten().cloned().collect();
@@ -124,7 +124,7 @@ fn is_seen<T: PartialEq<&'static str> + ?Sized>(option: &T) -> bool {
 }
 
 /// Splits arguments into options, each with its value, if it has one.
-fn options<T: AsRef<std::ffi::OsStr>>(arguments: &[T]) -> impl Iterator<Item = &[T]> {
+fn split_options<T: AsRef<std::ffi::OsStr>>(arguments: &[T]) -> impl Iterator<Item = &[T]> {
     arguments.chunk_by(|_, next| !next.as_ref().as_encoded_bytes().starts_with(b"-"))
 }
 

@@ -32,7 +32,7 @@ pub(super) fn explain(stderr: &str) -> Failure {
     if let Some(line) = find("No space left on device") {
         return other(format!(
             "the disk is full ({}): free some space and start the machine again",
-            brief(line)
+            strip_prefixes(line)
         ));
     }
     if find("Failed to get \"write\" lock").is_some() {
@@ -42,17 +42,23 @@ pub(super) fn explain(stderr: &str) -> Failure {
     }
     if let Some(line) = find("No such file or directory").or_else(|| find("Permission denied")) {
         if line.contains("KVM") || line.contains("kvm") {
-            return other(format!("KVM is unavailable ({}): use --accel auto", brief(line)));
+            return other(format!(
+                "KVM is unavailable ({}): use --accel auto",
+                strip_prefixes(line)
+            ));
         }
-        return other(format!("one of its files cannot be opened ({})", brief(line)));
+        return other(format!("one of its files cannot be opened ({})", strip_prefixes(line)));
     }
     if let Some(line) = lines().find(|line| accelerator_gave_up(line)) {
-        return other(format!("the accelerator failed ({}): use --accel tcg", brief(line)));
+        return other(format!(
+            "the accelerator failed ({}): use --accel tcg",
+            strip_prefixes(line)
+        ));
     }
     if let Some(line) = find("failed to set MSR").or_else(|| find("kvm")) {
         return other(format!(
             "KVM does not work on this host ({}): use --accel auto",
-            brief(line)
+            strip_prefixes(line)
         ));
     }
     if find("invalid accelerator").is_some() {
@@ -71,12 +77,12 @@ pub(super) fn explain(stderr: &str) -> Failure {
         return other("not enough memory: use a smaller --memory".into());
     }
     if find("bridge helper failed").is_some() {
-        let why = lines().next().map(brief).unwrap_or_default();
+        let why = lines().next().map(strip_prefixes).unwrap_or_default();
         let text = format!("it could not attach to the bridge ({why})");
         return Failure::Other(Reason::new(text, Advice::Diagnose(None)));
     }
     // The last line is usually the most specific.
-    let last = lines().rfind(|line| !line.is_empty()).map(brief);
+    let last = lines().rfind(|line| !line.is_empty()).map(strip_prefixes);
     other(match last {
         Some(line) => format!("QEMU says: {line}"),
         None => "QEMU exited without a message".into(),
@@ -111,7 +117,7 @@ fn refused_port(line: &str) -> Option<Port> {
 }
 
 /// Removes the program's name from a line, and the argument that caused the error.
-fn brief(line: &str) -> String {
+fn strip_prefixes(line: &str) -> String {
     let line = match line.split_once(": ") {
         Some((program, rest)) if program.contains("qemu") => rest,
         _ => line,
@@ -214,7 +220,7 @@ mod tests {
         fn any_refused_rule_gives_its_port(host in 1u16.., machine in 1u16.., udp: bool) {
             let protocol = if udp { Protocol::Udp } else { Protocol::Tcp };
             let port = Port { host, machine, protocol };
-            let rule = super::super::addresses::forward("127.64.1.100".parse().unwrap(), &port);
+            let rule = super::super::addresses::format_forward("127.64.1.100".parse().unwrap(), &port);
             let line = format!("qemu: -netdev user: Could not set up host forwarding rule '{rule}'");
             prop_assert_eq!(explain(&line), Failure::Port(port));
         }

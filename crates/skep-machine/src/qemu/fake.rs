@@ -47,7 +47,7 @@ impl FakeMonitor {
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 // The client hangs up when it is done.
-                let _ = converse(client, |command| {
+                let _ = serve_client(client, |command| {
                     let mut received = received.lock().unwrap();
                     let earlier = received.iter().filter(|other| *other == command).count();
                     received.push(command.to_owned());
@@ -65,7 +65,7 @@ impl FakeMonitor {
     }
 }
 
-async fn converse(
+async fn serve_client(
     client: UnixStream,
     answer: impl Fn(&str) -> Result<Value, &'static str>,
 ) -> std::io::Result<()> {

@@ -7,15 +7,15 @@ use std::{io, ops::ControlFlow, path::Path, time::Duration};
 
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-use skep_context::{Polled, after, poll_until, scaled, when};
+use skep_context::{Polled, break_if, deadline_after, poll_until, scaled};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use super::qmp::MonitorError;
-use super::qmp::{DEADLINE, Session};
+use super::qmp::{RESPONSE_TIMEOUT, Session};
 
 /// How long writing or loading a machine's state can take.
-const MOVE: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(5);
+const MIGRATION_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The name of the block device with a machine's data.
 pub(super) const DATA: &str = "data";
@@ -40,20 +40,20 @@ pub(super) enum RunState {
     Other,
 }
 
-async fn ask<T: DeserializeOwned>(
+async fn query_monitor<T: DeserializeOwned>(
     socket: &Path,
     command: &str,
     arguments: Value,
 ) -> Result<T, MonitorError> {
-    ask_within(scaled(DEADLINE), socket, command, arguments).await
+    query_within(scaled(RESPONSE_TIMEOUT), socket, command, arguments).await
 }
 
 /// Executes a command without a useful result.
-async fn tell(socket: &Path, command: &str, arguments: Value) -> Result<(), MonitorError> {
-    ask::<Value>(socket, command, arguments).await.map(drop)
+async fn send_command(socket: &Path, command: &str, arguments: Value) -> Result<(), MonitorError> {
+    query_monitor::<Value>(socket, command, arguments).await.map(drop)
 }
 
-async fn ask_within<T: DeserializeOwned>(
+async fn query_within<T: DeserializeOwned>(
     deadline: Duration,
     socket: &Path,
     command: &str,
@@ -68,21 +68,21 @@ pub(super) async fn status(socket: &Path) -> Result<RunState, MonitorError> {
     struct Info {
         status: RunState,
     }
-    ask::<Info>(socket, "query-status", json!({})).await.map(|info| info.status)
+    query_monitor::<Info>(socket, "query-status", json!({})).await.map(|info| info.status)
 }
 
 pub(super) async fn press_power_button(socket: &Path) -> Result<(), MonitorError> {
-    tell(socket, "system_powerdown", json!({})).await
+    send_command(socket, "system_powerdown", json!({})).await
 }
 
 /// Resumes a paused machine.
 pub(super) async fn resume(socket: &Path) -> Result<(), MonitorError> {
-    tell(socket, "cont", json!({})).await
+    send_command(socket, "cont", json!({})).await
 }
 
 /// Pauses a running machine.
-pub(super) async fn hold(socket: &Path) -> Result<(), MonitorError> {
-    tell(socket, "stop", json!({})).await
+pub(super) async fn pause(socket: &Path) -> Result<(), MonitorError> {
+    send_command(socket, "stop", json!({})).await
 }
 
 /// How a machine's memory is saved.
@@ -97,7 +97,7 @@ pub(super) enum Memory {
 /// Returns the versioned type of a running machine: `pc-q35-10.0`.
 pub(super) async fn machine_type(socket: &Path) -> Result<String, MonitorError> {
     let property = json!({ "path": "/machine", "property": "type" });
-    let name: String = ask(socket, "qom-get", property).await?;
+    let name: String = query_monitor(socket, "qom-get", property).await?;
     Ok(name.strip_suffix("-machine").unwrap_or(&name).to_owned())
 }
 
@@ -112,29 +112,32 @@ async fn has_files(socket: &Path) -> Result<bool, MonitorError> {
         major: u64,
         minor: u64,
     }
-    let Version { major, minor } = ask::<Program>(socket, "query-version", json!({})).await?.qemu;
+    let Version { major, minor } =
+        query_monitor::<Program>(socket, "query-version", json!({})).await?.qemu;
     Ok((major, minor) >= (8, 2))
 }
 
 /// Writes the state of a paused machine to a file.
 pub(super) async fn save(socket: &Path, file: &Path, memory: Memory) -> Result<(), MonitorError> {
-    prepare(socket, memory).await?;
+    prepare_migration(socket, memory).await?;
     // Otherwise QEMU writes only 128 MB per second, to spare a network that it does not use here.
-    tell(socket, "migrate-set-parameters", json!({ "max-bandwidth": 1_u64 << 40 })).await?;
+    send_command(socket, "migrate-set-parameters", json!({ "max-bandwidth": 1_u64 << 40 })).await?;
     let has_files = has_files(socket).await?;
     let uri = if has_files {
-        uri(file)
+        file_uri(file)
     } else {
         // QEMU may report success before the shell command is done, so the file is renamed last.
         let _ = fs_err::remove_file(file);
-        let (file, part) = (quoted(file), quoted(&file.with_extension("piped")));
+        let (file, part) = (quote_path(file), quote_path(&file.with_extension("piped")));
         format!("exec:umask 077; cat >{part} && mv {part} {file}")
     };
-    tell(socket, "migrate", json!({ "uri": uri })).await?;
-    moved(socket).await?;
+    send_command(socket, "migrate", json!({ "uri": uri })).await?;
+    wait_for_migration(socket).await?;
     let uncancelled = CancellationToken::new();
-    let there = async || Ok::<_, MonitorError>(when(has_files || file.exists()));
-    match poll_until(&uncancelled, POLL, after(scaled(MOVE)), there).await? {
+    let there = async || Ok::<_, MonitorError>(break_if(has_files || file.exists()));
+    match poll_until(&uncancelled, POLL_INTERVAL, deadline_after(scaled(MIGRATION_TIMEOUT)), there)
+        .await?
+    {
         Polled::Met(()) => Ok(()),
         _ => Err(MonitorError::Refused(format!("{} was not written", file.display()))),
     }
@@ -145,48 +148,52 @@ pub(super) async fn cancel_save(socket: &Path) -> Result<(), MonitorError> {
     let resumed = async {
         // QEMU does not respond while it writes the last part of the memory. The machine must resume even if there is
         // nothing to cancel afterwards.
-        let _ = ask_within::<Value>(scaled(MOVE), socket, "migrate_cancel", json!({})).await;
+        let _ =
+            query_within::<Value>(scaled(MIGRATION_TIMEOUT), socket, "migrate_cancel", json!({}))
+                .await;
         loop {
             match resume(socket).await {
                 // QEMU refuses until it has stopped saving.
                 Err(MonitorError::Silent | MonitorError::Refused(_)) => {
-                    tokio::time::sleep(POLL).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 other => return other,
             }
         }
     };
-    tokio::time::timeout(scaled(MOVE), resumed).await.unwrap_or(Err(MonitorError::Silent))
+    tokio::time::timeout(scaled(MIGRATION_TIMEOUT), resumed)
+        .await
+        .unwrap_or(Err(MonitorError::Silent))
 }
 
 /// Loads a saved state into a machine that waits for it, and is paused afterwards.
 pub(super) async fn load(socket: &Path, file: &Path, memory: Memory) -> Result<(), MonitorError> {
-    prepare(socket, memory).await?;
+    prepare_migration(socket, memory).await?;
     let uri = match has_files(socket).await? {
-        true => uri(file),
-        false => format!("exec:cat {}", quoted(file)),
+        true => file_uri(file),
+        false => format!("exec:cat {}", quote_path(file)),
     };
-    tell(socket, "migrate-incoming", json!({ "uri": uri })).await?;
-    moved(socket).await
+    send_command(socket, "migrate-incoming", json!({ "uri": uri })).await?;
+    wait_for_migration(socket).await
 }
 
-fn uri(file: &Path) -> String {
+fn file_uri(file: &Path) -> String {
     format!("file:{}", file.display())
 }
 
 /// Quotes a path for a shell.
-fn quoted(path: &Path) -> String {
+fn quote_path(path: &Path) -> String {
     format!("'{}'", path.display().to_string().replace('\'', r"'\''"))
 }
 
-async fn prepare(socket: &Path, memory: Memory) -> Result<(), MonitorError> {
+async fn prepare_migration(socket: &Path, memory: Memory) -> Result<(), MonitorError> {
     let mapped = json!({ "capability": "x-ignore-shared", "state": memory == Memory::Mapped });
-    tell(socket, "migrate-set-capabilities", json!({ "capabilities": [mapped] })).await
+    send_command(socket, "migrate-set-capabilities", json!({ "capabilities": [mapped] })).await
 }
 
 /// Waits until everything was written or loaded. Polls often, because this takes milliseconds, and the machine is
 /// paused meanwhile.
-async fn moved(socket: &Path) -> Result<(), MonitorError> {
+async fn wait_for_migration(socket: &Path) -> Result<(), MonitorError> {
     #[derive(Deserialize)]
     #[serde(rename_all = "kebab-case")]
     struct Migration {
@@ -194,20 +201,26 @@ async fn moved(socket: &Path) -> Result<(), MonitorError> {
         error_desc: Option<String>,
     }
     let uncancelled = CancellationToken::new();
-    let polled = poll_until(&uncancelled, POLL, after(scaled(MOVE)), async || {
-        // QEMU does not respond while it loads, for seconds on a busy host. If a query timed out, the next client would
-        // receive its response.
-        let info: Migration = ask_within(scaled(MOVE), socket, "query-migrate", json!({})).await?;
-        Ok(match info.status.as_deref() {
-            // QEMU pauses the machine a moment after loading it.
-            Some("completed") => when(status(socket).await? != RunState::Inmigrate),
-            Some("failed" | "cancelled") => {
-                let why = info.error_desc.unwrap_or_else(|| "no reason given".into());
-                return Err(MonitorError::Refused(why));
-            }
-            _ => ControlFlow::Continue(()),
-        })
-    });
+    let polled = poll_until(
+        &uncancelled,
+        POLL_INTERVAL,
+        deadline_after(scaled(MIGRATION_TIMEOUT)),
+        async || {
+            // QEMU does not respond while it loads, for seconds on a busy host. If a query timed out, the next
+            // client would receive its response.
+            let info: Migration =
+                query_within(scaled(MIGRATION_TIMEOUT), socket, "query-migrate", json!({})).await?;
+            Ok(match info.status.as_deref() {
+                // QEMU pauses the machine a moment after loading it.
+                Some("completed") => break_if(status(socket).await? != RunState::Inmigrate),
+                Some("failed" | "cancelled") => {
+                    let why = info.error_desc.unwrap_or_else(|| "no reason given".into());
+                    return Err(MonitorError::Refused(why));
+                }
+                _ => ControlFlow::Continue(()),
+            })
+        },
+    );
     match polled.await? {
         Polled::Met(()) => Ok(()),
         _ => Err(MonitorError::Silent),
@@ -219,9 +232,10 @@ pub(super) async fn until_there(
     socket: &Path,
     cancel: &CancellationToken,
 ) -> Result<(), MonitorError> {
-    let there = poll_until(cancel, POLL, after(scaled(DEADLINE)), async || {
-        Ok::<_, MonitorError>(when(status(socket).await.is_ok()))
-    });
+    let there =
+        poll_until(cancel, POLL_INTERVAL, deadline_after(scaled(RESPONSE_TIMEOUT)), async || {
+            Ok::<_, MonitorError>(break_if(status(socket).await.is_ok()))
+        });
     match there.await? {
         Polled::Met(()) => Ok(()),
         _ => Err(MonitorError::Silent),
@@ -230,7 +244,7 @@ pub(super) async fn until_there(
 
 /// Ends QEMU without shutting down the guest.
 pub(super) async fn quit(socket: &Path) -> Result<(), MonitorError> {
-    match tell(socket, "quit", json!({})).await {
+    match send_command(socket, "quit", json!({})).await {
         // QEMU may exit before its response arrives.
         Err(MonitorError::Io(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
         other => other,
@@ -250,25 +264,25 @@ pub(super) async fn has_written(socket: &Path) -> Result<bool, MonitorError> {
     struct Stats {
         wr_operations: u64,
     }
-    let all: Vec<Device> = ask(socket, "query-blockstats", json!({})).await?;
+    let all: Vec<Device> = query_monitor(socket, "query-blockstats", json!({})).await?;
     let data = all.iter().find(|device| device.node_name.as_deref() == Some(DATA));
     Ok(data.is_none_or(|found| found.stats.wr_operations > 0))
 }
 
 /// Returns the threads of this host that execute a machine's instructions, one per processor.
-pub(super) async fn processors(socket: &Path) -> Result<Vec<i64>, MonitorError> {
+pub(super) async fn vcpu_threads(socket: &Path) -> Result<Vec<i64>, MonitorError> {
     #[derive(Deserialize)]
     #[serde(rename_all = "kebab-case")]
     struct Processor {
         thread_id: i64,
     }
-    let all: Vec<Processor> = ask(socket, "query-cpus-fast", json!({})).await?;
+    let all: Vec<Processor> = query_monitor(socket, "query-cpus-fast", json!({})).await?;
     Ok(all.iter().map(|processor| processor.thread_id).collect())
 }
 
 /// Returns the output of a command of QEMU's human monitor. `hostfwd_add` only prints errors.
-pub(super) async fn human(socket: &Path, command: String) -> Result<String, MonitorError> {
-    ask(socket, "human-monitor-command", json!({ "command-line": command })).await
+pub(super) async fn run_hmp(socket: &Path, command: String) -> Result<String, MonitorError> {
+    query_monitor(socket, "human-monitor-command", json!({ "command-line": command })).await
 }
 
 #[cfg(test)]
@@ -280,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_path_is_one_word() {
-        assert_eq!(quoted(Path::new("/a b/it's $HOME")), r"'/a b/it'\''s $HOME'");
+        assert_eq!(quote_path(Path::new("/a b/it's $HOME")), r"'/a b/it'\''s $HOME'");
     }
 
     #[tokio::test]

@@ -8,12 +8,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     ACCEL, Accel, EMULATED, QemuDriver, Segment,
-    accel::{Host, NATIVE, Native, closed},
+    accel::{AccelHost, NATIVE, NativeSupport, check_access},
     addresses::{self, ALWAYS},
     bridge,
-    life::MEMORY,
-    making::Networks,
-    processors,
+    create::Networks,
+    power::MEMORY,
+    processor_count,
     program::{self, OLDEST, Qemu},
 };
 use crate::{
@@ -35,7 +35,7 @@ const DISK_SHARED: u64 = 1 << 30;
 /// The memory that QEMU itself needs for each machine, in bytes.
 const MEMORY_FOR_QEMU: u64 = 100 << 20;
 
-pub(super) async fn look(
+pub(super) async fn run_checks(
     driver: &QemuDriver,
     request: &Request,
     cancel: &CancellationToken,
@@ -48,34 +48,37 @@ pub(super) async fn look(
     }
     let cluster = driver.cluster(&request.cluster).ok();
     let binary = driver.binary(cluster.as_ref());
-    let asked = driver.asked(cluster.as_ref());
+    let asked = driver.requested_accel(cluster.as_ref());
     let recorded = || cluster.as_ref().map(|cluster| cluster.segment.choice());
     let segment = driver.options.segment.clone().or_else(recorded);
     let mut checks = Vec::new();
-    match Qemu::ask(&binary, cancel).await {
-        Err(error) => return vec![absent(&binary, &error)],
+    match Qemu::query(&binary, cancel).await {
+        Err(error) => return vec![report_missing(&binary, &error)],
         Ok(qemu) => {
-            checks.push(version(&binary, &qemu));
-            checks.push(networks(&qemu, segment.as_ref()));
+            checks.push(check_version(&binary, &qemu));
+            checks.push(check_netdevs(&qemu, segment.as_ref()));
             checks.extend(driver.starts_warm(&qemu));
             if !request.mounts.is_empty() && !Qemu::has_directories(&binary, cancel).await {
                 let found = "it was built without support for host directories (virtfs)";
                 checks.push(Check::fail("host directories", found, program::how_to_install()));
             }
-            let host = Host {
+            let host = AccelHost {
                 root: &driver.host,
-                record: driver.shelf.of_store(ACCEL),
+                record: driver.storage.of_store(ACCEL),
                 binary: &binary,
                 version: &qemu.version,
             };
-            match accelerates(driver, &host, asked, cancel).await {
+            match probe_acceleration(driver, &host, asked, cancel).await {
                 Ok(native) => {
                     checks.push(native.check(asked));
                     let is_emulated = native.is_missing(asked);
-                    checks
-                        .extend(is_emulated.then(|| crowd(driver, request.new_machines)).flatten());
+                    checks.extend(
+                        is_emulated
+                            .then(|| check_emulation_load(driver, request.new_machines))
+                            .flatten(),
+                    );
                 }
-                Err(error) => checks.push(absent(&binary, &error)),
+                Err(error) => checks.push(report_missing(&binary, &error)),
             }
         }
     }
@@ -97,9 +100,12 @@ pub(super) async fn look(
             checks.extend(os.preflight_vm());
         }
     }
-    checks.extend(size(request.size, processors(), driver.host.total_memory()));
+    checks.extend(check_size(request.size, processor_count(), driver.host.total_memory()));
     let machines = request.new_machines as u64;
-    checks.extend(host::disk(driver.shelf.layout.root(), shared + machines * DISK_PER_MACHINE));
+    checks.extend(host::check_disk_space(
+        driver.storage.layout.root(),
+        shared + machines * DISK_PER_MACHINE,
+    ));
     let each = request.size.memory.unwrap_or(MEMORY).saturating_add(MEMORY_FOR_QEMU);
     checks.extend(driver.host.memory(
         machines.saturating_mul(each),
@@ -112,19 +118,19 @@ pub(super) async fn look(
 /// Returns whether hardware acceleration works, as far as that is known or quick to test. A kernel
 /// is only tried if the user requests the accelerator. Otherwise it is tried when a machine needs
 /// it.
-async fn accelerates(
+async fn probe_acceleration(
     driver: &QemuDriver,
-    host: &Host<'_>,
+    host: &AccelHost<'_>,
     asked: Option<Accel>,
     cancel: &CancellationToken,
-) -> Result<Native, ProcessError> {
-    if let Some(closed) = closed(host.root) {
+) -> Result<NativeSupport, ProcessError> {
+    if let Some(closed) = check_access(host.root) {
         return Ok(closed);
     }
     let guest = (driver.os)().ok().and_then(|os| os.cached_vm().ok().flatten());
     let Some(guest) = guest else { return host.try_firmware(cancel).await };
-    match (host.known(&guest), asked) {
-        (Some(Native::Works), _) => Ok(Native::Works),
+    match (host.cached_trial(&guest), asked) {
+        (Some(NativeSupport::Works), _) => Ok(NativeSupport::Works),
         (_, Some(NATIVE)) => host.try_kernel(&guest, cancel).await,
         (Some(known), _) => Ok(known),
         (None, _) => host.try_firmware(cancel).await,
@@ -132,9 +138,9 @@ async fn accelerates(
 }
 
 /// Warns if this host would run more emulated machines than its processors can carry.
-pub(super) fn crowd(driver: &QemuDriver, new: usize) -> Option<Check> {
+pub(super) fn check_emulation_load(driver: &QemuDriver, new: usize) -> Option<Check> {
     let machines = driver.running(None).ok()? + new;
-    let most = EMULATED * processors();
+    let most = EMULATED * processor_count();
     (new > 0 && machines > most).then(|| {
         let found = format!(
             "they can run about {most} emulated machines, not {machines}: nodes may lose contact \
@@ -144,7 +150,7 @@ pub(super) fn crowd(driver: &QemuDriver, new: usize) -> Option<Check> {
     })
 }
 
-fn absent(binary: &Path, error: &ProcessError) -> Check {
+fn report_missing(binary: &Path, error: &ProcessError) -> Check {
     let found = match error {
         ProcessError::NotFound { .. } => format!("`{}` not found", binary.display()),
         other => other.to_string(),
@@ -152,7 +158,7 @@ fn absent(binary: &Path, error: &ProcessError) -> Check {
     Check::fail("QEMU", found, program::how_to_install())
 }
 
-fn version(binary: &Path, qemu: &Qemu) -> Check {
+fn check_version(binary: &Path, qemu: &Qemu) -> Check {
     let found = format!("{} {}", binary.display(), qemu.version);
     if qemu.is_at_least(OLDEST) {
         Check::pass("QEMU", found)
@@ -163,13 +169,13 @@ fn version(binary: &Path, qemu: &Qemu) -> Check {
     }
 }
 
-fn networks(qemu: &Qemu, segment: Option<&Segment>) -> Check {
+fn check_netdevs(qemu: &Qemu, segment: Option<&Segment>) -> Check {
     const WHAT: &str = "networks of QEMU";
     let needed = match segment {
         Some(Segment::Bridge(_)) => ["user", "bridge"],
         Some(Segment::Multicast) | None => ["user", "socket"],
     };
-    match qemu.lacks(&needed)[..] {
+    match qemu.missing_netdevs(&needed)[..] {
         [] => Check::pass(WHAT, needed.join(", ")),
         ref missing => {
             let found = format!("it was built without: {}", missing.join(", "));
@@ -179,7 +185,7 @@ fn networks(qemu: &Qemu, segment: Option<&Segment>) -> Check {
 }
 
 /// Checks for sizes that no machine can have.
-fn size(size: Size, processors: usize, memory: Option<u64>) -> Vec<Check> {
+fn check_size(size: Size, processors: usize, memory: Option<u64>) -> Vec<Check> {
     let memory = Bounds { least: LEAST_MEMORY, most: memory.map(|all| (all, limits::ALL_MEMORY)) };
     let disk = Bounds { least: LEAST_DISK, most: Some((MOST_DISK, "files cannot be larger")) };
     let processors = u32::try_from(processors).unwrap_or(u32::MAX);
@@ -231,22 +237,30 @@ fn addresses_at_host(driver: &QemuDriver, request: &Request) -> Vec<Check> {
         });
     }
     if let (Ok(host), true) = (host, request.new_machines > 0) {
-        checks
-            .extend(request.publish.iter().filter_map(|port| published(&driver.host, host, *port)));
+        checks.extend(
+            request
+                .publish
+                .iter()
+                .filter_map(|port| check_published_port(&driver.host, host, *port)),
+        );
     }
     checks
 }
 
 /// Checks whether machines can publish a port, at the network's last address. No machine has that
 /// one, so ports of the cluster's own machines are not reported as in use.
-fn published(root: &HostRoot, network: ipnet::Ipv4Net, port: skep_model::Port) -> Option<Check> {
+fn check_published_port(
+    root: &HostRoot,
+    network: ipnet::Ipv4Net,
+    port: skep_model::Port,
+) -> Option<Check> {
     let what = format!("published port {}/{}", port.host, port.protocol);
     let probe = network.hosts().last()?;
     let found = if addresses::is_reserved(port.host, port.protocol) {
         "a machine's SSH server or engine uses it".to_owned()
     } else {
         let error = addresses::is_free(probe, port.host, port.protocol).err()?;
-        super::life::refusal(root, port, &error)
+        super::power::explain_port_error(root, port, &error)
     };
     let fix = addresses::free_instead(probe, port);
     let fix = fix.map(|free| format!("--publish {free}:{}", port.machine));
@@ -261,9 +275,9 @@ mod tests {
 
     #[test]
     fn a_size_that_is_none_is_refused_with_what_to_give() {
-        assert_eq!(size(Size::default(), 2, None), []);
+        assert_eq!(check_size(Size::default(), 2, None), []);
         let asked = Size { memory: Some(64 << 20), cpus: Some(3), disk: Some(1 << 30) };
-        let told: Vec<String> = size(asked, 2, None)
+        let told: Vec<String> = check_size(asked, 2, None)
             .into_iter()
             .map(|check| format!("{}: {}; {}", check.what, check.found, check.fix.words().unwrap()))
             .collect();
@@ -280,22 +294,26 @@ mod tests {
     #[test]
     fn what_qemu_lacks_stands_in_the_way() {
         let qemu = Qemu { version: "5.2.0".into(), netdevs: vec!["socket".into()] };
-        let old = version(Path::new("qemu"), &qemu);
+        let old = check_version(Path::new("qemu"), &qemu);
         assert_eq!(old.verdict, Verdict::Fail);
         let fix = old.fix.words().unwrap();
         assert!(fix.starts_with("6.2 or newer"), "{fix}");
-        let check = networks(&qemu, None);
+        let check = check_netdevs(&qemu, None);
         assert_eq!((check.verdict, &*check.found), (Verdict::Fail, "it was built without: user"));
         let bridge = Segment::Bridge("br0".into());
-        assert!(networks(&qemu, Some(&bridge)).found.ends_with("user, bridge"));
+        assert!(check_netdevs(&qemu, Some(&bridge)).found.ends_with("user, bridge"));
     }
 
     #[test]
     fn a_reserved_port_is_refused_and_another_offered() {
         let network = "127.254.254.0/24".parse().unwrap();
-        let check = published(&HostRoot::new("/"), network, "2222:80".parse().unwrap()).unwrap();
+        let check =
+            check_published_port(&HostRoot::new("/"), network, "2222:80".parse().unwrap()).unwrap();
         assert_eq!(check.verdict, Verdict::Fail);
         assert_eq!(check.fix, "--publish 2223:80".into());
-        assert_eq!(published(&HostRoot::new("/"), network, "2222:80/udp".parse().unwrap()), None);
+        assert_eq!(
+            check_published_port(&HostRoot::new("/"), network, "2222:80/udp".parse().unwrap()),
+            None
+        );
     }
 }

@@ -6,7 +6,7 @@
 use std::{io::ErrorKind, time::Duration};
 
 use rustix::process::{Pid, getsid};
-use skep_context::{after, poll_until, when};
+use skep_context::{break_if, deadline_after, poll_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::host::HostRoot;
@@ -15,8 +15,8 @@ use crate::host::HostRoot;
 pub(super) const OF_COPIES: &str = "5";
 
 /// The kernel accepts one change per 100 ms from all users without privileges, and rejects others with `EAGAIN`.
-const TURN: Duration = Duration::from_millis(100);
-const TURNS: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Lowers the priority of a process's session, unless skep is in it. Does nothing if the kernel has no such groups.
 pub(super) async fn lower_session(host: &HostRoot, process: Pid, cancel: &CancellationToken) {
@@ -27,7 +27,7 @@ pub(super) async fn lower_session(host: &HostRoot, process: Pid, cancel: &Cancel
     let lower = || {
         let written = fs_err::write(&group, OF_COPIES);
         let is_early = written.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
-        std::future::ready(Ok::<_, ()>(when(!is_early)))
+        std::future::ready(Ok::<_, ()>(break_if(!is_early)))
     };
-    let _ = poll_until(cancel, TURN, after(TURNS), lower).await;
+    let _ = poll_until(cancel, RETRY_INTERVAL, deadline_after(RETRY_TIMEOUT), lower).await;
 }

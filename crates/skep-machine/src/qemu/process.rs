@@ -26,13 +26,13 @@ pub(super) struct Process {
 
 /// Whether a process holds the lock on a process ID file.
 pub(super) fn is_alive(pid_file: &Path) -> io::Result<bool> {
-    holder(pid_file).map(|holder| holder.is_some())
+    lock_holder(pid_file).map(|holder| holder.is_some())
 }
 
 /// Returns the process that holds the lock on a process ID file.
 pub(super) fn find(pid_file: &Path) -> io::Result<Option<Process>> {
     loop {
-        let pid = match holder(pid_file)? {
+        let pid = match lock_holder(pid_file)? {
             None => return Ok(None),
             Some(Some(pid)) => pid,
             Some(None) => {
@@ -42,7 +42,7 @@ pub(super) fn find(pid_file: &Path) -> io::Result<Option<Process>> {
         let Some(handle) = ProcessHandle::open(pid.as_raw_nonzero().get())? else { continue };
         // The process held the lock before and holds it now, so the handle is not of a later
         // process with the same ID.
-        if holder(pid_file)? == Some(Some(pid)) {
+        if lock_holder(pid_file)? == Some(Some(pid)) {
             return Ok(Some(Process { handle, pid }));
         }
     }
@@ -50,7 +50,7 @@ pub(super) fn find(pid_file: &Path) -> io::Result<Option<Process>> {
 
 /// Returns the lock's holder. The inner `None` is a process in another container, which is not
 /// visible here.
-fn holder(pid_file: &Path) -> io::Result<Option<Option<Pid>>> {
+fn lock_holder(pid_file: &Path) -> io::Result<Option<Option<Pid>>> {
     // Write locks need a file that is open for writing.
     let file = match OpenOptions::new().read(true).write(true).open(pid_file) {
         Ok(file) => file,

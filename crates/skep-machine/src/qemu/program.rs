@@ -12,7 +12,7 @@ pub(super) const OLDEST: (u32, u32) = (6, 2);
 /// The architecture of this host and its machines, as Rust names it.
 pub(super) const ARCHITECTURE: &str = std::env::consts::ARCH;
 
-pub(super) fn usual() -> PathBuf {
+pub(super) fn default_binary() -> PathBuf {
     format!("qemu-system-{ARCHITECTURE}").into()
 }
 
@@ -34,13 +34,14 @@ pub(super) struct Qemu {
 
 impl Qemu {
     /// Queries the program's version and networks.
-    pub(super) async fn ask(
+    pub(super) async fn query(
         binary: &Path,
         cancel: &CancellationToken,
     ) -> Result<Self, ProcessError> {
         let (version, netdevs) = tokio::try_join!(
             Program::new(binary).arg("-version").run(cancel),
-            Program::new(binary).args(["-netdev", "help"]).run(cancel),
+            // QEMU for ARM has no default machine.
+            Program::new(binary).args(["-netdev", "help", "-machine", "none"]).run(cancel),
         )?;
         Ok(Self {
             version: parse_version(&version.text()).unwrap_or_default().to_owned(),
@@ -70,7 +71,7 @@ impl Qemu {
     }
 
     /// Returns the types of networks in `needed` that QEMU does not support.
-    pub(super) fn lacks<'a>(&self, needed: &[&'a str]) -> Vec<&'a str> {
+    pub(super) fn missing_netdevs<'a>(&self, needed: &[&'a str]) -> Vec<&'a str> {
         let has = |name: &&str| self.netdevs.iter().any(|other| other == name);
         needed.iter().copied().filter(|name| !has(name)).collect()
     }
@@ -83,10 +84,10 @@ impl Qemu {
 /// pc-q35-10.0          Standard PC (Q35 + ICH9, 2009)
 /// ```
 #[derive(Debug)]
-pub(super) struct Types(String);
+pub(super) struct MachineTypes(String);
 
-impl Types {
-    pub(super) async fn ask(
+impl MachineTypes {
+    pub(super) async fn query(
         binary: &Path,
         cancel: &CancellationToken,
     ) -> Result<Self, ProcessError> {
@@ -146,7 +147,7 @@ mod tests {
 
     #[test]
     fn the_type_of_new_machines_is_the_one_with_an_alias() {
-        let types = Types(
+        let types = MachineTypes(
             "Supported machines are:\n\
              pc-q35-7.2           Standard PC (Q35 + ICH9, 2009)\n\
              q35                  Standard PC (Q35 + ICH9, 2009) (alias of pc-q35-10.0)\n\
@@ -169,6 +170,6 @@ mod tests {
         let netdevs = parse_netdevs(text);
         assert_eq!(netdevs, ["socket", "stream", "hubport", "tap", "l2tpv3"]);
         let qemu = Qemu { version: "10.0.2".into(), netdevs };
-        assert_eq!(qemu.lacks(&["user", "socket"]), ["user"]);
+        assert_eq!(qemu.missing_netdevs(&["user", "socket"]), ["user"]);
     }
 }

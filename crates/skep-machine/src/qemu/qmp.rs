@@ -13,10 +13,10 @@ use tokio::{
 };
 
 /// How long QEMU has to respond. Under emulation, with all processors busy, half a second was measured.
-pub(super) const DEADLINE: Duration = Duration::from_secs(5);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often to retry a socket whose queue is full.
-const POLL: Duration = Duration::from_millis(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The longest line that is read, in bytes. Information about block devices takes some kilobytes.
 const LONGEST: u64 = 1 << 20;
@@ -26,7 +26,7 @@ pub(super) enum MonitorError {
     /// No process answers on its socket, or not in its protocol.
     #[error("QEMU does not respond: {0}")]
     Io(#[from] io::Error),
-    #[error("QEMU did not respond within {} s", scaled(DEADLINE).as_secs())]
+    #[error("QEMU did not respond within {} s", scaled(RESPONSE_TIMEOUT).as_secs())]
     Silent,
     #[error("QEMU refused: {0}")]
     Refused(String),
@@ -40,22 +40,24 @@ pub(super) struct Session {
 
 /// A line from QEMU: a response, an event or the greeting.
 #[derive(Debug, Deserialize)]
-struct Line {
+struct QmpMessage {
     id: Option<String>,
     #[serde(rename = "QMP")]
     greeting: Option<Value>,
-    #[serde(rename = "return", default, deserialize_with = "present")]
+    #[serde(rename = "return", default, deserialize_with = "deserialize_present")]
     result: Option<Value>,
-    error: Option<Refusal>,
+    error: Option<ErrorBody>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Refusal {
+struct ErrorBody {
     desc: String,
 }
 
 /// `null` is a result as well.
-fn present<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Value>, D::Error> {
+fn deserialize_present<'de, D: serde::Deserializer<'de>>(
+    from: D,
+) -> Result<Option<Value>, D::Error> {
     Value::deserialize(from).map(Some)
 }
 
@@ -65,7 +67,7 @@ impl Session {
         let stream = loop {
             match UnixStream::connect(socket).await {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    tokio::time::sleep(POLL).await;
+                    tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 connected => break connected?,
             }
@@ -97,7 +99,7 @@ impl Session {
         }
     }
 
-    async fn read(&mut self) -> io::Result<Line> {
+    async fn read(&mut self) -> io::Result<QmpMessage> {
         let mut line = Vec::new();
         (&mut self.stream).take(LONGEST).read_until(b'\n', &mut line).await?;
         match line.last() {

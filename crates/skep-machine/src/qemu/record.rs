@@ -19,8 +19,8 @@ use skep_store::StoreError;
 
 use super::{Accel, DISKS, NAME, Segment};
 use crate::{
-    record::{Record, Wanted},
-    shelf::Files,
+    record::{DesiredPower, Record},
+    storage::MachineFiles,
 };
 
 /// The file to which QEMU writes its process ID, and which it locks while it runs.
@@ -65,7 +65,7 @@ impl Record for Cluster {}
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Machine {
     #[serde(rename = "power")]
-    pub(super) wanted: Wanted,
+    pub(super) wanted: DesiredPower,
     pub(super) address: Ipv4Addr,
     /// The MAC address of the network interface to the outside.
     pub(super) outer_mac: String,
@@ -79,6 +79,9 @@ pub(super) struct Machine {
     /// The port of 127.0.0.1 that is forwarded to the same port of the machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) localhost: Option<u16>,
+    /// The published ports that are open at 127.0.0.1, too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) at_localhost: Vec<Port>,
     /// Directories of this host that the machine mounts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) mounts: Vec<Mount>,
@@ -113,7 +116,7 @@ impl Record for Machine {}
 /// # Errors
 /// [`StoreError`] if its record cannot be read.
 pub fn guest_systems(machine: &Path) -> Result<Vec<String>, StoreError> {
-    let found = Files::new(machine.join(NAME), DISKS).read::<Machine>()?;
+    let found = MachineFiles::new(machine.join(NAME), DISKS).read::<Machine>()?;
     Ok(found.into_iter().flat_map(|found| [Some(found.image), found.template]).flatten().collect())
 }
 

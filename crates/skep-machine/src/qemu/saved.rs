@@ -17,8 +17,8 @@ use std::{
 use fs_err as fs;
 use skep_store::StoreError;
 
-use super::{arguments::Begin, monitor::Memory};
-use crate::shelf::Files;
+use super::{arguments::StartMode, monitor::Memory};
+use crate::storage::MachineFiles;
 
 /// The names of these files in a machine's directory: memory and devices of a suspended machine.
 pub const SAVED: [&str; 3] = [WHOLE, MEMORY, STATE];
@@ -28,11 +28,11 @@ pub(super) const MEMORY: &str = "memory";
 pub(super) const STATE: &str = "state";
 
 /// How often partly written files are flushed to the disk.
-const PAUSE: Duration = Duration::from_millis(50);
+const FLUSH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What happens to a machine's QEMU once the machine is saved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum After {
+pub(super) enum AfterSave {
     /// It exits: everything is on the disk.
     Ended,
     /// It stays paused, and can resume at once.
@@ -48,7 +48,7 @@ pub(super) struct Saved {
 }
 
 impl Saved {
-    pub(super) fn find(files: &Files) -> Option<Self> {
+    pub(super) fn find(files: &MachineFiles) -> Option<Self> {
         let [whole, memory, state] = SAVED.map(|name| files.other(name));
         // The state is written last.
         match (state.exists(), whole.exists()) {
@@ -58,25 +58,25 @@ impl Saved {
         }
     }
 
-    pub(super) fn begin(&self) -> Begin {
-        self.memory.clone().map_or(Begin::Saved, |memory| Begin::Warm { memory })
+    pub(super) fn start_mode(&self) -> StartMode {
+        self.memory.clone().map_or(StartMode::Saved, |memory| StartMode::Warm { memory })
     }
 
     /// Returns how the memory was saved, which QEMU must know to load the state.
-    pub(super) fn kept(&self) -> Memory {
+    pub(super) fn memory_mode(&self) -> Memory {
         if self.memory.is_some() { Memory::Mapped } else { Memory::Written }
     }
 
     /// Returns the path of an incomplete `saved`.
-    pub(super) fn part(files: &Files) -> PathBuf {
+    pub(super) fn partial_path(files: &MachineFiles) -> PathBuf {
         files.other("saved.part")
     }
 
     /// Flushes files while QEMU writes them. The disk needs as long as QEMU does, and would otherwise be idle until
     /// QEMU is done. Runs until it is dropped.
-    pub(super) async fn bring_to_disk(parts: Vec<PathBuf>) -> Infallible {
+    pub(super) async fn flush_while_written(parts: Vec<PathBuf>) -> Infallible {
         loop {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(FLUSH_INTERVAL).await;
             let parts = parts.clone();
             let begin = move || {
                 // Missing files and errors are noticed when QEMU is done.
@@ -89,17 +89,17 @@ impl Saved {
     }
 
     /// Renames the written file to `saved`. If QEMU exits, the file must be on the disk first.
-    pub(super) fn keep(files: &Files, after: After) -> std::io::Result<()> {
-        let part = Self::part(files);
-        if after == After::Ended {
+    pub(super) fn commit(files: &MachineFiles, after: AfterSave) -> std::io::Result<()> {
+        let part = Self::partial_path(files);
+        if after == AfterSave::Ended {
             skep_read::open(&part)?.sync_all()?;
         }
         fs::rename(part, files.other(WHOLE))
     }
 
     /// Deletes saved memory. Running machines that map it keep it.
-    pub(super) fn forget(files: &Files) -> Result<(), StoreError> {
-        skep_store::file::remove(&Self::part(files))?;
+    pub(super) fn discard(files: &MachineFiles) -> Result<(), StoreError> {
+        skep_store::file::remove(&Self::partial_path(files))?;
         // The state first: without it, the memory is ignored.
         [STATE, WHOLE, MEMORY]
             .iter()
@@ -107,17 +107,17 @@ impl Saved {
     }
 
     /// Links the saved memory into the directory of a copy of the machine.
-    pub(super) fn link(&self, files: &Files) -> std::io::Result<()> {
+    pub(super) fn link(&self, files: &MachineFiles) -> std::io::Result<()> {
         if let Some(memory) = &self.memory {
-            link(memory, files.other(MEMORY))?;
+            link_file(memory, files.other(MEMORY))?;
         }
         let name = if self.memory.is_some() { STATE } else { WHOLE };
-        link(&self.state, files.other(name))
+        link_file(&self.state, files.other(name))
     }
 }
 
 /// Creates a hard link, or a symbolic one to a template on another file system.
-fn link(from: &Path, to: PathBuf) -> std::io::Result<()> {
+fn link_file(from: &Path, to: PathBuf) -> std::io::Result<()> {
     match fs::hard_link(from, &to) {
         Err(error) if error.kind() == ErrorKind::CrossesDevices => {
             fs::os::unix::fs::symlink(fs::canonicalize(from)?, to)

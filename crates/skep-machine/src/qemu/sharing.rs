@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     QemuDriver,
-    arguments::{Begin, Launch},
+    arguments::{Launch, StartMode},
     devices::Devices,
     kvmclock::copy_clock,
     monitor::{self, Memory},
@@ -36,7 +36,7 @@ impl QemuDriver {
         skep_store::write_private(&memory, &[])?;
         let size = devices.memory().unwrap_or(launch.memory);
         fs::OpenOptions::new().write(true).open(&memory)?.set_len(size)?;
-        let begin = Begin::Shared { memory: memory.clone() };
+        let begin = StartMode::Shared { memory: memory.clone() };
         let own = devices.clone();
         let launch = Launch { begin, network: None, memory: size, devices: own, ..launch.clone() };
         let share = async {
@@ -45,7 +45,7 @@ impl QemuDriver {
             monitor::save(&launch.monitor, &state, Memory::Mapped).await?;
             Ok(monitor::quit(&launch.monitor).await?)
         };
-        self.attached(binary, &launch, cancel, share).await?;
+        self.run_attached(binary, &launch, cancel, share).await?;
         copy_clock(&saved.state, &state)?;
         devices.append_to(&state)?;
         for (part, name) in [(&memory, MEMORY), (&state, STATE)] {

@@ -38,7 +38,7 @@ impl QemuDriver {
         if self.on_ports.is_empty() {
             return Ok(());
         }
-        let root = self.shelf.layout.root().as_os_str();
+        let root = self.storage.layout.root().as_os_str();
         let names = [id.cluster.as_str(), id.machine.as_str()].map(OsStr::new);
         let words = self.on_ports.iter().map(OsString::as_os_str).chain([root]).chain(names);
         let text = script(words);
@@ -66,7 +66,7 @@ fn script<'a>(words: impl Iterator<Item = &'a OsStr>) -> Vec<u8> {
 
 /// Returns the part of QEMU's network option that starts a script. Returns `None` if the path is too long, or has
 /// characters that versions of QEMU read differently.
-pub(super) fn rule(script: &Path) -> Option<String> {
+pub(super) fn guestfwd_rule(script: &Path) -> Option<String> {
     let is_plain = |c: char| c.is_alphanumeric() || "/._-+@:=~".contains(c);
     let path = script.to_str().filter(|path| path.len() <= PATH && path.chars().all(is_plain))?;
     Some(format!(",guestfwd=tcp:{}:{}-cmd:/bin/sh {path}", ADDRESS.ip(), ADDRESS.port()))
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn qemu_starts_scripts_whose_path_all_versions_read_alike() {
-        let rule = |path: &str| rule(Path::new(path));
+        let rule = |path: &str| guestfwd_rule(Path::new(path));
         assert_eq!(
             rule("/home/a/.local/share/skep/m1/ports.sh").unwrap(),
             ",guestfwd=tcp:198.51.100.4:1-cmd:/bin/sh /home/a/.local/share/skep/m1/ports.sh"

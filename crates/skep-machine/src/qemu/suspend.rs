@@ -26,99 +26,105 @@ use super::{
     control,
     devices::Devices,
     failure::other_qemu,
-    life::{Place, end, end_by_force},
     monitor::{self, Memory, MonitorError},
     not_asked,
+    power::{MachinePaths, end_by_force, quit_or_kill},
     process::Process,
-    program::{self, Types},
+    program::{self, MachineTypes},
     record::{Cluster, Machine},
-    saved::{After, Saved},
-    template::{TemplateError, connect},
+    saved::{AfterSave, Saved},
+    template::{TemplateError, connect_control},
 };
 use crate::{Login, MachineError, MachineId, record};
 
 const ACTION: &str = "suspend";
 /// How long a guest has to set its clock through its control port, before skep logs in to set it.
-const CLOCK: Duration = Duration::from_secs(15);
+const SET_CLOCK_TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout for that login.
-const LOGIN: Duration = Duration::from_secs(30);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl QemuDriver {
     /// Suspends the running machines among `ids`.
     pub(super) async fn save_all(
         &self,
         ids: &[MachineId],
-        after: After,
+        after: AfterSave,
         cancel: &CancellationToken,
     ) -> Result<(), MachineError> {
-        let places: Vec<_> = ids.iter().map(|id| self.place(id)).collect();
+        let places: Vec<_> = ids.iter().map(|id| self.paths(id)).collect();
         let (mut running, mut nobodies) = (Vec::new(), Vec::new());
-        for place in &places {
-            let Some(process) = place.process(ACTION)? else { continue };
-            let record = place.record()?;
+        for paths in &places {
+            let Some(process) = paths.process(ACTION)? else { continue };
+            let record = paths.record()?;
             if let Some(mount) = record.mounts.first() {
-                return Err(no_memory(place, &mount.host));
+                return Err(no_memory(paths, &mount.host));
             }
             if record.has_no_identity() {
-                nobodies.push((place, process));
+                nobodies.push((paths, process));
             } else {
-                let refuse = |error: io::Error| place.id.refuse(ACTION, error);
+                let refuse = |error: io::Error| paths.id.refuse(ACTION, error);
                 let devices = process.devices(&self.host).map_err(refuse)?;
-                running.push((place, process, devices));
+                running.push((paths, process, devices));
             }
         }
-        let first = running.iter().map(|(place, ..)| *place).next();
+        let first = running.iter().map(|(paths, ..)| *paths).next();
         if let Some(first) = first {
             let cluster = self.cluster(&first.id.cluster)?;
             let types = self.types(&cluster, cancel).await?;
-            try_join_all(running.iter().map(|(place, ..)| can_resume(place, &types))).await?;
+            try_join_all(running.iter().map(|(paths, ..)| can_resume(paths, &types))).await?;
         }
-        for (place, process) in &nobodies {
+        for (paths, process) in &nobodies {
             // It takes its identity when it boots.
-            end_by_force(place, process, ACTION).await?;
+            end_by_force(paths, process, ACTION).await?;
         }
-        let refuse = |place: &Place, error: MonitorError| place.id.refuse(ACTION, error);
+        let refuse = |paths: &MachinePaths, error: MonitorError| paths.id.refuse(ACTION, error);
         let save = async {
-            let hold = |(place, ..): &(&Place, Process, Devices)| {
-                let place = (*place).clone();
-                async move { monitor::hold(&place.monitor).await.map_err(|error| refuse(&place, error)) }
-            };
-            try_join_all(running.iter().map(hold)).await?;
-            let write = |(place, ..): &(&Place, Process, Devices)| {
-                let place = (*place).clone();
+            let hold = |(paths, ..): &(&MachinePaths, Process, Devices)| {
+                let paths = (*paths).clone();
                 async move {
-                    let saved =
-                        monitor::save(&place.monitor, &Saved::part(&place.files), Memory::Written)
-                            .await;
-                    saved.map_err(|error| refuse(&place, error))
+                    monitor::pause(&paths.monitor).await.map_err(|error| refuse(&paths, error))
                 }
             };
-            let parts = running.iter().map(|(place, ..)| Saved::part(&place.files)).collect();
+            try_join_all(running.iter().map(hold)).await?;
+            let write = |(paths, ..): &(&MachinePaths, Process, Devices)| {
+                let paths = (*paths).clone();
+                async move {
+                    let saved = monitor::save(
+                        &paths.monitor,
+                        &Saved::partial_path(&paths.files),
+                        Memory::Written,
+                    )
+                    .await;
+                    saved.map_err(|error| refuse(&paths, error))
+                }
+            };
+            let parts =
+                running.iter().map(|(paths, ..)| Saved::partial_path(&paths.files)).collect();
             tokio::select! {
                 written = try_join_all(running.iter().map(write)) => written,
-                never = Saved::bring_to_disk(parts) => match never {},
+                never = Saved::flush_while_written(parts) => match never {},
             }
         };
         let saved = cancel.run_until_cancelled(save).await.ok_or(MachineError::Cancelled);
         let named = saved.and_then(|saved| saved).and_then(|_| {
-            running.iter().try_for_each(|(place, _, devices)| {
-                let kept = devices.append_to(&Saved::part(&place.files));
-                let kept = kept.and_then(|()| Saved::keep(&place.files, after));
-                kept.map_err(|error| place.id.refuse(ACTION, error))
+            running.iter().try_for_each(|(paths, _, devices)| {
+                let kept = devices.append_to(&Saved::partial_path(&paths.files));
+                let kept = kept.and_then(|()| Saved::commit(&paths.files, after));
+                kept.map_err(|error| paths.id.refuse(ACTION, error))
             })
         });
         if let Err(error) = named {
-            join_all(running.iter().map(|(place, ..)| async {
-                let _ = monitor::cancel_save(&place.monitor).await;
-                let _ = Saved::forget(&place.files);
+            join_all(running.iter().map(|(paths, ..)| async {
+                let _ = monitor::cancel_save(&paths.monitor).await;
+                let _ = Saved::discard(&paths.files);
             }))
             .await;
             return Err(error);
         }
-        if after == After::Held {
+        if after == AfterSave::Held {
             return Ok(());
         }
-        let ends = running.iter().map(|(place, process, _)| end(place, process, ACTION));
+        let ends = running.iter().map(|(paths, process, _)| quit_or_kill(paths, process, ACTION));
         try_join_all(ends).await.map(drop)
     }
 
@@ -127,24 +133,24 @@ impl QemuDriver {
         &self,
         cluster: &Cluster,
         cancel: &CancellationToken,
-    ) -> Result<Types, MachineError> {
-        Types::ask(&self.binary(Some(cluster)), cancel).await.map_err(not_asked)
+    ) -> Result<MachineTypes, MachineError> {
+        MachineTypes::query(&self.binary(Some(cluster)), cancel).await.map_err(not_asked)
     }
 
     /// Refuses suspended machines, in a cluster's directory at `of`, whose type this host's QEMU does not support.
-    pub(super) async fn look_at_saved(
+    pub(super) async fn check_saved_types(
         &self,
         cluster: &ClusterName,
         of: &Path,
         cancel: &CancellationToken,
     ) -> Result<(), MachineError> {
-        let Some(network) = record::read::<Cluster>(&self.shelf.cluster_record_in(of))? else {
+        let Some(network) = record::read::<Cluster>(&self.storage.cluster_record_in(of))? else {
             return Ok(());
         };
         let files = ClusterLayout::at(of.to_owned());
         let mut kinds = Vec::new();
         for machine in files.machine_names()? {
-            let own = self.shelf.files_in(files.machine(&machine).directory(), DISKS);
+            let own = self.storage.files_in(files.machine(&machine).directory(), DISKS);
             let Some(saved) = Saved::find(&own) else { continue };
             let id = MachineId { cluster: cluster.clone(), machine };
             let devices = Devices::read_from(&saved.state);
@@ -174,58 +180,58 @@ impl QemuDriver {
     /// QEMU saved the memory, which is kept then.
     pub(super) async fn resume(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         cluster: &Cluster,
         launch: &Launch,
         saved: &Saved,
         record: &mut Machine,
         context: Context<'_>,
     ) -> Result<Result<(), MachineError>, TemplateError> {
-        if is_older(&saved.state, &place.files.data())? {
+        if is_older(&saved.state, &paths.files.data())? {
             return Err(TemplateError::Gone);
         }
         let devices = Devices::read_from(&saved.state)?;
         let has_port = devices.has_control_port();
         let kind = devices.kind.clone();
         let memory = devices.memory().unwrap_or(launch.memory);
-        let launch = Launch { begin: saved.begin(), memory, devices, ..launch.clone() };
-        match self.run(place, cluster, &launch, context.cancel).await {
+        let launch = Launch { begin: saved.start_mode(), memory, devices, ..launch.clone() };
+        match self.run(paths, cluster, &launch, context.cancel).await {
             Ok(true) => {}
             other => return Ok(other.map(drop)),
         }
         let becomes = record.becoming;
         let wake = async {
-            monitor::load(&launch.monitor, &saved.state, saved.kept()).await?;
-            Saved::forget(&place.files)?;
+            monitor::load(&launch.monitor, &saved.state, saved.memory_mode()).await?;
+            Saved::discard(&paths.files)?;
             monitor::resume(&launch.monitor).await?;
             if becomes {
                 control_port(launch.architecture).ok_or(TemplateError::Gone)?;
-                let mut control = connect(&launch.control, context.cancel).await?;
-                control.become_another().await?.warn(&place.id.machine, context.events);
+                let mut control = connect_control(&launch.control, context.cancel).await?;
+                control.apply_identity().await?.warn(&paths.id.machine, context.events);
                 record.becoming = false;
-                place.files.write(record)?;
+                paths.files.write(record)?;
             }
             Ok(())
         };
         let resumed = context.cancel.run_until_cancelled(wake).await;
         if let Err(error) = resumed.unwrap_or(Err(TemplateError::Cancelled)) {
-            if let Ok(Some(process)) = place.process("start") {
-                let _ = end_by_force(place, &process, "start").await;
+            if let Ok(Some(process)) = paths.process("start") {
+                let _ = end_by_force(paths, &process, "start").await;
             }
             if let Some(kind) = kind
-                && place.saved().is_some()
+                && paths.saved().is_some()
                 && !matches!(error, TemplateError::Cancelled)
                 && !self.types(cluster, context.cancel).await.is_ok_and(|all| all.is_usual(&kind))
             {
                 let text = format!(
                     "it was suspended by another QEMU version, as machine type {kind}: {error}"
                 );
-                return Ok(Err(place.id.refuse_for("start", other_qemu(text))));
+                return Ok(Err(paths.id.refuse_for("start", other_qemu(text))));
             }
             return Err(error);
         }
         if !becomes {
-            self.set_clock(place, record, has_port, context).await;
+            self.set_clock(paths, record, has_port, context).await;
         }
         Ok(Ok(()))
     }
@@ -234,46 +240,48 @@ impl QemuDriver {
     /// the guest's release has no such port.
     pub(super) async fn set_clock(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         record: &Machine,
         has_port: bool,
         context: Context<'_>,
     ) {
         if has_port && control_port(program::ARCHITECTURE).is_some() {
             let set = async {
-                let mut control = connect(&place.control, context.cancel).await?;
+                let mut control = connect_control(&paths.control, context.cancel).await?;
                 Ok::<_, TemplateError>(control.set_clock().await?)
             };
-            if let Ok(Ok(resumed)) = tokio::time::timeout(scaled(CLOCK), set).await {
-                return resumed.warn(&place.id.machine, context.events);
+            if let Ok(Ok(resumed)) = tokio::time::timeout(scaled(SET_CLOCK_TIMEOUT), set).await {
+                return resumed.warn(&paths.id.machine, context.events);
             }
         }
         // The machine runs without problems, and its clock can be set by hand.
-        if let Err(error) = self.set_clock_by_login(place, record, context).await {
+        if let Err(error) = self.set_clock_by_login(paths, record, context).await {
             let text = format!("its clock could not be set: {error}");
-            context.events.warn(&place.id.machine, text);
+            context.events.warn(&paths.id.machine, text);
         }
     }
 
     async fn set_clock_by_login(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         record: &Machine,
         context: Context<'_>,
     ) -> Result<(), MachineError> {
-        let reach = addresses::reach(self.cluster(&place.id.cluster)?.host, record.address);
-        let login = Login::new(&self.shelf.layout, &self.sockets, &self.store, &place.id);
-        let guest = Guest::wait(&login.access(Some(reach)), context.within(scaled(LOGIN))).await?;
-        let set = Command::new("date").args(["-s", &format!("@{}", control::now())]).as_root();
+        let reach = addresses::reach(self.cluster(&paths.id.cluster)?.host, record.address);
+        let login = Login::new(&self.storage.layout, &self.sockets, &self.store, &paths.id);
+        let guest =
+            Guest::wait(&login.access(Some(reach)), context.within(scaled(LOGIN_TIMEOUT))).await?;
+        let set =
+            Command::new("date").args(["-s", &format!("@{}", control::unix_seconds())]).as_root();
         guest.run(&set, context.cancel).await?;
         Ok(())
     }
 }
 
 /// Refuses to suspend a machine that the installed QEMU cannot resume, because a newer one started it.
-async fn can_resume(place: &Place, types: &Types) -> Result<(), MachineError> {
-    let found = monitor::machine_type(&place.monitor).await;
-    let kind = found.map_err(|error| place.id.refuse(ACTION, error))?;
+async fn can_resume(paths: &MachinePaths, types: &MachineTypes) -> Result<(), MachineError> {
+    let found = monitor::machine_type(&paths.monitor).await;
+    let kind = found.map_err(|error| paths.id.refuse(ACTION, error))?;
     if types.has(&kind) {
         return Ok(());
     }
@@ -283,17 +291,17 @@ async fn can_resume(place: &Place, types: &Types) -> Result<(), MachineError> {
     );
     let fix =
         Advice::Words("reinstall that QEMU version, or stop the machine: its disk is kept".into());
-    Err(place.id.refuse_for(ACTION, Reason::new(text, fix)))
+    Err(paths.id.refuse_for(ACTION, Reason::new(text, fix)))
 }
 
 /// Returns the error for machines with host directories, which QEMU cannot save: their memory does not contain the
 /// files that are open there.
-fn no_memory(place: &Place, directory: &Path) -> MachineError {
+fn no_memory(paths: &MachinePaths, directory: &Path) -> MachineError {
     let text = format!(
         "it mounts the host directory {}, and such machines cannot be suspended",
         directory.display()
     );
-    place.id.refuse_for(
+    paths.id.refuse_for(
         ACTION,
         Reason::new(text, Advice::Words("stop it instead: its disk is kept".into())),
     )

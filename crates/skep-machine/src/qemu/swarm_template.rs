@@ -10,11 +10,11 @@ use skep_os::{Template, vm};
 
 use super::{
     DISKS, QemuDriver,
-    life::Place,
+    power::MachinePaths,
     record::Wire,
-    saved::{After, MEMORY, STATE},
-    starting::Started,
-    template::{connect, quiet},
+    saved::{AfterSave, MEMORY, STATE},
+    start::StartOutcome,
+    template::{connect_control, wait_until_idle},
 };
 use crate::{
     MachineError, MachineId, MachinePlan, Original, Work,
@@ -45,17 +45,17 @@ impl SwarmTemplates for QemuDriver {
         directory: &Path,
         context: Context<'_>,
     ) -> Result<(), MachineError> {
-        let places: Vec<_> = ids.iter().map(|id| self.place(id)).collect();
-        let idle = places.iter().map(|place| async {
+        let places: Vec<_> = ids.iter().map(|id| self.paths(id)).collect();
+        let idle = places.iter().map(|paths| async {
             let idle = async {
-                connect(&place.control, context.cancel).await?.park().await?;
-                quiet(&self.host, &place.monitor, context.cancel).await
+                connect_control(&paths.control, context.cancel).await?.park().await?;
+                wait_until_idle(&self.host, &paths.monitor, context.cancel).await
             };
-            idle.await.map_err(|error| error.of(place, ACTION))
+            idle.await.map_err(|error| error.of(paths, ACTION))
         });
         try_join_all(idle).await?;
-        Box::pin(self.save_all(ids, After::Ended, context.cancel)).await?;
-        let saved = places.iter().map(|place| self.export(place, directory, context));
+        Box::pin(self.save_all(ids, AfterSave::Ended, context.cancel)).await?;
+        let saved = places.iter().map(|paths| self.export(paths, directory, context));
         join_all(saved).await.into_iter().collect()
     }
 
@@ -66,16 +66,16 @@ impl SwarmTemplates for QemuDriver {
         work: Work<'_>,
     ) -> Result<(), MachineError> {
         let directory = directory.to_owned();
-        let (place, original) = (self.place(&plan.id), Original { directory, shares_memory: true });
+        let (paths, original) = (self.paths(&plan.id), Original { directory, shares_memory: true });
         let copied = Box::pin(async {
-            let copy = self.copy_files(&place, plan, &original, work.context).await?;
-            Ok(place.files.write(&copy)?)
+            let copy = self.copy_files(&paths, plan, &original, work.context).await?;
+            Ok(paths.files.write(&copy)?)
         });
-        work.make(&self.resource(&plan.id), copied).await
+        work.create(&self.resource(&plan.id), copied).await
     }
 
     async fn start_copy(&self, id: &MachineId, context: Context<'_>) -> Result<bool, MachineError> {
-        Ok(Box::pin(self.power_on(&self.place(id), context)).await? == Started::Resumed)
+        Ok(Box::pin(self.power_on(&self.paths(id), context)).await? == StartOutcome::Resumed)
     }
 }
 
@@ -83,17 +83,17 @@ impl QemuDriver {
     /// Saves the files of a suspended machine in a template's directory.
     async fn export(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         directory: &Path,
         context: Context<'_>,
     ) -> Result<(), MachineError> {
-        let (cluster, record) = (self.cluster(&place.id.cluster)?, place.record()?);
-        let launch = self.launch(place, &cluster, &record, context).await?;
+        let (cluster, record) = (self.cluster(&paths.id.cluster)?, paths.record()?);
+        let launch = self.launch(paths, &cluster, &record, context).await?;
         let shared = self.share_memory(&self.binary(Some(&cluster)), &launch, context.cancel).await;
-        shared.map_err(|error| error.of(place, ACTION))?;
-        let to = self.shelf.files_in(&directory.join(place.id.machine.as_str()), DISKS);
+        shared.map_err(|error| error.of(paths, ACTION))?;
+        let to = self.storage.files_in(&directory.join(paths.id.machine.as_str()), DISKS);
         skep_store::file::create_private_dir(to.directory())?;
-        let [sources, targets] = [&place.files, &to]
+        let [sources, targets] = [&paths.files, &to]
             .map(|files| [files.data(), files.config(), files.other(MEMORY), files.other(STATE)]);
         for (source, target) in sources.iter().zip(&targets) {
             // The cache can be on another file system.

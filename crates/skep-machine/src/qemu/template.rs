@@ -13,7 +13,7 @@
 use std::{path::Path, time::Duration};
 
 use ipnet::Ipv4Net;
-use skep_context::{Context, after, pause, poll_until, when};
+use skep_context::{Context, break_if, deadline_after, pause, poll_until};
 use skep_model::{Check, Mount};
 use skep_os::{Entry, Template, TemplateKey, VmImage, vm};
 use skep_process::{ProcessError, Program};
@@ -21,15 +21,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Accel, QemuDriver,
-    arguments::{Begin, Launch, control_port},
+    arguments::{Launch, StartMode, control_port},
     control::{Control, ControlError},
     devices::Devices,
-    life::{MEMORY, Place, end_by_force},
     monitor::{self, MonitorError},
+    power::{MEMORY, MachinePaths, end_by_force},
     program::{self, Qemu},
     record::{Cluster, Machine},
 };
-use crate::{MachineError, MachinePlan, host::HostRoot, identity, shelf::Files};
+use crate::{MachineError, MachinePlan, host::HostRoot, identity, storage::MachineFiles};
 
 /// The size of a configuration disk, in bytes. It must be the same for a template and its machines.
 pub(super) const CONFIGURATION: usize = 1 << 20;
@@ -38,14 +38,14 @@ pub(super) const OLDEST: (u32, u32) = (8, 2);
 /// The range from which the engine of a machine without a network takes its own networks.
 const ENGINE_NETWORKS: Ipv4Net = Ipv4Net::new_assert(std::net::Ipv4Addr::new(172, 16, 0, 0), 12);
 /// How long QEMU has to open its sockets.
-const SOCKETS: Duration = Duration::from_secs(10);
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long creating a template can take, on a busy host.
-const WHOLE: Duration = Duration::from_secs(300);
-const POLL: Duration = Duration::from_millis(20);
+const CREATE_TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A machine is idle if its processors have used less than a tenth of this interval.
-const QUIET: Duration = Duration::from_millis(300);
+const IDLE_WINDOW: Duration = Duration::from_millis(300);
 /// How long to wait for that.
-const PATIENCE: Duration = Duration::from_secs(20);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TemplateError {
@@ -69,10 +69,10 @@ pub(super) enum TemplateError {
 
 impl TemplateError {
     /// Converts it to the error of an action on a machine.
-    pub(super) fn of(self, place: &Place, action: &'static str) -> MachineError {
+    pub(super) fn of(self, paths: &MachinePaths, action: &'static str) -> MachineError {
         match self {
             Self::Cancelled => MachineError::Cancelled,
-            error => place.id.refuse(action, error),
+            error => paths.id.refuse(action, error),
         }
     }
 }
@@ -142,7 +142,7 @@ impl QemuDriver {
             kernel: image.kernel.clone(),
             initramfs: image.initramfs.clone(),
             base: image.base.clone(),
-            files: Files::new(directory.to_owned(), "img"),
+            files: MachineFiles::new(directory.to_owned(), "img"),
             monitor: sockets.with_extension("qmp"),
             control: sockets.with_extension("ctl"),
             macs: ["52:54:00:00:00:01".into(), "52:54:00:00:00:02".into()],
@@ -154,7 +154,7 @@ impl QemuDriver {
             ],
             network: None,
             devices: Devices::default(),
-            begin: Begin::Template { memory: Template::files_in(directory)[0].clone() },
+            begin: StartMode::Template { memory: Template::files_in(directory)[0].clone() },
         };
         // The key does not depend on paths.
         let nowhere = Path::new("");
@@ -179,9 +179,9 @@ impl QemuDriver {
             return Ok(None);
         }
         let make = async |directory: &Path| {
-            let place = identity::number(&[&self.store, &directory.display().to_string()]);
-            let launch = launch(image, directory, &self.sockets.join(format!("{place:016x}")));
-            self.make_template(&binary, &launch, config.clone(), disk, context.cancel).await
+            let hash = identity::digest_number(&[&self.store, &directory.display().to_string()]);
+            let launch = launch(image, directory, &self.sockets.join(format!("{hash:016x}")));
+            self.create_template(&binary, &launch, config.clone(), disk, context.cancel).await
         };
         let os = (self.os)()?;
         let made = os.ensure_template(&key, context.events, context.cancel, make);
@@ -203,7 +203,7 @@ impl QemuDriver {
     }
 
     /// Boots a machine without an identity, and saves it.
-    async fn make_template(
+    async fn create_template(
         &self,
         binary: &Path,
         launch: &Launch,
@@ -214,18 +214,18 @@ impl QemuDriver {
         config.resize(CONFIGURATION, 0);
         vm::make_data_disk(&launch.files.data(), disk, cancel).await?;
         skep_store::write_private(&launch.files.config(), &config)?;
-        let Begin::Template { memory } = &launch.begin else { return Ok(()) };
+        let StartMode::Template { memory } = &launch.begin else { return Ok(()) };
         let state = memory.with_file_name("state");
         let save = async {
-            let mut control = connect(&launch.control, cancel).await?;
+            let mut control = connect_control(&launch.control, cancel).await?;
             control.hello().await?;
             control.ready().await?;
-            quiet(&self.host, &launch.monitor, cancel).await?;
-            monitor::hold(&launch.monitor).await?;
+            wait_until_idle(&self.host, &launch.monitor, cancel).await?;
+            monitor::pause(&launch.monitor).await?;
             monitor::save(&launch.monitor, &state, monitor::Memory::Mapped).await?;
             Ok(monitor::quit(&launch.monitor).await?)
         };
-        let saved = self.attached(binary, launch, cancel, save).await;
+        let saved = self.run_attached(binary, launch, cancel, save).await;
         for file in [launch.files.config(), launch.files.console()] {
             skep_store::file::remove(&file)?;
         }
@@ -233,7 +233,7 @@ impl QemuDriver {
     }
 
     /// Runs QEMU while `work` uses it, which must end it. QEMU also ends with this process.
-    pub(super) async fn attached(
+    pub(super) async fn run_attached(
         &self,
         binary: &Path,
         launch: &Launch,
@@ -246,7 +246,7 @@ impl QemuDriver {
             .tie_to_parent()
             .args(launch.arguments())
             .directory("/")
-            .deadline(skep_context::scaled(WHOLE));
+            .deadline(skep_context::scaled(CREATE_TIMEOUT));
         let ended = cancel.child_token();
         let work = Box::pin(async {
             cancel.run_until_cancelled(work).await.unwrap_or(Err(TemplateError::Cancelled))
@@ -262,9 +262,9 @@ impl QemuDriver {
     /// QEMU was started, QEMU is ended, and the machine can boot from its disk.
     ///
     /// The inner error is one of starting QEMU, which would keep the machine from booting as well.
-    pub(super) async fn wake(
+    pub(super) async fn start_from_template(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         cluster: &Cluster,
         launch: &Launch,
         record: &mut Machine,
@@ -273,29 +273,29 @@ impl QemuDriver {
         let os = (self.os)()?;
         let digest = record.template.clone().unwrap_or_default();
         let template = Template::find(os.cache(), &digest)?.ok_or(TemplateError::Gone)?;
-        let begin = Begin::Warm { memory: template.memory.clone() };
-        match self.run(place, cluster, &Launch { begin, ..launch.clone() }, cancel).await {
+        let begin = StartMode::Warm { memory: template.memory.clone() };
+        match self.run(paths, cluster, &Launch { begin, ..launch.clone() }, cancel).await {
             Ok(true) => {}
             other => return Ok(other.map(drop)),
         }
         let wake = async {
             monitor::load(&launch.monitor, &template.state, monitor::Memory::Mapped).await?;
-            let mut control = connect(&launch.control, cancel).await?;
+            let mut control = connect_control(&launch.control, cancel).await?;
             // Once the machine runs, its disk differs from the template's, so it never starts from that again.
             (record.template, record.becoming) = (None, true);
-            place.files.write(record)?;
+            paths.files.write(record)?;
             monitor::resume(&launch.monitor).await?;
-            control.become_another().await?;
+            control.apply_identity().await?;
             record.becoming = false;
-            Ok(place.files.write(record)?)
+            Ok(paths.files.write(record)?)
         };
         let resumed =
             cancel.run_until_cancelled(wake).await.unwrap_or(Err(TemplateError::Cancelled));
         if resumed.is_err()
-            && let Ok(Some(process)) = place.process("start")
+            && let Ok(Some(process)) = paths.process("start")
         {
             // Without its identity, no client can use the machine.
-            let _ = end_by_force(place, &process, "start").await;
+            let _ = end_by_force(paths, &process, "start").await;
         }
         resumed.map(Ok)
     }
@@ -328,41 +328,42 @@ async fn until_both_end<T>(
 }
 
 /// Connects to a control port that QEMU is about to open.
-pub(super) async fn connect(
+pub(super) async fn connect_control(
     socket: &Path,
     cancel: &CancellationToken,
 ) -> Result<Control, TemplateError> {
     let opened = async {
         loop {
             match Control::connect(socket).await {
-                Err(_) if !cancel.is_cancelled() => pause(cancel, POLL).await,
+                Err(_) if !cancel.is_cancelled() => pause(cancel, POLL_INTERVAL).await,
                 other => return other,
             }
         }
     };
-    match tokio::time::timeout(skep_context::scaled(SOCKETS), opened).await {
+    match tokio::time::timeout(skep_context::scaled(SOCKET_TIMEOUT), opened).await {
         Ok(control) => Ok(control.map_err(ControlError::Io)?),
-        Err(_) => Err(ControlError::Silent(skep_context::scaled(SOCKETS)).into()),
+        Err(_) => Err(ControlError::Silent(skep_context::scaled(SOCKET_TIMEOUT)).into()),
     }
 }
 
 /// Waits until a machine's processors are almost idle, but not forever: every machine that starts from the template
 /// would repeat the work that is left.
-pub(super) async fn quiet(
+pub(super) async fn wait_until_idle(
     host: &HostRoot,
     socket: &Path,
     cancel: &CancellationToken,
 ) -> Result<(), TemplateError> {
-    let threads = monitor::processors(socket).await?;
+    let threads = monitor::vcpu_threads(socket).await?;
     let used = || host.processor_time_of_all(&threads);
     let mut before = used();
-    pause(cancel, QUIET).await;
-    let looked = poll_until(cancel, QUIET, after(skep_context::scaled(PATIENCE)), || {
-        let now = used();
-        let is_quiet = now.saturating_sub(before) < QUIET / 10;
-        before = now;
-        std::future::ready(Ok::<_, TemplateError>(when(is_quiet && !before.is_zero())))
-    });
+    pause(cancel, IDLE_WINDOW).await;
+    let looked =
+        poll_until(cancel, IDLE_WINDOW, deadline_after(skep_context::scaled(IDLE_TIMEOUT)), || {
+            let now = used();
+            let is_quiet = now.saturating_sub(before) < IDLE_WINDOW / 10;
+            before = now;
+            std::future::ready(Ok::<_, TemplateError>(break_if(is_quiet && !before.is_zero())))
+        });
     looked.await.map(drop)
 }
 

@@ -81,15 +81,17 @@ impl Scene {
     }
 
     /// Returns what a new command with the option `accel` finds out about a guest.
-    async fn finds(&self, accel: Option<Accel>, guest: &VmImage) -> Native {
+    async fn finds(&self, accel: Option<Accel>, guest: &VmImage) -> NativeSupport {
         self.driver(accel).finds(guest, &self.events()).await
     }
 }
 
 impl QemuDriver {
-    async fn finds(&self, guest: &VmImage, events: &Events) -> Native {
+    async fn finds(&self, guest: &VmImage, events: &Events) -> NativeSupport {
         let cancel = CancellationToken::new();
-        self.tried(self.asked(None), None, guest, Some(events), &cancel).await.unwrap()
+        self.native_support(self.requested_accel(None), None, guest, Some(events), &cancel)
+            .await
+            .unwrap()
     }
 }
 
@@ -107,13 +109,13 @@ fn network() -> Cluster {
 async fn a_kernel_is_tried_once_and_again_when_it_is_another() {
     let scene = Scene::new(COMES_UP);
     let guest = scene.guest("1");
-    assert_eq!(scene.finds(None, &guest).await, Native::Works);
+    assert_eq!(scene.finds(None, &guest).await, NativeSupport::Works);
     assert_eq!(scene.trials(), 1);
     scene.plays(DIES);
-    assert_eq!(scene.finds(None, &guest).await, Native::Works);
+    assert_eq!(scene.finds(None, &guest).await, NativeSupport::Works);
     assert_eq!(scene.trials(), 1, "it was known");
     let other = scene.guest("2");
-    assert!(matches!(scene.finds(None, &other).await, Native::Fails { .. }));
+    assert!(matches!(scene.finds(None, &other).await, NativeSupport::Fails { .. }));
     assert_eq!(scene.trials(), 2);
 }
 
@@ -144,8 +146,8 @@ async fn who_asks_for_the_accelerator_by_name_has_it_tried_again() {
         assert_eq!(scene.trials(), trials);
     }
     scene.plays(COMES_UP);
-    assert_eq!(scene.finds(Some(NATIVE), &guest).await, Native::Works);
-    assert_eq!(scene.finds(None, &guest).await, Native::Works);
+    assert_eq!(scene.finds(Some(NATIVE), &guest).await, NativeSupport::Works);
+    assert_eq!(scene.finds(None, &guest).await, NativeSupport::Works);
     assert_eq!(scene.trials(), 3, "what works is known from then on");
     assert!(scene.warnings.lock().unwrap().is_empty());
 }
@@ -161,7 +163,7 @@ async fn a_busy_accelerator_is_tried_once_per_command() {
     }
     assert_eq!((scene.trials(), scene.warnings.lock().unwrap().len()), (1, 1));
     scene.plays(COMES_UP);
-    assert_eq!(scene.finds(None, &guest).await, Native::Works);
+    assert_eq!(scene.finds(None, &guest).await, NativeSupport::Works);
 }
 
 /// Only these machines have a control port, which templates need.
@@ -191,7 +193,7 @@ const RECORD: &str = r#"{"schema":1,"power":"on","address":"192.168.99.100","out
 /// The guest has not written to its disk.
 struct Running {
     driver: QemuDriver,
-    place: Place,
+    paths: MachinePaths,
     monitor: fake::FakeMonitor,
     cancel: CancellationToken,
     _home: tempfile::TempDir,
@@ -205,12 +207,12 @@ impl Running {
         let os = Box::new(|| Err(skep_os::OsError::Cancelled));
         let driver = QemuDriver::new("/", &layout, home.path(), "store", os, Options::default());
         let id = MachineId { cluster: "lab".parse().unwrap(), machine: "worker1".parse().unwrap() };
-        let place = driver.place(&id);
-        fs_err::create_dir_all(place.files.directory()).unwrap();
-        fs_err::write(place.files.record(), RECORD).unwrap();
-        drop(process::tests::hold(&place.pid(), arguments).await);
-        let (pid, has_resumed) = (place.pid(), AtomicBool::new(status == "running"));
-        let monitor = fake::FakeMonitor::serve(&place.monitor, move |command, _| {
+        let paths = driver.paths(&id);
+        fs_err::create_dir_all(paths.files.directory()).unwrap();
+        fs_err::write(paths.files.record(), RECORD).unwrap();
+        drop(process::tests::hold(&paths.pid(), arguments).await);
+        let (pid, has_resumed) = (paths.pid(), AtomicBool::new(status == "running"));
+        let monitor = fake::FakeMonitor::serve(&paths.monitor, move |command, _| {
             match command {
                 "cont" => has_resumed.store(true, Ordering::Relaxed),
                 "quit" | "system_powerdown" => {
@@ -224,20 +226,20 @@ impl Running {
             let status = if has_resumed.load(Ordering::Relaxed) { "running" } else { status };
             Ok(json!({ "status": status }))
         });
-        Self { driver, place, monitor, cancel: CancellationToken::new(), _home: home }
+        Self { driver, paths, monitor, cancel: CancellationToken::new(), _home: home }
     }
 
     async fn start(&self) -> Result<(), MachineError> {
-        self.driver.start(&self.place.id, Context::new(&Events::none(), &self.cancel)).await
+        self.driver.start(&self.paths.id, Context::new(&Events::none(), &self.cancel)).await
     }
 
     /// Stops the machine, and returns whether its guest was asked to shut down.
     async fn shuts_down(&self) -> bool {
         self.driver
-            .stop(&self.place.id, Context::new(&Events::none(), &self.cancel))
+            .stop(&self.paths.id, Context::new(&Events::none(), &self.cancel))
             .await
             .unwrap();
-        assert!(!process::is_alive(&self.place.pid()).unwrap());
+        assert!(!process::is_alive(&self.paths.pid()).unwrap());
         self.monitor.commands().iter().any(|command| command == "system_powerdown")
     }
 }
@@ -249,14 +251,14 @@ async fn only_a_machine_that_was_paused_by_a_full_disk_needs_space_to_resume() {
     for (status, resumes) in [("postmigrate", true), ("paused", true), ("io-error", false)] {
         let machine = Running::new(status, &earlier).await;
         // No space is ever free in this file system.
-        std::os::unix::fs::symlink("/proc/version", machine.place.files.data()).unwrap();
+        std::os::unix::fs::symlink("/proc/version", machine.paths.files.data()).unwrap();
         let started = machine.start().await;
         assert_eq!(started.is_ok(), resumes, "{status}: {started:?}");
         let commands = machine.monitor.commands();
         assert_eq!(commands.iter().any(|command| command == "cont"), resumes, "{commands:?}");
         machine
             .driver
-            .kill(&machine.place.id, Context::new(&Events::none(), &machine.cancel))
+            .kill(&machine.paths.id, Context::new(&Events::none(), &machine.cancel))
             .await
             .unwrap();
     }
@@ -278,21 +280,21 @@ async fn machines_that_run_beside_a_cluster_count_and_those_that_rest_do_not() {
     let [first, second] = ["first", "second"].map(|name| name.parse::<ClusterName>().unwrap());
     let mut pids = Vec::new();
     for cluster in [&first, &second] {
-        driver.shelf.write_cluster(cluster, &network()).unwrap();
+        driver.storage.write_cluster(cluster, &network()).unwrap();
         for machine in ["manager1", "worker1"] {
             let machine = machine.parse().unwrap();
-            let place = driver.place(&MachineId { cluster: cluster.clone(), machine });
-            fs_err::create_dir_all(place.files.directory()).unwrap();
-            pids.push(place.pid());
+            let paths = driver.paths(&MachineId { cluster: cluster.clone(), machine });
+            fs_err::create_dir_all(paths.files.directory()).unwrap();
+            pids.push(paths.pid());
         }
     }
     assert_eq!(driver.running(Some(&second)).unwrap(), 2);
     let held = process::tests::hold(&pids[0], &[]).await;
     assert_eq!(driver.running(Some(&second)).unwrap(), 3);
     assert_eq!(driver.running(Some(&first)).unwrap(), 2, "its own count once");
-    let most = EMULATED * processors();
-    assert_eq!(preflight::crowd(&driver, most - 1), None);
-    let warns = preflight::crowd(&driver, most).unwrap();
+    let most = EMULATED * processor_count();
+    assert_eq!(preflight::check_emulation_load(&driver, most - 1), None);
+    let warns = preflight::check_emulation_load(&driver, most).unwrap();
     assert!(warns.found.contains(&format!("machines, not {}:", most + 1)), "{}", warns.found);
     process::find(&pids[0]).unwrap().unwrap().kill().unwrap();
     held.await.unwrap().unwrap_err();
@@ -303,16 +305,16 @@ fn a_machine_is_found_by_the_sockets_it_was_started_with() {
     let scene = Scene::new(DIES);
     let driver = scene.driver(None);
     let id = MachineId { cluster: "lab".parse().unwrap(), machine: "manager1".parse().unwrap() };
-    let usual = driver.place(&id);
+    let usual = driver.paths(&id);
     let other = scene.home.path().join("another session");
     let socket = other.join(usual.monitor.file_name().unwrap());
     for directory in [&other, usual.files.directory()] {
         fs_err::create_dir_all(directory).unwrap();
     }
     fs_err::write(usual.files.other(SOCKETS), other.to_str().unwrap()).unwrap();
-    assert_eq!(driver.place(&id).monitor, usual.monitor, "there is none by now");
+    assert_eq!(driver.paths(&id).monitor, usual.monitor, "there is none by now");
     fs_err::write(&socket, "").unwrap();
-    assert_eq!(driver.place(&id).monitor, socket);
+    assert_eq!(driver.paths(&id).monitor, socket);
 }
 
 #[tokio::test]

@@ -14,18 +14,18 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Accel,
-    arguments::{accelerated, bare_machine, serial_port},
+    arguments::{accel_arguments, bare_machine, serial_port},
     failure::accelerator_gave_up,
     program::ARCHITECTURE,
 };
 
 /// How long a firmware has to print its first line.
-const FIRMWARE: Duration = Duration::from_secs(3);
+const FIRMWARE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a starting kernel can print nothing before the accelerator counts as broken. With a working one, the whole
 /// start takes a second, and no pause is longer than half a second, on a busy host, too.
-const SILENCE: Duration = Duration::from_secs(5);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a trial can take, even if the guest keeps printing: longer than emulation needs on any host.
-const WHOLE: Duration = Duration::from_secs(60);
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Both limits for a user who has requested the accelerator: there is no fallback that a quick verdict would speed up.
 const REQUESTED: Limits =
     Limits { silence: Duration::from_secs(60), whole: Duration::from_secs(300) };
@@ -51,17 +51,21 @@ pub(super) struct Limits {
 
 impl Limits {
     pub(super) fn new(is_requested: bool) -> Self {
-        let limits = if is_requested { REQUESTED } else { Self { silence: SILENCE, whole: WHOLE } };
+        let limits = if is_requested {
+            REQUESTED
+        } else {
+            Self { silence: SILENCE_TIMEOUT, whole: TRIAL_TIMEOUT }
+        };
         Self { silence: scaled(limits.silence), whole: scaled(limits.whole) }
     }
 
     /// Returns the limit of an automatic trial if it is extended for a slow host.
     pub(super) fn extended() -> Option<Duration> {
-        Some(scaled(WHOLE)).filter(|limit| *limit > WHOLE)
+        Some(scaled(TRIAL_TIMEOUT)).filter(|limit| *limit > TRIAL_TIMEOUT)
     }
 }
 
-pub(super) async fn firmware(
+pub(super) async fn boot_firmware(
     binary: &Path,
     accel: Accel,
     cancel: &CancellationToken,
@@ -81,17 +85,17 @@ pub(super) async fn firmware(
     };
     let program = Program::new(binary)
         .args(bare_machine(ARCHITECTURE))
-        .args(accelerated(accel, "max"))
+        .args(accel_arguments(accel, "max"))
         .args(words)
-        .deadline(scaled(WHOLE));
+        .deadline(scaled(TRIAL_TIMEOUT));
     // A silent firmware passes by waiting, which must not take longer on a slow host.
-    let silence = if speaks { scaled(FIRMWARE) } else { FIRMWARE };
+    let silence = if speaks { scaled(FIRMWARE_TIMEOUT) } else { FIRMWARE_TIMEOUT };
     let trial = Trial { proof: "SeaBIOS", silence, silence_is_good: !speaks };
     trial.run(program, cancel).await
 }
 
 /// Boots the kernel that machines use.
-pub(super) async fn kernel(
+pub(super) async fn boot_kernel(
     binary: &Path,
     accel: Accel,
     guest: &VmImage,
@@ -106,10 +110,13 @@ fn with_kernel(binary: &Path, accel: Accel, guest: &VmImage) -> Program {
     let console = serial_port(ARCHITECTURE);
     // With kernel messages, a slow boot is not mistaken for a failure.
     let line = format!("{} loglevel=7", vm::kernel_command_line(console));
+    // A booting kernel's processors wait for each other, which takes very long if they share one of this host.
+    let available = std::thread::available_parallelism().map_or(1, usize::from);
+    let cpus = available.min(accel.usual_cpus() as usize);
     Program::new(binary)
         .args(bare_machine(ARCHITECTURE))
-        .args(accelerated(accel, "max"))
-        .args(["-smp", &accel.usual_cpus().to_string(), "-m", MEMORY])
+        .args(accel_arguments(accel, "max"))
+        .args(["-smp", &cpus.to_string(), "-m", MEMORY])
         .arg("-kernel")
         .arg(&guest.kernel)
         .arg("-initrd")
@@ -150,7 +157,7 @@ impl Trial {
             tokio::select! {
                 ran = ran => Some(ran),
                 // Dropping the other future kills QEMU.
-                () = silent(&mut speaks, self.silence) => None,
+                () = wait_for_silence(&mut speaks, self.silence) => None,
             }
         };
         let bad = |said: String| Ok(Outcome::Bad(said));
@@ -184,7 +191,7 @@ impl Trial {
 }
 
 /// Waits until there was no output for this long.
-async fn silent(speaks: &mut watch::Receiver<()>, silence: Duration) {
+async fn wait_for_silence(speaks: &mut watch::Receiver<()>, silence: Duration) {
     while let Ok(Ok(())) = tokio::time::timeout(silence, speaks.changed()).await {}
 }
 
@@ -212,13 +219,13 @@ mod tests {
 
     /// Returns the outcome for a kernel, with this script as QEMU.
     async fn tried(text: &str) -> Outcome {
-        tried_within(SILENCE, text).await
+        tried_within(SILENCE_TIMEOUT, text).await
     }
 
     async fn tried_within(silence: Duration, text: &str) -> Outcome {
         let home = tempfile::tempdir().unwrap();
         let trial = Trial { proof: vm::NO_BASE_DISK, silence, silence_is_good: false };
-        let program = Program::new(program(home.path(), text)).deadline(WHOLE);
+        let program = Program::new(program(home.path(), text)).deadline(TRIAL_TIMEOUT);
         trial.run(program, &CancellationToken::new()).await.unwrap()
     }
 
@@ -260,8 +267,9 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let binary = program(home.path(), &format!("sleep 7; {COMES_UP}"));
         let (guest, cancel) = (guest_system(home.path(), "1"), CancellationToken::new());
-        let run =
-            |is_requested| kernel(&binary, Accel::Kvm, &guest, Limits::new(is_requested), &cancel);
+        let run = |is_requested| {
+            boot_kernel(&binary, Accel::Kvm, &guest, Limits::new(is_requested), &cancel)
+        };
         let (automatic, requested) = tokio::join!(run(false), run(true));
         assert_eq!(automatic.unwrap(), Outcome::Late("no output for 5 s".into()));
         assert_eq!(requested.unwrap(), Outcome::Good);
@@ -290,12 +298,12 @@ mod tests {
     #[tokio::test]
     async fn a_trial_that_was_cancelled_or_did_not_start_has_no_result() {
         let cancel = CancellationToken::new();
-        let gone = firmware(Path::new("/no/such/qemu"), Accel::Tcg, &cancel).await;
+        let gone = boot_firmware(Path::new("/no/such/qemu"), Accel::Tcg, &cancel).await;
         assert!(matches!(gone, Err(ProcessError::NotFound { .. })), "{gone:?}");
         cancel.cancel();
         let home = tempfile::tempdir().unwrap();
         let binary = program(home.path(), "exec sleep 60");
-        let cancelled = firmware(&binary, Accel::Tcg, &cancel).await;
+        let cancelled = boot_firmware(&binary, Accel::Tcg, &cancel).await;
         assert!(matches!(cancelled, Err(ProcessError::Cancelled { .. })), "{cancelled:?}");
     }
 
@@ -304,7 +312,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let binary = program(home.path(), "echo 'SeaBIOS (version 1.16.3)'; exec sleep 60");
         let cancel = CancellationToken::new();
-        assert_eq!(firmware(&binary, Accel::Tcg, &cancel).await.unwrap(), Outcome::Good);
+        assert_eq!(boot_firmware(&binary, Accel::Tcg, &cancel).await.unwrap(), Outcome::Good);
     }
 
     /// Trials use the arguments of machines, except for those that belong to one machine.
@@ -313,7 +321,7 @@ mod tests {
         let guest = guest_system(Path::new("/os"), "1");
         let line = with_kernel(Path::new("qemu"), Accel::Kvm, &guest).command_line();
         for given in
-            ["-accel kvm -cpu host -smp 2", "-kernel /os/kernel -initrd /os/initramfs", "panic=-1"]
+            ["-accel kvm -cpu host -smp ", "-kernel /os/kernel -initrd /os/initramfs", "panic=-1"]
         {
             assert!(line.contains(given), "{line}");
         }

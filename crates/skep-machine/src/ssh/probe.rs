@@ -16,7 +16,7 @@ use super::Host;
 const LINE: u64 = 255;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum ProbeResult {
     /// The banner of an sshd: `SSH-2.0-OpenSSH_9.2p1`.
     Banner(String),
     /// The first line of another server, or an empty string.
@@ -26,22 +26,24 @@ pub(super) enum Answer {
 }
 
 /// Checks a host's sshd through the same jump hosts as a login.
-pub(super) async fn probe(host: &Host, patience: Duration) -> Answer {
+pub(super) async fn probe_host(host: &Host, patience: Duration) -> ProbeResult {
     match &host.jump {
-        None => look(host.sshd(), patience).await,
+        None => read_banner(host.sshd(), patience).await,
         Some(jump) => match probe_through(jump, host.sshd(), patience).await {
-            Ok(banner) => Answer::Banner(banner),
-            Err(Obstacle::NotSsh(line)) => Answer::NotSsh(line),
-            Err(obstacle) => Answer::Closed(format!("{obstacle}, through {jump}")),
+            Ok(banner) => ProbeResult::Banner(banner),
+            Err(Obstacle::NotSsh(line)) => ProbeResult::NotSsh(line),
+            Err(obstacle) => ProbeResult::Closed(format!("{obstacle}, through {jump}")),
         },
     }
 }
 
 /// Connects to `address` and reads the banner. `patience` limits each of the two steps.
-async fn look(address: SocketAddr, patience: Duration) -> Answer {
+async fn read_banner(address: SocketAddr, patience: Duration) -> ProbeResult {
     let stream = match timeout(patience, TcpStream::connect(address)).await {
-        Err(_) => return Answer::Closed(format!("no answer within {} s", patience.as_secs_f32())),
-        Ok(Err(error)) => return Answer::Closed(reason(&error)),
+        Err(_) => {
+            return ProbeResult::Closed(format!("no answer within {} s", patience.as_secs_f32()));
+        }
+        Ok(Err(error)) => return ProbeResult::Closed(describe_error(&error)),
         Ok(Ok(stream)) => stream,
     };
     let mut line = Vec::new();
@@ -49,10 +51,10 @@ async fn look(address: SocketAddr, patience: Duration) -> Answer {
     // After a hangup or a timeout, only the received part counts.
     let _ = timeout(patience, reader.read_until(b'\n', &mut line)).await;
     let line = String::from_utf8_lossy(&line).trim().to_owned();
-    if line.starts_with("SSH-2.0-") { Answer::Banner(line) } else { Answer::NotSsh(line) }
+    if line.starts_with("SSH-2.0-") { ProbeResult::Banner(line) } else { ProbeResult::NotSsh(line) }
 }
 
-fn reason(error: &io::Error) -> String {
+fn describe_error(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => "TCP refused".into(),
         io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable => "no route".into(),
@@ -95,11 +97,20 @@ pub(super) mod tests {
     async fn only_a_banner_is_an_sshd() {
         let patience = Duration::from_secs(20);
         let ssh = greeter(b"SSH-2.0-OpenSSH_9.2\r\n").await;
-        assert_eq!(look(ssh, patience).await, Answer::Banner("SSH-2.0-OpenSSH_9.2".into()));
+        assert_eq!(
+            read_banner(ssh, patience).await,
+            ProbeResult::Banner("SSH-2.0-OpenSSH_9.2".into())
+        );
         let web = greeter(b"HTTP/1.1 400 Bad Request\r\n").await;
-        assert_eq!(look(web, patience).await, Answer::NotSsh("HTTP/1.1 400 Bad Request".into()));
+        assert_eq!(
+            read_banner(web, patience).await,
+            ProbeResult::NotSsh("HTTP/1.1 400 Bad Request".into())
+        );
         let silent = greeter(b"").await;
-        assert_eq!(look(silent, patience).await, Answer::NotSsh(String::new()));
-        assert_eq!(look(closed().await, patience).await, Answer::Closed("TCP refused".into()));
+        assert_eq!(read_banner(silent, patience).await, ProbeResult::NotSsh(String::new()));
+        assert_eq!(
+            read_banner(closed().await, patience).await,
+            ProbeResult::Closed("TCP refused".into())
+        );
     }
 }

@@ -141,7 +141,7 @@ async fn what_keeps_a_host_from_being_taken_is_known_before() {
 async fn a_record_of_another_program_is_a_failed_machine() {
     let bench = Bench::new();
     let one = bench.create("one", closed().await).await;
-    let path = bench.driver.shelf.machine_record(&one);
+    let path = bench.driver.storage.machine_record(&one);
     std::fs::write(path, "{\"schema\":99}").unwrap();
     let states = bench.driver.states(&cluster()).await.unwrap();
     assert_eq!(states[&one.machine], MachineState::Failed);
@@ -151,7 +151,7 @@ async fn a_record_of_another_program_is_a_failed_machine() {
 fn an_sshd_that_turns_this_host_away_is_not_taken_for_another_program() {
     let host = host("192.0.2.7:22".parse().unwrap());
     let fix = |line: &str| {
-        let check = check(&host, Answer::NotSsh(line.into()));
+        let check = check_sshd(&host, ProbeResult::NotSsh(line.into()));
         assert_eq!(check.verdict, Verdict::Fail);
         check.fix
     };

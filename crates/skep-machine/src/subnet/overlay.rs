@@ -19,10 +19,10 @@ const SMALLEST: u8 = 16;
 /// overlaps a route of the host with the root directory `root`. An empty list stands for the
 /// engine's default. The check reports an overlap.
 pub fn overlay_pools(root: &Path, asked: &[Ipv4Net]) -> (Vec<Ipv4Net>, Option<Check>) {
-    pools(asked, &HostRoot::new(root).routes())
+    choose_pools(asked, &HostRoot::new(root).routes())
 }
 
-fn pools(asked: &[Ipv4Net], routes: &[Taken]) -> (Vec<Ipv4Net>, Option<Check>) {
+fn choose_pools(asked: &[Ipv4Net], routes: &[Taken]) -> (Vec<Ipv4Net>, Option<Check>) {
     const WHAT: &str = "address pool";
     let taken = |pool: &Ipv4Net| routes.iter().find(|route| overlap(*pool, route.subnet));
     let found = |pool: &Ipv4Net, by: &Taken| format!("{pool} overlaps {}, {}", by.subnet, by.by);
@@ -60,7 +60,7 @@ mod tests {
         let by = "the host's route through vpn0";
         let routes: Vec<_> =
             routes.iter().map(|text| Taken { subnet: net(text), by: by.into() }).collect();
-        let (pools, check) = pools(&asked, &routes);
+        let (pools, check) = choose_pools(&asked, &routes);
         let check = check.map(|check| {
             let fix = check.fix.words().unwrap_or_default().to_owned();
             (check.verdict, format!("{} | {fix}", check.found))

@@ -14,7 +14,7 @@ use super::{
     record::Wire,
     version::Version,
 };
-use crate::cards::Nat;
+use crate::network_cards::Nat;
 
 /// The network of the first card: VirtualBox's NAT.
 pub(super) const NAT: Nat = Nat {
@@ -49,7 +49,7 @@ impl Settings<'_> {
         let on = |is_on: bool| if is_on { "on" } else { "off" };
         let (memory, cpus) = (self.memory.to_string(), self.cpus.to_string());
         let [outer, inner] = self.macs.each_ref().map(|mac| mac.replace(':', "").to_uppercase());
-        let rule = rule(self.ssh_port);
+        let rule = ssh_forward_rule(self.ssh_port);
         let console = self.console.to_string_lossy();
         let options = self.options;
         let mut words: Vec<&str> = vec!["modifyvm", self.uuid];
@@ -65,6 +65,8 @@ impl Settings<'_> {
             ("--memory", &memory),
             ("--acpi", "on"),
             ("--ioapic", "on"),
+            // As in the machines that VirtualBox itself sets up for Linux. Without it, each timer and interrupt is emulated.
+            ("--x2apic", "on"),
             ("--rtcuseutc", "on"),
             ("--natdnshostresolver1", on(options.host_dns_resolver)),
             ("--natdnsproxy1", on(options.dns_proxy)),
@@ -78,12 +80,12 @@ impl Settings<'_> {
             ("--accelerate3d", "off"),
             ("--boot1", "dvd"),
             ("--nic1", "nat"),
-            ("--nictype1", nic(&options.nat_nic)),
+            ("--nictype1", spell_nic_type(&options.nat_nic)),
             ("--macaddress1", &outer),
             ("--cableconnected1", "on"),
             ("--natpf1", &rule),
         ];
-        for (option, value) in general.into_iter().chain(card(options, self.wire)) {
+        for (option, value) in general.into_iter().chain(host_only_options(options, self.wire)) {
             words.extend([self.version.spell(option), value]);
         }
         words.extend(["--macaddress2", &inner, "--uart1", "0x3F8", "4"]);
@@ -93,19 +95,19 @@ impl Settings<'_> {
 }
 
 /// Returns a card's type in VirtualBox's spelling. VirtualBox itself rejects unknown types.
-fn nic(given: &str) -> &str {
+fn spell_nic_type(given: &str) -> &str {
     nic_type(given).unwrap_or(given)
 }
 
 /// Returns the options of the card for the other nodes and this host.
-fn card<'a>(options: &'a Options, wire: &'a Wire) -> [(&'a str, &'a str); 5] {
+fn host_only_options<'a>(options: &'a Options, wire: &'a Wire) -> [(&'a str, &'a str); 5] {
     let (kind, option) = match wire {
         Wire::Interface(_) => ("hostonly", "--hostonlyadapter2"),
         Wire::Net(_) => ("hostonlynet", "--host-only-net2"),
     };
     [
         ("--nic2", kind),
-        ("--nictype2", nic(&options.host_only_nic)),
+        ("--nictype2", spell_nic_type(&options.host_only_nic)),
         ("--nicpromisc2", &options.host_only_promiscuous),
         (option, wire.name()),
         ("--cableconnected2", "on"),
@@ -122,16 +124,16 @@ pub(super) fn rejoin(version: Version, uuid: &str, wire: &Wire) -> Call {
 }
 
 /// Returns the rule that forwards a port of 127.0.0.1 to a machine's SSH server.
-fn rule(port: u16) -> String {
+fn ssh_forward_rule(port: u16) -> String {
     format!("{RULE},tcp,127.0.0.1,{port},,22")
 }
 
 /// Replaces that rule with one for another port.
-pub(super) fn forward(version: Version, uuid: &str, port: u16) -> [Call; 2] {
+pub(super) fn replace_ssh_forward(version: Version, uuid: &str, port: u16) -> [Call; 2] {
     let option = version.spell("--natpf1");
     [
         Call::new(["modifyvm", uuid, option, "delete", RULE]),
-        Call::new(["modifyvm", uuid, option, &rule(port)]),
+        Call::new(["modifyvm", uuid, option, &ssh_forward_rule(port)]),
     ]
 }
 
@@ -146,7 +148,7 @@ pub(super) fn is_free(port: u16) -> bool {
 }
 
 /// Returns the name and path of the directory that is shared with a machine, if it exists.
-pub(super) fn share(share: &Share, host: &Host) -> Option<(String, PathBuf)> {
+pub(super) fn shared_folder(share: &Share, host: &Host) -> Option<(String, PathBuf)> {
     let (name, path) = match share {
         Share::Nothing => return None,
         Share::Directory { path, name } => (name.clone(), path.clone()),

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Options, Os, VirtualBoxDriver,
-    networks_conf::Allowed,
+    networks_conf::AllowedNetworks,
     parse::{self, HostOnly},
     program::Call,
     record::{Cluster, Wire},
@@ -50,13 +50,13 @@ impl VirtualBoxDriver {
     pub(super) async fn allowed(
         &self,
         cancel: &CancellationToken,
-    ) -> Result<Option<Allowed>, VBoxError> {
+    ) -> Result<Option<AllowedNetworks>, VBoxError> {
         let version = self.vbox.find(cancel).await?.version;
         if self.host.os == Os::Windows || version < RESTRICTED || self.has_nets(cancel).await? {
             return Ok(None);
         }
         // If the file cannot be read, VirtualBox decides.
-        Ok(Allowed::read(&self.host.root).ok())
+        Ok(AllowedNetworks::read(&self.host.root).ok())
     }
 
     /// Chooses the network for a new cluster. Also returns the interface that has it already, if there is one.
@@ -65,9 +65,9 @@ impl VirtualBoxDriver {
         cluster: &ClusterName,
         wanted: Option<Ipv4Net>,
         there: &[HostOnly],
-        allowed: Option<&Allowed>,
+        allowed: Option<&AllowedNetworks>,
     ) -> Result<(Ipv4Net, Option<Wire>), MachineError> {
-        let mut taken = self.others(cluster)?;
+        let mut taken = self.other_networks(cluster)?;
         taken.extend(HostRoot::new(&self.host.root).routes().into_iter().filter(|route| {
             // Routes through the interfaces themselves are checked below.
             let is_through =
@@ -113,8 +113,8 @@ impl VirtualBoxDriver {
     }
 
     /// Returns the networks of the store's other clusters on VirtualBox.
-    fn others(&self, cluster: &ClusterName) -> Result<Vec<subnet::Taken>, MachineError> {
-        let all = self.shelf.clusters::<Cluster>()?;
+    fn other_networks(&self, cluster: &ClusterName) -> Result<Vec<subnet::Taken>, MachineError> {
+        let all = self.storage.clusters::<Cluster>()?;
         let others = all.into_iter().filter(|(name, _)| name != cluster);
         let taken = |(name, other): (ClusterName, Cluster)| subnet::Taken {
             subnet: other.subnet,
@@ -124,14 +124,14 @@ impl VirtualBoxDriver {
     }
 
     /// Creates the network of a cluster, or finds it.
-    pub(super) async fn make_network(
+    pub(super) async fn create_network(
         &self,
         cluster: &ClusterName,
         wanted: Option<Ipv4Net>,
         cancel: &CancellationToken,
     ) -> Result<Ipv4Net, MachineError> {
         let _lock = self.vbox.lock(cancel).await?;
-        let found = self.shelf.read_cluster(cluster)?;
+        let found = self.storage.read_cluster(cluster)?;
         let refuse =
             |error| Self::refuse(&format!("create the network of cluster {cluster}"), error);
         let there = self.host_only(cancel).await.map_err(refuse)?;
@@ -142,11 +142,11 @@ impl VirtualBoxDriver {
                 let (net, wire) = self.choose(cluster, wanted, &there, allowed.as_ref())?;
                 match wire {
                     Some(wire) => Cluster { subnet: net, wire, is_ours: false },
-                    None => self.make_wire(cluster, net, cancel).await?,
+                    None => self.create_wire(cluster, net, cancel).await?,
                 }
             }
         };
-        self.shelf.write_cluster(cluster, &record)?;
+        self.storage.write_cluster(cluster, &record)?;
         Ok(record.subnet)
     }
 
@@ -170,7 +170,7 @@ impl VirtualBoxDriver {
         let there = self.host_only(cancel).await.map_err(refuse)?;
         let repaired = self.repair(cluster, record.clone(), &there, cancel).await?;
         if repaired != record {
-            self.shelf.write_cluster(cluster, &repaired)?;
+            self.storage.write_cluster(cluster, &repaired)?;
         }
         Ok(repaired)
     }
@@ -194,11 +194,11 @@ impl VirtualBoxDriver {
             self.address(&record.wire, record.subnet, cancel).await?;
             return Ok(record);
         }
-        self.make_wire(cluster, record.subnet, cancel).await
+        self.create_wire(cluster, record.subnet, cancel).await
     }
 
     /// Creates an interface with an address, or a network, and records it.
-    async fn make_wire(
+    async fn create_wire(
         &self,
         cluster: &ClusterName,
         net: Ipv4Net,
@@ -206,19 +206,19 @@ impl VirtualBoxDriver {
     ) -> Result<Cluster, MachineError> {
         let refuse =
             |error| Self::refuse(&format!("create the network of cluster {cluster}"), error);
-        let path = self.shelf.cluster_record(cluster);
+        let path = self.storage.cluster_record(cluster);
         if self.has_nets(cancel).await.map_err(refuse)? {
             let record =
                 Cluster { subnet: net, wire: Wire::Net(format!("skep-{cluster}")), is_ours: true };
-            self.shelf.write_cluster(cluster, &record)?;
-            let (lower, upper) = (subnet::gateway(net), host(net, 99));
+            self.storage.write_cluster(cluster, &record)?;
+            let (lower, upper) = (subnet::gateway(net), nth_address(net, 99));
             let call = Call::new(["hostonlynet", "add", "--name", record.wire.name(), "--enable"])
                 .words(["--netmask", &net.netmask().to_string()])
                 .words(["--lower-ip", &lower.to_string(), "--upper-ip", &upper.to_string()]);
             self.vbox.run(call, cancel).await.map_err(refuse)?;
             return Ok(record);
         }
-        let previous = self.shelf.read_cluster::<Cluster>(cluster)?;
+        let previous = self.storage.read_cluster::<Cluster>(cluster)?;
         // This must not be interrupted, because nothing else shows which cluster the interface belongs to.
         let whole = CancellationToken::new();
         let before = self.host_only(cancel).await.map_err(refuse)?;
@@ -234,7 +234,7 @@ impl VirtualBoxDriver {
         })?;
         let name = wire.name().to_owned();
         let record = Cluster { subnet: net, wire, is_ours: true };
-        self.shelf.write_cluster(cluster, &record)?;
+        self.storage.write_cluster(cluster, &record)?;
         let addressed = async {
             self.forget_dhcp(&record.wire.network(), cancel).await.map_err(refuse)?;
             self.address(&record.wire, net, cancel).await
@@ -244,7 +244,7 @@ impl VirtualBoxDriver {
             let _ = self.vbox.run(Call::new(["hostonlyif", "remove", &name]), &whole).await;
             match previous {
                 // Machines need it: their next start tries again.
-                Some(previous) => self.shelf.write_cluster(cluster, &previous)?,
+                Some(previous) => self.storage.write_cluster(cluster, &previous)?,
                 None => skep_store::file::remove(&path)?,
             }
             return Err(error);
@@ -264,7 +264,7 @@ impl VirtualBoxDriver {
         match self.vbox.run(Call::new(words), cancel).await {
             Ok(_) => Ok(()),
             Err(error) if error.cause() == Some(Cause::NotAllowed) => {
-                let reason = match Allowed::read(&self.host.root) {
+                let reason = match AllowedNetworks::read(&self.host.root) {
                     Ok(allowed) => not_allowed(&allowed, net),
                     Err(_) => Unusable::Refused(error),
                 };
@@ -306,7 +306,8 @@ impl VirtualBoxDriver {
         };
         if !server.as_ref().is_some_and(is_right) {
             // Other clients get addresses outside the range of machines.
-            let [own, lower, upper] = [2, 200, 254].map(|place| host(net, place).to_string());
+            let [own, lower, upper] =
+                [2, 200, 254].map(|place| nth_address(net, place).to_string());
             let verb = if server.is_some() { "modify" } else { "add" };
             let call = Call::new(["dhcpserver", verb, "--network", &network])
                 .words(["--server-ip", &own, "--netmask", &net.netmask().to_string()])
@@ -335,8 +336,8 @@ impl VirtualBoxDriver {
         cluster: &ClusterName,
         cancel: &CancellationToken,
     ) -> Result<(), MachineError> {
-        let path = self.shelf.cluster_record(cluster);
-        let Some(record) = self.shelf.read_cluster::<Cluster>(cluster)? else { return Ok(()) };
+        let path = self.storage.cluster_record(cluster);
+        let Some(record) = self.storage.read_cluster::<Cluster>(cluster)? else { return Ok(()) };
         if record.is_ours {
             let _lock = self.vbox.lock(cancel).await?;
             match self.remove_wire(&record, cancel).await {
@@ -387,7 +388,7 @@ fn is_whole(record: &Cluster, there: &[HostOnly]) -> bool {
     })
 }
 
-pub(super) fn host(net: Ipv4Net, place: u32) -> Ipv4Addr {
+pub(super) fn nth_address(net: Ipv4Net, place: u32) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(net.network()) + place)
 }
 
@@ -397,6 +398,6 @@ fn is_machines(net: Ipv4Net, address: Ipv4Addr) -> bool {
 }
 
 /// Returns the error for a network that VirtualBox does not allow.
-fn not_allowed(allowed: &Allowed, net: Ipv4Net) -> Unusable {
+fn not_allowed(allowed: &AllowedNetworks, net: Ipv4Net) -> Unusable {
     Unusable::NotAllowed { allowed: allowed.describe(), fix: allowed.fix(net) }
 }

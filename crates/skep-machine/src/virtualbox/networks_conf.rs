@@ -15,18 +15,18 @@ use ipnet::Ipv4Net;
 const DEFAULT: Ipv4Net = Ipv4Net::new_assert(std::net::Ipv4Addr::new(192, 168, 56, 0), 21);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Allowed {
+pub(super) struct AllowedNetworks {
     path: PathBuf,
     networks: Vec<Ipv4Net>,
     is_written: bool,
 }
 
-impl Allowed {
+impl AllowedNetworks {
     /// Reads the file under a host's root directory.
     pub(super) fn read(root: &Path) -> io::Result<Self> {
         let path = root.join("etc/vbox/networks.conf");
         match skep_read::text(&path, skep_read::limit::SYSTEM) {
-            Ok(text) => Ok(Self { path, networks: parse(&text), is_written: true }),
+            Ok(text) => Ok(Self { path, networks: parse_networks(&text), is_written: true }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 Ok(Self { path, networks: vec![DEFAULT], is_written: false })
             }
@@ -67,7 +67,7 @@ impl Allowed {
 }
 
 /// Parses the IPv4 networks of a networks.conf. Ignores IPv6 networks and invalid words.
-fn parse(text: &str) -> Vec<Ipv4Net> {
+fn parse_networks(text: &str) -> Vec<Ipv4Net> {
     let lines = text.lines().filter_map(|line| line.trim().strip_prefix('*'));
     let words = lines.flat_map(|line| line.split('#').next().unwrap_or("").split([' ', '\t', ',']));
     words.filter_map(|word| word.trim().parse::<Ipv4Net>().ok()).map(|net| net.trunc()).collect()
@@ -83,14 +83,17 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn allowed(text: Option<&str>) -> Allowed {
+    fn allowed(text: Option<&str>) -> AllowedNetworks {
         let root = tempfile::tempdir().unwrap();
         if let Some(text) = text {
             let directory = root.path().join("etc/vbox");
             fs_err::create_dir_all(&directory).unwrap();
             fs_err::write(directory.join("networks.conf"), text).unwrap();
         }
-        Allowed { path: "/etc/vbox/networks.conf".into(), ..Allowed::read(root.path()).unwrap() }
+        AllowedNetworks {
+            path: "/etc/vbox/networks.conf".into(),
+            ..AllowedNetworks::read(root.path()).unwrap()
+        }
     }
 
     #[test]
@@ -126,7 +129,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_text_is_survived(text in "(\\*|\\PC|\n| |192.168.99.0/24){0,60}") {
-            let _ = parse(&text);
+            let _ = parse_networks(&text);
         }
     }
 }

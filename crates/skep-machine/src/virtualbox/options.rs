@@ -104,7 +104,7 @@ impl Default for Options {
 }
 
 /// Returns the features of machines with these options.
-pub(crate) fn features(options: Option<&Options>) -> Features {
+pub(crate) fn machine_features(options: Option<&Options>) -> Features {
     let system = match options.map(|options| &options.iso) {
         Some(Iso::Boot2docker(_)) => System::Boot2docker,
         Some(Iso::Skep) | None => System::Skep,

@@ -10,10 +10,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Iso, Options, Os, Share, VirtualBoxDriver,
-    making::{MEMORY, options},
+    create::{MEMORY, options_or_default},
     options::{NIC_TYPES, PROMISCUOUS_MODES, UI_TYPES, nic_type},
     parse::{self, HostOnly, Hostinfo},
-    program::{Call, Found},
+    program::{Call, Installation},
     record::{Cluster, Wire},
     version::{NEWEST, OLDEST},
 };
@@ -37,21 +37,21 @@ const MOST_CPUS: u32 = 64;
 /// Disk space of a machine until its swarm is ready, in bytes.
 const DISK_PER_MACHINE: u64 = 200 << 20;
 
-pub(super) async fn look(
+pub(super) async fn run_checks(
     driver: &VirtualBoxDriver,
     request: &Request,
     cancel: &CancellationToken,
 ) -> Vec<Check> {
     let found = match driver.vbox.find(cancel).await {
         Ok(found) => found,
-        Err(error) => return vec![absent(&error)],
+        Err(error) => return vec![report_missing(&error)],
     };
     let host = HostRoot::new(&driver.host.root);
-    let mut checks = vec![version(found)];
-    checks.extend(found.warning.as_deref().map(module));
-    let options = options(&request.options);
+    let mut checks = vec![check_version(found)];
+    checks.extend(found.warning.as_deref().map(report_kernel_module));
+    let options = options_or_default(&request.options);
     if let Some(vm) = &options.vm {
-        checks.push(existing(driver, "machine to take over", vm, cancel).await);
+        checks.push(check_existing_vm(driver, "machine to take over", vm, cancel).await);
         return checks;
     }
     let asked = driver.vbox.run(Call::new(["list", "hostinfo"]), cancel).await;
@@ -63,29 +63,29 @@ pub(super) async fn look(
         }
     };
     if !options.no_vtx_check {
-        checks.push(virtualization(&info, driver.host.os, &host.processor("flags")));
+        checks.push(check_virtualization(&info, driver.host.os, &host.processor("flags")));
     }
-    checks.extend(words(&options));
+    checks.extend(check_choices(&options));
     let flags = match request.options {
         DriverOptions::Virtualbox(Some(_)) => Flags::VIRTUALBOX,
         _ => Flags::ALL_DRIVERS,
     };
-    checks.extend(size(request.size, flags, &options.iso, &info));
-    checks.extend(request.publish.iter().copied().filter_map(limits::same_port));
+    checks.extend(check_size(request.size, flags, &options.iso, &info));
     checks.extend(limits::no_mounts(&request.mounts));
     if request.new_network || request.new_machines > 0 {
         // Existing machines have their image.
-        checks.extend(image(driver, &options));
+        checks.extend(check_image(driver, &options));
     }
-    checks.extend(shared(&options.share, &options.iso));
+    checks.extend(check_share(&options.share, &options.iso));
     if let Some(vm) = &options.import_vm {
-        checks.push(existing(driver, "machine to import", vm, cancel).await);
+        checks.push(check_existing_vm(driver, "machine to import", vm, cancel).await);
     }
     if request.new_network || request.new_machines > 0 {
-        checks.extend(network(driver, request, &options, cancel).await);
+        checks.extend(check_network(driver, request, &options, cancel).await);
     }
     let machines = request.new_machines as u64;
-    checks.extend(host::disk(driver.shelf.layout.root(), machines * DISK_PER_MACHINE));
+    checks
+        .extend(host::check_disk_space(driver.storage.layout.root(), machines * DISK_PER_MACHINE));
     checks.extend(host.memory(
         machines.saturating_mul(request.size.memory.unwrap_or(MEMORY)),
         "close other programs, create fewer machines, or use less memory",
@@ -93,14 +93,14 @@ pub(super) async fn look(
     checks
 }
 
-fn absent(error: &VBoxError) -> Check {
+fn report_missing(error: &VBoxError) -> Check {
     match error {
         VBoxError::Missing => Check::fail("VirtualBox", "VBoxManage not found", HOW_TO_INSTALL),
         error => Check::fail("VirtualBox", "VBoxManage does not respond", error.to_string()),
     }
 }
 
-fn version(found: &Found) -> Check {
+fn check_version(found: &Installation) -> Check {
     let what = format!("{} {}", found.program.display(), found.version);
     if found.version < OLDEST {
         let fix = format!("6.1 or newer is needed: {HOW_TO_INSTALL}");
@@ -113,7 +113,7 @@ fn version(found: &Found) -> Check {
     }
 }
 
-fn module(warning: &str) -> Check {
+fn report_kernel_module(warning: &str) -> Check {
     let fix = "`sudo /sbin/vboxconfig` builds and loads it; on Debian `apt-get install \
                virtualbox-dkms` with the kernel's headers";
     Check::fail("VirtualBox's kernel module", warning, fix)
@@ -121,7 +121,7 @@ fn module(warning: &str) -> Check {
 
 /// Checks hardware virtualization. What VirtualBox reports takes precedence; the processor's flags
 /// show why it is unavailable.
-fn virtualization(info: &Hostinfo, os: Os, flags: &str) -> Check {
+fn check_virtualization(info: &Hostinfo, os: Os, flags: &str) -> Check {
     const WHAT: &str = "hardware virtualization";
     let unchecked = |fix| Advice::set(fix, [Setting::VirtualboxNoVtxCheck]);
     let flag = flags.split_whitespace().find(|flag| ["vmx", "svm"].contains(flag));
@@ -156,7 +156,7 @@ fn virtualization(info: &Hostinfo, os: Os, flags: &str) -> Check {
 }
 
 /// Checks the options with a fixed set of values.
-fn words(options: &Options) -> Vec<Check> {
+fn check_choices(options: &Options) -> Vec<Check> {
     let one_of = |what: &str, given: &str, known: &[&str], setting| {
         let fix = format!("use {{}} with one of: {}", known.join(", "));
         Check::fail(what, format!("unknown value `{given}`"), Advice::set(fix, [setting]))
@@ -182,7 +182,7 @@ fn words(options: &Options) -> Vec<Check> {
 }
 
 /// Checks the size of machines.
-fn size(size: Size, flags: Flags, iso: &Iso, info: &Hostinfo) -> Vec<Check> {
+fn check_size(size: Size, flags: Flags, iso: &Iso, info: &Hostinfo) -> Vec<Check> {
     let is_skep = *iso == Iso::Skep;
     let mut checks = Vec::new();
     let memory = Bounds {
@@ -204,12 +204,12 @@ fn size(size: Size, flags: Flags, iso: &Iso, info: &Hostinfo) -> Vec<Check> {
     checks
 }
 
-fn image(driver: &VirtualBoxDriver, options: &Options) -> Vec<Check> {
+fn check_image(driver: &VirtualBoxDriver, options: &Options) -> Vec<Check> {
     if let Iso::Boot2docker(path) = &options.iso {
-        return vec![iso(path)];
+        return vec![check_iso(path)];
     }
     if let Some(path) = &driver.given_iso {
-        return vec![iso(path)];
+        return vec![check_iso(path)];
     }
     match (driver.os)() {
         Err(error) => {
@@ -223,7 +223,7 @@ fn image(driver: &VirtualBoxDriver, options: &Options) -> Vec<Check> {
 }
 
 /// Checks whether a file is an ISO 9660 volume, by its first descriptor.
-fn iso(path: &Path) -> Check {
+fn check_iso(path: &Path) -> Check {
     const WHAT: &str = "ISO";
     const DESCRIPTOR: u64 = 32_768;
     let name = path.display().to_string();
@@ -247,7 +247,7 @@ fn iso(path: &Path) -> Check {
     }
 }
 
-fn shared(share: &Share, iso: &Iso) -> Option<Check> {
+fn check_share(share: &Share, iso: &Iso) -> Option<Check> {
     const WHAT: &str = "shared directory";
     let Share::Directory { path, .. } = share else { return None };
     if !path.is_dir() {
@@ -258,7 +258,7 @@ fn shared(share: &Share, iso: &Iso) -> Option<Check> {
     (*iso == Iso::Skep).then(|| Check::warn(WHAT, found, Advice::CopyFiles))
 }
 
-async fn existing(
+async fn check_existing_vm(
     driver: &VirtualBoxDriver,
     what: &str,
     vm: &str,
@@ -273,7 +273,7 @@ async fn existing(
 }
 
 /// Checks the cluster's host-only network, or the one that would be created for it.
-async fn network(
+async fn check_network(
     driver: &VirtualBoxDriver,
     request: &Request,
     options: &Options,
@@ -286,7 +286,7 @@ async fn network(
             return vec![Check::fail(WHAT, "VirtualBox lists none", error.to_string())];
         }
     };
-    let record = match driver.shelf.read_cluster::<Cluster>(&request.cluster) {
+    let record = match driver.storage.read_cluster::<Cluster>(&request.cluster) {
         Ok(record) => record,
         Err(error) => return vec![Check::fail(WHAT, error.to_string(), "remove the file")],
     };
@@ -305,7 +305,7 @@ async fn network(
     match chosen {
         Ok((net, Some(wire))) => {
             checks.push(Check::pass(WHAT, format!("{net} on {}", wire.name())));
-            checks.extend(dynamic(driver, &wire, &there, cancel).await);
+            checks.extend(check_dhcp_range(driver, &wire, &there, cancel).await);
             if let (Iso::Boot2docker(_), Wire::Net(_)) = (&options.iso, &wire) {
                 let found = "boot2docker gets a random address from macOS";
                 checks.push(Check::warn(WHAT, found, "use skep's own guest system"));
@@ -327,7 +327,7 @@ async fn network(
 }
 
 /// Returns a warning if an existing DHCP server can assign a machine's address to another client.
-async fn dynamic(
+async fn check_dhcp_range(
     driver: &VirtualBoxDriver,
     wire: &Wire,
     there: &[HostOnly],
@@ -354,8 +354,8 @@ async fn dynamic(
             format!(
                 "if other machines use it, change its range: `VBoxManage dhcpserver modify \
                  --network {network} --lower-ip {} --upper-ip {}`",
-                super::network::host(net, 200),
-                super::network::host(net, 254)
+                super::network::nth_address(net, 200),
+                super::network::nth_address(net, 254)
             ),
         )
     })
@@ -380,9 +380,9 @@ mod tests {
 
     #[test]
     fn words_that_are_none_are_refused_with_those_that_are() {
-        assert_eq!(words(&Options::default()), []);
+        assert_eq!(check_choices(&Options::default()), []);
         let fine = Options { nat_nic: "am79c973".into(), ..Options::default() };
-        assert_eq!(words(&fine), []);
+        assert_eq!(check_choices(&fine), []);
         let options = Options {
             nat_nic: "rtl8139".into(),
             host_only_nic: "nosuch".into(),
@@ -390,7 +390,7 @@ mod tests {
             ui: "web".into(),
             ..Options::default()
         };
-        insta::assert_snapshot!(told(words(&options)), @r"
+        insta::assert_snapshot!(told(check_choices(&options)), @r"
         Fail type of the NAT card: unknown value `rtl8139`; use {} with one of: Am79C973, Am79C970A, 82540EM, 82543GC, 82545EM, virtio, usbnet [VirtualboxNatNic]
         Fail type of the host-only card: unknown value `nosuch`; use {} with one of: Am79C973, Am79C970A, 82540EM, 82543GC, 82545EM, virtio, usbnet [VirtualboxHostOnlyNic]
         Fail promiscuous mode: unknown value `sometimes`; use {} with one of: deny, allow-vms, allow-all [VirtualboxPromiscuous]
@@ -402,7 +402,7 @@ mod tests {
     fn a_size_that_is_none_is_refused_with_what_to_give() {
         let info = Hostinfo { memory: Some(4 << 30), processors: Some(2), ..Hostinfo::default() };
         let of = |memory, cpus, disk, iso| {
-            told(size(Size { memory, cpus, disk }, Flags::VIRTUALBOX, iso, &info))
+            told(check_size(Size { memory, cpus, disk }, Flags::VIRTUALBOX, iso, &info))
         };
         assert_eq!(of(Some(1 << 30), Some(2), Some(4 << 30), &Iso::Skep), "");
         let b2d = Iso::Boot2docker("/b2d.iso".into());
@@ -430,27 +430,27 @@ mod tests {
     fn why_there_is_no_virtualization_is_told_apart() {
         let no = Hostinfo { virtualization: Some(false), ..Hostinfo::default() };
         let yes = Hostinfo { virtualization: Some(true), ..Hostinfo::default() };
-        let verdict = |info: &Hostinfo, os, flags| virtualization(info, os, flags).verdict;
+        let verdict = |info: &Hostinfo, os, flags| check_virtualization(info, os, flags).verdict;
         assert_eq!(verdict(&yes, Os::Linux, ""), Verdict::Pass);
         assert_eq!(verdict(&Hostinfo::default(), Os::Linux, "fpu vmx sse"), Verdict::Pass);
         assert_eq!(verdict(&Hostinfo::default(), Os::Linux, "fpu"), Verdict::Fail);
-        assert!(virtualization(&no, Os::Linux, "svm").found.contains("has it (svm)"));
-        assert!(virtualization(&no, Os::Linux, "fpu").found.contains("no VT-x"));
-        assert!(virtualization(&no, Os::Windows, "").found.contains("Hyper-V"));
+        assert!(check_virtualization(&no, Os::Linux, "svm").found.contains("has it (svm)"));
+        assert!(check_virtualization(&no, Os::Linux, "fpu").found.contains("no VT-x"));
+        assert!(check_virtualization(&no, Os::Windows, "").found.contains("Hyper-V"));
     }
 
     #[test]
     fn only_an_iso_is_one() {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("b2d.iso");
-        assert!(iso(&path).found.ends_with(" not found"));
+        assert!(check_iso(&path).found.ends_with(" not found"));
         fs_err::write(&path, vec![0; 40_000]).unwrap();
-        assert!(iso(&path).found.ends_with("is not an ISO image, or is truncated"));
+        assert!(check_iso(&path).found.ends_with("is not an ISO image, or is truncated"));
         let mut volume = vec![0; 40_000];
         volume[32_769..32_774].copy_from_slice(b"CD001");
         fs_err::write(&path, &volume).unwrap();
-        assert_eq!(iso(&path).verdict, Verdict::Pass);
+        assert_eq!(check_iso(&path).verdict, Verdict::Pass);
         fs_err::write(&path, &volume[..1000]).unwrap();
-        assert_eq!(iso(&path).verdict, Verdict::Fail);
+        assert_eq!(check_iso(&path).verdict, Verdict::Fail);
     }
 }

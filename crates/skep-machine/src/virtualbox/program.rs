@@ -15,12 +15,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::{parse::split_warning, version::Version};
 use crate::{
-    MachineError, shelf,
+    MachineError, storage,
     vbox_error::{Cause, Refusal, VBoxError},
 };
 
 /// Time limit for a call; most take a tenth of a second.
-pub(super) const DEADLINE: Duration = Duration::from_secs(60);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Factor of the time limit for calls that write disks or start machines.
 const LONGER: u32 = 10;
 /// Time limit for retries while VirtualBox is busy, from the first refusal on.
@@ -39,7 +39,7 @@ const PLACES: [&str; 7] = [
 ];
 
 #[derive(Debug, Clone)]
-pub(super) struct Found {
+pub(super) struct Installation {
     pub(super) program: PathBuf,
     pub(super) version: Version,
     /// The warning about its kernel module, if that is missing.
@@ -52,7 +52,7 @@ pub(super) struct VBoxManage {
     pub(super) deadline: Duration,
     lock: PathBuf,
     holder: String,
-    found: OnceCell<Found>,
+    found: OnceCell<Installation>,
 }
 
 impl fmt::Debug for VBoxManage {
@@ -66,18 +66,21 @@ impl VBoxManage {
     /// `holder` describes this program to others.
     pub(super) fn new(lock: PathBuf, holder: String) -> Self {
         let places = PLACES.map(PathBuf::from).to_vec();
-        Self { places, deadline: scaled(DEADLINE), lock, holder, found: OnceCell::new() }
+        Self { places, deadline: scaled(CALL_TIMEOUT), lock, holder, found: OnceCell::new() }
     }
 
     /// Finds VBoxManage and its version, once.
-    pub(super) async fn find(&self, cancel: &CancellationToken) -> Result<&Found, VBoxError> {
-        self.found.get_or_try_init(|| self.look(cancel)).await
+    pub(super) async fn find(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<&Installation, VBoxError> {
+        self.found.get_or_try_init(|| self.locate(cancel)).await
     }
 
-    async fn look(&self, cancel: &CancellationToken) -> Result<Found, VBoxError> {
+    async fn locate(&self, cancel: &CancellationToken) -> Result<Installation, VBoxError> {
         for program in &self.places {
             let asked = Program::new(program).arg("--version").deadline(self.deadline);
-            let text = match ask(&asked, cancel).await {
+            let text = match capture_output(&asked, cancel).await {
                 Ok(text) => text,
                 Err(VBoxError::Process(ProcessError::NotFound { .. })) => continue,
                 Err(error) => return Err(error),
@@ -89,7 +92,7 @@ impl VBoxManage {
                     format!("`{}` is not VBoxManage: it printed {last:?}", program.display());
                 return Err(VBoxError::Refused(Refusal { cause: Cause::Other, text }));
             };
-            return Ok(Found { program: program.clone(), version, warning });
+            return Ok(Installation { program: program.clone(), version, warning });
         }
         Err(VBoxError::Missing)
     }
@@ -109,7 +112,7 @@ impl VBoxManage {
         // VirtualBox's service takes time to start, and a stopped machine stays locked briefly.
         let mut first_refusal = None;
         loop {
-            let answer = ask(&program, cancel).await;
+            let answer = capture_output(&program, cancel).await;
             let is_busy = matches!(
                 answer.as_ref().map_err(VBoxError::cause),
                 Err(Some(Cause::NotReady | Cause::Busy | Cause::Locked))
@@ -130,11 +133,14 @@ impl VBoxManage {
     /// interfaces and DHCP servers, and the choice of a name. The time limits of calls also limit
     /// how long it is held, and the system releases it when its holder exits.
     pub(super) async fn lock(&self, cancel: &CancellationToken) -> Result<Lock, MachineError> {
-        cancellable(cancel, async { Ok(shelf::lock(&self.lock, &self.holder).await?) }).await
+        cancellable(cancel, async { Ok(storage::lock(&self.lock, &self.holder).await?) }).await
     }
 }
 
-async fn ask(program: &Program, cancel: &CancellationToken) -> Result<String, VBoxError> {
+async fn capture_output(
+    program: &Program,
+    cancel: &CancellationToken,
+) -> Result<String, VBoxError> {
     match program.run_any(cancel).await {
         Ok((status, output)) if status.success() => {
             Ok(String::from_utf8_lossy(&output.stdout).into_owned())

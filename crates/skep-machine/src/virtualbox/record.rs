@@ -13,7 +13,7 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use crate::record::{Record, Wanted};
+use crate::record::{DesiredPower, Record};
 
 /// Files in a machine's directory.
 pub(super) const SKEP_ISO: &str = "skep.iso";
@@ -61,7 +61,7 @@ impl Record for Cluster {}
 /// `machine.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Machine {
-    pub(super) wanted: Wanted,
+    pub(super) wanted: DesiredPower,
     pub(super) uuid: String,
     pub(super) name: String,
     /// Whether it was created by docker-machine.
@@ -78,7 +78,7 @@ pub(super) struct Machine {
 impl Machine {
     pub(super) fn new(uuid: String, name: String, address: Ipv4Addr, ui: String) -> Self {
         Self {
-            wanted: Wanted::Made,
+            wanted: DesiredPower::Made,
             uuid,
             name,
             is_adopted: false,

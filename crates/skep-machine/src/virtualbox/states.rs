@@ -8,8 +8,8 @@ use skep_model::{ClusterName, MachineName, MachineState};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{VirtualBoxDriver, life::state_of, parse, program::Call, record::Machine};
-use crate::{MachineError, console, record::Wanted, vbox_error::VBoxError};
+use super::{VirtualBoxDriver, parse, power::state_of, program::Call, record::Machine};
+use crate::{MachineError, console, record::DesiredPower, vbox_error::VBoxError};
 
 /// How long `list runningvms` is enough for a machine that was seen running. The list shows at once that a machine has
 /// ended, but includes paused and stuck ones.
@@ -33,7 +33,7 @@ impl VirtualBoxDriver {
         cancel: &CancellationToken,
     ) -> Result<Vec<String>, VBoxError> {
         let text = self.vbox.run(Call::new(["list", "runningvms"]), cancel).await?;
-        Ok(parse::listed(&text).map(str::to_owned).collect())
+        Ok(parse::listed_uuids(&text).map(str::to_owned).collect())
     }
 
     /// Returns the state of each machine of a cluster. Callers that arrive during a query share the next one.
@@ -58,22 +58,22 @@ impl VirtualBoxDriver {
             observed.running.retain(|uuid, _| listed.contains(uuid));
         }
         let (mut states, mut unknown) = (States::new(), Vec::new());
-        for place in self.machines(cluster)? {
+        for paths in self.machines(cluster)? {
             // Every command that checks the machine also limits the size of its console log.
-            let _ = console::bound_sparse(&place.files.console());
-            let state = match place.files.read::<Machine>() {
+            let _ = console::bound_sparse(&paths.files.console());
+            let state = match paths.files.read::<Machine>() {
                 Ok(Some(record)) if observed.running.contains_key(&record.uuid) => {
                     MachineState::Running
                 }
-                Ok(Some(record)) if record.wanted != Wanted::Made => {
-                    unknown.push((place.id.machine, record));
+                Ok(Some(record)) if record.wanted != DesiredPower::Made => {
+                    unknown.push((paths.id.machine, record));
                     continue;
                 }
                 Ok(_) => continue,
                 // It exists, but cannot be used.
                 Err(_) => MachineState::Failed,
             };
-            states.insert(place.id.machine, state);
+            states.insert(paths.id.machine, state);
         }
         let found = try_join_all(unknown.iter().map(|(_, record)| self.vm(&record.uuid, cancel)));
         let found = found.await.map_err(refuse)?;

@@ -58,7 +58,7 @@ impl Version {
 }
 
 /// Names in 6.1, 7.0, and 7.1.
-const SPELLINGS: [(&str, &str, &str); 23] = [
+const SPELLINGS: [(&str, &str, &str); 24] = [
     ("--bioslogofadein", "--bios-logo-fade-in", "--firmware-logo-fade-in"),
     ("--bioslogofadeout", "--bios-logo-fade-out", "--firmware-logo-fade-out"),
     ("--bioslogodisplaytime", "--bios-logo-display-time", "--firmware-logo-display-time"),
@@ -68,6 +68,7 @@ const SPELLINGS: [(&str, &str, &str); 23] = [
     ("--cpuhotplug", "--cpu-hotplug", "--cpu-hotplug"),
     ("--pae", "--pae", "--x86-pae"),
     ("--hpet", "--hpet", "--x86-hpet"),
+    ("--x2apic", "--x2apic", "--x86-x2apic"),
     ("--nestedpaging", "--nested-paging", "--nested-paging"),
     ("--largepages", "--large-pages", "--large-pages"),
     ("--vtxvpid", "--vtx-vpid", "--x86-vtx-vpid"),

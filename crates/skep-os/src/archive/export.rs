@@ -15,9 +15,9 @@ use tokio_util::sync::CancellationToken;
 use super::{File, Kind, MANIFEST, Manifest, SCHEMA};
 use crate::{
     Builder, OsError,
-    builder::ended,
+    builder::end_step,
     definition::REVISION,
-    pack::run,
+    pack::run_tool,
     preflight::{self, Tool, ZSTD},
     seed, vm,
 };
@@ -41,7 +41,7 @@ const COMPRESS: &str = "large=$1 zeroes=$2 size=$3 to=$4; shift 4
 const OPTIONS: [&str; 5] = ["-q", "-f", "-9", "-T0", "--long=26"];
 
 /// The timeout for compressing.
-const DEADLINE: Duration = Duration::from_secs(30 * 60);
+const COMPRESS_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// An exported archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl Builder {
     ) -> Result<Exported, OsError> {
         let tools = [ZSTD, UNSQUASHFS].map(Tool::installed);
         let needed = if kind == Kind::Vm { &tools[..] } else { &tools[..1] };
-        if let Some(check) = preflight::obstacle(needed.to_vec()) {
+        if let Some(check) = preflight::first_failure(needed.to_vec()) {
             return Err(OsError::Preflight(check));
         }
         let content = match kind {
@@ -84,8 +84,8 @@ impl Builder {
             Kind::Iso => Box::pin(self.iso_content(events, cancel)).await?,
         };
         let span = events.step("", format!("exporting the guest system to {}", to.display()));
-        let written = Box::pin(write(content, to, &span, cancel)).await;
-        ended(span, written)
+        let written = Box::pin(write_archive(content, to, &span, cancel)).await;
+        end_step(span, written)
     }
 
     async fn content(
@@ -97,16 +97,18 @@ impl Builder {
         let manifest = Manifest {
             schema: SCHEMA,
             kind: Kind::Container,
-            revision: revision(self.earlier.rootfs.as_ref()),
+            revision: manifest_revision(self.earlier.rootfs.as_ref()),
             digest: image.digest,
             release: image.release,
             architecture: image.architecture,
             engine: image.engine,
             kernel: None,
             files: Vec::new(),
-            packages: packages(&status(&image.rootfs).map_err(OsError::io("read", &image.rootfs))?),
+            packages: parse_packages(
+                &read_dpkg_status(&image.rootfs).map_err(OsError::io("read", &image.rootfs))?,
+            ),
         };
-        Ok(Content { manifest, directory: parent(&image.rootfs) })
+        Ok(Content { manifest, directory: parent_dir(&image.rootfs) })
     }
 
     async fn vm_content(
@@ -116,20 +118,20 @@ impl Builder {
     ) -> Result<Content, OsError> {
         let image = self.ensure_vm(events, cancel).await?;
         let program = Program::new(UNSQUASHFS.path()).arg("-cat").arg(&image.base).arg(STATUS);
-        let status = run(UNSQUASHFS, program, cancel).await?.text();
+        let status = run_tool(UNSQUASHFS, program, cancel).await?.text();
         let manifest = Manifest {
             schema: SCHEMA,
             kind: Kind::Vm,
-            revision: revision(self.earlier.vm.as_ref()),
+            revision: manifest_revision(self.earlier.vm.as_ref()),
             digest: image.digest,
             release: image.release,
             architecture: image.architecture,
             engine: image.engine,
             kernel: Some(image.kernel_release),
             files: Vec::new(),
-            packages: packages(&status),
+            packages: parse_packages(&status),
         };
-        Ok(Content { manifest, directory: parent(&image.base) })
+        Ok(Content { manifest, directory: parent_dir(&image.base) })
     }
 
     async fn iso_content(
@@ -147,12 +149,12 @@ impl Builder {
             kernel: Some(image.kernel_release),
             ..self.content(events, cancel).await?.manifest
         };
-        Ok(Content { manifest, directory: parent(&image.iso) })
+        Ok(Content { manifest, directory: parent_dir(&image.iso) })
     }
 }
 
 /// Writes the archive to a temporary file next to `to` first, so that `to` is never incomplete.
-async fn write(
+async fn write_archive(
     content: Content,
     to: &Path,
     span: &Span,
@@ -164,10 +166,10 @@ async fn write(
     let paths: Vec<_> = names.iter().map(|name| directory.join(name)).collect();
     for (name, path) in names.iter().zip(&paths) {
         let size = fs::metadata(path).map_err(OsError::io("read", path))?.len();
-        let sha256 = digest(path.clone()).await?;
+        let sha256 = hash_file(path.clone()).await?;
         manifest.files.push(File { name: (*name).to_owned(), size, sha256 });
     }
-    let (start, zeroes) = start(&manifest, &paths)?;
+    let (start, zeroes) = archive_head(&manifest, &paths)?;
     let large = &paths[paths.len() - 1];
     let last = manifest.files.last().map_or(0, |file| file.size);
     let size = start.len() as u64 + last + zeroes;
@@ -187,31 +189,31 @@ async fn write(
         .arg(ZSTD.path())
         .args(OPTIONS)
         .stdin(start)
-        .deadline(DEADLINE);
-    run(ZSTD, program, cancel).await?;
+        .deadline(COMPRESS_TIMEOUT);
+    run_tool(ZSTD, program, cancel).await?;
     let size = fs::metadata(&partial).map_err(OsError::io("read", to))?.len();
-    let sha256 = digest(partial.to_path_buf()).await?;
+    let sha256 = hash_file(partial.to_path_buf()).await?;
     partial.persist(to).map_err(|error| OsError::io("write", to)(error.error))?;
     Ok(Exported { sha256, size })
 }
 
 /// Returns the archive up to the content of its last file, and the number of zeroes that follow it: a tar pads files to
 /// blocks of 512 bytes, and ends with two empty blocks.
-fn start(manifest: &Manifest, paths: &[PathBuf]) -> Result<(Vec<u8>, u64), OsError> {
+fn archive_head(manifest: &Manifest, paths: &[PathBuf]) -> Result<(Vec<u8>, u64), OsError> {
     const BLOCK: u64 = 512;
     const END: u64 = 2 * BLOCK;
     let mut tar = tar::Builder::new(Vec::new());
     let regular = tar::EntryType::Regular;
     let text = serde_json::to_vec_pretty(manifest).expect("a manifest has only texts and numbers");
-    seed::append(&mut tar, MANIFEST, regular, 0o644, &text, 0);
+    seed::append_entry(&mut tar, MANIFEST, regular, 0o644, &text, 0);
     let Some(((last, small), paths)) = manifest.files.split_last().zip(Some(paths)) else {
-        return Ok((seed::finish(tar), 0));
+        return Ok((seed::finish_archive(tar), 0));
     };
     for (file, path) in small.iter().zip(paths) {
         let content = skep_read::bytes(path, file.size).map_err(OsError::io("read", path))?;
-        seed::append(&mut tar, &file.name, regular, 0o644, &content, 0);
+        seed::append_entry(&mut tar, &file.name, regular, 0o644, &content, 0);
     }
-    let mut bytes = seed::finish(tar);
+    let mut bytes = seed::finish_archive(tar);
     bytes.truncate(bytes.len() - END as usize);
     let mut header = tar::Header::new_gnu();
     header.set_path(&last.name).map_err(OsError::io("write", &last.name))?;
@@ -226,24 +228,24 @@ fn start(manifest: &Manifest, paths: &[PathBuf]) -> Result<(Vec<u8>, u64), OsErr
 }
 
 /// Returns the SHA-256 of a file. Reads it on a separate thread, because that takes a second.
-async fn digest(path: PathBuf) -> Result<String, OsError> {
-    let work = tokio::task::spawn_blocking(move || vm::digest(&path));
+async fn hash_file(path: PathBuf) -> Result<String, OsError> {
+    let work = tokio::task::spawn_blocking(move || vm::hash_file(&path));
     // The task ends early only with the runtime.
     work.await.unwrap_or(Err(OsError::Cancelled))
 }
 
 /// Returns the revision for a manifest. That of an `earlier` guest system is not recorded, and any lower one has the
 /// same effect.
-fn revision(earlier: Option<&String>) -> u32 {
+fn manifest_revision(earlier: Option<&String>) -> u32 {
     if earlier.is_some() { 0 } else { REVISION }
 }
 
-fn parent(path: &Path) -> PathBuf {
+fn parent_dir(path: &Path) -> PathBuf {
     path.parent().map_or_else(PathBuf::new, Path::to_owned)
 }
 
 /// Returns dpkg's list of packages in a root file system.
-fn status(rootfs: &Path) -> io::Result<String> {
+fn read_dpkg_status(rootfs: &Path) -> io::Result<String> {
     let mut archive = tar::Archive::new(skep_read::open(rootfs)?);
     for entry in archive.entries_with_seek()? {
         let entry = entry?;
@@ -255,7 +257,7 @@ fn status(rootfs: &Path) -> io::Result<String> {
 }
 
 /// Returns the installed packages with their versions, from deb-control(5) paragraphs.
-fn packages(status: &str) -> BTreeMap<String, String> {
+fn parse_packages(status: &str) -> BTreeMap<String, String> {
     let package = |paragraph: &str| {
         let field = |name: &str| {
             let mut lines = paragraph.lines().filter_map(|line| line.strip_prefix(name));
@@ -275,6 +277,6 @@ mod tests {
     fn only_installed_packages_are_listed() {
         let status = "Package: bees\nStatus: install ok installed\nVersion: 1:2.0-1\n\n\
             Package: wasps\nStatus: deinstall ok config-files\nVersion: 3\n";
-        assert_eq!(packages(status), BTreeMap::from([("bees".into(), "1:2.0-1".into())]));
+        assert_eq!(parse_packages(status), BTreeMap::from([("bees".into(), "1:2.0-1".into())]));
     }
 }

@@ -8,14 +8,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     ArchiveError, Kind, Manifest,
-    unpack::{Decoder, Packed},
+    unpack::{ArchiveFile, Decoder},
 };
 use crate::{
     Entry, IsoImage, OsError,
     cache::Record,
-    lock::{BUILD, lock},
+    lock::{BUILD, acquire_lock},
     meter::Meter,
-    place::Place,
+    paths::BuildPaths,
     preflight, vm,
 };
 
@@ -24,47 +24,49 @@ use crate::{
 ///
 /// # Errors
 /// [`ArchiveError`]; nothing of the archive is kept then.
-pub(crate) async fn install(
+pub(crate) async fn install_archive(
     cache: &Path,
     path: &Path,
     origin: &str,
     span: &Span,
     cancel: &CancellationToken,
 ) -> Result<Entry, ArchiveError> {
-    let (manifest, rest) = Packed { path, origin }.manifest()?;
+    let (manifest, rest) = ArchiveFile { path, origin }.manifest()?;
     manifest.check(origin)?;
-    let place = Place::new(cache, &manifest.digest);
-    let _lock = lock(&place.lock(), BUILD, span, cancel).await?.ok_or(ArchiveError::Cancelled)?;
+    let paths = BuildPaths::new(cache, &manifest.digest);
+    let _lock =
+        acquire_lock(&paths.lock(), BUILD, span, cancel).await?.ok_or(ArchiveError::Cancelled)?;
     // Machines may be using an existing image, so it stays unchanged, but a damaged archive is reported anyway.
-    let existing = entry(&place, manifest.kind)?;
-    let directory = place.directory();
+    let existing = cached_entry(&paths, manifest.kind)?;
+    let directory = paths.directory();
     if existing.is_none() {
-        place.clear()?;
+        paths.clear()?;
         skep_store::file::create_private_dir(&directory)?;
-        let (needed, free) = (manifest.size(), preflight::free(&directory));
+        let (needed, free) = (manifest.size(), preflight::free_bytes(&directory));
         if let Some(free) = free.filter(|free| *free < needed) {
-            place.clear()?;
+            paths.clear()?;
             return Err(ArchiveError::NoSpace { directory: cache.to_owned(), needed, free });
         }
     }
     let to = existing.is_none().then_some(&*directory);
-    let unpacked = unpack(Packed { path, origin }, rest, &manifest, to, span, cancel).await;
+    let unpacked =
+        unpack_in_background(ArchiveFile { path, origin }, rest, &manifest, to, span, cancel).await;
     let is_new = existing.is_none();
     let installed = unpacked.and_then(|()| {
         if manifest.is_earlier() {
-            skep_store::write_private(&place.import_mark(), b"")?;
+            skep_store::write_private(&paths.import_mark(), b"")?;
         }
-        Ok(existing.map_or_else(|| complete(&place, &manifest), Ok)?)
+        Ok(existing.map_or_else(|| write_record(&paths, &manifest), Ok)?)
     });
     if installed.is_err() && is_new {
-        place.clear()?;
+        paths.clear()?;
     }
     installed
 }
 
 /// Unpacks on a separate thread, because that takes seconds.
-async fn unpack(
-    packed: Packed<'_>,
+async fn unpack_in_background(
+    packed: ArchiveFile<'_>,
     rest: Decoder,
     manifest: &Manifest,
     to: Option<&Path>,
@@ -75,7 +77,7 @@ async fn unpack(
     let (listed, to, cancelled) = (manifest.clone(), to.map(Path::to_owned), cancel.clone());
     let (report, mut reports) = mpsc::unbounded_channel();
     let work = tokio::task::spawn_blocking(move || {
-        let packed = Packed { path: &path, origin: &origin };
+        let packed = ArchiveFile { path: &path, origin: &origin };
         packed.unpack(rest, &listed, to.as_deref(), |bytes| {
             // The receiver reads the reports until the result is available.
             let _ = report.send(bytes);
@@ -90,14 +92,14 @@ async fn unpack(
     work.await.unwrap_or(Err(ArchiveError::Cancelled))
 }
 
-fn entry(place: &Place, kind: Kind) -> Result<Option<Entry>, OsError> {
+fn cached_entry(paths: &BuildPaths, kind: Kind) -> Result<Option<Entry>, OsError> {
     match kind {
-        Kind::Container => Ok(place.image()?.map(Entry::Whole)),
-        Kind::Vm => match place.vm_image() {
+        Kind::Container => Ok(paths.image()?.map(Entry::Whole)),
+        Kind::Vm => match paths.vm_image() {
             Err(OsError::Damaged { .. }) => Ok(None),
             other => Ok(other?.map(Entry::Vm)),
         },
-        Kind::Iso => match IsoImage::read(place) {
+        Kind::Iso => match IsoImage::read(paths) {
             Err(OsError::Damaged { .. }) => Ok(None),
             other => Ok(other?.map(Entry::Iso)),
         },
@@ -105,28 +107,28 @@ fn entry(place: &Place, kind: Kind) -> Result<Option<Entry>, OsError> {
 }
 
 /// Writes the record of an unpacked guest system.
-fn complete(place: &Place, manifest: &Manifest) -> Result<Entry, OsError> {
+fn write_record(paths: &BuildPaths, manifest: &Manifest) -> Result<Entry, OsError> {
     let Manifest { release, architecture, engine, kernel, files, .. } = manifest.clone();
     match manifest.kind {
         Kind::Container => {
-            place.complete(&Record::new(manifest.size(), release, architecture, engine))?;
+            paths.complete(&Record::new(manifest.size(), release, architecture, engine))?;
         }
         Kind::Vm => {
             let kernel = kernel.unwrap_or_default();
             let digests = files.into_iter().map(|file| (file.name, file.sha256)).collect();
-            vm::Record::of_unpacked(place, release, architecture, kernel, engine, digests)?
-                .write(place)?;
+            vm::Record::of_unpacked(paths, release, architecture, kernel, engine, digests)?
+                .write(paths)?;
         }
         Kind::Iso => IsoImage::write_record(
-            place,
+            paths,
             release,
             architecture,
             kernel.unwrap_or_default(),
             engine,
         )?,
     }
-    entry(place, manifest.kind)?.ok_or_else(|| {
+    cached_entry(paths, manifest.kind)?.ok_or_else(|| {
         let gone = std::io::Error::other("it disappeared right after it was unpacked");
-        OsError::io("read", place.directory())(gone)
+        OsError::io("read", paths.directory())(gone)
     })
 }

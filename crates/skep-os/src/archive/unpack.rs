@@ -13,7 +13,7 @@ use ruzstd::decoding::StreamingDecoder;
 use sha2::{Digest as _, Sha256};
 
 use super::{ArchiveError, MANIFEST, Manifest, SCHEMA};
-use crate::definition::hex;
+use crate::definition::to_hex;
 
 /// The longest manifest, in bytes; one with 200 packages has 10 kB.
 const LONGEST: u64 = 4 << 20;
@@ -31,12 +31,12 @@ pub(super) type Decoder =
 
 /// An archive on this host, and its name for users.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Packed<'a> {
+pub(super) struct ArchiveFile<'a> {
     pub(super) path: &'a Path,
     pub(super) origin: &'a str,
 }
 
-impl Packed<'_> {
+impl ArchiveFile<'_> {
     fn damaged(self, reason: impl ToString) -> ArchiveError {
         ArchiveError::Damaged { origin: self.origin.to_owned(), reason: reason.to_string() }
     }
@@ -107,7 +107,7 @@ impl Packed<'_> {
             // Hashing and writing take a third of the time, so another thread does both.
             let written = thread::scope(|scope| {
                 let (send, chunks) = mpsc::sync_channel(8);
-                let writer = scope.spawn(|| write(chunks, path.as_deref()));
+                let writer = scope.spawn(|| write_chunks(chunks, path.as_deref()));
                 loop {
                     let mut chunk = vec![0; CHUNK];
                     let read = entry.read(&mut chunk).map_err(|error| self.damaged(error))?;
@@ -149,7 +149,7 @@ impl Packed<'_> {
 }
 
 /// Writes chunks to a file, if there is one, and flushes it to the disk. Returns their size and digest.
-fn write(
+fn write_chunks(
     chunks: mpsc::Receiver<Vec<u8>>,
     path: Option<&Path>,
 ) -> Result<(u64, String), ArchiveError> {
@@ -169,5 +169,5 @@ fn write(
     if let Some((path, target)) = target {
         target.sync_all().map_err(writing(path))?;
     }
-    Ok((size, hex(&hash.finalize())))
+    Ok((size, to_hex(&hash.finalize())))
 }

@@ -15,17 +15,17 @@ use skep_model::event::Span;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ImportError, Imported, Origin, room,
-    shelf::{Notes, Shelf},
+    ImportError, Imported, Origin, check_free_space,
+    storage::{DownloadMetadata, ImportStorage},
     volume::{self, Content, RECOGNIZED},
 };
 use crate::{meter::Meter, netrc::Netrc, prebuilt::Network};
 
 /// Timeout for connecting.
-const CONNECT: Duration = Duration::from_secs(30);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout for the next data from the server.
-const SILENCE: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The most redirects of one request, as in browsers.
 const MAX_REDIRECTS: usize = 20;
@@ -38,10 +38,10 @@ impl Network {
         let roots = if https { self.roots(shown)? } else { RootCertStore::empty() };
         let mut client = Client::builder()
             .user_agent(concat!("skep/", env!("CARGO_PKG_VERSION")))
-            .connect_timeout(CONNECT)
-            .read_timeout(SILENCE)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(READ_TIMEOUT)
             .redirect(Policy::none())
-            .tls_backend_preconfigured(tls(roots))
+            .tls_backend_preconfigured(tls_config(roots))
             // The caller passes the proxies of the environment.
             .no_proxy();
         let proxy = if https { &self.https_proxy } else { &self.http_proxy };
@@ -67,7 +67,7 @@ impl Network {
     }
 }
 
-fn tls(roots: RootCertStore) -> ClientConfig {
+fn tls_config(roots: RootCertStore) -> ClientConfig {
     #[expect(deprecated, reason = "ring compiles in seconds, and without cmake")]
     let provider = ring::default_provider();
     #[expect(clippy::expect_used, reason = "ring has the default versions")]
@@ -93,7 +93,7 @@ pub(super) struct Download<'a> {
     netrc: &'a Netrc,
     url: &'a Url,
     shown: String,
-    shelf: &'a Shelf,
+    storage: &'a ImportStorage,
     key: &'a str,
 }
 
@@ -102,11 +102,11 @@ impl<'a> Download<'a> {
         url: &'a Url,
         network: &'a Network,
         netrc: &'a Netrc,
-        shelf: &'a Shelf,
+        storage: &'a ImportStorage,
         key: &'a str,
     ) -> Self {
         let shown = Origin::Url(url.clone()).to_string();
-        Self { network, netrc, url, shown, shelf, key }
+        Self { network, netrc, url, shown, storage, key }
     }
 
     /// Downloads the rest of the file, or all of it.
@@ -115,15 +115,15 @@ impl<'a> Download<'a> {
         span: &Span,
         cancel: &CancellationToken,
     ) -> Result<Fetched, ImportError> {
-        let part = self.shelf.part(self.key);
-        let before = self.shelf.notes(self.key)?;
+        let part = self.storage.partial_path(self.key);
+        let before = self.storage.notes(self.key)?;
         let there = fs::metadata(&part).map_or(0, |metadata| metadata.len());
         let resumable = before.as_ref().filter(|notes| there > 0 && notes.validator().is_some());
         if let Some(notes) = resumable {
             if notes.total == Some(there) {
                 return Ok(Fetched::Whole);
             }
-            let response = self.ask(Some((there, notes)), cancel).await?;
+            let response = self.request(Some((there, notes)), cancel).await?;
             if goes_on(&response, there, notes) {
                 span.progress(format!("resuming after {} MB", there / 1_000_000));
                 return self.receive(response, notes, there, span, cancel).await;
@@ -139,7 +139,7 @@ impl<'a> Download<'a> {
             }
             span.progress("the server has no more data: starting over");
         }
-        let response = self.ask(None, cancel).await?;
+        let response = self.request(None, cancel).await?;
         if response.status() != StatusCode::OK {
             let status = response.status().to_string();
             let url = self.shown.clone();
@@ -151,7 +151,7 @@ impl<'a> Download<'a> {
         let now = self.notes(&response);
         if let Some(before) = before.filter(|before| before.is_same_as(&now))
             && let Some(digest) = &before.digest
-            && let Some(known) = self.shelf.imported(digest)?
+            && let Some(known) = self.storage.imported(digest)?
         {
             return Ok(Fetched::Known(known));
         }
@@ -159,16 +159,16 @@ impl<'a> Download<'a> {
     }
 
     /// Requests the file, or its rest, and follows redirects.
-    async fn ask(
+    async fn request(
         &self,
-        rest: Option<(u64, &Notes)>,
+        rest: Option<(u64, &DownloadMetadata)>,
         cancel: &CancellationToken,
     ) -> Result<Response, ImportError> {
         let refuse = |reason| ImportError::Redirect { url: self.shown.clone(), reason };
         let mut url = self.url.clone();
         for _ in 0..=MAX_REDIRECTS {
             let response = self.send_request(&url, rest, cancel).await?;
-            let location = text(response.headers(), LOCATION.as_str());
+            let location = header_text(response.headers(), LOCATION.as_str());
             let Some(location) = location.filter(|_| response.status().is_redirection()) else {
                 return Ok(response);
             };
@@ -184,7 +184,7 @@ impl<'a> Download<'a> {
     async fn send_request(
         &self,
         url: &Url,
-        rest: Option<(u64, &Notes)>,
+        rest: Option<(u64, &DownloadMetadata)>,
         cancel: &CancellationToken,
     ) -> Result<Response, ImportError> {
         let mut request = self.network.client(url, &self.shown)?.get(url.clone());
@@ -206,15 +206,15 @@ impl<'a> Download<'a> {
     }
 
     /// File properties from the headers of a complete response.
-    fn notes(&self, response: &Response) -> Notes {
+    fn notes(&self, response: &Response) -> DownloadMetadata {
         let headers = response.headers();
         // A weak validator does not guarantee identical content.
-        let etag = text(headers, ETAG.as_str()).filter(|etag| !etag.starts_with("W/"));
-        Notes {
+        let etag = header_text(headers, ETAG.as_str()).filter(|etag| !etag.starts_with("W/"));
+        DownloadMetadata {
             etag,
-            last_modified: text(headers, LAST_MODIFIED.as_str()),
+            last_modified: header_text(headers, LAST_MODIFIED.as_str()),
             total: response.content_length(),
-            ..Notes::new(self.shown.clone())
+            ..DownloadMetadata::new(self.shown.clone())
         }
     }
 
@@ -222,15 +222,15 @@ impl<'a> Download<'a> {
     async fn receive(
         &self,
         mut response: Response,
-        notes: &Notes,
+        notes: &DownloadMetadata,
         from: u64,
         span: &Span,
         cancel: &CancellationToken,
     ) -> Result<Fetched, ImportError> {
-        let part = self.shelf.part(self.key);
+        let part = self.storage.partial_path(self.key);
         let remaining = notes.total.unwrap_or(from).saturating_sub(from);
-        room(&part, remaining)?;
-        self.shelf.write_notes(self.key, notes)?;
+        check_free_space(&part, remaining)?;
+        self.storage.write_notes(self.key, notes)?;
         let mut options = fs::OpenOptions::new();
         options.create(true);
         let options =
@@ -261,7 +261,7 @@ impl<'a> Download<'a> {
             if before < RECOGNIZED && meter.done() >= RECOGNIZED {
                 content = Some(self.recognize(&part, notes.total)?);
             } else if let Some(content) = content {
-                self.keep(volume::fits(meter.done(), content, &self.origin()))?;
+                self.discard_if_invalid(volume::check_size(meter.done(), content, &self.origin()))?;
             }
         }
     }
@@ -272,26 +272,26 @@ impl<'a> Download<'a> {
 
     /// What has begun to come.
     fn recognize(&self, part: &Path, total: Option<u64>) -> Result<Content, ImportError> {
-        let content = self.keep(volume::recognize(part, &self.origin()))?;
-        self.keep(volume::fits(total.unwrap_or(0), content, &self.origin()))?;
+        let content = self.discard_if_invalid(volume::recognize(part, &self.origin()))?;
+        self.discard_if_invalid(volume::check_size(total.unwrap_or(0), content, &self.origin()))?;
         Ok(content)
     }
 
     /// Discards the download if it is invalid.
-    fn keep<T>(&self, looked_at: Result<T, ImportError>) -> Result<T, ImportError> {
+    fn discard_if_invalid<T>(&self, looked_at: Result<T, ImportError>) -> Result<T, ImportError> {
         if looked_at.is_err() {
-            self.shelf.discard(self.key)?;
+            self.storage.discard(self.key)?;
         }
         looked_at
     }
 }
 
 /// Whether a response continues the same file after the existing bytes.
-fn goes_on(response: &Response, there: u64, notes: &Notes) -> bool {
+fn goes_on(response: &Response, there: u64, notes: &DownloadMetadata) -> bool {
     if response.status() != StatusCode::PARTIAL_CONTENT {
         return false;
     }
-    let range = text(response.headers(), CONTENT_RANGE.as_str());
+    let range = header_text(response.headers(), CONTENT_RANGE.as_str());
     let range = range.as_deref().and_then(content_range);
     range.is_some_and(|(from, total)| {
         from == there && (total.is_none() || notes.total.is_none() || total == notes.total)
@@ -309,7 +309,7 @@ fn content_range(text: &str) -> Option<(u64, Option<u64>)> {
     Some((from, total))
 }
 
-fn text(headers: &HeaderMap, name: &str) -> Option<String> {
+fn header_text(headers: &HeaderMap, name: &str) -> Option<String> {
     Some(headers.get(name)?.to_str().ok()?.to_owned())
 }
 

@@ -31,7 +31,7 @@ pub enum ImportError {
     #[error(
         "not enough space for the image: it needs {} MB more in {}, where {} MB are free; free \
          some space",
-        megabytes(.needed), .directory.display(), .free / 1_000_000
+        to_megabytes(.needed), .directory.display(), .free / 1_000_000
     )]
     NoSpace { directory: PathBuf, needed: u64, free: u64 },
     /// The file is not an image.
@@ -89,7 +89,7 @@ pub enum ImportError {
     /// The download was interrupted.
     #[error(
         "the download of {url} was interrupted after {}: run the command again, {}",
-        progress(.done, .total),
+        format_progress(.done, .total),
         if *.resumable { "it resumes there" } else { "it starts over" }
     )]
     BrokenOff {
@@ -218,11 +218,11 @@ fn certificate_text(error: &rustls::CertificateError) -> String {
     }
 }
 
-fn megabytes(bytes: &u64) -> u64 {
+fn to_megabytes(bytes: &u64) -> u64 {
     bytes.div_ceil(1_000_000)
 }
 
-fn progress(done: &u64, total: &Option<u64>) -> String {
+fn format_progress(done: &u64, total: &Option<u64>) -> String {
     match total {
         Some(total) => format!("{done} of {total} bytes"),
         None => format!("{done} bytes"),

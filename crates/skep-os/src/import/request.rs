@@ -6,7 +6,7 @@ use reqwest::Url;
 use sha2::{Digest as _, Sha256};
 
 use super::ImportError;
-use crate::definition::hex;
+use crate::definition::to_hex;
 
 /// Maximum length of a name, in bytes.
 const NAME_LENGTH: usize = 64;
@@ -79,7 +79,7 @@ impl Origin {
             }
             Self::Url(url) => url.to_string(),
         };
-        Ok(hex(&Sha256::digest(text)))
+        Ok(to_hex(&Sha256::digest(text)))
     }
 
     /// Whether the connection is unencrypted, so that data could be changed.

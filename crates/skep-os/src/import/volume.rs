@@ -32,7 +32,7 @@ pub(super) enum Content {
 }
 
 /// Whether so many bytes can be such a file.
-pub(super) fn fits(found: u64, content: Content, origin: &Origin) -> Result<(), ImportError> {
+pub(super) fn check_size(found: u64, content: Content, origin: &Origin) -> Result<(), ImportError> {
     let Content::Image(size) = content else { return Ok(()) };
     if found > size.saturating_add(AFTER) {
         return Err(ImportError::TooLong { origin: origin.to_string(), found, size });
@@ -44,7 +44,7 @@ pub(super) fn fits(found: u64, content: Content, origin: &Origin) -> Result<(), 
 pub(super) fn check(path: &Path, origin: &Origin) -> Result<Content, ImportError> {
     let content = recognize(path, origin)?;
     let found = fs::metadata(path).map_err(ImportError::file(path))?.len();
-    fits(found, content, origin)?;
+    check_size(found, content, origin)?;
     match content {
         Content::Image(size) if found < size => {
             let origin = origin.to_string();
@@ -74,13 +74,13 @@ pub(super) fn recognize(path: &Path, origin: &Origin) -> Result<Content, ImportE
     if start == MAGIC {
         return Ok(Content::Archive);
     }
-    let size = size(&descriptor);
+    let size = volume_size(&descriptor);
     size.map(Content::Image).ok_or_else(|| ImportError::NotAnImage { origin: origin.to_string() })
 }
 
 /// The volume's size: the number of blocks and their size, each stored twice, first in
 /// little-endian order.
-fn size(descriptor: &[u8; 0x84]) -> Option<u64> {
+fn volume_size(descriptor: &[u8; 0x84]) -> Option<u64> {
     if descriptor[0] != 1 || &descriptor[1..6] != b"CD001" {
         return None;
     }
@@ -96,11 +96,11 @@ mod tests {
     #[test]
     fn a_volume_has_blocks_of_a_size() {
         let mut descriptor = [0; 0x84];
-        assert_eq!(size(&descriptor), None);
+        assert_eq!(volume_size(&descriptor), None);
         descriptor[0] = 1;
         descriptor[1..6].copy_from_slice(b"CD001");
         descriptor[0x50..0x54].copy_from_slice(&3_u32.to_le_bytes());
         descriptor[0x80..0x82].copy_from_slice(&2048_u16.to_le_bytes());
-        assert_eq!(size(&descriptor), Some(6144));
+        assert_eq!(volume_size(&descriptor), Some(6144));
     }
 }

@@ -14,12 +14,12 @@ use super::{ISO, IsoImage};
 use crate::{
     Builder, Image, OsError, Release,
     archive::Kind,
-    builder::{Otherwise, ended, files_tar, finish},
-    debootstrap::quoted,
+    builder::{Fallback, end_step, files_tar, sync_and_rename},
+    debootstrap::quote_path,
     definition::{self, GuestFile},
     kernel::{GATHER, Kernel, Layer},
-    pack::{INIT, PACK, pack, run, whole},
-    place::Place,
+    pack::{INIT, PACK, discard_if_damaged, pack_squashfs, run_tool},
+    paths::BuildPaths,
     preflight::{self, DEPMOD, SQFSTAR, Tool, XZ, ZSTD},
     vm::initramfs,
 };
@@ -145,13 +145,13 @@ const FILES: [GuestFile; 3] = [
     },
 ];
 
-const DEADLINE: Duration = Duration::from_secs(10 * 60);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// Required space in the cache, in bytes, with a margin.
 const BYTES: u64 = 800 << 20;
 
 /// The kernel of a release with drivers for real hardware.
-fn kernel(release: &Release, architecture: &str) -> Option<Kernel> {
+fn hardware_kernel(release: &Release, architecture: &str) -> Option<Kernel> {
     Kernel::for_hardware(release, architecture, &DRIVERS)
 }
 
@@ -175,7 +175,7 @@ impl Builder {
         let packages = kernel.as_ref().map_or(Vec::new(), |kernel| kernel.packages().to_vec());
         let texts = [&*modules, GATHER, INIT, PACK, MENU, DISKS, LAYER, GRUB_MODULES];
         let files: Vec<_> = FILES.iter().flat_map(|file| [file.path, file.content]).collect();
-        definition::digest(
+        definition::digest_parts(
             [&["iso", &self.digest], &*packages, &[FORMATTER], &texts, &SQUASHFS, &MODULES, &files]
                 .concat(),
         )
@@ -186,19 +186,19 @@ impl Builder {
     /// # Errors
     /// [`OsError::Damaged`] if it has changed since the build; [`OsError::Io`], [`OsError::Store`].
     pub fn cached_iso(&self) -> Result<Option<IsoImage>, OsError> {
-        IsoImage::read(&self.iso_place())
+        IsoImage::read(&self.iso_paths())
     }
 
     /// The host's prerequisites for [`Builder::ensure_iso`], with the findings. Changes nothing.
     pub fn preflight_iso(&self) -> Vec<Check> {
         match self.check_archive(Kind::Iso) {
-            Some(check) => vec![check, preflight::room(&self.cache, BYTES)],
+            Some(check) => vec![check, preflight::check_free_space(&self.cache, BYTES)],
             None => self.preflight_iso_build(),
         }
     }
 
     fn preflight_iso_build(&self) -> Vec<Check> {
-        if matches!(self.otherwise, Otherwise::Unsupported(_)) {
+        if matches!(self.otherwise, Fallback::Unsupported(_)) {
             // No tool would help.
             return self.preflight_build();
         }
@@ -210,7 +210,7 @@ impl Builder {
             let fix = format!("install it with `apt-get install {package}`");
             Check::fail(*package, "it is not installed", fix)
         });
-        let room = preflight::room(&self.cache, BYTES);
+        let room = preflight::check_free_space(&self.cache, BYTES);
         self.preflight_build().into_iter().chain(tools).chain(parts).chain([room]).collect()
     }
 
@@ -222,38 +222,38 @@ impl Builder {
         events: &Events,
         cancel: &CancellationToken,
     ) -> Result<IsoImage, OsError> {
-        if let Some(image) = whole(self.cached_iso(), events)? {
+        if let Some(image) = discard_if_damaged(self.cached_iso(), events)? {
             return Ok(image);
         }
-        if self.take(Kind::Iso, events, cancel).await?
+        if self.import_prebuilt(Kind::Iso, events, cancel).await?
             && let Some(image) = self.cached_iso()?
         {
             return Ok(image);
         }
-        if let Otherwise::Other(own) = &self.otherwise {
+        if let Fallback::Other(own) = &self.otherwise {
             return Box::pin(own.ensure_iso(events, cancel)).await;
         }
         let rootfs = self.rootfs_to_pack(self.preflight_iso_build(), events, cancel).await?;
         let span = events.step("", "packing the guest system as a bootable ISO");
-        let place = self.iso_place();
-        let build = self.build_iso(&rootfs, &place, &span, cancel);
-        let built = self.once(&place, &span, cancel, || IsoImage::read(&place), build).await;
-        ended(span, built)
+        let paths = self.iso_paths();
+        let build = self.build_iso(&rootfs, &paths, &span, cancel);
+        let built = self.build_once(&paths, &span, cancel, || IsoImage::read(&paths), build).await;
+        end_step(span, built)
     }
 
     async fn build_iso(
         &self,
         rootfs: &Image,
-        place: &Place,
+        paths: &BuildPaths,
         span: &Span,
         cancel: &CancellationToken,
     ) -> Result<IsoImage, OsError> {
-        let directory = place.directory();
+        let directory = paths.directory();
         skep_store::file::create_private_dir(&directory)?;
         let files = directory.join("files.tar");
         fs::write(&files, files_tar(&FILES)).map_err(OsError::io("write", &files))?;
-        let hooks = vec![format!("tar-in {} /skep", quoted(&files)), LAYER.to_owned()];
-        let path = self.layer(self.iso_kernel(), &[FORMATTER], hooks, place, span, cancel).await?;
+        let hooks = vec![format!("tar-in {} /skep", quote_path(&files)), LAYER.to_owned()];
+        let path = self.layer(self.iso_kernel(), &[FORMATTER], hooks, paths, span, cancel).await?;
         skep_store::file::remove(&files)?;
         let layer = Layer::read(&path)?;
 
@@ -267,11 +267,11 @@ impl Builder {
         let program = Program::new(ZSTD.path())
             .args(["-q", "-15", "-f", "-o"])
             .arg(tree.path("boot/initramfs"));
-        run(ZSTD, program.stdin(initramfs), cancel).await?;
+        run_tool(ZSTD, program.stdin(initramfs), cancel).await?;
 
         span.progress("writing the base");
         let base = tree.path("skep/base.squashfs");
-        pack(&rootfs.rootfs, &path, &base, &SQUASHFS, cancel).await?;
+        pack_squashfs(&rootfs.rootfs, &path, &base, &SQUASHFS, cancel).await?;
         skep_store::file::remove(&path)?;
 
         span.progress("writing the ISO");
@@ -283,24 +283,24 @@ impl Builder {
             .args([&partial, &tree.root])
             .args(["--", "-volid", "SKEP"])
             .env("TMPDIR", &directory)
-            .deadline(DEADLINE);
-        run(MKRESCUE, program, cancel).await?;
+            .deadline(BUILD_TIMEOUT);
+        run_tool(MKRESCUE, program, cancel).await?;
         skep_store::file::remove_dir(&tree.root)?;
         let iso = directory.join(ISO);
-        finish(&partial, &iso)?;
+        sync_and_rename(&partial, &iso)?;
         let Image { release, architecture, engine, .. } = rootfs.clone();
-        IsoImage::write_record(place, release, architecture, layer.release, engine)?;
-        IsoImage::read(place)?.ok_or_else(|| {
+        IsoImage::write_record(paths, release, architecture, layer.release, engine)?;
+        IsoImage::read(paths)?.ok_or_else(|| {
             OsError::io("read", iso)(std::io::Error::other("it disappeared right after the build"))
         })
     }
 
     fn iso_kernel(&self) -> Option<Kernel> {
-        kernel(&self.source.release, &self.source.architecture)
+        hardware_kernel(&self.source.release, &self.source.architecture)
     }
 
-    fn iso_place(&self) -> Place {
-        Place::new(&self.cache, &self.iso_digest())
+    fn iso_paths(&self) -> BuildPaths {
+        BuildPaths::new(&self.cache, &self.iso_digest())
     }
 }
 
@@ -340,8 +340,8 @@ mod tests {
 
     #[test]
     fn a_pc_starts_by_either_firmware_and_others_by_theirs() {
-        assert_eq!(kernel(&debian(), "amd64").unwrap().packages()[0], "linux-image-amd64");
-        assert_eq!(kernel(&debian(), "s390x"), None);
+        assert_eq!(hardware_kernel(&debian(), "amd64").unwrap().packages()[0], "linux-image-amd64");
+        assert_eq!(hardware_kernel(&debian(), "s390x"), None);
         assert_eq!(grub_parts("amd64").len(), 2);
         assert_eq!(grub_parts("arm64"), [("/usr/lib/grub/arm64-efi", "grub-efi-arm64-bin")]);
     }

@@ -49,8 +49,8 @@ fn parse_line(line: &str) -> Option<Repository> {
         fields.insert(name.trim_end_matches(['+', '-']).to_ascii_lowercase(), value);
     }
     let components: Vec<String> = words.map(String::from).collect();
-    let architectures = fields.get("arch").map_or_else(Vec::new, |value| split(value, ','));
-    Some(repository(uri, suite, components, architectures, fields.get("signed-by").copied()))
+    let architectures = fields.get("arch").map_or_else(Vec::new, |value| split_list(value, ','));
+    Some(build_repository(uri, suite, components, architectures, fields.get("signed-by").copied()))
 }
 
 /// Parses a deb822 file: stanzas of `Field: value`, separated by empty lines; a leading space continues the previous
@@ -64,7 +64,7 @@ pub(super) fn parse_sources(text: &str) -> Vec<Repository> {
             continue;
         }
         if line.trim().is_empty() {
-            found.extend(expand(&std::mem::take(&mut stanza)));
+            found.extend(expand_stanza(&std::mem::take(&mut stanza)));
             field.clear();
         } else if line.starts_with([' ', '\t']) {
             if let Some(value) = stanza.get_mut(&field) {
@@ -80,8 +80,8 @@ pub(super) fn parse_sources(text: &str) -> Vec<Repository> {
 }
 
 /// A stanza describes every combination of its URLs and suites.
-fn expand(stanza: &BTreeMap<String, String>) -> Vec<Repository> {
-    let words = |name: &str| stanza.get(name).map_or_else(Vec::new, |value| split(value, ' '));
+fn expand_stanza(stanza: &BTreeMap<String, String>) -> Vec<Repository> {
+    let words = |name: &str| stanza.get(name).map_or_else(Vec::new, |value| split_list(value, ' '));
     let disabled = stanza.get("enabled").is_some_and(|value| {
         ["no", "false", "without", "off", "disable", "0"]
             .contains(&value.to_ascii_lowercase().as_str())
@@ -94,13 +94,13 @@ fn expand(stanza: &BTreeMap<String, String>) -> Vec<Repository> {
     for uri in words("uris") {
         for suite in words("suites") {
             let parts = (words("components"), words("architectures"));
-            found.push(repository(&uri, &suite, parts.0, parts.1, signed_by));
+            found.push(build_repository(&uri, &suite, parts.0, parts.1, signed_by));
         }
     }
     found
 }
 
-fn repository(
+fn build_repository(
     uri: &str,
     suite: &str,
     components: Vec<String>,
@@ -120,7 +120,7 @@ fn repository(
     }
 }
 
-fn split(value: &str, separator: char) -> Vec<String> {
+fn split_list(value: &str, separator: char) -> Vec<String> {
     let separators = |c: char| c == separator || c.is_whitespace();
     value.split(separators).filter(|word| !word.is_empty()).map(String::from).collect()
 }

@@ -28,7 +28,7 @@ impl OsRelease {
                 "DEBIAN_CODENAME" => &mut found.debian_codename,
                 _ => continue,
             };
-            *field = unquote(value).to_owned();
+            *field = unquote_value(value).to_owned();
         }
         found
     }
@@ -64,7 +64,7 @@ impl OsRelease {
     }
 }
 
-fn unquote(value: &str) -> &str {
+fn unquote_value(value: &str) -> &str {
     let value = value.trim();
     for quote in ['"', '\''] {
         if let Some(inner) = value.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote)) {

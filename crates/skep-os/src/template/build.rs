@@ -6,7 +6,7 @@ use skep_model::{Events, Verdict};
 use tokio_util::sync::CancellationToken;
 
 use super::{DATA, File, MEMORY, Record, SCHEMA, STATE, Template, TemplateKey};
-use crate::{Builder, OsError, builder::ended, place::Place, preflight, vm::create_sparse};
+use crate::{Builder, OsError, builder::end_step, paths::BuildPaths, preflight, vm::create_sparse};
 
 /// Required space besides the memory, in bytes, with a margin.
 const ROOM: u64 = 200 << 20;
@@ -24,18 +24,18 @@ impl Builder {
         cancel: &CancellationToken,
         make: impl AsyncFnOnce(&Path) -> Result<(), E>,
     ) -> Result<Template, OsError> {
-        let place = Place::new(self.cache(), &key.digest);
-        if let Some(template) = place.template()? {
+        let paths = BuildPaths::new(self.cache(), &key.digest);
+        if let Some(template) = paths.template()? {
             return Ok(template);
         }
-        let room = preflight::room(self.cache(), key.memory + ROOM);
+        let room = preflight::check_free_space(self.cache(), key.memory + ROOM);
         if room.verdict == Verdict::Fail {
             return Err(OsError::Preflight(room));
         }
         let kind = if key.is_swarm { "swarm template" } else { "template" };
         let span = events.step("", format!("creating a {kind}"));
         let build = async {
-            let directory = place.directory();
+            let directory = paths.directory();
             skep_store::file::create_private_dir(&directory)?;
             if !key.is_swarm {
                 // Create the file first, because QEMU would make it world-readable.
@@ -62,13 +62,13 @@ impl Builder {
                 files: files.collect::<Result<_, _>>()?,
                 swarm: key.is_swarm,
             };
-            skep_store::write_json(&place.template_record(), &record)?;
-            place
+            skep_store::write_json(&paths.template_record(), &record)?;
+            paths
                 .template()?
                 .ok_or_else(|| OsError::Template("it disappeared right after its creation".into()))
         };
-        let made = self.once(&place, &span, cancel, || place.template(), build).await;
-        ended(span, made)
+        let made = self.build_once(&paths, &span, cancel, || paths.template(), build).await;
+        end_step(span, made)
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 use fs_err as fs;
 
 use super::{Record, SCHEMA, Template, TemplateKey};
-use crate::{Entry, OsError, cache, definition, place::Place};
+use crate::{Entry, OsError, cache, definition, paths::BuildPaths};
 
 /// The number of swarm templates in a cache. Each has a third of its machines' memory as size.
 const KEPT: usize = 3;
@@ -21,7 +21,7 @@ impl TemplateKey {
     /// others. `name` is the name in lists. `None` without machines.
     pub fn of_swarm(machines: &[Template], name: String, parts: &[String]) -> Option<Self> {
         let image = machines.first()?.image.clone();
-        let digest = definition::digest(machines.iter().map(|one| &one.digest).chain(parts));
+        let digest = definition::digest_parts(machines.iter().map(|one| &one.digest).chain(parts));
         // Memory is converted while it is saved, so it exists twice for a moment.
         let memory = 2 * machines.iter().map(|one| one.size).sum::<u64>();
         Some(Self { digest, image, name, memory, is_swarm: true })
@@ -34,7 +34,9 @@ impl Template {
     /// # Errors
     /// [`OsError::Io`], [`OsError::Store`] if the cache cannot be listed.
     pub fn swarms(cache: &Path) -> Result<Vec<(String, PathBuf)>, OsError> {
-        Ok(swarms(cache)?.map(|(template, place)| (template.digest, place.directory())).collect())
+        Ok(list_swarm_templates(cache)?
+            .map(|(template, paths)| (template.digest, paths.directory()))
+            .collect())
     }
 
     /// The directory of a swarm template, if it is complete. Records `now` as its last use.
@@ -46,13 +48,13 @@ impl Template {
         digest: &str,
         now: SystemTime,
     ) -> Result<Option<PathBuf>, OsError> {
-        let place = Place::new(cache, digest);
-        if place.template()?.is_none() {
+        let paths = BuildPaths::new(cache, digest);
+        if paths.template()?.is_none() {
             return Ok(None);
         }
         // A read-only cache works without it.
-        let _ = skep_read::open(place.template_record()).and_then(|file| file.set_modified(now));
-        Ok(Some(place.directory()))
+        let _ = skep_read::open(paths.template_record()).and_then(|file| file.set_modified(now));
+        Ok(Some(paths.directory()))
     }
 
     /// Removes swarm templates that are older than 30 days, and all but the three that were used last. Machines that
@@ -61,12 +63,12 @@ impl Template {
     /// # Errors
     /// [`OsError::Io`], [`OsError::Store`] if the cache cannot be listed.
     pub fn prune_swarms(cache: &Path, now: SystemTime) -> Result<(), OsError> {
-        let ranked = |(template, place): (Self, Place)| {
+        let ranked = |(template, paths): (Self, BuildPaths)| {
             let is_expired = now.duration_since(template.made).is_ok_and(|age| age > LIFETIME);
-            let used = fs::metadata(place.template_record()).ok()?.modified().ok()?;
+            let used = fs::metadata(paths.template_record()).ok()?.modified().ok()?;
             Some((is_expired, Reverse(used), template.digest))
         };
-        let mut swarms: Vec<_> = swarms(cache)?.filter_map(ranked).collect();
+        let mut swarms: Vec<_> = list_swarm_templates(cache)?.filter_map(ranked).collect();
         swarms.sort();
         for (rank, (is_expired, _, digest)) in swarms.iter().enumerate() {
             if *is_expired || rank >= KEPT {
@@ -78,11 +80,13 @@ impl Template {
     }
 }
 
-fn swarms(cache: &Path) -> Result<impl Iterator<Item = (Template, Place)>, OsError> {
+fn list_swarm_templates(
+    cache: &Path,
+) -> Result<impl Iterator<Item = (Template, BuildPaths)>, OsError> {
     Ok(cache::list(cache)?.into_iter().filter_map(|entry| {
         let Entry::Template(template) = entry else { return None };
-        let place = Place::new(cache, &template.digest);
-        let record = skep_store::read_json::<Record>(&place.template_record(), SCHEMA).ok()??;
-        record.swarm.then_some((template, place))
+        let paths = BuildPaths::new(cache, &template.digest);
+        let record = skep_store::read_json::<Record>(&paths.template_record(), SCHEMA).ok()??;
+        record.swarm.then_some((template, paths))
     }))
 }

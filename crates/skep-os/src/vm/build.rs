@@ -14,11 +14,11 @@ use super::{
 };
 use crate::{
     Builder, OsError,
-    builder::{Otherwise, ended, finish},
+    builder::{Fallback, end_step, sync_and_rename},
     definition,
     kernel::{self, GATHER, Kernel, Layer},
-    pack::{INIT, PACK, pack, run, whole},
-    place::Place,
+    pack::{INIT, PACK, discard_if_damaged, pack_squashfs, run_tool},
+    paths::BuildPaths,
     preflight::{self, DEPMOD, MKE2FS, SQFSTAR, Tool, XZ, ZSTD},
 };
 
@@ -60,7 +60,7 @@ impl Builder {
         let packages = kernel.as_ref().map_or(Vec::new(), |kernel| kernel.packages().to_vec());
         let kind = ["vm, modules without signatures", &self.digest];
         let texts = [&*modules, GATHER, INIT, PACK];
-        definition::digest([&kind, &*packages, &texts, &SQUASHFS, &MODULES].concat())
+        definition::digest_parts([&kind, &*packages, &texts, &SQUASHFS, &MODULES].concat())
     }
 
     /// The existing files for virtual machines.
@@ -69,21 +69,23 @@ impl Builder {
     /// [`OsError::Damaged`] if a file has changed since the build; [`OsError::Io`],
     /// [`OsError::Store`].
     pub fn cached_vm(&self) -> Result<Option<VmImage>, OsError> {
-        Place::new(&self.cache, &self.vm_digest()).vm_image()
+        BuildPaths::new(&self.cache, &self.vm_digest()).vm_image()
     }
 
     /// The host's prerequisites for [`Builder::ensure_vm`], with the findings. Changes nothing.
     pub fn preflight_vm(&self) -> Vec<Check> {
         match self.check_vm() {
             // Each machine's disk is formatted here.
-            Some(check) => vec![check, MKE2FS.installed(), preflight::room(&self.cache, BYTES)],
+            Some(check) => {
+                vec![check, MKE2FS.installed(), preflight::check_free_space(&self.cache, BYTES)]
+            }
             None => self.preflight_vm_build(),
         }
     }
 
     fn preflight_vm_build(&self) -> Vec<Check> {
         let tools = [DEPMOD, MKE2FS, SQFSTAR, XZ, ZSTD].map(Tool::installed);
-        let room = preflight::room(&self.cache, BYTES);
+        let room = preflight::check_free_space(&self.cache, BYTES);
         self.preflight_build().into_iter().chain(tools).chain([room]).collect()
     }
 
@@ -95,38 +97,38 @@ impl Builder {
         events: &Events,
         cancel: &CancellationToken,
     ) -> Result<VmImage, OsError> {
-        if let Some(image) = whole(self.cached_vm(), events)? {
+        if let Some(image) = discard_if_damaged(self.cached_vm(), events)? {
             return Ok(image);
         }
         if self.take_vm(events, cancel).await?
-            && let Some(image) = self.vm_place().vm_image()?
+            && let Some(image) = self.vm_paths().vm_image()?
         {
             return Ok(image);
         }
-        if let Otherwise::Other(own) = &self.otherwise {
+        if let Fallback::Other(own) = &self.otherwise {
             return Box::pin(own.ensure_vm(events, cancel)).await;
         }
-        if let Some(check) = preflight::obstacle(self.preflight_vm_build()) {
+        if let Some(check) = preflight::first_failure(self.preflight_vm_build()) {
             return Err(OsError::Preflight(check));
         }
         let span = events.step("", "packing the guest system for virtual machines");
-        let place = self.vm_place();
-        let build = self.build_vm(&place, &span, events, cancel);
-        let built = self.once(&place, &span, cancel, || place.vm_image(), build).await;
-        ended(span, built)
+        let paths = self.vm_paths();
+        let build = self.build_vm(&paths, &span, events, cancel);
+        let built = self.build_once(&paths, &span, cancel, || paths.vm_image(), build).await;
+        end_step(span, built)
     }
 
     async fn build_vm(
         &self,
-        place: &Place,
+        paths: &BuildPaths,
         span: &Span,
         events: &Events,
         cancel: &CancellationToken,
     ) -> Result<VmImage, OsError> {
-        let directory = place.directory();
+        let directory = paths.directory();
         skep_store::file::create_private_dir(&directory)?;
         // The kernel is downloaded while the root file system is built.
-        let layer = Box::pin(self.layer(self.kernel(), &[], Vec::new(), place, span, cancel));
+        let layer = Box::pin(self.layer(self.kernel(), &[], Vec::new(), paths, span, cancel));
         let (rootfs, path) =
             tokio::try_join!(Box::pin(self.ensure_current(events, cancel)), layer)?;
         kernel::remove_signatures(&path)?;
@@ -140,20 +142,20 @@ impl Builder {
 
         span.progress("writing the base disk");
         let partial = directory.join("partial.squashfs");
-        pack(&rootfs.rootfs, &path, &partial, &SQUASHFS, cancel).await?;
+        pack_squashfs(&rootfs.rootfs, &path, &partial, &SQUASHFS, cancel).await?;
         skep_store::file::remove(&path)?;
-        finish(&partial, &directory.join(BASE))?;
-        let record = Record::of(place, &rootfs, layer.release)?;
-        record.write(place)?;
-        Ok(record.image(place))
+        sync_and_rename(&partial, &directory.join(BASE))?;
+        let record = Record::of(paths, &rootfs, layer.release)?;
+        record.write(paths)?;
+        Ok(record.image(paths))
     }
 
     fn kernel(&self) -> Option<Kernel> {
         Kernel::for_virtual_machines(&self.source.release, &self.source.architecture)
     }
 
-    fn vm_place(&self) -> Place {
-        Place::new(&self.cache, &self.current_vm_digest())
+    fn vm_paths(&self) -> BuildPaths {
+        BuildPaths::new(&self.cache, &self.current_vm_digest())
     }
 }
 
@@ -163,5 +165,5 @@ async fn write_kernel(layer: &Layer, to: &Path, cancel: &CancellationToken) -> R
         return fs::write(to, &layer.kernel).map_err(OsError::io("write", to));
     };
     let program = Program::new(ZSTD.path()).args(["-q", "-d", "-f", "-o"]).arg(to).stdin(payload);
-    run(ZSTD, program, cancel).await.map(drop)
+    run_tool(ZSTD, program, cancel).await.map(drop)
 }

@@ -25,7 +25,7 @@ pub const DEFAULT_DISK_BYTES: u64 = 20_000_000_000;
 pub const DATA_LABEL: &str = "skep-data";
 
 /// Timeout for formatting: an empty file system takes a few megabytes.
-const FORMAT: Duration = Duration::from_secs(120);
+const FORMAT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Bytes that are copied between two checks for cancellation.
 const COPY_CHUNK: u64 = 16 << 20;
@@ -46,7 +46,7 @@ pub async fn make_data_disk(
         .args(["-q", "-F", "-t", "ext4", "-L", DATA_LABEL, "-m", "0"])
         .args(["-E", "lazy_itable_init=1,lazy_journal_init=1,nodiscard,root_owner=0:0"])
         .arg(path)
-        .deadline(FORMAT)
+        .deadline(skep_context::scaled(FORMAT_TIMEOUT))
         .run(cancel)
         .await;
     let Err(error) = ran else { return Ok(()) };

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use skep_store::StoreError;
 
-use crate::{OsError, definition::hex, place::Place};
+use crate::{OsError, definition::to_hex, paths::BuildPaths};
 
 /// The newest supported schema of `vm.json`.
 const SCHEMA: u64 = 1;
@@ -55,11 +55,11 @@ impl VmImage {
     pub fn verify(&self) -> Result<(), OsError> {
         let directory = self.kernel.parent().unwrap_or(Path::new("."));
         let cache = directory.parent().unwrap_or(Path::new("."));
-        let place = Place::new(cache, &self.digest);
-        let record = Record::read(&place)?.ok_or_else(|| OsError::NotFound(self.digest.clone()))?;
+        let paths = BuildPaths::new(cache, &self.digest);
+        let record = Record::read(&paths)?.ok_or_else(|| OsError::NotFound(self.digest.clone()))?;
         for (name, file) in &record.files {
-            file.check_size(&place, name)?;
-            file.check_content(&place, name)?;
+            file.check_size(&paths, name)?;
+            file.check_content(&paths, name)?;
         }
         Ok(())
     }
@@ -87,12 +87,16 @@ pub(crate) struct File {
 }
 
 impl Record {
-    /// Records the files of `place` right after the build.
+    /// Records the files of `paths` right after the build.
     ///
     /// # Errors
     /// [`OsError::Io`].
-    pub(crate) fn of(place: &Place, image: &crate::Image, kernel: String) -> Result<Self, OsError> {
-        let file = |name: &str| Ok((name.to_owned(), File::of(place, name)?));
+    pub(crate) fn of(
+        paths: &BuildPaths,
+        image: &crate::Image,
+        kernel: String,
+    ) -> Result<Self, OsError> {
+        let file = |name: &str| Ok((name.to_owned(), File::of(paths, name)?));
         Ok(Self {
             schema: SCHEMA,
             release: image.release.clone(),
@@ -103,12 +107,12 @@ impl Record {
         })
     }
 
-    /// Describes the files of `place` as they were unpacked, which have these digests by name.
+    /// Describes the files of `paths` as they were unpacked, which have these digests by name.
     ///
     /// # Errors
     /// [`OsError::Io`].
     pub(crate) fn of_unpacked(
-        place: &Place,
+        paths: &BuildPaths,
         release: String,
         architecture: String,
         kernel: String,
@@ -116,35 +120,35 @@ impl Record {
         digests: BTreeMap<String, String>,
     ) -> Result<Self, OsError> {
         let file = |(name, sha256): (String, String)| {
-            let (size, modified) = stamp(&place.directory().join(&name))?;
+            let (size, modified) = file_stamp(&paths.directory().join(&name))?;
             Ok((name, File { size, sha256, modified }))
         };
         let files = digests.into_iter().map(file).collect::<Result<_, OsError>>()?;
         Ok(Self { schema: SCHEMA, release, architecture, kernel, engine, files })
     }
 
-    /// The record of `place`; `None` if it is missing or unreadable.
-    pub(crate) fn read(place: &Place) -> Result<Option<Self>, OsError> {
-        match skep_store::read_json(&place.vm_record(), SCHEMA) {
+    /// The record of `paths`; `None` if it is missing or unreadable.
+    pub(crate) fn read(paths: &BuildPaths) -> Result<Option<Self>, OsError> {
+        match skep_store::read_json(&paths.vm_record(), SCHEMA) {
             Ok(record) => Ok(record),
             Err(StoreError::Damaged { .. }) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 
-    pub(crate) fn write(&self, place: &Place) -> Result<(), OsError> {
-        Ok(skep_store::write_json(&place.vm_record(), self)?)
+    pub(crate) fn write(&self, paths: &BuildPaths) -> Result<(), OsError> {
+        Ok(skep_store::write_json(&paths.vm_record(), self)?)
     }
 
     /// The image, without checking its files.
-    pub(crate) fn image(&self, place: &Place) -> VmImage {
-        let directory = place.directory();
+    pub(crate) fn image(&self, paths: &BuildPaths) -> VmImage {
+        let directory = paths.directory();
         let newest = self.files.values().map(File::written).max();
         VmImage {
             kernel: directory.join(KERNEL),
             initramfs: directory.join(INITRAMFS),
             base: directory.join(BASE),
-            digest: place.digest().to_owned(),
+            digest: paths.digest().to_owned(),
             size: self.files.values().map(|file| file.size).sum(),
             release: self.release.clone(),
             architecture: self.architecture.clone(),
@@ -159,21 +163,22 @@ impl Record {
     ///
     /// # Errors
     /// [`OsError::Damaged`], [`OsError::Io`].
-    pub(crate) fn check(&self, place: &Place) -> Result<(), OsError> {
+    pub(crate) fn check(&self, paths: &BuildPaths) -> Result<(), OsError> {
         for name in FILES {
-            let file = self.files.get(name).ok_or_else(|| damaged(place, name, "not recorded"))?;
-            file.check(place, name)?;
+            let file =
+                self.files.get(name).ok_or_else(|| damaged_error(paths, name, "not recorded"))?;
+            file.check(paths, name)?;
         }
         Ok(())
     }
 }
 
 impl File {
-    /// Records a file of `place`.
-    pub(crate) fn of(place: &Place, name: &str) -> Result<Self, OsError> {
-        let path = place.directory().join(name);
-        let (size, modified) = stamp(&path)?;
-        Ok(Self { size, sha256: digest(&path)?, modified })
+    /// Records a file of `paths`.
+    pub(crate) fn of(paths: &BuildPaths, name: &str) -> Result<Self, OsError> {
+        let path = paths.directory().join(name);
+        let (size, modified) = file_stamp(&path)?;
+        Ok(Self { size, sha256: hash_file(&path)?, modified })
     }
 
     pub(crate) fn written(&self) -> SystemTime {
@@ -183,46 +188,48 @@ impl File {
 
     /// Compares the file with the build: its size and time, and the content if only the time differs (in a copied
     /// cache).
-    pub(crate) fn check(&self, place: &Place, name: &str) -> Result<(), OsError> {
-        if self.check_size(place, name)? != self.modified {
-            self.check_content(place, name)?;
+    pub(crate) fn check(&self, paths: &BuildPaths, name: &str) -> Result<(), OsError> {
+        if self.check_size(paths, name)? != self.modified {
+            self.check_content(paths, name)?;
         }
         Ok(())
     }
 
     /// Compares the size, and returns the modification time.
-    fn check_size(&self, place: &Place, name: &str) -> Result<String, OsError> {
-        let path = place.directory().join(name);
-        match stamp(&path) {
+    fn check_size(&self, paths: &BuildPaths, name: &str) -> Result<String, OsError> {
+        let path = paths.directory().join(name);
+        match file_stamp(&path) {
             Ok((size, modified)) if size == self.size => Ok(modified),
-            Ok((size, _)) => {
-                Err(damaged(place, name, format!("it has {size} bytes instead of {}", self.size)))
-            }
+            Ok((size, _)) => Err(damaged_error(
+                paths,
+                name,
+                format!("it has {size} bytes instead of {}", self.size),
+            )),
             Err(OsError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
-                Err(damaged(place, name, "it is missing"))
+                Err(damaged_error(paths, name, "it is missing"))
             }
             Err(error) => Err(error),
         }
     }
 
-    pub(crate) fn check_content(&self, place: &Place, name: &str) -> Result<(), OsError> {
-        if digest(&place.directory().join(name))? == self.sha256 {
+    pub(crate) fn check_content(&self, paths: &BuildPaths, name: &str) -> Result<(), OsError> {
+        if hash_file(&paths.directory().join(name))? == self.sha256 {
             return Ok(());
         }
-        Err(damaged(place, name, "its content has changed since the build"))
+        Err(damaged_error(paths, name, "its content has changed since the build"))
     }
 }
 
-fn damaged(place: &Place, name: &str, reason: impl Into<String>) -> OsError {
+fn damaged_error(paths: &BuildPaths, name: &str, reason: impl Into<String>) -> OsError {
     OsError::Damaged {
-        path: place.directory().join(name),
+        path: paths.directory().join(name),
         reason: reason.into(),
-        digest: place.digest().get(..12).unwrap_or_default().to_owned(),
+        digest: paths.digest().get(..12).unwrap_or_default().to_owned(),
     }
 }
 
 /// A file's size in bytes, and its modification time in nanoseconds since 1970.
-pub(crate) fn stamp(path: &Path) -> Result<(u64, String), OsError> {
+pub(crate) fn file_stamp(path: &Path) -> Result<(u64, String), OsError> {
     let metadata = fs::metadata(path).map_err(OsError::io("read", path))?;
     let modified = metadata.modified().map_err(OsError::io("read", path))?;
     let since = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -230,13 +237,13 @@ pub(crate) fn stamp(path: &Path) -> Result<(u64, String), OsError> {
 }
 
 /// The sha256 of a file, in hex.
-pub(crate) fn digest(path: &Path) -> Result<String, OsError> {
+pub(crate) fn hash_file(path: &Path) -> Result<String, OsError> {
     let mut file = skep_read::open(path).map_err(OsError::io("read", path))?;
     let mut hash = Sha256::new();
     let mut buffer = vec![0; 1 << 20];
     loop {
         match file.read(&mut buffer).map_err(OsError::io("read", path))? {
-            0 => return Ok(hex(&hash.finalize())),
+            0 => return Ok(to_hex(&hash.finalize())),
             length => hash.update(&buffer[..length]),
         }
     }

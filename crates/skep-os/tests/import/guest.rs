@@ -14,7 +14,7 @@ use skep_os::{
     Builder, Entry, Import, OsError, Prebuilt, Release, Source, SourceError,
     archive::{ArchiveError, Exported, Kind},
     cache,
-    import::{ImportError, Network, Taken},
+    import::{ImportError, ImportOutcome, Network},
     source::Distribution,
 };
 use tokio_util::sync::CancellationToken;
@@ -78,7 +78,11 @@ impl Host {
     }
 }
 
-async fn import(cache: &Path, origin: &str, sha256: Option<&str>) -> Result<Taken, ImportError> {
+async fn import(
+    cache: &Path,
+    origin: &str,
+    sha256: Option<&str>,
+) -> Result<ImportOutcome, ImportError> {
     let import = Import::new(cache, origin.parse().unwrap())
         .with_digest(sha256.map(|digest| digest.parse().unwrap()));
     import.take(&Events::none(), &CancellationToken::new()).await
@@ -140,7 +144,7 @@ async fn a_guest_system_is_the_same_on_another_host() {
     let archive = here.path("guest.tar.zst");
     let origin = archive.to_string_lossy().into_owned();
     let taken = import(&there.path("cache"), &origin, Some(&exported.sha256)).await.unwrap();
-    let Taken::Guest(Entry::Whole(image)) = taken else { panic!("{taken:?}") };
+    let ImportOutcome::Guest(Entry::Whole(image)) = taken else { panic!("{taken:?}") };
     assert_eq!(Some(&image), there.builder().cached().unwrap().as_ref());
     let built = here.builder().cached().unwrap().unwrap();
     assert_eq!(fs::read(&image.rootfs).unwrap(), fs::read(&built.rootfs).unwrap());

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use serde_json::Value;
 
 use super::CallError;
-use crate::{Type, datum::Datum, print::inner};
+use crate::{Type, datum::Datum, print::format_nested};
 
 /// Maximum padding on each side.
 const WIDEST: u64 = 1_000_000;
@@ -22,8 +22,8 @@ pub(crate) fn call<'a>(
         "split" | "join" | "truncate" => 2,
         "pad" => 3,
         "html" | "js" | "urlquery" => {
-            let text: String = arguments.iter().map(inner).collect();
-            return Some(Ok(Datum::made(escaped(name, &text))));
+            let text: String = arguments.iter().map(format_nested).collect();
+            return Some(Ok(Datum::made(escape_text(name, &text))));
         }
         _ => return None,
     };
@@ -31,7 +31,7 @@ pub(crate) fn call<'a>(
         // Functions do not change a column's title.
         [title, ..] if matches!(title.of, Type::Header) && name != "pad" => Some(Ok(title.clone())),
         _ if name == "json" => None,
-        all if all.len() == wanted => Some(made(name, all)),
+        all if all.len() == wanted => Some(call_text_function(name, all)),
         all => {
             let wanted = ["0", "1", "2", "3"][wanted];
             Some(Err(CallError::Count { name: name.into(), wanted, got: all.len() }))
@@ -39,7 +39,7 @@ pub(crate) fn call<'a>(
     }
 }
 
-fn made<'a>(name: &str, arguments: &[Datum<'_>]) -> Result<Datum<'a>, CallError> {
+fn call_text_function<'a>(name: &str, arguments: &[Datum<'_>]) -> Result<Datum<'a>, CallError> {
     let wrong = |wanted, at: usize| CallError::Wrong { wanted, got: arguments[at].type_name() };
     let text = |at: usize| arguments[at].value.as_str().ok_or_else(|| wrong("string", at));
     let number = |at: usize| arguments[at].value.as_u64().ok_or_else(|| wrong("int", at));
@@ -56,8 +56,8 @@ fn made<'a>(name: &str, arguments: &[Datum<'_>]) -> Result<Datum<'a>, CallError>
     Ok(Datum::made(match name {
         "lower" => of.to_lowercase(),
         "upper" => of.to_uppercase(),
-        "title" => title(of),
-        "split" => return Ok(Datum::made(split(of, text(1)?))),
+        "title" => title_case(of),
+        "split" => return Ok(Datum::made(split_text(of, text(1)?))),
         "truncate" => {
             let length = usize::try_from(number(1)?).unwrap_or(usize::MAX).min(of.len());
             String::from_utf8_lossy(&of.as_bytes()[..length]).into_owned()
@@ -68,7 +68,7 @@ fn made<'a>(name: &str, arguments: &[Datum<'_>]) -> Result<Datum<'a>, CallError>
 }
 
 /// Go's `strings.Split`: an empty separator splits between all characters.
-fn split(text: &str, between: &str) -> Vec<String> {
+fn split_text(text: &str, between: &str) -> Vec<String> {
     match between {
         "" => text.chars().map(String::from).collect(),
         between => text.split(between).map(str::to_owned).collect(),
@@ -76,7 +76,7 @@ fn split(text: &str, between: &str) -> Vec<String> {
 }
 
 /// Go's `strings.Title`: the first letter of each word.
-fn title(text: &str) -> String {
+fn title_case(text: &str) -> String {
     let mut inside = false;
     let mut titled = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -90,7 +90,7 @@ fn title(text: &str) -> String {
 }
 
 /// Go's escapes for HTML, JavaScript and URLs.
-fn escaped(name: &str, text: &str) -> String {
+fn escape_text(name: &str, text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for letter in text.chars() {
         // Writing to a string cannot fail.

@@ -28,27 +28,27 @@ fn settings(env: &[&str]) -> Settings {
 
 async fn place(
     root: &Path,
-    places: Places,
-    change: &Change,
+    paths: HostPaths,
+    change: &FileChanges,
     archive: Vec<u8>,
 ) -> Result<Output, ProcessError> {
     let sh = Program::new("sh").args(["-euc", PLACE, "sh"]).arg(root);
-    let sh = sh.args(change.arguments(places));
+    let sh = sh.args(change.arguments(paths));
     sh.stdin(archive).run(&CancellationToken::new()).await
 }
 
 async fn apply_below(root: &Path, settings: &Settings) -> Vec<String> {
     let found = look_below(root).await;
-    let change = plan("box", &found, settings).unwrap();
-    let placed = place(root, found.places(), &change, change.archive()).await.unwrap();
+    let change = plan_changes("box", &found, settings).unwrap();
+    let placed = place(root, found.paths(), &change, change.archive()).await.unwrap();
     placed.text().lines().map(str::to_owned).collect()
 }
 
 async fn release_below(root: &Path) {
     let found = look_below(root).await;
-    let (change, places) = (plan_release("box", &found).unwrap(), found.places());
-    place(root, places, &change, change.archive()).await.unwrap();
-    let sh = Program::new("sh").args(["-euc", FORGET, "sh"]).arg(root).arg(places.state);
+    let (change, paths) = (plan_release("box", &found).unwrap(), found.paths());
+    place(root, paths, &change, change.archive()).await.unwrap();
+    let sh = Program::new("sh").args(["-euc", FORGET, "sh"]).arg(root).arg(paths.state);
     sh.run(&CancellationToken::new()).await.unwrap();
 }
 
@@ -277,12 +277,12 @@ async fn a_part_of_the_settings_changes_nothing() {
     let root = root.path();
     let before = tree(root);
     let found = look_below(root).await;
-    let change = plan("box", &found, &settings(&[])).unwrap();
+    let change = plan_changes("box", &found, &settings(&[])).unwrap();
     let whole = change.archive();
     // Cut between two files, where tar sees no harm, and in the middle of one.
     for length in [1024, 700] {
         let cut = whole[..length].to_vec();
-        place(root, found.places(), &change, cut).await.unwrap_err();
+        place(root, found.paths(), &change, cut).await.unwrap_err();
         assert_eq!(tree(root), before, "{length}");
     }
 }
@@ -292,7 +292,7 @@ async fn what_would_keep_the_engine_from_starting_is_refused_before() {
     let said = async |files: &[(&str, &str)]| {
         let root = host(files);
         let found = look_below(root.path()).await;
-        let error = plan("box", &found, &settings(&[])).unwrap_err();
+        let error = plan_changes("box", &found, &settings(&[])).unwrap_err();
         error.to_string()
     };
     let release = ("etc/os-release", "ID=debian\nPRETTY_NAME=\"Debian 13\"\n");

@@ -1,6 +1,6 @@
 //! Output about VirtualBox itself and the host.
 
-use super::field;
+use super::field_value;
 
 /// Splits off the warnings that a distribution's wrapper prints before everything else when the
 /// kernel module is missing. They are on standard output, with an exit status of 0.
@@ -38,11 +38,11 @@ pub(in crate::virtualbox) fn hostinfo(text: &str) -> Hostinfo {
     let megabytes =
         |value: &str| value.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1 << 20);
     for line in text.lines() {
-        if let Some(value) = field(line, "Processor supports HW virtualization") {
+        if let Some(value) = field_value(line, "Processor supports HW virtualization") {
             info.virtualization = Some(value == "yes");
-        } else if let Some(value) = field(line, "Processor online count") {
+        } else if let Some(value) = field_value(line, "Processor online count") {
             info.processors = value.parse().ok();
-        } else if let Some(value) = field(line, "Memory size") {
+        } else if let Some(value) = field_value(line, "Memory size") {
             info.memory = megabytes(value);
         }
     }

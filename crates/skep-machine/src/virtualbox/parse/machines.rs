@@ -2,7 +2,7 @@
 
 use skep_model::Size;
 
-use super::values;
+use super::line_values;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::virtualbox) enum Power {
@@ -61,17 +61,17 @@ pub(in crate::virtualbox) struct Vm {
 }
 
 /// Returns the UUID in the output of `createvm`: `UUID: 85ae8eb6-b972-4f12-b64a-a33b0a22af3f`.
-pub(in crate::virtualbox) fn created(text: &str) -> Option<&str> {
+pub(in crate::virtualbox) fn created_uuid(text: &str) -> Option<&str> {
     let is_uuid = |value: &&str| {
         let mut parts = value.split('-').map(str::len);
         value.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
             && [8, 4, 4, 4, 12].into_iter().all(|length| parts.next() == Some(length))
     };
-    values(text.lines()).find(is_uuid)
+    line_values(text.lines()).find(is_uuid)
 }
 
 /// Returns the UUIDs in `list vms`: `"default" {85ae8eb6-b972-4f12-b64a-a33b0a22af3f}`.
-pub(in crate::virtualbox) fn listed(text: &str) -> impl Iterator<Item = &str> {
+pub(in crate::virtualbox) fn listed_uuids(text: &str) -> impl Iterator<Item = &str> {
     text.lines()
         .filter_map(|line| line.trim_end().strip_suffix('}')?.rsplit_once('{'))
         .map(|it| it.1)
@@ -79,8 +79,8 @@ pub(in crate::virtualbox) fn listed(text: &str) -> impl Iterator<Item = &str> {
 
 /// Returns the settings file in the output of `showvminfo`. With `--machinereadable`, it is missing
 /// for a machine whose settings cannot be read.
-pub(in crate::virtualbox) fn settings(text: &str) -> Option<&str> {
-    values(text.lines()).find(|value| value.ends_with(".vbox"))
+pub(in crate::virtualbox) fn settings_file(text: &str) -> Option<&str> {
+    line_values(text.lines()).find(|value| value.ends_with(".vbox"))
 }
 
 /// Reads `showvminfo --machinereadable`: `key="value"`, `key=number`, `"key"="value"`. A machine
@@ -90,8 +90,9 @@ pub(in crate::virtualbox) fn showvminfo(text: &str) -> Option<Vm> {
         let fields = text.lines().filter_map(|line| line.split_once('='));
         fields.map(|(key, value)| (key.trim_matches('"'), value.trim()))
     };
-    let get =
-        |wanted: &str| fields().find(|(key, _)| *key == wanted).map(|(_, value)| unquote(value));
+    let get = |wanted: &str| {
+        fields().find(|(key, _)| *key == wanted).map(|(_, value)| unquote_value(value))
+    };
     let is_host_only =
         |key: &str| ["hostonlyadapter", "hostonly-network"].iter().any(|one| key.starts_with(one));
     let uuid = get("UUID")?;
@@ -110,7 +111,7 @@ pub(in crate::virtualbox) fn showvminfo(text: &str) -> Option<Vm> {
         host_only,
         networks: fields()
             .filter(|(key, _)| is_host_only(key))
-            .map(|(_, value)| unquote(value))
+            .map(|(_, value)| unquote_value(value))
             .collect(),
         disk: get("SATA-1-0").filter(|disk| disk != "none"),
         size,
@@ -118,7 +119,7 @@ pub(in crate::virtualbox) fn showvminfo(text: &str) -> Option<Vm> {
 }
 
 /// Removes the quotes of a value. On Windows, backslashes in paths are doubled.
-fn unquote(value: &str) -> String {
+fn unquote_value(value: &str) -> String {
     let inner = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     inner.map_or_else(|| value.to_owned(), |inner| inner.replace("\\\\", "\\"))
 }
@@ -133,9 +134,9 @@ mod tests {
             showvminfo(stdout(include_str!("../fixtures/038-showvminfo-machinereadable.txt")));
         let read = one.unwrap();
         let all = stdout(include_str!("../fixtures/040-list-vms.txt"));
-        assert_eq!(listed(all).collect::<Vec<_>>(), [&read.uuid]);
+        assert_eq!(listed_uuids(all).collect::<Vec<_>>(), [&read.uuid]);
         let long = stdout(include_str!("../fixtures/042-list-vms-long.txt"));
-        assert_eq!(settings(long), Some(&*read.settings));
+        assert_eq!(settings_file(long), Some(&*read.settings));
         insta::assert_debug_snapshot!(read, @r#"
         Vm {
             uuid: "85ae8eb6-b972-4f12-b64a-a33b0a22af3f",
@@ -210,14 +211,14 @@ mod tests {
         assert_eq!((&*vm.uuid, vm.power), ("1-2", Power::Inaccessible));
         let text = "Имя:             <недоступна>!\nUUID:            1-2\n\
                     Файл настроек:   /gone/x.vbox\n…\n";
-        assert_eq!(settings(text), Some("/gone/x.vbox"));
+        assert_eq!(settings_file(text), Some("/gone/x.vbox"));
     }
 
     #[test]
     fn a_new_machines_uuid_is_found() {
         let text = stdout(include_str!("../fixtures/011-createvm.txt"));
         let uuid = Some("85ae8eb6-b972-4f12-b64a-a33b0a22af3f");
-        assert_eq!(created(text), uuid);
-        assert_eq!(created(&text.replace("UUID", "Идентификатор")), uuid);
+        assert_eq!(created_uuid(text), uuid);
+        assert_eq!(created_uuid(&text.replace("UUID", "Идентификатор")), uuid);
     }
 }

@@ -4,7 +4,7 @@ use std::{net::Ipv4Addr, ops::RangeInclusive};
 
 use ipnet::Ipv4Net;
 
-use super::{super::record::Wire, field, records, values};
+use super::{super::record::Wire, field_value, line_values, split_records};
 
 /// A host-only interface, or a host-only network of macOS.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,14 +24,15 @@ pub(in crate::virtualbox) struct Dhcp {
 }
 
 /// Returns the addresses in a record, in order, and its mask.
-fn addresses(record: &[&str]) -> (Vec<Ipv4Addr>, Option<Ipv4Addr>) {
-    let all = values(record.iter().copied()).filter_map(|value| value.parse::<Ipv4Addr>().ok());
+fn record_addresses(record: &[&str]) -> (Vec<Ipv4Addr>, Option<Ipv4Addr>) {
+    let all =
+        line_values(record.iter().copied()).filter_map(|value| value.parse::<Ipv4Addr>().ok());
     let (masks, addresses): (Vec<_>, Vec<_>) = all.partition(|one| one.octets()[0] == 255);
     (addresses, masks.first().copied())
 }
 
 /// Returns an address with its mask; `None` if it is missing or 0.0.0.0.
-fn net(address: Option<&Ipv4Addr>, mask: Option<Ipv4Addr>) -> Option<Ipv4Net> {
+fn with_mask(address: Option<&Ipv4Addr>, mask: Option<Ipv4Addr>) -> Option<Ipv4Net> {
     let address = address.filter(|address| !address.is_unspecified())?;
     Ipv4Net::with_netmask(*address, mask?).ok()
 }
@@ -39,24 +40,24 @@ fn net(address: Option<&Ipv4Addr>, mask: Option<Ipv4Addr>) -> Option<Ipv4Net> {
 /// Reads `list hostonlyifs`, and `list hostonlynets`, which only macOS has: there the host has the first
 /// address. `wire` is the kind of these.
 pub(in crate::virtualbox) fn host_only(text: &str, wire: fn(String) -> Wire) -> Vec<HostOnly> {
-    let found = records(text).into_iter().filter_map(|record| {
-        let name = values(record.iter().copied()).next().filter(|name| !name.is_empty())?;
-        let (addresses, mask) = addresses(&record);
-        Some(HostOnly { wire: wire(name.to_owned()), address: net(addresses.first(), mask) })
+    let found = split_records(text).into_iter().filter_map(|record| {
+        let name = line_values(record.iter().copied()).next().filter(|name| !name.is_empty())?;
+        let (addresses, mask) = record_addresses(&record);
+        Some(HostOnly { wire: wire(name.to_owned()), address: with_mask(addresses.first(), mask) })
     });
     found.collect()
 }
 
 /// Reads `list dhcpservers`: the server's own address, and the first and last one that it assigns.
 pub(in crate::virtualbox) fn dhcpservers(text: &str) -> Vec<Dhcp> {
-    let found = records(text).into_iter().filter_map(|record| {
-        let (addresses, mask) = addresses(&record);
+    let found = split_records(text).into_iter().filter_map(|record| {
+        let (addresses, mask) = record_addresses(&record);
         Some(Dhcp {
-            network: values(record.iter().copied()).next()?.to_owned(),
-            address: net(addresses.first(), mask),
+            network: line_values(record.iter().copied()).next()?.to_owned(),
+            address: with_mask(addresses.first(), mask),
             gives: addresses.get(1).zip(addresses.get(2)).map(|(lower, upper)| *lower..=*upper),
             // False in other languages, so the server is enabled again.
-            is_enabled: record.iter().any(|line| field(line, "Enabled") == Some("Yes")),
+            is_enabled: record.iter().any(|line| field_value(line, "Enabled") == Some("Yes")),
         })
     });
     found.collect()

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use skep_store::{Lock, StoreError};
 
 use super::ImportError;
-use crate::lock::holder;
+use crate::lock::describe_holder;
 
 /// The newest supported schema of the records.
 const SCHEMA: u64 = 1;
@@ -70,7 +70,7 @@ struct Record {
 
 /// `KEY.notes`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Notes {
+pub(super) struct DownloadMetadata {
     pub(super) schema: u64,
     /// The origin, without secrets.
     pub(super) origin: String,
@@ -83,7 +83,7 @@ pub(super) struct Notes {
     pub(super) digest: Option<String>,
 }
 
-impl Notes {
+impl DownloadMetadata {
     pub(super) fn new(origin: String) -> Self {
         Self { schema: SCHEMA, origin, ..Self::default() }
     }
@@ -102,11 +102,11 @@ impl Notes {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Shelf {
+pub(super) struct ImportStorage {
     directory: PathBuf,
 }
 
-impl Shelf {
+impl ImportStorage {
     pub(super) fn new(cache: &Path) -> Self {
         Self { directory: cache.join("imports") }
     }
@@ -119,31 +119,35 @@ impl Shelf {
         self.file(key, "lock")
     }
 
-    pub(super) fn part(&self, key: &str) -> PathBuf {
+    pub(super) fn partial_path(&self, key: &str) -> PathBuf {
         self.file(key, "part")
     }
 
     /// Metadata of an origin; `None` if unreadable.
-    pub(super) fn notes(&self, key: &str) -> Result<Option<Notes>, ImportError> {
+    pub(super) fn notes(&self, key: &str) -> Result<Option<DownloadMetadata>, ImportError> {
         match skep_store::read_json(&self.file(key, "notes"), SCHEMA) {
             Err(StoreError::Damaged { .. }) => Ok(None),
             other => Ok(other?),
         }
     }
 
-    pub(super) fn write_notes(&self, key: &str, notes: &Notes) -> Result<(), ImportError> {
+    pub(super) fn write_notes(
+        &self,
+        key: &str,
+        notes: &DownloadMetadata,
+    ) -> Result<(), ImportError> {
         Ok(skep_store::write_json(&self.file(key, "notes"), notes)?)
     }
 
     pub(super) fn note_digest(&self, key: &str, digest: &str) -> Result<(), ImportError> {
         let Some(notes) = self.notes(key)? else { return Ok(()) };
-        self.write_notes(key, &Notes { digest: Some(digest.to_owned()), ..notes })
+        self.write_notes(key, &DownloadMetadata { digest: Some(digest.to_owned()), ..notes })
     }
 
     /// Removes a partial download.
     pub(super) fn discard(&self, key: &str) -> Result<(), ImportError> {
         skep_store::file::remove(&self.file(key, "notes"))?;
-        Ok(skep_store::file::remove(&self.part(key))?)
+        Ok(skep_store::file::remove(&self.partial_path(key))?)
     }
 
     /// The image with a digest, if complete.
@@ -231,7 +235,7 @@ impl Shelf {
             });
         }
         for key in self.stems("part")? {
-            let path = self.part(&key);
+            let path = self.partial_path(&key);
             // The import may have completed in the meantime.
             let Ok(metadata) = fs::metadata(path) else { continue };
             let origin = self.notes(&key)?.map(|notes| notes.origin);
@@ -256,7 +260,7 @@ impl Shelf {
             }
             Item::Unfinished { key, origin, .. } => {
                 let what = format!("the import of {}", origin.as_deref().unwrap_or("an image"));
-                let _lock = Lock::try_acquire(&self.lock(key), &what, &holder())?;
+                let _lock = Lock::try_acquire(&self.lock(key), &what, &describe_holder())?;
                 skep_store::file::remove(&self.file(key, "json"))?;
                 skep_store::file::remove(&self.file(key, "iso"))?;
                 self.discard(key)
@@ -270,7 +274,7 @@ impl Shelf {
 /// # Errors
 /// [`ImportError::File`], [`ImportError::Store`].
 pub fn list(cache: &Path) -> Result<Vec<Item>, ImportError> {
-    Shelf::new(cache).items()
+    ImportStorage::new(cache).items()
 }
 
 /// Removes the image with this name or the beginning of its digest, even if it is incomplete, and
@@ -280,12 +284,12 @@ pub fn list(cache: &Path) -> Result<Vec<Item>, ImportError> {
 /// [`ImportError::NotFound`], [`ImportError::Ambiguous`]; [`ImportError::Store`] if it is being
 /// imported.
 pub fn remove(cache: &Path, text: &str) -> Result<String, ImportError> {
-    let shelf = Shelf::new(cache);
-    let items = shelf.items()?;
+    let storage = ImportStorage::new(cache);
+    let items = storage.items()?;
     let mut meant = items.iter().filter(|item| !text.is_empty() && item.is_meant_by(text));
     match (meant.next(), meant.next()) {
         (Some(item), None) => {
-            shelf.remove(item)?;
+            storage.remove(item)?;
             Ok(item.digest().to_owned())
         }
         (Some(_), Some(_)) => Err(ImportError::Ambiguous(text.to_owned())),

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 /// Paths of one digest in a cache.
 #[derive(Debug, Clone)]
-pub(crate) struct Place {
+pub(crate) struct BuildPaths {
     cache: PathBuf,
     digest: String,
 }
 
-impl Place {
+impl BuildPaths {
     pub(crate) fn new(cache: &Path, digest: &str) -> Self {
         Self { cache: cache.to_owned(), digest: digest.to_owned() }
     }

@@ -13,7 +13,7 @@ use skep_model::ClusterName;
 
 use super::{
     ContainerDriver,
-    api::{api, is_status},
+    api::{api_error, is_status},
     objects,
 };
 use crate::subnet;
@@ -48,7 +48,7 @@ impl ContainerDriver {
         match self.client().await?.connect_network(&network, request).await {
             // It is connected already.
             Err(error) if is_status(&error, 403) || is_status(&error, 409) => Ok(()),
-            connected => connected.map_err(api("connect to the network")),
+            connected => connected.map_err(api_error("connect to the network")),
         }
     }
 

@@ -12,23 +12,23 @@ use skep_store::{Lock, StoreError};
 use super::{
     DISKS, QemuDriver, Segment,
     addresses::{self, ALWAYS},
-    life::{Place, end_by_force},
     monitor,
+    power::{MachinePaths, end_by_force},
     record::{Cluster, Machine, Wire},
     template::{CONFIGURATION, OLDEST, TemplateError},
 };
 use crate::{
-    MachineError, MachinePlan, Original, cards,
-    record::{self, Wanted},
-    shelf, subnet,
+    MachineError, MachinePlan, Original, network_cards,
+    record::{self, DesiredPower},
+    storage, subnet,
 };
 
 /// The prefix of QEMU's MAC addresses.
 const VENDOR: &str = "52:54:00";
 /// How often to retry to quit QEMU.
-const POLL: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// How long QEMU has to exit.
-const END: Duration = Duration::from_secs(5);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Networks {
@@ -45,7 +45,7 @@ impl QemuDriver {
     pub(super) fn networks(&self, cluster: &ClusterName) -> Result<Networks, StoreError> {
         let mut taken = self.host.routes();
         let (mut own, mut loopback) = (None, Vec::new());
-        for (name, found) in self.shelf.clusters::<Cluster>()? {
+        for (name, found) in self.storage.clusters::<Cluster>()? {
             if name == *cluster {
                 own = Some(found);
                 continue;
@@ -73,7 +73,7 @@ impl QemuDriver {
     }
 
     /// Chooses and records what the machines of a cluster share, unless it was chosen before.
-    pub(super) async fn make_network(
+    pub(super) async fn create_network(
         &self,
         cluster: &ClusterName,
         wanted: Option<Ipv4Net>,
@@ -85,7 +85,7 @@ impl QemuDriver {
         // A network without machines can be replaced.
         if let Some(own) = own.filter(|own| !self.is_elsewhere(own) || self.has_machines(cluster)) {
             let subnet = own.subnet;
-            self.keep(cluster, own)?;
+            self.update_cluster_record(cluster, own)?;
             return Ok(subnet);
         }
         let subnet = self.choose_subnet(wanted, taken)?;
@@ -96,7 +96,7 @@ impl QemuDriver {
         };
         let (binary, accel) = (self.options.binary.clone(), self.options.accel);
         let record = Cluster { subnet, host, segment, binary, accel };
-        self.shelf.write_cluster(cluster, &record)?;
+        self.storage.write_cluster(cluster, &record)?;
         Ok(subnet)
     }
 
@@ -108,7 +108,7 @@ impl QemuDriver {
         of: &Path,
     ) -> Result<(), MachineError> {
         let _lock = self.lock().await?;
-        let path = self.shelf.cluster_record_in(of);
+        let path = self.storage.cluster_record_in(of);
         let known = record::read::<Cluster>(&path)?;
         let known =
             known.ok_or_else(|| no_network(cluster, format!("{} is missing", path.display())))?;
@@ -118,7 +118,7 @@ impl QemuDriver {
         }
         let host = self.choose_host(cluster, &self.networks(cluster)?.loopback)?;
         let copy = Cluster { host, segment: self.choose_group(cluster)?, ..known };
-        Ok(self.shelf.write_cluster(cluster, &copy)?)
+        Ok(self.storage.write_cluster(cluster, &copy)?)
     }
 
     /// Chooses a loopback network that no other cluster of the store has.
@@ -135,7 +135,7 @@ impl QemuDriver {
 
     fn choose_group(&self, cluster: &ClusterName) -> Result<Wire, MachineError> {
         let table = addresses::udp_table(&self.host);
-        let mut groups = addresses::groups(&self.store, cluster);
+        let mut groups = addresses::multicast_groups(&self.store, cluster);
         let free = groups.find(|(group, port)| !addresses::is_group_taken(&table, *group, *port));
         let (group, port) = free.ok_or_else(|| {
             no_network(cluster, "all tried multicast groups are in use: choose another --name")
@@ -151,11 +151,15 @@ impl QemuDriver {
     pub(super) fn has_machines(&self, cluster: &ClusterName) -> bool {
         let machines = self.machines(cluster);
         // If machines cannot be listed, there may be some.
-        machines.map_or(true, |machines| machines.iter().any(|place| place.files.record().exists()))
+        machines.map_or(true, |machines| machines.iter().any(|paths| paths.files.record().exists()))
     }
 
     /// Updates the record of an existing cluster with the current options. Its machines cannot move to another segment.
-    fn keep(&self, cluster: &ClusterName, mut record: Cluster) -> Result<(), MachineError> {
+    fn update_cluster_record(
+        &self,
+        cluster: &ClusterName,
+        mut record: Cluster,
+    ) -> Result<(), MachineError> {
         if let Some(wanted) = self.options.segment.as_ref().filter(|_| self.is_elsewhere(&record)) {
             return Err(MachineError::Host {
                 action: format!("attach cluster {cluster} to the network {wanted}"),
@@ -170,36 +174,36 @@ impl QemuDriver {
         record.binary = self.options.binary.clone().or(record.binary);
         record.accel = self.options.accel.or(record.accel);
         if record != before {
-            self.shelf.write_cluster(cluster, &record)?;
+            self.storage.write_cluster(cluster, &record)?;
         }
         Ok(())
     }
 
     async fn lock(&self) -> Result<Lock, StoreError> {
-        shelf::lock(&self.shelf.of_store("qemu.lock"), "").await
+        storage::lock(&self.storage.of_store("qemu.lock"), "").await
     }
 
     /// Creates a machine's files, unless it has been started before.
-    pub(super) async fn make(
+    pub(super) async fn create_files(
         &self,
         plan: &MachinePlan,
         context: Context<'_>,
     ) -> Result<(), MachineError> {
-        let place = &self.place(&plan.id);
+        let paths = &self.paths(&plan.id);
         let cluster = self.cluster(&plan.id.cluster)?;
-        let known = place.files.read::<Machine>()?;
-        let known = known.filter(|record| record.wanted != Wanted::New);
+        let known = paths.files.read::<Machine>()?;
+        let known = known.filter(|record| record.wanted != DesiredPower::New);
         let mut config = self.configuration(plan, &cluster, known.as_ref())?;
         if known.is_some() {
             // The machine has applied its seed: QEMU only needs the file to start.
-            if !place.files.config().exists() {
-                skep_store::write_private(&place.files.config(), &config)?;
+            if !paths.files.config().exists() {
+                skep_store::write_private(&paths.files.config(), &config)?;
             }
             return Ok(());
         }
         if let Some(of) = &plan.copy_of {
-            let copy = self.copy_files(place, plan, of, context).await?;
-            return Ok(place.files.write(&Machine { yields: true, ..copy })?);
+            let copy = self.copy_files(paths, plan, of, context).await?;
+            return Ok(paths.files.write(&Machine { yields: true, ..copy })?);
         }
         let image = {
             // Machines that are created in parallel share one build.
@@ -207,23 +211,23 @@ impl QemuDriver {
             (self.os)()?.ensure_vm(context.events, context.cancel).await?
         };
         // Existing files were never used: the machine is incomplete, or has another seed.
-        self.clear(place, "create").await?;
-        skep_store::file::create_private_dir(place.files.directory())?;
-        pad(&mut config, CONFIGURATION);
+        self.remove_machine(paths, "create").await?;
+        skep_store::file::create_private_dir(paths.files.directory())?;
+        pad_config_disk(&mut config, CONFIGURATION);
         let template = Box::pin(self.template(plan, &cluster, &image, context)).await?;
         match &template {
             None => {
                 let disk = plan.size.disk.unwrap_or(vm::DEFAULT_DISK_BYTES);
-                vm::make_data_disk(&place.files.data(), disk, context.cancel).await?;
+                vm::make_data_disk(&paths.files.data(), disk, context.cancel).await?;
             }
             Some(template) => {
-                vm::copy_disk(&template.data, &place.files.data(), context.cancel).await?;
+                vm::copy_disk(&template.data, &paths.files.data(), context.cancel).await?;
             }
         }
-        skep_store::write_private(&place.files.config(), &config)?;
+        skep_store::write_private(&paths.files.config(), &config)?;
         let [outer_mac, inner_mac] = self.macs(plan);
-        Ok(place.files.write(&Machine {
-            wanted: Wanted::New,
+        Ok(paths.files.write(&Machine {
+            wanted: DesiredPower::New,
             address: plan.address,
             outer_mac,
             inner_mac,
@@ -231,6 +235,7 @@ impl QemuDriver {
             size: plan.size,
             publish: plan.publish.clone(),
             localhost: None,
+            at_localhost: Vec::new(),
             mounts: plan.mounts.clone(),
             template: template.map(|template| template.digest),
             becoming: false,
@@ -238,10 +243,21 @@ impl QemuDriver {
         })?)
     }
 
+    /// Writes the mounts for a machine's next boot: to its seed, and to its record.
+    pub(super) fn write_mounts(&self, plan: &MachinePlan) -> Result<(), MachineError> {
+        let paths = self.paths(&plan.id);
+        let record = Machine { mounts: plan.mounts.clone(), ..paths.record()? };
+        let mut config =
+            self.configuration(plan, &self.cluster(&plan.id.cluster)?, Some(&record))?;
+        pad_config_disk(&mut config, CONFIGURATION);
+        skep_store::write_private(&paths.files.config(), &config)?;
+        Ok(paths.files.write(&record)?)
+    }
+
     /// Returns the MAC addresses of a new machine. They depend on its address too, because a renamed copy has those of
     /// its former name.
     fn macs(&self, plan: &MachinePlan) -> [String; 2] {
-        cards::macs(VENDOR, &format!("{} {}", self.store, plan.address), &plan.id)
+        network_cards::mac_addresses(VENDOR, &format!("{} {}", self.store, plan.address), &plan.id)
     }
 
     /// Returns a machine's configuration disk. A copy keeps the MAC addresses of `known`, which other nodes know.
@@ -255,28 +271,28 @@ impl QemuDriver {
             Some(known) => [known.outer_mac.clone(), known.inner_mac.clone()],
             None => self.macs(plan),
         };
-        cards::configuration_disk(plan, &addresses::OUTER, &macs, cluster.subnet)
+        network_cards::configuration_disk(plan, &addresses::OUTER, &macs, cluster.subnet)
     }
 
     /// Copies the files of another machine, with a new seed, and returns the copy's record. The copy resumes if the
     /// original is suspended, and boots if that is off.
     pub(super) async fn copy_files(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         plan: &MachinePlan,
         original: &Original,
         context: Context<'_>,
     ) -> Result<Machine, MachineError> {
-        let of = &self.shelf.files_in(&original.directory, DISKS);
-        let refuse = |error: TemplateError| error.of(place, "copy");
+        let of = &self.storage.files_in(&original.directory, DISKS);
+        let refuse = |error: TemplateError| error.of(paths, "copy");
         let cluster = self.cluster(&plan.id.cluster)?;
-        let known = of.read::<Machine>()?.ok_or_else(|| place.id.missing())?;
+        let known = of.read::<Machine>()?.ok_or_else(|| paths.id.missing())?;
         let mut config = self.configuration(plan, &cluster, Some(&known))?;
         let size = fs::metadata(of.config()).map_err(|error| refuse(error.into()))?.len();
-        if !pad(&mut config, usize::try_from(size).unwrap_or_default()) {
-            return Err(place.id.refuse("copy", "its configuration is larger than the original's"));
+        if !pad_config_disk(&mut config, usize::try_from(size).unwrap_or_default()) {
+            return Err(paths.id.refuse("copy", "its configuration is larger than the original's"));
         }
-        let suspended = Place { files: of.clone(), ..place.clone() };
+        let suspended = MachinePaths { files: of.clone(), ..paths.clone() };
         let mut saved = suspended.saved();
         if original.shares_memory
             && saved.as_ref().is_some_and(|saved| saved.memory.is_none())
@@ -287,39 +303,46 @@ impl QemuDriver {
             let shared = self.share_memory(&binary, &launch, context.cancel).await;
             saved = Some(shared.map_err(refuse)?);
         }
-        self.clear(place, "copy").await?;
-        skep_store::file::create_private_dir(place.files.directory())?;
-        vm::copy_disk(&of.data(), &place.files.data(), context.cancel).await?;
-        skep_store::write_private(&place.files.config(), &config)?;
+        self.remove_machine(paths, "copy").await?;
+        skep_store::file::create_private_dir(paths.files.directory())?;
+        vm::copy_disk(&of.data(), &paths.files.data(), context.cancel).await?;
+        skep_store::write_private(&paths.files.config(), &config)?;
         if let Some(saved) = &saved {
-            saved.link(&place.files).map_err(|error| refuse(error.into()))?;
+            saved.link(&paths.files).map_err(|error| refuse(error.into()))?;
         }
         let (publish, becoming) = (plan.publish.clone(), saved.is_some());
         // The port of 127.0.0.1 stays with the original.
-        Ok(Machine { wanted: Wanted::Off, publish, localhost: None, becoming, ..known })
+        Ok(Machine {
+            wanted: DesiredPower::Off,
+            publish,
+            localhost: None,
+            at_localhost: Vec::new(),
+            becoming,
+            ..known
+        })
     }
 
     /// Ends a machine's QEMU and removes all its files.
-    pub(super) async fn clear(
+    pub(super) async fn remove_machine(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         action: &'static str,
     ) -> Result<(), MachineError> {
-        if let Some(process) = place.process(action)? {
-            end_by_force(place, &process, action).await?;
+        if let Some(process) = paths.process(action)? {
+            end_by_force(paths, &process, action).await?;
         } else {
-            end_stray(place, action).await?;
+            end_stray(paths, action).await?;
         }
         // Without its record the machine no longer exists, even if the rest cannot be removed.
-        skep_store::file::remove(&place.files.record())?;
-        skep_store::file::remove_dir(place.files.directory())?;
-        skep_store::file::remove(&place.control)?;
-        Ok(skep_store::file::remove(&place.monitor)?)
+        skep_store::file::remove(&paths.files.record())?;
+        skep_store::file::remove_dir(paths.files.directory())?;
+        skep_store::file::remove(&paths.control)?;
+        Ok(skep_store::file::remove(&paths.monitor)?)
     }
 }
 
 /// Pads a configuration disk to the size that a saved machine expects. Returns `false` if it is larger.
-fn pad(disk: &mut Vec<u8>, size: usize) -> bool {
+fn pad_config_disk(disk: &mut Vec<u8>, size: usize) -> bool {
     let fits = disk.len() <= size;
     if fits {
         disk.resize(size, 0);
@@ -333,19 +356,19 @@ fn no_network(cluster: &ClusterName, reason: impl Into<String>) -> MachineError 
 }
 
 /// Ends a QEMU whose files were deleted while it ran, so that only its monitor is left to find it.
-async fn end_stray(place: &Place, action: &'static str) -> Result<(), MachineError> {
-    if monitor::status(&place.monitor).await.is_err() {
+async fn end_stray(paths: &MachinePaths, action: &'static str) -> Result<(), MachineError> {
+    if monitor::status(&paths.monitor).await.is_err() {
         return Ok(());
     }
     let gone = async {
         // It holds no lock to wait for, so wait until its monitor stops responding.
-        while monitor::quit(&place.monitor).await.is_ok() {
-            tokio::time::sleep(POLL).await;
+        while monitor::quit(&paths.monitor).await.is_ok() {
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
-    tokio::time::timeout(scaled(END), gone).await.map_err(|_| {
-        let socket = place.monitor.display();
-        place.id.refuse(
+    tokio::time::timeout(scaled(EXIT_TIMEOUT), gone).await.map_err(|_| {
+        let socket = paths.monitor.display();
+        paths.id.refuse(
             action,
             format!(
                 "a QEMU process whose files were deleted responds at {socket} and does not exit"

@@ -11,29 +11,29 @@ use tokio_util::sync::CancellationToken;
 use super::{
     ACCEL, Accel, QemuDriver, SOCKETS,
     addresses::{self, ALWAYS},
-    arguments::{Begin, Launch, Network},
+    arguments::{Launch, Network, StartMode},
     devices::Devices,
     failure::{Failure, explain},
-    life::{MEMORY, Place, end, end_by_force, look_for_room, port_error},
     monitor::{self, MonitorError, RunState},
-    priority, processors, program,
+    power::{MEMORY, MachinePaths, check_free_space, end_by_force, port_error, quit_or_kill},
+    priority, processor_count, program,
     record::{Cluster, Machine, Wire},
     saved::Saved,
     signal::SCRIPT,
     template::TemplateError,
 };
-use crate::{MachineError, console, localhost, record::Wanted};
+use crate::{MachineError, console, localhost, record::DesiredPower};
 
 /// How long a QEMU whose monitor is closed has to exit.
-const ENDING: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Limits how many machines start from memory in parallel, in this process: two per processor. Emulated machines share
 /// those, and a guest with too little processor time does not respond in time.
-static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * processors()));
+static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * processor_count()));
 
 /// How a machine came to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Started {
+pub(super) enum StartOutcome {
     /// Its QEMU existed already.
     Continued,
     /// From saved memory.
@@ -45,20 +45,22 @@ impl QemuDriver {
     /// Starts a machine, or resumes one that QEMU has paused.
     pub(super) async fn power_on(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         context: Context<'_>,
-    ) -> Result<Started, MachineError> {
+    ) -> Result<StartOutcome, MachineError> {
         let cancel = context.cancel;
         if cancel.is_cancelled() {
             return Err(MachineError::Cancelled);
         }
-        let mut record = place.record()?;
-        if let Some(process) = place.process("start")? {
-            match monitor::status(&place.monitor).await {
+        let mut record = paths.record()?;
+        if let Some(process) = paths.process("start")? {
+            match monitor::status(&paths.monitor).await {
                 // An interrupted start left it without its identity, which it takes when it boots.
-                _ if record.has_no_identity() => end_by_force(place, &process, "start").await?,
+                _ if record.has_no_identity() => end_by_force(paths, &process, "start").await?,
                 Ok(RunState::Running) | Err(MonitorError::Silent) => {
-                    return place.note(&mut record, Wanted::On).map(|()| Started::Continued);
+                    return paths
+                        .record_desired_power(&mut record, DesiredPower::On)
+                        .map(|()| StartOutcome::Continued);
                 }
                 // It was paused to be copied, by another program, or because the host's disk was full.
                 Ok(
@@ -69,71 +71,76 @@ impl QemuDriver {
                 ) => {
                     // The others resume on a full disk, too, and may never write to it.
                     if status == RunState::IoError {
-                        look_for_room(place)?;
+                        check_free_space(paths)?;
                     }
-                    Saved::forget(&place.files)?;
-                    monitor::resume(&place.monitor)
+                    Saved::discard(&paths.files)?;
+                    monitor::resume(&paths.monitor)
                         .await
-                        .map_err(|error| place.id.refuse("start", error))?;
+                        .map_err(|error| paths.id.refuse("start", error))?;
                     let devices = process.devices(&self.host);
                     let has_port = devices.is_ok_and(|devices| devices.has_control_port());
-                    self.set_clock(place, &record, has_port, context).await;
-                    return place.note(&mut record, Wanted::On).map(|()| Started::Continued);
+                    self.set_clock(paths, &record, has_port, context).await;
+                    return paths
+                        .record_desired_power(&mut record, DesiredPower::On)
+                        .map(|()| StartOutcome::Continued);
                 }
                 Err(MonitorError::Io(_)) => {
-                    if tokio::time::timeout(scaled(ENDING), process.ended()).await.is_err() {
+                    if tokio::time::timeout(scaled(EXIT_TIMEOUT), process.ended()).await.is_err() {
                         // Its sockets were deleted, for example at the end of a session, but it runs.
-                        return place.note(&mut record, Wanted::On).map(|()| Started::Continued);
+                        return paths
+                            .record_desired_power(&mut record, DesiredPower::On)
+                            .map(|()| StartOutcome::Continued);
                     }
                 }
                 other => {
                     if let Ok(RunState::InternalError) = other {
                         // The accelerator failed, so the results of its trials are outdated.
-                        skep_store::file::remove(&self.shelf.of_store(ACCEL))?;
+                        skep_store::file::remove(&self.storage.of_store(ACCEL))?;
                     }
-                    end(place, &process, "start").await?;
+                    quit_or_kill(paths, &process, "start").await?;
                 }
             }
         }
-        let cluster = self.cluster(&place.id.cluster)?;
-        self.look_before(place, &cluster, &record)?;
-        console::begin(&place.files.console()).map_err(|error| place.id.refuse("start", error))?;
-        let launch = self.launch(place, &cluster, &record, context).await?;
+        let cluster = self.cluster(&paths.id.cluster)?;
+        self.check_before_start(paths, &cluster, &record)?;
+        console::truncate_for_start(&paths.files.console())
+            .map_err(|error| paths.id.refuse("start", error))?;
+        let launch = self.launch(paths, &cluster, &record, context).await?;
         skep_store::file::create_private_dir(&self.sockets)?;
-        if let Some(directory) = place.monitor.parent().and_then(Path::to_str) {
-            skep_store::write_private(&place.files.other(SOCKETS), directory.as_bytes())?;
+        if let Some(directory) = paths.monitor.parent().and_then(Path::to_str) {
+            skep_store::write_private(&paths.files.other(SOCKETS), directory.as_bytes())?;
         }
-        self.note_program(&place.id, &place.files.other(SCRIPT))?;
-        let has_memory = record.template.is_some() || place.saved().is_some();
+        self.note_program(&paths.id, &paths.files.other(SCRIPT))?;
+        let has_memory = record.template.is_some() || paths.saved().is_some();
         // Only new machines wait: a swarm would move the tasks of a node that returns late.
-        if launch.accel == Accel::Tcg && record.wanted == Wanted::New && !has_memory {
-            let first = self.boot_in_turn(place, &cluster, &launch, &mut record, cancel);
-            return Box::pin(first).await.map(|()| Started::Booting);
+        if launch.accel == Accel::Tcg && record.wanted == DesiredPower::New && !has_memory {
+            let first = self.boot_in_turn(paths, &cluster, &launch, &mut record, cancel);
+            return Box::pin(first).await.map(|()| StartOutcome::Booting);
         }
         // Recorded before the effect, to recognize machines that ended by themselves.
-        place.note(&mut record, Wanted::On)?;
+        paths.record_desired_power(&mut record, DesiredPower::On)?;
         let turn = if has_memory { TURNS.acquire().await.ok() } else { None };
         if let Some(digest) = record.template.clone() {
-            match self.wake(place, &cluster, &launch, &mut record, cancel).await {
-                Ok(started) => return started.map(|()| Started::Resumed),
+            match self.start_from_template(paths, &cluster, &launch, &mut record, cancel).await {
+                Ok(started) => return started.map(|()| StartOutcome::Resumed),
                 Err(TemplateError::Cancelled) => return Err(MachineError::Cancelled),
                 Err(error) => {
                     // Other machines may fail with this template, too, and may have removed it already.
                     let _ = skep_os::cache::remove((self.os)()?.cache(), &digest);
                     let text = format!("booting instead of using the template: {error}");
-                    context.events.warn(&place.id.machine, text);
+                    context.events.warn(&paths.id.machine, text);
                 }
             }
         }
-        if let Some(saved) = place.saved() {
-            let resumed = self.resume(place, &cluster, &launch, &saved, &mut record, context);
+        if let Some(saved) = paths.saved() {
+            let resumed = self.resume(paths, &cluster, &launch, &saved, &mut record, context);
             match resumed.await {
-                Ok(started) => return started.map(|()| Started::Resumed),
+                Ok(started) => return started.map(|()| StartOutcome::Resumed),
                 Err(TemplateError::Cancelled) => return Err(MachineError::Cancelled),
                 Err(error) => {
                     let text =
                         format!("booting, because its saved memory could not be resumed: {error}");
-                    context.events.warn(&place.id.machine, text);
+                    context.events.warn(&paths.id.machine, text);
                 }
             }
         }
@@ -141,16 +148,16 @@ impl QemuDriver {
         // Its disk is a copy already: when the machine boots from it, it reads its own seed.
         if record.has_no_identity() {
             (record.template, record.becoming) = (None, false);
-            place.files.write(&record)?;
+            paths.files.write(&record)?;
         }
-        Saved::forget(&place.files)?;
-        self.run(place, &cluster, &launch, cancel).await.map(|_| Started::Booting)
+        Saved::discard(&paths.files)?;
+        self.run(paths, &cluster, &launch, cancel).await.map(|_| StartOutcome::Booting)
     }
 
-    /// Boots a new machine once a processor is free: see [`boots`](super::boots).
+    /// Boots a new machine once a processor is free: see [`boot_queue`](super::boot_queue).
     async fn boot_in_turn(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         cluster: &Cluster,
         launch: &Launch,
         record: &mut Machine,
@@ -158,21 +165,21 @@ impl QemuDriver {
     ) -> Result<(), MachineError> {
         let turn = async {
             let mut boots = self.boots.lock().await;
-            boots.until_fewer_than(processors(), &self.host).await;
+            boots.until_fewer_than(processor_count(), &self.host).await;
             boots
         };
         let mut boots = cancel.run_until_cancelled(turn).await.ok_or(MachineError::Cancelled)?;
-        place.note(record, Wanted::On)?;
-        self.run(place, cluster, launch, cancel).await?;
+        paths.record_desired_power(record, DesiredPower::On)?;
+        self.run(paths, cluster, launch, cancel).await?;
         // The wait for the machine reports why a QEMU has ended.
-        boots.add(monitor::processors(&place.monitor).await.unwrap_or_default());
+        boots.add(monitor::vcpu_threads(&paths.monitor).await.unwrap_or_default());
         Ok(())
     }
 
     /// Starts QEMU. Returns `false` if another command has already started it.
     pub(super) async fn run(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         cluster: &Cluster,
         launch: &Launch,
         cancel: &CancellationToken,
@@ -187,7 +194,7 @@ impl QemuDriver {
         match program.directory("/").run(cancel).await {
             Ok(_) => {
                 if launch.yields
-                    && let Some(process) = place.process("start")?
+                    && let Some(process) = paths.process("start")?
                 {
                     priority::lower_session(&self.host, process.pid(), cancel).await;
                 }
@@ -195,61 +202,61 @@ impl QemuDriver {
             }
             Err(ProcessError::Cancelled { .. }) => Err(MachineError::Cancelled),
             Err(ProcessError::Failed { stderr, .. }) => {
-                self.not_started(place, cluster, explain(&stderr)).map(|()| false)
+                self.not_started(paths, cluster, explain(&stderr)).map(|()| false)
             }
             Err(ProcessError::NotFound { program }) => {
                 let fix = program::how_to_install();
-                Err(place.id.refuse("start", format!("`{program}` not found: {fix}")))
+                Err(paths.id.refuse("start", format!("`{program}` not found: {fix}")))
             }
-            Err(error) => Err(place.id.refuse("start", error)),
+            Err(error) => Err(paths.id.refuse("start", error)),
         }
     }
 
     /// Checks for problems that skep can describe better than QEMU.
-    fn look_before(
+    fn check_before_start(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         cluster: &Cluster,
         record: &Machine,
     ) -> Result<(), MachineError> {
         for (path, what, fix) in [
-            (place.files.data(), "disk", Advice::Replace),
-            (place.files.config(), "configuration", Advice::WriteAgain),
+            (paths.files.data(), "disk", Advice::Replace),
+            (paths.files.config(), "configuration", Advice::WriteAgain),
         ] {
             if !path.exists() {
                 let text = format!("its {what} {} is missing", path.display());
-                return Err(place.id.refuse_for("start", Reason::new(text, fix)));
+                return Err(paths.id.refuse_for("start", Reason::new(text, fix)));
             }
         }
         if let Some(gone) = record.mounts.iter().find(|mount| !mount.host.is_dir()) {
             let text = format!("its host directory {} is missing", gone.host.display());
             let fix = Advice::Words("restore it, or create an empty one".into());
-            return Err(place.id.refuse_for("start", Reason::new(text, fix)));
+            return Err(paths.id.refuse_for("start", Reason::new(text, fix)));
         }
-        look_for_room(place)?;
+        check_free_space(paths)?;
         let host = addresses::host_address(cluster.host, record.address);
         for port in ALWAYS.iter().chain(&record.publish) {
             if let Err(error) = addresses::is_free(host, port.host, port.protocol) {
-                return Err(port_error(&self.host, place, host, *port, &error));
+                return Err(port_error(&self.host, paths, host, *port, &error));
             }
         }
         if let Wire::Multicast { group, port } = cluster.segment
             && addresses::is_group_taken(&addresses::udp_table(&self.host), group, port)
             // The cluster's own machines share the group's port.
-            && !self.alive(&place.id.cluster).is_ok_and(|machines| machines > 0)
+            && !self.count_running(&paths.id.cluster).is_ok_and(|machines| machines > 0)
         {
-            return Err(group_error(place, cluster));
+            return Err(group_error(paths, cluster));
         }
         Ok(())
     }
 
     fn not_started(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         cluster: &Cluster,
         failure: Failure,
     ) -> Result<(), MachineError> {
-        let record = place.record()?;
+        let record = paths.record()?;
         let host = addresses::host_address(cluster.host, record.address);
         Err(match failure {
             // Another command started it first.
@@ -257,31 +264,31 @@ impl QemuDriver {
             Failure::Port(port) => {
                 let refused = addresses::is_free(host, port.host, port.protocol);
                 let error = refused.err().unwrap_or_else(|| io::ErrorKind::AddrInUse.into());
-                port_error(&self.host, place, host, port, &error)
+                port_error(&self.host, paths, host, port, &error)
             }
-            Failure::Group => group_error(place, cluster),
-            Failure::Other(reason) => place.id.refuse_for("start", reason),
+            Failure::Group => group_error(paths, cluster),
+            Failure::Other(reason) => paths.id.refuse_for("start", reason),
         })
     }
 
     pub(super) async fn launch(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         cluster: &Cluster,
         record: &Machine,
         Context { events, cancel, .. }: Context<'_>,
     ) -> Result<Launch, MachineError> {
-        let image = self.image_of(place, record)?;
+        let image = self.image_of(paths, record)?;
         let accel = self.accel(Some(cluster), &image, Some(events), cancel).await;
         let accel = accel.map_err(|error| match error {
             MachineError::Acceleration { why, fix, .. } => {
-                place.id.refuse_for("start", Reason::new(why, Advice::UpWith(fix)))
+                paths.id.refuse_for("start", Reason::new(why, Advice::UpWith(fix)))
             }
             other => other,
         })?;
         let emulated_cpu = self.version(Some(cluster), cancel).await?.emulated_cpu();
         Ok(Launch {
-            name: format!("{}/{}", place.id.cluster, place.id.machine),
+            name: format!("{}/{}", paths.id.cluster, paths.id.machine),
             architecture: program::ARCHITECTURE,
             accel,
             emulated_cpu,
@@ -291,32 +298,39 @@ impl QemuDriver {
             kernel: image.kernel,
             initramfs: image.initramfs,
             base: image.base,
-            files: place.files.clone(),
-            monitor: place.monitor.clone(),
-            control: place.control.clone(),
+            files: paths.files.clone(),
+            monitor: paths.monitor.clone(),
+            control: paths.control.clone(),
             macs: [record.outer_mac.clone(), record.inner_mac.clone()],
             mounts: record.mounts.clone(),
             network: Some(Network {
                 host: addresses::host_address(cluster.host, record.address),
                 publish: record.publish.clone(),
-                on_ports: (!self.on_ports.is_empty()).then(|| place.files.other(SCRIPT)),
+                on_ports: (!self.on_ports.is_empty()).then(|| paths.files.other(SCRIPT)),
                 // If the port is in use, the machine starts without it.
                 localhost: record
                     .localhost
-                    .filter(|port| localhost::is_free(&place.id, *port).is_ok()),
+                    .filter(|port| localhost::is_free(&paths.id, *port).is_ok()),
+                at_localhost: Vec::from_iter(
+                    record
+                        .at_localhost
+                        .iter()
+                        .copied()
+                        .filter(|port| localhost::can_publish(*port, events)),
+                ),
                 wire: cluster.segment.clone(),
             }),
             devices: Devices::default(),
-            begin: Begin::Boot,
+            begin: StartMode::Boot,
         })
     }
 }
 
-fn group_error(place: &Place, cluster: &Cluster) -> MachineError {
+fn group_error(paths: &MachinePaths, cluster: &Cluster) -> MachineError {
     let Wire::Multicast { group, port } = &cluster.segment else {
-        return place.id.refuse("start", "its network is in use");
+        return paths.id.refuse("start", "its network is in use");
     };
-    place.id.refuse(
+    paths.id.refuse(
         "start",
         format!(
             "another program uses {group}:{port}/udp, which connects this cluster's machines: stop \

@@ -19,7 +19,7 @@ pub(crate) struct Nat {
 
 /// Returns the MAC addresses of a machine's cards, first the outer and then the inner one, in the
 /// range of its hypervisor.
-pub(crate) fn macs(range: &str, store: &str, id: &MachineId) -> [String; 2] {
+pub(crate) fn mac_addresses(range: &str, store: &str, id: &MachineId) -> [String; 2] {
     ["outer", "inner"].map(|which| {
         let [a, b, c, ..] = digest(&[store, id.cluster.as_str(), id.machine.as_str(), which]);
         format!("{range}:{a:02x}:{b:02x}:{c:02x}")
@@ -64,7 +64,7 @@ mod tests {
             cluster: "demo".parse().unwrap(),
             machine: machine.parse().unwrap(),
         };
-        let macs = |store, machine| macs("52:54:00", store, &id(machine));
+        let macs = |store, machine| mac_addresses("52:54:00", store, &id(machine));
         let [outer, inner] = macs("a", "m1");
         assert_eq!([outer.clone(), inner.clone()], macs("a", "m1"));
         assert_ne!(outer, inner);

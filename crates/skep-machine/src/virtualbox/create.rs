@@ -10,15 +10,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Iso, Options, Share, VirtualBoxDriver,
-    arguments::{NAT, Settings, free_port, share},
-    life::Place,
+    arguments::{NAT, Settings, free_port, shared_folder},
     parse::{self, Power, Vm},
+    power::MachinePaths,
     program::Call,
     record::{BOOT2DOCKER_DISK, BOOT2DOCKER_ISO, Cluster, Machine, SKEP_ISO},
 };
 use crate::{
-    DriverOptions, MachineError, MachineId, MachinePlan, cards,
-    record::Wanted,
+    DriverOptions, MachineError, MachineId, MachinePlan, network_cards,
+    record::DesiredPower,
     vbox_error::{Cause, VBoxError},
 };
 
@@ -40,7 +40,7 @@ pub(super) enum RemovalReason {
     Requested,
 }
 
-pub(super) fn options(given: &DriverOptions) -> Options {
+pub(super) fn options_or_default(given: &DriverOptions) -> Options {
     match given {
         DriverOptions::Virtualbox(Some(options)) => (**options).clone(),
         _ => Options::default(),
@@ -49,33 +49,33 @@ pub(super) fn options(given: &DriverOptions) -> Options {
 
 impl VirtualBoxDriver {
     /// Creates a machine, unless it exists and has been started before.
-    pub(super) async fn make(
+    pub(super) async fn create_machine(
         &self,
         plan: &MachinePlan,
         context: Context<'_>,
     ) -> Result<(), MachineError> {
-        let place = &self.place(&plan.id);
-        let (options, cancel) = (options(&plan.options), context.cancel);
-        if self.is_kept(place, cancel).await? {
+        let paths = &self.paths(&plan.id);
+        let (options, cancel) = (options_or_default(&plan.options), context.cancel);
+        if self.is_kept(paths, cancel).await? {
             return Ok(());
         }
         if let Some(vm) = &options.vm {
-            return self.adopt(place, plan, vm, &options, cancel).await;
+            return self.adopt(paths, plan, vm, &options, cancel).await;
         }
-        if place.files.directory().exists() {
+        if paths.files.directory().exists() {
             // It was never started, and may be incomplete or have another seed.
-            self.clear(place, RemovalReason::Recreate, cancel).await?;
+            self.remove_machine(paths, RemovalReason::Recreate, cancel).await?;
         }
-        let refuse = |error| place.refuse_vbox("create", error);
+        let refuse = |error| paths.refuse_vbox("create", error);
         let cluster = self.cluster(&plan.id.cluster)?;
         let version = self.vbox.find(cancel).await.map_err(refuse)?.version;
-        let macs = cards::macs("08:00:27", &self.store, &plan.id);
-        let iso = self.iso(place, &options, context).await?;
+        let macs = network_cards::mac_addresses("08:00:27", &self.store, &plan.id);
+        let iso = self.iso(paths, &options, context).await?;
         // VirtualBox can write disks in parallel to other calls.
         let (disk, config, mut machine) = tokio::try_join!(
-            self.disk(place, plan, &options, cancel),
-            self.config(place, plan, &options, &cluster, &macs, cancel),
-            self.register(place, plan, &options, cancel),
+            self.disk(paths, plan, &options, cancel),
+            self.config(paths, plan, &options, &cluster, &macs, cancel),
+            self.register(paths, plan, &options, cancel),
         )?;
         let uuid = machine.uuid.clone();
         let owner = format!("made by skep: store {}, cluster {}", self.store, plan.id.cluster);
@@ -90,7 +90,7 @@ impl VirtualBoxDriver {
             wire: &cluster.wire,
             macs: &macs,
             ssh_port: port,
-            console: &place.files.console(),
+            console: &paths.files.console(),
         };
         let drives = [Some(("dvddrive", iso)), Some(("hdd", disk)), config.map(|it| ("hdd", it))];
         let mut calls = vec![
@@ -120,53 +120,53 @@ impl VirtualBoxDriver {
             machine.lease = lease.await.map_err(refuse)?;
         }
         // Last, because until then its record marks it as incomplete.
-        machine.wanted = Wanted::New;
-        Ok(place.files.write(&machine)?)
+        machine.wanted = DesiredPower::New;
+        Ok(paths.files.write(&machine)?)
     }
 
     /// Returns whether the machine exists and has been started before.
     async fn is_kept(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         cancel: &CancellationToken,
     ) -> Result<bool, MachineError> {
-        let Some(record) = place.files.read::<Machine>()? else { return Ok(false) };
-        if matches!(record.wanted, Wanted::Made | Wanted::New) {
+        let Some(record) = paths.files.read::<Machine>()? else { return Ok(false) };
+        if matches!(record.wanted, DesiredPower::Made | DesiredPower::New) {
             return Ok(false);
         }
         let found = self.vm(&record.uuid, cancel).await;
-        if found.map_err(|error| place.refuse_vbox("create", error))?.is_some() {
+        if found.map_err(|error| paths.refuse_vbox("create", error))?.is_some() {
             return Ok(true);
         }
         // Only its registration is missing, so the data on its disk must be kept.
-        let disks = [place.files.data(), place.files.other(BOOT2DOCKER_DISK)];
+        let disks = [paths.files.data(), paths.files.other(BOOT2DOCKER_DISK)];
         let Some(disk) = disks.into_iter().find(|disk| disk.exists()) else { return Ok(false) };
-        let (directory, name) = (place.files.directory().display(), &record.name);
+        let (directory, name) = (paths.files.directory().display(), &record.name);
         let text =
             format!("VirtualBox no longer knows it, but its disk exists ({})", disk.display());
         let fix = format!(
             "register it again with `VBoxManage registervm {directory}/{name}/{name}.vbox`"
         );
-        Err(place.id.refuse_for("create", Reason::new(text, fix.into())))
+        Err(paths.id.refuse_for("create", Reason::new(text, fix.into())))
     }
 
     /// Places the boot image in the machine's directory, because the machine needs it as long as it
     /// exists. Returns its path.
     async fn iso(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         options: &Options,
         Context { events, cancel, .. }: Context<'_>,
     ) -> Result<PathBuf, MachineError> {
         let (from, to) = match (&options.iso, &self.given_iso) {
-            (Iso::Boot2docker(path), _) => (path.clone(), place.files.other(BOOT2DOCKER_ISO)),
-            (Iso::Skep, Some(path)) => (path.clone(), place.files.other(SKEP_ISO)),
+            (Iso::Boot2docker(path), _) => (path.clone(), paths.files.other(BOOT2DOCKER_ISO)),
+            (Iso::Skep, Some(path)) => (path.clone(), paths.files.other(SKEP_ISO)),
             (Iso::Skep, None) => {
                 let image = (self.os)()?.ensure_iso(events, cancel).await?;
-                (image.iso, place.files.other(SKEP_ISO))
+                (image.iso, paths.files.other(SKEP_ISO))
             }
         };
-        skep_store::file::create_private_dir(place.files.directory())?;
+        skep_store::file::create_private_dir(paths.files.directory())?;
         // A hard link takes no space, but another file system requires a copy.
         let placed = match fs_err::hard_link(&from, &to) {
             Ok(()) => Ok(()),
@@ -174,39 +174,39 @@ impl VirtualBoxDriver {
                 std::io::copy(&mut source, &mut fs_err::File::create(&to)?).map(drop)
             }),
         };
-        let refuse = |error| place.id.refuse("create", format!("cannot get its ISO: {error}"));
+        let refuse = |error| paths.id.refuse("create", format!("cannot get its ISO: {error}"));
         placed.map(|()| to).map_err(refuse)
     }
 
     async fn disk(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         plan: &MachinePlan,
         options: &Options,
         cancel: &CancellationToken,
     ) -> Result<PathBuf, MachineError> {
-        let refuse = |error| place.refuse_vbox("create", error);
+        let refuse = |error| paths.refuse_vbox("create", error);
         let bytes = plan.size.disk.unwrap_or(DISK);
         let (path, call) = match (&options.import_vm, &options.iso) {
             (Some(vm), _) => {
-                let path = place.files.other(BOOT2DOCKER_DISK);
-                let from = self.disk_of(place, vm, cancel).await?;
+                let path = paths.files.other(BOOT2DOCKER_DISK);
+                let from = self.disk_of(paths, vm, cancel).await?;
                 let call = Call::new(["clonemedium", "disk", &from]).path(&path);
                 (path, call.words(["--format", "VMDK"]))
             }
             (None, Iso::Skep) => {
                 // An empty disk, which the guest formats at its first boot.
-                let path = place.files.data();
+                let path = paths.files.data();
                 let megabytes = (bytes >> 20).to_string();
                 let call = Call::new(["createmedium", "disk", "--filename"]).path(&path);
                 (path, call.words(["--size", &megabytes, "--format", "VDI"]))
             }
             (None, Iso::Boot2docker(_)) => {
-                let path = place.files.other(BOOT2DOCKER_DISK);
+                let path = paths.files.other(BOOT2DOCKER_DISK);
                 let call = Call::new(["convertfromraw", "stdin"]).path(&path);
                 let call = call.words([&bytes.to_string(), "--format", "VMDK"]);
                 let tar =
-                    format_me(&plan.seed).map_err(|error| place.id.refuse("create", error))?;
+                    format_me(&plan.seed).map_err(|error| paths.id.refuse("create", error))?;
                 (path, call.stdin(tar))
             }
         };
@@ -217,11 +217,11 @@ impl VirtualBoxDriver {
     /// Returns the disk of another machine, from the port that docker-machine and boot2docker use.
     async fn disk_of(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         vm: &str,
         cancel: &CancellationToken,
     ) -> Result<String, MachineError> {
-        let refuse = |reason| Err(place.id.refuse("create", reason));
+        let refuse = |reason| Err(paths.id.refuse("create", reason));
         match self.vm(vm, cancel).await {
             Ok(Some(Vm { power: Power::Running | Power::Paused | Power::Changing, .. })) => {
                 refuse(format!("the disk of {vm} is in use: `VBoxManage controlvm {vm} poweroff`"))
@@ -229,14 +229,14 @@ impl VirtualBoxDriver {
             Ok(Some(Vm { disk: Some(disk), .. })) => Ok(disk),
             Ok(Some(_)) => refuse(format!("{vm} has no disk on port 1 of its SATA controller")),
             Ok(None) => refuse(format!("{vm} not found: `VBoxManage list vms` lists all")),
-            Err(error) => Err(place.refuse_vbox("create", error)),
+            Err(error) => Err(paths.refuse_vbox("create", error)),
         }
     }
 
     /// Creates the configuration disk, with seed and network settings. boot2docker has none.
     async fn config(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         plan: &MachinePlan,
         options: &Options,
         cluster: &Cluster,
@@ -246,68 +246,68 @@ impl VirtualBoxDriver {
         if options.iso != Iso::Skep {
             return Ok(None);
         }
-        let mut bytes = cards::configuration_disk(plan, &NAT, macs, cluster.subnet)?;
+        let mut bytes = network_cards::configuration_disk(plan, &NAT, macs, cluster.subnet)?;
         bytes.resize(bytes.len().next_multiple_of(MEGABYTE), 0);
-        let path = place.files.config();
+        let path = paths.files.config();
         // By standard input, so that the disk is the only file with the keys.
         let call = Call::new(["convertfromraw", "stdin"])
             .path(&path)
             .words([&bytes.len().to_string(), "--format", "VDI"])
             .stdin(bytes)
             .long();
-        self.vbox.run(call, cancel).await.map_err(|error| place.refuse_vbox("create", error))?;
-        only_its_owner_reads(&path).map_err(|error| place.id.refuse("create", error))?;
+        self.vbox.run(call, cancel).await.map_err(|error| paths.refuse_vbox("create", error))?;
+        only_its_owner_reads(&path).map_err(|error| paths.id.refuse("create", error))?;
         Ok(Some(path))
     }
 
     /// Registers a machine under a unique name. VirtualBox itself accepts duplicate names.
     async fn register(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         plan: &MachinePlan,
         options: &Options,
         cancel: &CancellationToken,
     ) -> Result<Machine, MachineError> {
-        let refuse = |error| place.refuse_vbox("create", error);
+        let refuse = |error| paths.refuse_vbox("create", error);
         let _lock = self.vbox.lock(cancel).await?;
-        let all = self.vms_named(&names(&place.id), cancel).await.map_err(refuse)?;
+        let all = self.vms_named(&candidate_names(&paths.id), cancel).await.map_err(refuse)?;
         let (strays, all): (Vec<Vm>, Vec<Vm>) =
-            all.into_iter().partition(|vm| is_in(&vm.settings, place.files.directory()));
-        let name = self.free_name(place, &all)?;
+            all.into_iter().partition(|vm| is_in(&vm.settings, paths.files.directory()));
+        let name = self.free_name(paths, &all)?;
         for stray in &strays {
             // Only its files were removed.
-            self.discard(place, stray, None, "create", cancel).await?;
+            self.discard(paths, stray, None, "create", cancel).await?;
         }
-        let call = Call::new(["createvm", "--basefolder"]).path(place.files.directory()).words([
+        let call = Call::new(["createvm", "--basefolder"]).path(paths.files.directory()).words([
             "--name",
             &name,
             "--register",
         ]);
         let uuid = match self.vbox.run(call, cancel).await {
-            Ok(text) => parse::created(&text).map(str::to_owned),
+            Ok(text) => parse::created_uuid(&text).map(str::to_owned),
             // An earlier attempt created it despite an error: nothing else creates machines there.
             Err(error) if error.cause() == Some(Cause::NameTaken) => {
                 let mut all = self.vms(cancel).await.map_err(refuse)?.into_iter();
-                let its = all.find(|vm| is_in(&vm.settings, place.files.directory()));
+                let its = all.find(|vm| is_in(&vm.settings, paths.files.directory()));
                 Some(its.ok_or_else(|| refuse(error))?.uuid)
             }
             Err(error) => return Err(refuse(error)),
         };
         let uuid = uuid.ok_or_else(|| {
-            place.id.refuse("create", "VirtualBox did not report the new machine")
+            paths.id.refuse("create", "VirtualBox did not report the new machine")
         })?;
         let machine = Machine::new(uuid, name, plan.address, options.ui.clone());
         // Immediately, so that a removal knows its UUID from now on.
-        place.files.write(&machine)?;
+        paths.files.write(&machine)?;
         Ok(machine)
     }
 
     /// Returns the machine's name for VirtualBox. If another cluster of this store has a machine of
     /// that name, the cluster's name is added.
-    fn free_name(&self, place: &Place, all: &[Vm]) -> Result<String, MachineError> {
-        let clusters = self.shelf.layout.clusters();
+    fn free_name(&self, paths: &MachinePaths, all: &[Vm]) -> Result<String, MachineError> {
+        let clusters = self.storage.layout.clusters();
         let with = |name: &str| all.iter().find(|vm| vm.name == name).cloned();
-        let [name, longer] = names(&place.id);
+        let [name, longer] = candidate_names(&paths.id);
         let is_ours = |vm: &Vm| is_in(&vm.settings, &clusters);
         let taken = match with(&name) {
             None => return Ok(name),
@@ -317,7 +317,7 @@ impl VirtualBoxDriver {
             },
             Some(vm) => vm,
         };
-        Err(place.id.refuse(
+        Err(paths.id.refuse(
             "create",
             format!(
                 "VirtualBox already has a machine {} that skep did not create ({}): choose another \
@@ -338,7 +338,7 @@ impl VirtualBoxDriver {
             Call::new(["guestproperty", "set", uuid, &format!("{PREFIX}/{name}"), "/"])
         };
         let mut calls = vec![property("MountPrefix"), property("MountDir")];
-        if let Some((name, path)) = share(&options.share, &self.host) {
+        if let Some((name, path)) = shared_folder(&options.share, &self.host) {
             let links = format!("VBoxInternal2/SharedFoldersEnableSymlinksCreate/{name}");
             calls.push(
                 Call::new(["sharedfolder", "add", uuid, "--name", &name, "--hostpath"])
@@ -353,33 +353,34 @@ impl VirtualBoxDriver {
     /// Adopts a machine of docker-machine without changing it.
     async fn adopt(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         plan: &MachinePlan,
         vm: &str,
         options: &Options,
         cancel: &CancellationToken,
     ) -> Result<(), MachineError> {
         let found =
-            self.vm(vm, cancel).await.map_err(|error| place.refuse_vbox("import", error))?;
+            self.vm(vm, cancel).await.map_err(|error| paths.refuse_vbox("import", error))?;
         let found = found.ok_or_else(|| {
             let reason = format!("VirtualBox has no machine {vm}: was it removed there?");
-            place.id.refuse("import", reason)
+            paths.id.refuse("import", reason)
         })?;
-        let wanted = if found.power == Power::Running { Wanted::On } else { Wanted::Off };
+        let wanted =
+            if found.power == Power::Running { DesiredPower::On } else { DesiredPower::Off };
         let ui = options.ui.clone();
         let mut machine = Machine::new(found.uuid, found.name, plan.address, ui);
         machine.wanted = wanted;
         machine.is_adopted = true;
-        Ok(place.files.write(&machine)?)
+        Ok(paths.files.write(&machine)?)
     }
 
     /// Stops a machine and removes everything that belongs to it, in VirtualBox and in the store.
     ///
     /// An adopted machine is only removed from VirtualBox if the user requested it. As a leftover
     /// of an interrupted command, it only loses its record.
-    pub(super) async fn clear(
+    pub(super) async fn remove_machine(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         action: RemovalReason,
         cancel: &CancellationToken,
     ) -> Result<(), MachineError> {
@@ -388,9 +389,9 @@ impl VirtualBoxDriver {
             RemovalReason::Leftover => ("remove", false),
             RemovalReason::Requested => ("remove", true),
         };
-        let refuse = |error| place.refuse_vbox(action, error);
+        let refuse = |error| paths.refuse_vbox(action, error);
         // An unreadable record must not prevent the removal of its machine.
-        let record = place.files.read::<Machine>().ok().flatten();
+        let record = paths.files.read::<Machine>().ok().flatten();
         // A query of a machine that is being removed in parallel can fail, so others are only searched without a record.
         let found = match &record {
             Some(record) => self.vm(&record.uuid, cancel).await.map(Vec::from_iter),
@@ -402,7 +403,7 @@ impl VirtualBoxDriver {
             Err(VBoxError::Missing) => (Vec::new(), true),
             Err(error) => return Err(refuse(error)),
         };
-        let directory = place.files.directory();
+        let directory = paths.files.directory();
         let is_its = |vm: &&Vm| {
             let is_recorded =
                 |record: &Machine| record.uuid == vm.uuid && (is_meant || !record.is_adopted);
@@ -410,7 +411,7 @@ impl VirtualBoxDriver {
         };
         for vm in all.iter().filter(is_its) {
             let lease = record.as_ref().and_then(|record| record.lease.as_deref());
-            self.discard(place, vm, lease, action, cancel).await?;
+            self.discard(paths, vm, lease, action, cancel).await?;
         }
         // The disk of a machine that VirtualBox still has must not be removed.
         if let Some(record) = record.filter(|record| is_meant || !record.is_adopted)
@@ -418,10 +419,10 @@ impl VirtualBoxDriver {
             && self.vm(&record.uuid, cancel).await.map_err(refuse)?.is_some()
         {
             let text = format!("VirtualBox still has it, as {}", record.uuid);
-            return Err(place.id.refuse(action, text));
+            return Err(paths.id.refuse(action, text));
         }
         // For some seconds, VirtualBox still lists images, and disks that were never attached.
-        let Place { files, .. } = place;
+        let MachinePaths { files, .. } = paths;
         let images = [SKEP_ISO, BOOT2DOCKER_ISO].map(|name| ("dvd", files.other(name)));
         let disks = [files.data(), files.other(BOOT2DOCKER_DISK)].map(|path| ("disk", path));
         for (kind, path) in images.into_iter().chain(disks) {
@@ -431,20 +432,20 @@ impl VirtualBoxDriver {
             }
         }
         // The record first: without it the machine no longer exists, even if the rest remains.
-        skep_store::file::remove(&place.files.record())?;
+        skep_store::file::remove(&paths.files.record())?;
         Ok(skep_store::file::remove_dir(directory)?)
     }
 
     /// Stops a machine and removes it from VirtualBox, with its disks.
     async fn discard(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         vm: &Vm,
         lease: Option<&str>,
         action: &'static str,
         cancel: &CancellationToken,
     ) -> Result<(), MachineError> {
-        self.end(place, &vm.uuid, action, cancel).await?;
+        self.power_off_vm(paths, &vm.uuid, action, cancel).await?;
         if let Some(network) = lease {
             let call = Call::new(["dhcpserver", "modify", "--network", network]).words([
                 "--vm",
@@ -459,24 +460,25 @@ impl VirtualBoxDriver {
         let call = Call::new(["unregistervm", &vm.uuid, "--delete"]).long();
         match self.vbox.run(call, cancel).await {
             Err(error) if error.cause() != Some(Cause::NoSuchMachine) => {
-                Err(place.refuse_vbox(action, error))
+                Err(paths.refuse_vbox(action, error))
             }
             _ => Ok(()),
         }
     }
 
     /// Returns all existing resources of a cluster, machines first.
-    pub(super) async fn found(
+    pub(super) async fn existing_resources(
         &self,
         cluster: &ClusterName,
         cancel: &CancellationToken,
     ) -> Result<Vec<Resource>, MachineError> {
-        let mut machines = self.shelf.made(cluster)?;
-        let directory = self.shelf.layout.cluster(cluster).machines();
+        let mut machines = self.storage.created_machines(cluster)?;
+        let directory = self.storage.layout.cluster(cluster).machines();
         match self.vms(cancel).await {
             Ok(all) => {
                 // VirtualBox may still have machines whose files are missing.
-                let names = all.iter().filter_map(|vm| below(&vm.settings, &directory));
+                let names =
+                    all.iter().filter_map(|vm| first_component_below(&vm.settings, &directory));
                 let names = names.filter_map(|name| name.parse().ok());
                 machines
                     .extend(names.map(|machine| MachineId { cluster: cluster.clone(), machine }));
@@ -489,23 +491,23 @@ impl VirtualBoxDriver {
         }
         machines.sort_unstable();
         machines.dedup();
-        Ok(self.shelf.resources(cluster, &machines))
+        Ok(self.storage.resources(cluster, &machines))
     }
 }
 
 /// Returns the names that a machine can have in VirtualBox, the preferred one first.
-fn names(id: &MachineId) -> [String; 2] {
+fn candidate_names(id: &MachineId) -> [String; 2] {
     [id.machine.to_string(), format!("{}-{}", id.cluster, id.machine)]
 }
 
 /// Returns whether a settings file is in a directory.
 fn is_in(settings: &str, directory: &Path) -> bool {
-    below(settings, directory).is_some()
+    first_component_below(settings, directory).is_some()
 }
 
 /// Returns the first component of a settings file's path below a directory, with or without symbolic
 /// links resolved.
-fn below(settings: &str, directory: &Path) -> Option<String> {
+fn first_component_below(settings: &str, directory: &Path) -> Option<String> {
     let path = Path::new(settings);
     let real = fs_err::canonicalize(directory).ok();
     let rest =

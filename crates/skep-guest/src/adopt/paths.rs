@@ -4,14 +4,14 @@ use super::System;
 
 /// The paths for a kind of system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Places {
+pub(super) struct HostPaths {
     pub(super) state: &'static str,
     pub(super) ca: &'static str,
     pub(super) certificate: &'static str,
     pub(super) key: &'static str,
 }
 
-impl Places {
+impl HostPaths {
     pub(super) fn of(system: System) -> Self {
         if system.has_profile() {
             Self {

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Interval between attempts to acquire a lock.
-const POLL: Duration = Duration::from_millis(20);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A driver's files in a store, named after the driver.
 ///
@@ -25,12 +25,12 @@ const POLL: Duration = Duration::from_millis(20);
 /// clusters/CLUSTER/machines/MACHINE/NAME.json record of a machine without other files
 /// ```
 #[derive(Debug, Clone)]
-pub(crate) struct Shelf {
+pub(crate) struct DriverStorage {
     pub(crate) layout: Layout,
     name: &'static str,
 }
 
-impl Shelf {
+impl DriverStorage {
     pub(crate) fn new(layout: Layout, name: &'static str) -> Self {
         Self { layout, name }
     }
@@ -78,17 +78,20 @@ impl Shelf {
     }
 
     /// Returns the files of a machine. `disks` is the extension of its disks: `img`.
-    pub(crate) fn files(&self, id: &MachineId, disks: &'static str) -> Files {
+    pub(crate) fn files(&self, id: &MachineId, disks: &'static str) -> MachineFiles {
         self.files_in(&self.of_machine(id), disks)
     }
 
     /// The same in any machine directory, such as that of a snapshot.
-    pub(crate) fn files_in(&self, directory: &Path, disks: &'static str) -> Files {
-        Files::new(directory.join(self.name), disks)
+    pub(crate) fn files_in(&self, directory: &Path, disks: &'static str) -> MachineFiles {
+        MachineFiles::new(directory.join(self.name), disks)
     }
 
     /// Returns the machines of a cluster that have files, in order.
-    pub(crate) fn made(&self, cluster: &ClusterName) -> Result<Vec<MachineId>, StoreError> {
+    pub(crate) fn created_machines(
+        &self,
+        cluster: &ClusterName,
+    ) -> Result<Vec<MachineId>, StoreError> {
         let mut machines = self.machines(cluster)?;
         machines.retain(|id| self.of_machine(id).join(self.name).exists());
         Ok(machines)
@@ -96,7 +99,7 @@ impl Shelf {
 
     /// Returns the resources of machines, and their cluster's network if it exists.
     pub(crate) fn resources(&self, cluster: &ClusterName, machines: &[MachineId]) -> Vec<Resource> {
-        let network = self.cluster_record(cluster).exists().then(|| network(cluster));
+        let network = self.cluster_record(cluster).exists().then(|| network_resource(cluster));
         machines.iter().map(|id| of_machine(kind::MACHINE, id)).chain(network).collect()
     }
 
@@ -173,12 +176,12 @@ impl Shelf {
 /// console.log    output of its serial port
 /// ```
 #[derive(Debug, Clone)]
-pub(crate) struct Files {
+pub(crate) struct MachineFiles {
     directory: PathBuf,
     disks: &'static str,
 }
 
-impl Files {
+impl MachineFiles {
     pub(crate) fn new(directory: PathBuf, disks: &'static str) -> Self {
         Self { directory, disks }
     }
@@ -221,7 +224,7 @@ impl Files {
 pub(crate) async fn lock(path: &Path, holder: &str) -> Result<Lock, StoreError> {
     loop {
         match Lock::try_acquire(path, "", holder) {
-            Err(StoreError::Locked { .. }) => tokio::time::sleep(POLL).await,
+            Err(StoreError::Locked { .. }) => tokio::time::sleep(LOCK_POLL_INTERVAL).await,
             other => return other,
         }
     }
@@ -239,13 +242,13 @@ pub(crate) fn of_machine(kind: &str, id: &MachineId) -> Resource {
 }
 
 /// Returns a cluster's network for the journal.
-pub(crate) fn network(cluster: &ClusterName) -> Resource {
+pub(crate) fn network_resource(cluster: &ClusterName) -> Resource {
     Resource::new(kind::NETWORK, cluster.as_str())
 }
 
 /// Returns the machine of a cluster that a resource belongs to, from the name that [`of_machine`]
 /// creates. Rejects all other names, because they could be paths outside the store.
-pub(crate) fn owner(cluster: &ClusterName, resource: &Resource) -> Option<MachineId> {
+pub(crate) fn resource_owner(cluster: &ClusterName, resource: &Resource) -> Option<MachineId> {
     let (of, machine) = resource.name.split_once('/')?;
     let machine: MachineName = machine.parse().ok()?;
     (of == cluster.as_str()).then(|| MachineId { cluster: cluster.clone(), machine })
@@ -261,10 +264,10 @@ mod tests {
         let id = MachineId { cluster: cluster.clone(), machine: "web1".parse().unwrap() };
         let resource = of_machine(kind::MACHINE, &id);
         assert_eq!(resource, Resource::new("machine", "lab/web1"));
-        assert_eq!(owner(&cluster, &resource), Some(id));
+        assert_eq!(resource_owner(&cluster, &resource), Some(id));
         for name in ["web1", "other/web1", "lab/..", "lab/a/b", "lab/"] {
-            assert_eq!(owner(&cluster, &Resource::new("machine", name)), None, "{name}");
+            assert_eq!(resource_owner(&cluster, &Resource::new("machine", name)), None, "{name}");
         }
-        assert_eq!(owner(&cluster, &network(&cluster)), None);
+        assert_eq!(resource_owner(&cluster, &network_resource(&cluster)), None);
     }
 }

@@ -10,13 +10,13 @@ use tokio::time::{Instant, sleep};
 use crate::host::HostRoot;
 
 /// The duration of one measurement.
-const SAMPLE: Duration = Duration::from_millis(250);
+const SAMPLE_PERIOD: Duration = Duration::from_millis(250);
 /// How long a machine that stays busy keeps its turn.
-const TURN: Duration = Duration::from_secs(45);
+const TURN_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The machines that have a turn.
 #[derive(Debug, Default)]
-pub(super) struct Boots(Vec<Boot>);
+pub(super) struct BootQueue(Vec<Boot>);
 
 #[derive(Debug)]
 struct Boot {
@@ -25,24 +25,24 @@ struct Boot {
     end: Instant,
 }
 
-impl Boots {
+impl BootQueue {
     /// Waits until fewer than `limit` machines boot. A turn ends when its machine uses less than half of a processor:
     /// it has booted or ended, or other programs use the host, and then waiting gains nothing.
     pub(super) async fn until_fewer_than(&mut self, limit: usize, host: &HostRoot) {
         let used = |boot: &Boot| host.processor_time_of_all(&boot.threads);
         while self.0.len() >= limit {
             let before: Vec<_> = self.0.iter().map(used).collect();
-            sleep(SAMPLE).await;
+            sleep(SAMPLE_PERIOD).await;
             let mut before = before.into_iter();
             self.0.retain(|boot| {
                 let used = used(boot).saturating_sub(before.next().unwrap_or_default());
-                used >= SAMPLE / 2 && Instant::now() < boot.end
+                used >= SAMPLE_PERIOD / 2 && Instant::now() < boot.end
             });
         }
     }
 
     pub(super) fn add(&mut self, threads: Vec<i64>) {
-        self.0.push(Boot { threads, end: Instant::now() + TURN });
+        self.0.push(Boot { threads, end: Instant::now() + TURN_TIMEOUT });
     }
 }
 
@@ -53,7 +53,7 @@ mod tests {
     /// The seconds until a third machine gets one of two turns, if the others are busy for `busy` seconds.
     async fn wait(busy: [u64; 2]) -> u64 {
         let root = tempfile::tempdir().unwrap();
-        let (host, mut boots) = (HostRoot::new(root.path()), Boots::default());
+        let (host, mut boots) = (HostRoot::new(root.path()), BootQueue::default());
         for thread in 0..2 {
             boots.until_fewer_than(2, &host).await;
             fs_err::create_dir_all(host.path(&format!("/proc/{thread}"))).unwrap();
@@ -82,6 +82,6 @@ mod tests {
     async fn a_turn_ends_when_a_machine_is_idle_or_takes_too_long() {
         assert_eq!(wait([20, 12]).await, 12);
         assert_eq!(wait([0, 12]).await, 0);
-        assert_eq!(wait([600, 600]).await, TURN.as_secs());
+        assert_eq!(wait([600, 600]).await, TURN_TIMEOUT.as_secs());
     }
 }

@@ -11,11 +11,11 @@ use skep_store::Journal;
 use tokio::net::TcpStream;
 
 use super::{
-    ContainerDriver, GREETING, POLL,
-    api::api,
-    attach,
+    CONNECT_TIMEOUT, ContainerDriver, POLL_INTERVAL,
+    api::api_error,
+    attach, engine_error,
     forwards::{Forward, Forwards, Purpose},
-    objects, refused,
+    objects,
 };
 use crate::{MachineError, MachineId, localhost};
 
@@ -23,14 +23,14 @@ const ACTION: &str = "lead 127.0.0.1 to";
 
 impl ContainerDriver {
     /// Forwards a port of 127.0.0.1 to the same port of a machine. Replaces the cluster's previous forwarding.
-    pub(super) async fn lead(
+    pub(super) async fn forward_local_port(
         &self,
         id: &MachineId,
         port: Option<u16>,
         journal: &Journal,
     ) -> Result<(), MachineError> {
-        let refuse = |source| refused(id, ACTION, source);
-        let resource = objects::localhost(&id.cluster);
+        let refuse = |source| engine_error(id, ACTION, source);
+        let resource = objects::localhost_container(&id.cluster);
         // Checked before the previous forwarding is removed.
         let target = match port {
             Some(port) => Some((port, self.target(id).await?)),
@@ -62,10 +62,10 @@ impl ContainerDriver {
             CreateContainerOptions { name: Some(resource.name.clone()), ..Default::default() };
         journal.intent(&resource)?;
         let made = docker.create_container(Some(options), request).await;
-        made.map_err(|error| refuse(api("create a container")(error)))?;
+        made.map_err(|error| refuse(api_error("create a container")(error)))?;
         journal.made(&resource)?;
         let started = docker.start_container(&resource.name, None::<StartContainerOptions>).await;
-        started.map_err(|error| refuse(api("start a container")(error)))?;
+        started.map_err(|error| refuse(api_error("start a container")(error)))?;
         // That container serves the engine's host, which may be another one.
         let target = SocketAddrV4::new(address, port);
         let relayed = |all: &mut Forwards| {
@@ -78,26 +78,28 @@ impl ContainerDriver {
         self.change_forwards(&id.cluster, &events, relayed).await?;
         let listens = async {
             while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.is_err() {
-                tokio::time::sleep(POLL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         let silent = || id.refuse(ACTION, "the forwarding container does not respond");
-        tokio::time::timeout(GREETING, listens).await.map_err(|_| silent())
+        tokio::time::timeout(skep_context::scaled(CONNECT_TIMEOUT), listens)
+            .await
+            .map_err(|_| silent())
     }
 
     /// Returns whether a forwarding container listens on this port.
     async fn forwards(&self, container: &str, port: u16) -> Result<bool, EngineError> {
         let docker = self.client().await?;
         let found = docker.inspect_container(container, None::<InspectContainerOptions>).await;
-        let config = found.map_err(api("inspect a container"))?.config.unwrap_or_default();
-        let listen = objects::listen(port);
+        let config = found.map_err(api_error("inspect a container"))?.config.unwrap_or_default();
+        let listen = objects::listen_argument(port);
         Ok(config.cmd.unwrap_or_default().contains(&listen))
     }
 
     /// Returns a machine's address and image. After an upgrade, the engine has no other guest system yet.
     async fn target(&self, id: &MachineId) -> Result<(Ipv4Addr, String), MachineError> {
         let machine = self.must_look(id, ACTION).await?;
-        let address = attach::labelled(&machine);
+        let address = attach::labeled_address(&machine);
         let address = address.ok_or_else(|| id.refuse(ACTION, "its container has no address"))?;
         Ok((address.addr(), machine.image.unwrap_or_default()))
     }
@@ -115,7 +117,7 @@ mod tests {
         let machine = json!({ "Id": "a", "Names": ["/skep-lab-m1"], "Image": image, "State": "running",
             "Labels": { objects::ADDRESS_LABEL: "192.168.99.100/24" } });
         let forwarding = json!({ "Id": "b", "Names": ["/skep-lab_localhost"], "State": "running" });
-        let config = json!({ "Cmd": [objects::listen(1)] });
+        let config = json!({ "Cmd": [objects::listen_argument(1)] });
         let created = json!({ "Id": "c", "Warnings": [] });
         FakeEngine::start([
             ("GET /containers/json skep.machine", vec![(200, json!([machine]))]),
@@ -145,7 +147,7 @@ mod tests {
         let (driver, id) = driver(&fake);
         let other = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = other.local_addr().unwrap().port();
-        let refused = driver.lead(&id, Some(port), &journal).await;
+        let refused = driver.forward_local_port(&id, Some(port), &journal).await;
         assert!(matches!(refused, Err(MachineError::Localhost { .. })), "{refused:?}");
         assert!(!fake.requests().iter().any(|request| request.starts_with("DELETE")));
         assert!(driver.forwards("b", 1).await.unwrap());
@@ -169,7 +171,7 @@ mod tests {
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            forwarded = driver.lead(&id, Some(port), &journal) => forwarded.unwrap(),
+            forwarded = driver.forward_local_port(&id, Some(port), &journal) => forwarded.unwrap(),
             () = listen => {}
         }
         let asked = fake.asked();

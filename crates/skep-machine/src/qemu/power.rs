@@ -15,13 +15,13 @@ use super::{
     saved::Saved,
 };
 use crate::{
-    MachineError, MachineId, console, host::HostRoot, record::Wanted, shelf::Files,
-    shutdown::await_shutdown,
+    MachineError, MachineId, console, host::HostRoot, record::DesiredPower,
+    shutdown::await_shutdown, storage::MachineFiles,
 };
 
 /// How often the power button is pressed: a booting guest ignores it.
-const PRESS: Duration = Duration::from_secs(1);
-const END: Duration = Duration::from_secs(5);
+const POWER_BUTTON_INTERVAL: Duration = Duration::from_secs(1);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The free space on this host's disk below which a machine would soon be paused, in bytes.
 const ROOM: u64 = 16 << 20;
 /// A machine's default memory, in bytes.
@@ -29,15 +29,15 @@ pub(super) const MEMORY: u64 = 1 << 30;
 
 /// A machine's name, and the paths of its files and sockets.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct MachinePaths {
     pub(super) id: MachineId,
-    pub(super) files: Files,
+    pub(super) files: MachineFiles,
     pub(super) monitor: PathBuf,
     /// The socket of the guest's control port.
     pub(super) control: PathBuf,
 }
 
-impl Place {
+impl MachinePaths {
     /// Returns the file with QEMU's process ID.
     pub(super) fn pid(&self) -> PathBuf {
         self.files.other(PID)
@@ -66,10 +66,10 @@ impl Place {
         };
         // If the lock cannot be read, the machine counts as off.
         if !process::is_alive(&self.pid()).unwrap_or(false) {
-            return Some(self.state_at_rest(&record));
+            return Some(self.state_without_process(&record));
         }
         // Every command that checks the machine also limits the size of its console log.
-        let _ = console::bound(&self.files.console());
+        let _ = console::truncate_if_long(&self.files.console());
         Some(match monitor::status(&self.monitor).await {
             Ok(status) => state_of(status),
             // The process exists, even if its monitor does not respond.
@@ -78,14 +78,20 @@ impl Place {
             Err(MonitorError::Io(_)) if process::is_alive(&self.pid()).unwrap_or(false) => {
                 MachineState::Running
             }
-            Err(MonitorError::Io(_)) => self.state_at_rest(&record),
+            Err(MonitorError::Io(_)) => self.state_without_process(&record),
         })
     }
 
     /// Records the requested power state, before the effect. A machine that was never started stays
     /// new when it is stopped: `create` may still replace its seed.
-    pub(super) fn note(&self, record: &mut Machine, wanted: Wanted) -> Result<(), MachineError> {
-        if record.wanted != wanted && (record.wanted, wanted) != (Wanted::New, Wanted::Off) {
+    pub(super) fn record_desired_power(
+        &self,
+        record: &mut Machine,
+        wanted: DesiredPower,
+    ) -> Result<(), MachineError> {
+        if record.wanted != wanted
+            && (record.wanted, wanted) != (DesiredPower::New, DesiredPower::Off)
+        {
             record.wanted = wanted;
             self.files.write(record)?;
         }
@@ -94,14 +100,14 @@ impl Place {
 
     /// Returns the state of a machine without a process. QEMU removes its process ID file when it
     /// exits normally. If the file exists, QEMU was killed or crashed, or the host did.
-    fn state_at_rest(&self, record: &Machine) -> MachineState {
+    fn state_without_process(&self, record: &Machine) -> MachineState {
         let is_whole = self.files.data().exists();
         match record.wanted {
             _ if !is_whole => MachineState::Failed,
             _ if self.saved().is_some() => MachineState::Saved,
-            Wanted::Made | Wanted::New | Wanted::Off => MachineState::Stopped,
-            Wanted::On if self.pid().exists() => MachineState::Failed,
-            Wanted::On => MachineState::Stopped,
+            DesiredPower::Made | DesiredPower::New | DesiredPower::Off => MachineState::Stopped,
+            DesiredPower::On if self.pid().exists() => MachineState::Failed,
+            DesiredPower::On => MachineState::Stopped,
         }
     }
 }
@@ -121,7 +127,7 @@ fn state_of(status: RunState) -> MachineState {
 }
 
 /// Returns why QEMU paused a machine that has failed, and how to fix it.
-pub(super) fn held(status: RunState) -> Option<String> {
+pub(super) fn pause_reason(status: RunState) -> Option<String> {
     match status {
         RunState::IoError => {
             Some("this host's disk is full. Free some space, then start the machine".into())
@@ -142,33 +148,33 @@ impl QemuDriver {
     /// Asks the guest to power off, and ends QEMU if it does not.
     pub(super) async fn power_off(
         &self,
-        place: &Place,
+        paths: &MachinePaths,
         context: Context<'_>,
     ) -> Result<(), MachineError> {
-        let mut record = place.record()?;
-        let process = place.process("stop")?;
-        if process.is_none() && place.saved().is_some() {
+        let mut record = paths.record()?;
+        let process = paths.process("stop")?;
+        if process.is_none() && paths.saved().is_some() {
             return Ok(());
         }
-        Saved::forget(&place.files)?;
-        place.note(&mut record, Wanted::Off)?;
+        Saved::discard(&paths.files)?;
+        paths.record_desired_power(&mut record, DesiredPower::Off)?;
         let Some(process) = process else { return Ok(()) };
         let has_booted = process.has_booted(&self.host).unwrap_or(false);
-        let shutdown = ask_until_gone(place, &process, has_booted);
-        match await_shutdown(&place.id.machine, context, shutdown).await {
+        let shutdown = press_power_until_exit(paths, &process, has_booted);
+        match await_shutdown(&paths.id.machine, context, shutdown).await {
             Some(true) => Ok(()),
-            Some(false) | None => end(place, &process, "stop").await,
+            Some(false) | None => quit_or_kill(paths, &process, "stop").await,
         }
     }
 
-    pub(super) async fn cut_off(&self, place: &Place) -> Result<(), MachineError> {
-        let mut record = place.record()?;
-        let process = place.process("kill")?;
-        Saved::forget(&place.files)?;
-        place.note(&mut record, Wanted::Off)?;
+    pub(super) async fn force_off(&self, paths: &MachinePaths) -> Result<(), MachineError> {
+        let mut record = paths.record()?;
+        let process = paths.process("kill")?;
+        Saved::discard(&paths.files)?;
+        paths.record_desired_power(&mut record, DesiredPower::Off)?;
         match process {
             None => Ok(()),
-            Some(process) => end_by_force(place, &process, "kill").await,
+            Some(process) => end_by_force(paths, &process, "kill").await,
         }
     }
 }
@@ -176,82 +182,84 @@ impl QemuDriver {
 /// Presses the power button until QEMU has exited, and returns whether it has. Does not wait for a
 /// guest that has crashed, or that has nothing to lose because it has not written to its disk since
 /// it booted. One that continued from saved memory can have data that is not on its disk yet.
-async fn ask_until_gone(place: &Place, process: &Process, has_booted: bool) -> bool {
+async fn press_power_until_exit(paths: &MachinePaths, process: &Process, has_booted: bool) -> bool {
     let can_resume = |status| match status {
         // It was paused because the host's disk was full.
-        RunState::IoError => look_for_room(place).is_ok(),
+        RunState::IoError => check_free_space(paths).is_ok(),
         status => state_of(status) != MachineState::Failed,
     };
     loop {
-        match monitor::status(&place.monitor).await {
+        match monitor::status(&paths.monitor).await {
             Ok(status) if !can_resume(status) => return false,
             // A paused machine ignores the button.
-            Ok(_) => drop(monitor::resume(&place.monitor).await),
+            Ok(_) => drop(monitor::resume(&paths.monitor).await),
             Err(_) => {}
         }
-        if has_booted && matches!(monitor::has_written(&place.monitor).await, Ok(false)) {
+        if has_booted && matches!(monitor::has_written(&paths.monitor).await, Ok(false)) {
             return false;
         }
         // If this fails, the button is pressed again.
-        let _ = monitor::press_power_button(&place.monitor).await;
-        if let Ok(ended) = tokio::time::timeout(scaled(PRESS), process.ended()).await {
+        let _ = monitor::press_power_button(&paths.monitor).await;
+        if let Ok(ended) =
+            tokio::time::timeout(scaled(POWER_BUTTON_INTERVAL), process.ended()).await
+        {
             return ended.is_ok();
         }
     }
 }
 
 /// Asks QEMU to exit, and kills it if it does not.
-pub(super) async fn end(
-    place: &Place,
+pub(super) async fn quit_or_kill(
+    paths: &MachinePaths,
     process: &Process,
     action: &'static str,
 ) -> Result<(), MachineError> {
     let asked =
-        async { monitor::quit(&place.monitor).await.is_ok() && process.ended().await.is_ok() };
-    match tokio::time::timeout(scaled(END), asked).await {
+        async { monitor::quit(&paths.monitor).await.is_ok() && process.ended().await.is_ok() };
+    match tokio::time::timeout(scaled(EXIT_TIMEOUT), asked).await {
         Ok(true) => Ok(()),
-        Ok(false) | Err(_) => end_by_force(place, process, action).await,
+        Ok(false) | Err(_) => end_by_force(paths, process, action).await,
     }
 }
 
 pub(super) async fn end_by_force(
-    place: &Place,
+    paths: &MachinePaths,
     process: &Process,
     action: &'static str,
 ) -> Result<(), MachineError> {
-    process.kill().map_err(|error| place.id.refuse(action, error))?;
-    match tokio::time::timeout(scaled(END), process.ended()).await {
-        Ok(ended) => ended.map_err(|error| place.id.refuse(action, error)),
+    process.kill().map_err(|error| paths.id.refuse(action, error))?;
+    match tokio::time::timeout(scaled(EXIT_TIMEOUT), process.ended()).await {
+        Ok(ended) => ended.map_err(|error| paths.id.refuse(action, error)),
         Err(_) => {
-            Err(place.id.refuse(action, "QEMU was killed but does not exit: is a disk hanging?"))
+            Err(paths.id.refuse(action, "QEMU was killed but does not exit: is a disk hanging?"))
         }
     }
 }
 
 /// Refuses to run a machine that could not write to its disk.
-pub(super) fn look_for_room(place: &Place) -> Result<(), MachineError> {
-    let Ok(stat) = rustix::fs::statvfs(place.files.data()) else { return Ok(()) };
+pub(super) fn check_free_space(paths: &MachinePaths) -> Result<(), MachineError> {
+    let Ok(stat) = rustix::fs::statvfs(paths.files.data()) else { return Ok(()) };
     let free = stat.f_bavail * stat.f_frsize;
     if free >= ROOM {
         return Ok(());
     }
-    let data = place.files.data();
+    let data = paths.files.data();
     let reason = format!(
         "this host's disk is full ({} MB left for {}): free some space, then start it again",
         free >> 20,
         data.display()
     );
-    Err(place.id.refuse("start", reason))
+    Err(paths.id.refuse("start", reason))
 }
 
 pub(super) fn port_error(
     root: &HostRoot,
-    place: &Place,
+    paths: &MachinePaths,
     host: std::net::Ipv4Addr,
     port: Port,
     error: &io::Error,
 ) -> MachineError {
-    let mut reason = refusal(root, port, error);
+    let mut reason = explain_port_error(root, port, error);
     let mut free = None;
     if ALWAYS.contains(&port) {
         reason.push_str(": stop it, because every machine uses this port");
@@ -259,7 +267,7 @@ pub(super) fn port_error(
         free = addresses::free_instead(host, port);
     }
     MachineError::Port {
-        machine: place.id.machine.clone(),
+        machine: paths.id.machine.clone(),
         address: host.into(),
         port,
         reason,
@@ -268,7 +276,7 @@ pub(super) fn port_error(
 }
 
 /// Explains why this user cannot open a port.
-pub(super) fn refusal(root: &HostRoot, port: Port, error: &io::Error) -> String {
+pub(super) fn explain_port_error(root: &HostRoot, port: Port, error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
             let first = root.text("/proc/sys/net/ipv4/ip_unprivileged_port_start");
@@ -294,14 +302,14 @@ mod tests {
 
     #[test]
     fn a_machine_that_is_held_says_by_what_and_one_that_runs_says_nothing() {
-        let gave_up = held(RunState::InternalError).unwrap();
+        let gave_up = pause_reason(RunState::InternalError).unwrap();
         assert!(gave_up.contains("the accelerator failed"), "{gave_up}");
         assert!(gave_up.contains("use emulation (tcg)"), "{gave_up}");
-        assert!(held(RunState::IoError).unwrap().contains("disk is full"));
+        assert!(pause_reason(RunState::IoError).unwrap().contains("disk is full"));
         for status in [RunState::InternalError, RunState::IoError, RunState::GuestPanicked] {
             assert_eq!(state_of(status), MachineState::Failed);
         }
-        assert_eq!(held(RunState::Running), None);
-        assert_eq!(held(RunState::Paused), None);
+        assert_eq!(pause_reason(RunState::Running), None);
+        assert_eq!(pause_reason(RunState::Paused), None);
     }
 }

@@ -1,0 +1,79 @@
+//! A measurement of a running cluster, for monitoring.
+
+use serde::{Serialize, Serializer};
+
+/// What is measured.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum ReadingKind {
+    /// Managers that may fail.
+    Quorum,
+    /// Days left, as for all certificates.
+    NodeCertificate,
+    EngineCertificate,
+    SwarmCa,
+    StoreCa,
+    /// Percent used.
+    Disk,
+    /// Seconds ahead of this host.
+    Clock,
+    /// The number of different ones.
+    EngineVersions,
+    PausedUpdates,
+    ServicesLackingTasks,
+    /// Seconds since the last one.
+    Backup,
+}
+
+impl ReadingKind {
+    /// Its name in tables, JSON and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Quorum => "quorum",
+            Self::NodeCertificate => "node-certificate",
+            Self::EngineCertificate => "engine-certificate",
+            Self::SwarmCa => "swarm-ca",
+            Self::StoreCa => "store-ca",
+            Self::Disk => "disk",
+            Self::Clock => "clock",
+            Self::EngineVersions => "engine-versions",
+            Self::PausedUpdates => "paused-updates",
+            Self::ServicesLackingTasks => "lacking-tasks",
+            Self::Backup => "backup",
+        }
+    }
+}
+
+impl Serialize for ReadingKind {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
+/// A measurement, and whether it is beyond its limit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Reading {
+    #[serde(rename = "check")]
+    pub kind: ReadingKind,
+    /// Empty if it is about the whole cluster.
+    pub machine: String,
+    /// In the unit of its kind.
+    pub value: Option<i64>,
+    pub text: String,
+    #[serde(rename = "problem")]
+    pub is_problem: bool,
+}
+
+impl Reading {
+    /// Creates a reading.
+    pub fn new(
+        kind: ReadingKind,
+        machine: &str,
+        value: Option<i64>,
+        text: String,
+        is_problem: bool,
+    ) -> Self {
+        Self { kind, machine: machine.into(), value, text, is_problem }
+    }
+}
