@@ -11,17 +11,17 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Services,
     api::{Id, Mode, Node, Service, Task, TaskState},
-    converge::{RolloutState, is_refused, judge},
     error::ServiceError,
     logs::{LogQuery, Silence},
-    placement::{Obstacle, Site, sites},
+    placement::{Obstacle, Site, evaluate_nodes},
+    rollout::{RolloutState, is_refused, judge},
 };
 
 /// Number of log lines of a failed task.
 const LINES: u64 = 10;
 
 /// Timeout for the log lines, which are optional.
-const PATIENCE: Duration = Duration::from_secs(3);
+const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Explanation for a task whose engine has the image but rejects it. Source: moby, a7cf7eac0a
 /// (29.6.0), reverted by 898a7d799e (29.7.0).
@@ -73,7 +73,7 @@ impl Cause {
             let path = format!("/containers/{}/json", found[0]["Id"].as_str()?);
             node.get_json::<Value>(&path, &[], cancel).await.ok()
         };
-        let container = tokio::time::timeout(scaled(PATIENCE), inspect).await.ok().flatten();
+        let container = tokio::time::timeout(scaled(LOG_TIMEOUT), inspect).await.ok().flatten();
         if let Some(details) = container.as_ref().and_then(describe_container) {
             self.error = format!("{}; {details}", self.error);
         }
@@ -147,7 +147,10 @@ fn describe_container(container: &Value) -> Option<String> {
 /// else one without a node, else any that is not running yet.
 ///
 /// `is_new` selects failures since the watch began. If there are none, an older failure is used.
-pub(crate) fn telling<'a>(tasks: &'a [Task], is_new: impl Fn(&Task) -> bool) -> Option<&'a Task> {
+pub(crate) fn most_informative_task<'a>(
+    tasks: &'a [Task],
+    is_new: impl Fn(&Task) -> bool,
+) -> Option<&'a Task> {
     let failed = |task: &&Task| {
         matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
             || (task.status.state == TaskState::Complete
@@ -194,14 +197,14 @@ impl Services {
             judge(&service, &tasks, &nodes).verdict,
             RolloutState::Going | RolloutState::Paused
         ) {
-            return self.why(&service, &tasks, &nodes, |_| true, &cancel).await;
+            return self.find_cause(&service, &tasks, &nodes, |_| true, &cancel).await;
         }
         Ok(None)
     }
 
     /// The cause why a service has not converged: its most informative task, or the reasons why no
-    /// node is suitable. `is_new`: see [`telling`].
-    pub(crate) async fn why(
+    /// node is suitable. `is_new`: see [`most_informative_task`].
+    pub(crate) async fn find_cause(
         &self,
         service: &Service,
         tasks: &[Task],
@@ -209,11 +212,11 @@ impl Services {
         is_new: impl Fn(&Task) -> bool,
         cancel: &CancellationToken,
     ) -> Result<Option<Cause>, ServiceError> {
-        if let Some(task) = telling(tasks, is_new) {
+        if let Some(task) = most_informative_task(tasks, is_new) {
             return self.describe(service, task, nodes, cancel).await.map(Some);
         }
         let is_global = matches!(service.spec.mode, Mode::Global {} | Mode::GlobalJob {});
-        Ok(is_global.then(|| Cause::without_a_task(service, sites(service, nodes, &[]))))
+        Ok(is_global.then(|| Cause::without_a_task(service, evaluate_nodes(service, nodes, &[]))))
     }
 
     /// The details of a task. Omits details whose query fails.
@@ -247,12 +250,12 @@ impl Services {
         }
         if is_refused(task) {
             let tasks = self.tasks(&[], cancel).await?;
-            cause.sites = sites(service, nodes, &tasks);
+            cause.sites = evaluate_nodes(service, nodes, &tasks);
         }
         let has_terminal = task.spec.container_spec.rest.get("TTY").is_some_and(|tty| tty == true);
         if container.is_some() && !has_terminal {
             let query = LogQuery { since: None, tail: Some(LINES) };
-            let log = self.task_log(&task.id, &query, scaled(PATIENCE), cancel).await;
+            let log = self.task_log(&task.id, &query, scaled(LOG_TIMEOUT), cancel).await;
             let (mut entries, wrong) = log.map_err(ServiceError::of("read the logs"))?;
             entries.sort_by(|a, b| a.at.cmp(&b.at));
             let text: Vec<u8> = entries.into_iter().flat_map(|entry| entry.text).collect();

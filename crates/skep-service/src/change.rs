@@ -6,6 +6,13 @@ use serde_json::{Map, Value, json};
 
 use crate::mask::mask_value;
 
+/// The label with the image of a service's previous version, whose own name for it has moved to another one.
+pub const PREVIOUS_IMAGE_LABEL: &str = "skep.previous-image";
+
+/// The lists of a container's files, each with the key of an object's name, and the object's kind.
+const FILES: [(&str, &str, &str); 2] =
+    [("Secrets", "SecretName", "secret"), ("Configs", "ConfigName", "config")];
+
 /// The field shown when only a paused update resumes.
 pub const PAUSED: &str = "UpdateStatus.State";
 
@@ -57,6 +64,12 @@ impl fmt::Display for Change {
     /// `~ TaskTemplate.ContainerSpec.Image: "web:1" → "web:2"`; `+` for added, `-` for removed
     /// values. Secrets are masked, and long texts truncated around the first difference.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (list, _, kind) in FILES {
+            let file = self.field.strip_prefix(&format!("TaskTemplate.ContainerSpec.{list}["));
+            if let Some(file) = file.and_then(|file| file.strip_suffix(']')) {
+                return write!(f, "~ {kind} {file} changed");
+            }
+        }
         let Change { field, old, new } = self.masked();
         let sign = match (&old, &new) {
             (None, Some(_)) => '+',
@@ -69,11 +82,16 @@ impl fmt::Display for Change {
                 let (old, new) = (old.to_string(), new.to_string());
                 let same = old.chars().zip(new.chars()).take_while(|(old, new)| old == new);
                 let same = same.count();
-                write!(f, "{} → {}", Cut { text: &old, same }, Cut { text: &new, same })
+                write!(
+                    f,
+                    "{} → {}",
+                    Truncation { text: &old, same },
+                    Truncation { text: &new, same }
+                )
             }
             (one, other) => {
                 let value = one.as_ref().or(other.as_ref()).cloned().unwrap_or_default();
-                write!(f, "{}", Cut { text: &value.to_string(), same: 0 })
+                write!(f, "{}", Truncation { text: &value.to_string(), same: 0 })
             }
         }
     }
@@ -107,12 +125,12 @@ const LONGEST: usize = 80;
 const BEFORE: usize = 20;
 
 /// Truncates a text whose first `same` characters are unchanged.
-struct Cut<'a> {
+struct Truncation<'a> {
     text: &'a str,
     same: usize,
 }
 
-impl fmt::Display for Cut<'_> {
+impl fmt::Display for Truncation<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let length = self.text.chars().count();
         let skipped = if length > LONGEST { self.same.saturating_sub(BEFORE) } else { 0 };
@@ -124,18 +142,42 @@ impl fmt::Display for Cut<'_> {
 }
 
 /// The differences, in the order of fields.
-pub(crate) fn changes(old: &Value, new: &Value) -> Vec<Change> {
+pub(crate) fn diff_specs(old: &Value, new: &Value) -> Vec<Change> {
     let (mut left, mut right) = (BTreeMap::new(), BTreeMap::new());
-    flatten("", &normal("", old), &mut left);
-    flatten("", &normal("", new), &mut right);
+    let (mut old, new) = (normalize_spec("", old), normalize_spec("", new));
+    let replaced = take_replaced_files(&mut old, &new);
+    flatten_fields("", &old, &mut left);
+    flatten_fields("", &new, &mut right);
     let mut fields: Vec<_> = left.keys().chain(right.keys()).cloned().collect();
     fields.sort();
     fields.dedup();
+    fields.retain(|field| field.strip_prefix("Labels.") != Some(PREVIOUS_IMAGE_LABEL));
     let change = |field: String| {
         let (old, new) = (left.get(&field).cloned(), right.get(&field).cloned());
         (old != new).then_some(Change { field, old, new })
     };
-    fields.into_iter().filter_map(change).collect()
+    fields.into_iter().filter_map(change).chain(replaced).collect()
+}
+
+/// Returns one change for each file that comes from another secret or config now, and applies it to `old`.
+fn take_replaced_files(old: &mut Value, new: &Value) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for (list, key, _) in FILES {
+        let path = format!("/TaskTemplate/ContainerSpec/{list}");
+        for own in old.pointer_mut(&path).and_then(Value::as_array_mut).into_iter().flatten() {
+            let Some(file) = own["File"]["Name"].as_str() else { continue };
+            let mut others = new.pointer(&path).and_then(Value::as_array).into_iter().flatten();
+            if let Some(other) = others
+                .find(|other| other["File"]["Name"] == file)
+                .filter(|other| other[key] != own[key])
+            {
+                let field = format!("TaskTemplate.ContainerSpec.{list}[{file}]");
+                let old = Some(std::mem::replace(&mut own[key], other[key].clone()));
+                changes.push(Change { field, old, new: Some(other[key].clone()) });
+            }
+        }
+    }
+    changes
 }
 
 /// Makes an update replace all tasks.
@@ -160,7 +202,7 @@ pub(crate) fn is_ignored_placement(changes: &[Change]) -> bool {
 
 /// A spec without empty values, the engine's defaults, and IDs of secrets and configs, whose names
 /// remain.
-fn normal(field: &str, value: &Value) -> Value {
+fn normalize_spec(field: &str, value: &Value) -> Value {
     match value {
         // Without a number of replicas, the engine uses 1. For jobs, each of the two numbers
         // defaults to the other.
@@ -179,13 +221,13 @@ fn normal(field: &str, value: &Value) -> Value {
         }
         Value::Object(map) => {
             let kept = map.iter().filter_map(|(key, value)| {
-                let value = normal(key, value);
+                let value = normalize_spec(key, value);
                 (!says_nothing(field, key, &value)).then(|| (key.clone(), value))
             });
             Value::Object(kept.collect::<Map<_, _>>())
         }
         Value::Array(list) => {
-            let mut list: Vec<Value> = list.iter().map(|value| normal("", value)).collect();
+            let mut list: Vec<Value> = list.iter().map(|value| normalize_spec("", value)).collect();
             // docker sends the files of a secret in random order.
             if matches!(field, "Secrets" | "Configs") {
                 list.sort_by_cached_key(|file| format!("{} {}", file["File"]["Name"], file));
@@ -239,12 +281,12 @@ fn says_nothing(parent: &str, key: &str, value: &Value) -> bool {
 }
 
 /// Flattens a value to one entry per field. List members are identified by their name.
-fn flatten(field: &str, value: &Value, out: &mut BTreeMap<String, Value>) {
+fn flatten_fields(field: &str, value: &Value, out: &mut BTreeMap<String, Value>) {
     match value {
         Value::Object(map) if !map.is_empty() => {
             for (key, value) in map {
                 let dot = if field.is_empty() { "" } else { "." };
-                flatten(&format!("{field}{dot}{key}"), value, out);
+                flatten_fields(&format!("{field}{dot}{key}"), value, out);
             }
         }
         Value::Array(list) if list.iter().any(Value::is_object) => {
@@ -262,7 +304,7 @@ fn flatten(field: &str, value: &Value, out: &mut BTreeMap<String, Value>) {
                 if inside(&place, out) {
                     place = format!("{field}[{index}]");
                 }
-                flatten(&place, value, out);
+                flatten_fields(&place, value, out);
             }
         }
         _ if field.is_empty() => {}
@@ -286,36 +328,36 @@ mod tests {
             "ContainerSpec": {"Image": "a", "Isolation": "default"}, "Runtime": "container",
             "ForceUpdate": 0}, "UpdateConfig": {"Parallelism": 1, "Order": "stop-first",
             "FailureAction": "pause", "MaxFailureRatio": 0}, "EndpointSpec": {"Mode": "vip"}});
-        assert_eq!(changes(&kept, &asked), []);
+        assert_eq!(diff_specs(&kept, &asked), []);
     }
 
     #[test]
     fn nothing_zero_and_false_are_told_apart_where_it_matters() {
         let mode = |mode| json!({"Mode": mode});
         let replicas = |count| mode(json!({"Replicated": {"Replicas": count}}));
-        assert_eq!(changes(&replicas(0), &replicas(1)).len(), 1);
-        assert_eq!(changes(&replicas(1), &mode(json!({"Replicated": {}}))), []);
-        assert_eq!(changes(&mode(json!({"Global": {}})), &replicas(1)).len(), 2);
+        assert_eq!(diff_specs(&replicas(0), &replicas(1)).len(), 1);
+        assert_eq!(diff_specs(&replicas(1), &mode(json!({"Replicated": {}}))), []);
+        assert_eq!(diff_specs(&mode(json!({"Global": {}})), &replicas(1)).len(), 2);
         let init = |init| json!({"ContainerSpec": {"Init": init}});
-        assert_eq!(changes(&init(json!(null)), &init(json!(false))).len(), 1);
+        assert_eq!(diff_specs(&init(json!(null)), &init(json!(false))).len(), 1);
     }
 
     #[test]
     fn what_means_something_though_it_is_empty_is_a_change() {
         let labels = |labels| json!({"Labels": labels});
-        assert_eq!(changes(&labels(json!({})), &labels(json!({"a": ""}))).len(), 1);
+        assert_eq!(diff_specs(&labels(json!({})), &labels(json!({"a": ""}))).len(), 1);
         let update = |count| json!({"UpdateConfig": {"Parallelism": count}});
-        assert_eq!(changes(&update(json!(null)), &update(json!(0))).len(), 1);
+        assert_eq!(diff_specs(&update(json!(null)), &update(json!(0))).len(), 1);
         let restart = |delay| json!({"RestartPolicy": {"Delay": delay}});
-        assert_eq!(changes(&restart(json!(null)), &restart(json!(0))).len(), 1);
+        assert_eq!(diff_specs(&restart(json!(null)), &restart(json!(0))).len(), 1);
     }
 
     #[test]
     fn files_of_secrets_are_in_no_order() {
         let file = |name: &str| json!({"File": {"Name": name}, "SecretName": "s"});
         let secrets = |names: [&str; 2]| json!({"Secrets": names.map(file)});
-        assert_eq!(changes(&secrets(["a", "b"]), &secrets(["b", "a"])), []);
-        assert_eq!(changes(&secrets(["a", "b"]), &secrets(["c", "a"])).len(), 1);
+        assert_eq!(diff_specs(&secrets(["a", "b"]), &secrets(["b", "a"])), []);
+        assert_eq!(diff_specs(&secrets(["a", "b"]), &secrets(["c", "a"])).len(), 1);
     }
 
     #[test]
@@ -353,7 +395,7 @@ mod tests {
     #[test]
     fn a_change_says_which_field() {
         let port = |port| json!({"Ports": [{"TargetPort": 80, "PublishedPort": port}]});
-        let found = changes(&port(8080), &port(8081));
+        let found = diff_specs(&port(8080), &port(8081));
         assert_eq!(
             found,
             [Change {

@@ -13,20 +13,19 @@
 //!
 //! The wait ends before the deadline when:
 //! - an update or a rollback was paused, or what was there before runs again;
-//! - a task is over and its restart policy allows no other, for `EXHAUSTED`;
+//! - a task is over and its restart policy allows no other, for `REPLACEMENT_TIMEOUT`;
 //! - a task of a server had completed before the watch began, and is not replaced;
 //! - `FAILURES` tasks of one slot have failed since the watch began, unless an update is under way
 //!   that the engine pauses or rolls back, or another service is starting that they may need;
-//! - no node can take a task, and no task of any service is ending that could make room, for `NO_ROOM`;
+//! - no node can take a task, and no task of any service is ending that could make room, for `PLACEMENT_TIMEOUT`;
 //! - the swarm gives the tasks that are left no addresses, for as long;
 //! - the service was removed.
 
-mod answers;
-mod judge;
+mod liveness;
 mod observe;
-mod others;
+mod other_services;
+mod progress;
 mod pulls;
-mod show;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -41,42 +40,45 @@ use skep_engine::EngineError;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub use self::judge::{Picture, RolloutState, Slot, is_refused, judge};
-pub(crate) use self::{answers::Silent, observe::Overview};
-use self::{observe::Known, others::Others, pulls::Pulls, show::Show};
+pub(crate) use self::{liveness::SilentNodes, observe::Overview};
+use self::{
+    observe::Observation, other_services::OtherServices, progress::ServiceProgress, pulls::Pulls,
+};
+pub use crate::rollout::{Picture, RolloutState, Slot, is_refused, judge};
 use crate::{
     Services,
     api::{FailureAction, Id, Mode, Service, Task, TaskState, UpdateState, UpdateStatus},
     cause::Cause,
     error::ServiceError,
-    find::host,
-    placement::sites,
+    find::hostname_of,
+    placement::evaluate_nodes,
+    rollout::{has_ended_well, is_for_no_node},
 };
 
 /// The default monitor window.
-const MONITOR: Duration = Duration::from_secs(5);
+const MONITOR_WINDOW: Duration = Duration::from_secs(5);
 
 /// Interval between polls if responses are fast.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The docker CLI's filter for tasks of the current specification (`cli/command/service/progress`).
 pub(crate) const PRESENT: (&str, &str) = ("_up-to-date", "true");
 
 /// Maximum age of the cached nodes and of stopping tasks.
-const STALE: Duration = Duration::from_secs(1);
+const MAX_CACHE_AGE: Duration = Duration::from_secs(1);
 
 /// Time after which a task without a successor counts as not replaced.
-pub(crate) const EXHAUSTED: Duration = Duration::from_secs(2);
+pub(crate) const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Tolerated number of failed tasks in a slot.
 pub(crate) const FAILURES: usize = 3;
 
 /// How long a task may stay unplaced before the watch ends.
-pub(crate) const NO_ROOM: Duration = Duration::from_secs(10);
+pub(crate) const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum time without a leader, or without a response of the engine. A new leader is elected
 /// within some seconds.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of watching a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -172,15 +174,15 @@ pub type Outcome = Convergence;
 pub type Verdict = RolloutState;
 
 /// State across several observations.
-pub(crate) struct Memory {
+pub(crate) struct WatchState {
     /// The time of the service's last change. Only later failures count.
     since: Option<Timestamp>,
     /// Tasks that ended before the watch began. Their failures are ignored, because the cause may be fixed.
     old: HashSet<Id>,
     /// Tasks of each slot that have failed during the watch.
     failed: HashMap<Slot, HashSet<Id>>,
-    others: Others,
-    silent: Silent,
+    others: OtherServices,
+    silent: SilentNodes,
     stable: Option<Instant>,
     exhausted: Option<Instant>,
     no_room: Option<Instant>,
@@ -205,15 +207,16 @@ impl Services {
     ) -> Result<Convergence, ServiceError> {
         let Context { events, cancel, timeout } = context;
         let deadline = context.deadline();
-        let mut memory = Memory::new();
-        let mut known: Option<Known> = None;
-        let mut show: Option<Show> = None;
+        let mut memory = WatchState::new();
+        let mut known: Option<Observation> = None;
+        let mut show: Option<ServiceProgress> = None;
         let (mut heard, mut pulls) = (Instant::now(), Pulls::default());
         loop {
             let asked = Instant::now();
-            let looked = match self.look(service, known.as_ref(), cancel).await {
+            let looked = match self.observe(service, known.as_ref(), cancel).await {
                 Ok(Some(now)) => {
-                    let show = show.get_or_insert_with(|| Show::new(events, &now.service));
+                    let show =
+                        show.get_or_insert_with(|| ServiceProgress::new(events, &now.service));
                     let judged = self.step(&mut memory, &now, show, cancel).await;
                     judged.map(|judged| Some((now, judged, show)))
                 }
@@ -252,17 +255,17 @@ impl Services {
                 }
                 Err(error)
                     if may_pass(&error)
-                        && heard.elapsed() < scaled(PATIENCE)
+                        && heard.elapsed() < scaled(OUTAGE_TIMEOUT)
                         && asked < deadline =>
                 {
                     if let Some(show) = &show {
-                        show.say("the swarm does not respond; retrying");
+                        show.set_detail("the swarm does not respond; retrying");
                     }
                 }
                 Err(error) => return Err(error),
             }
             // Polling takes at most half of the time, however slow the engine is.
-            pause(cancel, scaled(LOOK).max(asked.elapsed())).await;
+            pause(cancel, scaled(POLL_INTERVAL).max(asked.elapsed())).await;
         }
     }
 
@@ -287,44 +290,47 @@ impl Services {
     /// Evaluates the current observation: `None` while more are needed.
     async fn step(
         &self,
-        memory: &mut Memory,
-        known: &Known,
-        show: &mut Show,
+        memory: &mut WatchState,
+        known: &Observation,
+        show: &mut ServiceProgress,
         cancel: &CancellationToken,
     ) -> Result<Option<Result<(), Reason>>, ServiceError> {
-        let Known { service, tasks, nodes, .. } = known;
+        let Observation { service, tasks, nodes, .. } = known;
         let picture = judge(service, tasks, nodes);
-        memory.take_in(service, tasks);
-        self.look_around(memory, service, nodes, cancel).await?;
+        memory.count_failures(service, tasks);
+        self.observe_others(memory, service, nodes, cancel).await?;
         show.picture(service, &picture, nodes);
         let ended = memory.verdict(service, &picture);
         if let Some(Ok(())) = ended {
             let tasks = picture.slots.values().copied();
             if let Some(node) = self.silent_node(&mut memory.silent, tasks, cancel).await? {
-                show.say(&format!("{} does not answer; waiting for it", host(nodes, &node)));
+                show.set_detail(&format!(
+                    "{} does not answer; waiting for it",
+                    hostname_of(nodes, &node)
+                ));
                 return Ok(None);
             }
         }
         // Fetch data for display after the decision.
-        if ended.is_none() && self.overview.is_none() && show.wants_old_tasks(STALE) {
+        if ended.is_none() && self.overview.is_none() && show.wants_old_tasks(MAX_CACHE_AGE) {
             let all = self.tasks(&[("service", service.id.as_str())], cancel).await?;
             show.old_tasks(all, tasks);
             show.picture(service, &picture, nodes);
         }
         if let Some(stable) = memory.stable {
-            show.verifying(monitor(service).saturating_sub(stable.elapsed()));
+            show.verifying(monitor_window(service).saturating_sub(stable.elapsed()));
         }
         Ok(ended)
     }
 
     async fn shortfall(
         &self,
-        memory: &Memory,
-        known: &Known,
+        memory: &WatchState,
+        known: &Observation,
         reason: Reason,
         cancel: &CancellationToken,
     ) -> Result<Shortfall, ServiceError> {
-        let Known { service, tasks, nodes, .. } = known;
+        let Observation { service, tasks, nodes, .. } = known;
         let (good, wanted) = {
             let picture = judge(service, tasks, nodes);
             let stopped = picture.stopped_servers(service).count() as u64;
@@ -342,24 +348,24 @@ impl Services {
         short.cause = match short.reason {
             // A failed task may belong to either specification, a task without a node only to the
             // current one.
-            Reason::NoNode => self.why(service, tasks, nodes, |_| false, cancel).await?,
+            Reason::NoNode => self.find_cause(service, tasks, nodes, |_| false, cancel).await?,
             _ => {
                 let all = self.tasks(&[("service", service.id.as_str())], cancel).await?;
-                self.why(service, &all, nodes, is_new, cancel).await?
+                self.find_cause(service, &all, nodes, is_new, cancel).await?
             }
         };
         Ok(short)
     }
 }
 
-impl Memory {
+impl WatchState {
     fn new() -> Self {
         Self {
             since: None,
             old: HashSet::new(),
             failed: HashMap::new(),
-            others: Others::default(),
-            silent: Silent::default(),
+            others: OtherServices::default(),
+            silent: SilentNodes::default(),
             stable: None,
             exhausted: None,
             no_room: None,
@@ -376,7 +382,7 @@ impl Memory {
     }
 
     /// Counts failures.
-    pub(crate) fn take_in(&mut self, service: &Service, tasks: &[Task]) {
+    pub(crate) fn count_failures(&mut self, service: &Service, tasks: &[Task]) {
         let update = service.update_status.as_ref();
         let state = update.map(|update| update.state.clone()).unwrap_or_default();
         if self.first {
@@ -438,7 +444,7 @@ impl Memory {
         let is_complete = matches!(verdict, RolloutState::Done | RolloutState::Stable);
         if is_complete && picture.stopped_servers(service).any(|task| self.old.contains(&task.id)) {
             let has_waited = verdict == RolloutState::Done
-                || self.stable.is_some_and(|since| since.elapsed() >= monitor(service));
+                || self.stable.is_some_and(|since| since.elapsed() >= monitor_window(service));
             return has_waited.then_some(Err(Reason::Exhausted));
         }
         match verdict {
@@ -449,44 +455,55 @@ impl Memory {
             }
             RolloutState::Paused => return Some(Err(Reason::UpdatePaused(message()))),
             RolloutState::Stable => {
-                let watched = self.stable.is_some_and(|since| since.elapsed() >= monitor(service));
+                let watched =
+                    self.stable.is_some_and(|since| since.elapsed() >= monitor_window(service));
                 return watched.then_some(Ok(()));
             }
             RolloutState::Going => {}
         }
-        self.stuck(service, picture).map(Err)
+        self.stuck_reason(service, picture).map(Err)
     }
 
     /// Why a service will not converge; `None` if it still can.
-    pub(crate) fn stuck(&mut self, service: &Service, picture: &Picture<'_>) -> Option<Reason> {
+    pub(crate) fn stuck_reason(
+        &mut self,
+        service: &Service,
+        picture: &Picture<'_>,
+    ) -> Option<Reason> {
         let now = Instant::now();
         let state = service.update_status.as_ref().map(|update| &update.state);
         if !state.is_some_and(|state| is_left_to_the_engine(service, state)) {
             let any = picture.exhausted(service).next().is_some();
-            if lasts(&mut self.exhausted, any, now, scaled(EXHAUSTED)) {
+            if has_lasted(&mut self.exhausted, any, now, scaled(REPLACEMENT_TIMEOUT)) {
                 return Some(Reason::Exhausted);
             }
-            if self.fails(picture, service) && !self.others.are_starting {
+            if self.keeps_failing(picture, service) && !self.others.are_starting {
                 return Some(Reason::Failing);
             }
         }
-        if lasts(&mut self.no_address, picture.is_without_addresses(), now, scaled(NO_ROOM)) {
+        if has_lasted(
+            &mut self.no_address,
+            picture.is_without_addresses(),
+            now,
+            scaled(PLACEMENT_TIMEOUT),
+        ) {
             return Some(Reason::NoAddress);
         }
         let nowhere =
             !picture.without_a_node().is_empty() || (picture.good == 0 && picture.wanted == 0);
-        lasts(&mut self.no_room, nowhere, now, scaled(NO_ROOM)).then_some(Reason::NoNode)
+        has_lasted(&mut self.no_room, nowhere, now, scaled(PLACEMENT_TIMEOUT))
+            .then_some(Reason::NoNode)
     }
 
     /// Whether an unhealthy slot has failed too often.
-    fn fails(&self, picture: &Picture<'_>, service: &Service) -> bool {
+    fn keeps_failing(&self, picture: &Picture<'_>, service: &Service) -> bool {
         let too_often = self.failed.iter().filter(|(_, tasks)| tasks.len() >= FAILURES);
         let good = |slot: &Slot| {
             let runs = |task: &Task| {
                 !service.spec.mode.is_job() && task.status.state == TaskState::Running
             };
             let task = picture.slots.get(slot);
-            task.is_some_and(|task| runs(task) || judge::has_ended_well(service, task))
+            task.is_some_and(|task| runs(task) || has_ended_well(service, task))
         };
         too_often.map(|(slot, _)| slot).any(|slot| !good(slot))
     }
@@ -497,14 +514,14 @@ fn has_failed(task: &Task) -> bool {
 }
 
 /// Why a global service needs no tasks.
-fn why_nowhere(Known { service, tasks, nodes, .. }: &Known) -> Option<Cause> {
+fn why_nowhere(Observation { service, tasks, nodes, .. }: &Observation) -> Option<Cause> {
     // Paused nodes keep their tasks.
-    let none = judge::is_for_no_node(service, nodes) && judge(service, tasks, nodes).wanted == 0;
-    none.then(|| Cause::without_a_task(service, sites(service, nodes, &[])))
+    let none = is_for_no_node(service, nodes) && judge(service, tasks, nodes).wanted == 0;
+    none.then(|| Cause::without_a_task(service, evaluate_nodes(service, nodes, &[])))
 }
 
 /// Whether a condition is true, and has been for some time.
-fn lasts(since: &mut Option<Instant>, is_so: bool, now: Instant, time: Duration) -> bool {
+fn has_lasted(since: &mut Option<Instant>, is_so: bool, now: Instant, time: Duration) -> bool {
     *since = is_so.then(|| since.unwrap_or(now));
     since.is_some_and(|since| now.duration_since(since) >= time)
 }
@@ -521,9 +538,9 @@ fn is_left_to_the_engine(service: &Service, state: &UpdateState) -> bool {
 }
 
 /// How long tasks must run before they count as stable.
-pub(crate) fn monitor(service: &Service) -> Duration {
+pub(crate) fn monitor_window(service: &Service) -> Duration {
     let window = service.spec.update_config.as_ref().map_or(0, |settings| settings.monitor);
-    if window == 0 { MONITOR } else { Duration::from_nanos(window) }
+    if window == 0 { MONITOR_WINDOW } else { Duration::from_nanos(window) }
 }
 
 pub(crate) fn may_pass(error: &ServiceError) -> bool {

@@ -14,18 +14,18 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Services,
     api::{Availability, Id, Mode, Node, NodeState, Service, Task, TaskState},
-    cause::{Cause, task_name, telling},
-    converge::{Memory, PATIENCE, SHOWN, Silent, judge, may_pass},
+    cause::{Cause, most_informative_task, task_name},
+    converge::{OUTAGE_TIMEOUT, SHOWN, SilentNodes, WatchState, judge, may_pass},
     error::ServiceError,
-    find::host,
-    placement::{Obstacle, Site, sites},
+    find::hostname_of,
+    placement::{Obstacle, Site, evaluate_nodes},
 };
 
 /// Interval between polls if responses are fast.
-const LOOK: Duration = Duration::from_millis(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 /// Maximum age of the cached nodes and services.
-const STALE: Duration = Duration::from_secs(1);
+const MAX_CACHE_AGE: Duration = Duration::from_secs(1);
 
 /// The effects of draining nodes on services.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub struct Unplaceable {
 
 /// The state of services before the drain.
 #[derive(Debug, Clone)]
-pub struct Before {
+pub struct DrainBaseline {
     targets: Vec<Id>,
     /// Each service with tasks on these nodes, and the number of its healthy tasks.
     services: BTreeMap<Id, u64>,
@@ -94,7 +94,7 @@ impl std::fmt::Display for Stuck {
 
 /// Calculates the effects of draining `targets`. Simulates the placement of each task, on the node
 /// with the fewest tasks of its service.
-pub(crate) fn plan(
+pub(crate) fn plan_drain(
     targets: &[Id],
     services: &[Service],
     nodes: &[Node],
@@ -127,7 +127,7 @@ pub(crate) fn plan(
         }
         let mut unplaceable = 0;
         for task in leaving {
-            let sites = sites(service, &nodes, &placed);
+            let sites = evaluate_nodes(service, &nodes, &placed);
             let free = sites.iter().filter(|site| site.obstacles.is_empty());
             let own_on = |site: &&Site| {
                 placed
@@ -141,7 +141,7 @@ pub(crate) fn plan(
             }
         }
         if unplaceable > 0 {
-            let mut sites = sites(service, &nodes, &placed);
+            let mut sites = evaluate_nodes(service, &nodes, &placed);
             // A drained node accepts no tasks on purpose, so this is not an obstacle.
             let drained = |site: &Site| {
                 site.obstacles.iter().any(|one| matches!(one, Obstacle::Unavailable { .. }))
@@ -173,11 +173,11 @@ impl Services {
         &self,
         targets: &[Id],
         cancel: &CancellationToken,
-    ) -> Result<(DrainPlan, Before), ServiceError> {
+    ) -> Result<(DrainPlan, DrainBaseline), ServiceError> {
         let nodes = self.nodes(cancel).await?;
         let all = self.list(cancel).await?;
         let tasks = self.tasks(&[], cancel).await?;
-        let mut before = Before {
+        let mut before = DrainBaseline {
             targets: targets.to_vec(),
             services: BTreeMap::new(),
             since: tasks.iter().filter_map(|task| task.created_at).max(),
@@ -209,7 +209,7 @@ impl Services {
                 before.services.insert(service.id.clone(), u64::MAX);
             }
         }
-        Ok((plan(targets, &all, &nodes, &tasks), before))
+        Ok((plan_drain(targets, &all, &nodes, &tasks), before))
     }
 
     /// Waits until the nodes have no tasks, and every affected service has as many running tasks as
@@ -219,24 +219,24 @@ impl Services {
     /// [`ServiceError::Engine`], also on cancellation.
     pub async fn until_drained(
         &self,
-        before: &Before,
+        before: &DrainBaseline,
         context: Context<'_>,
     ) -> Result<DrainOutcome, ServiceError> {
         let Context { events, cancel, .. } = context;
         let deadline = context.deadline();
         let whole = events.step("", "waiting for the tasks to move");
-        let mut watch = Watch {
+        let mut watch = DrainWatch {
             before,
-            show: Show { events, lines: HashMap::new() },
+            show: DrainProgress { events, lines: HashMap::new() },
             memories: HashMap::new(),
-            silent: Silent::default(),
+            silent: SilentNodes::default(),
             warned: false,
             world: None,
         };
         let mut heard = Instant::now();
         loop {
             let asked = Instant::now();
-            match self.look_at_drain(&mut watch, &whole, asked >= deadline, cancel).await {
+            match self.observe_drain(&mut watch, &whole, asked >= deadline, cancel).await {
                 Ok(Some(outcome)) => {
                     match outcome {
                         DrainOutcome::Drained => whole.done(),
@@ -248,7 +248,7 @@ impl Services {
                 // The swarm may be electing a leader.
                 Err(error)
                     if may_pass(&error)
-                        && heard.elapsed() < scaled(PATIENCE)
+                        && heard.elapsed() < scaled(OUTAGE_TIMEOUT)
                         && asked < deadline =>
                 {
                     whole.progress("the swarm does not respond; retrying");
@@ -256,22 +256,22 @@ impl Services {
                 Err(error) => return Err(error),
             }
             // Polling takes at most a third of the time.
-            pause(cancel, scaled(LOOK).max(2 * asked.elapsed())).await;
+            pause(cancel, scaled(POLL_INTERVAL).max(2 * asked.elapsed())).await;
         }
     }
 
     /// The result of a drain, or `None` while tasks are moving and it is not `late`.
-    async fn look_at_drain(
+    async fn observe_drain(
         &self,
-        watch: &mut Watch<'_>,
+        watch: &mut DrainWatch<'_>,
         whole: &Span,
         late: bool,
         cancel: &CancellationToken,
     ) -> Result<Option<DrainOutcome>, ServiceError> {
-        let Watch { before, show, memories, silent, warned, world } = watch;
-        let before: &Before = before;
+        let DrainWatch { before, show, memories, silent, warned, world } = watch;
+        let before: &DrainBaseline = before;
         let (all, nodes) = match &*world {
-            Some((all, nodes, at)) if at.elapsed() < STALE => (all, nodes),
+            Some((all, nodes, at)) if at.elapsed() < MAX_CACHE_AGE => (all, nodes),
             _ => {
                 let asked = Instant::now();
                 let (all, nodes) = (self.list(cancel).await?, self.nodes(cancel).await?);
@@ -290,7 +290,7 @@ impl Services {
         if !*warned {
             *warned = warn_of_the_dead(before, nodes, &tasks, show.events);
         }
-        let stays = leaving(before, nodes, &tasks);
+        let stays = remaining_tasks(before, nodes, &tasks);
         let mut lacking = Vec::new();
         let mut moving = !stays.is_empty();
         for service in services {
@@ -305,11 +305,12 @@ impl Services {
             {
                 continue;
             }
-            let memory =
-                memories.entry(service.id.clone()).or_insert_with(|| Memory::since(before.since));
-            memory.take_in(service, &own);
-            self.look_around(memory, service, nodes, cancel).await?;
-            moving |= memory.stuck(service, &picture).is_none();
+            let memory = memories
+                .entry(service.id.clone())
+                .or_insert_with(|| WatchState::since(before.since));
+            memory.count_failures(service, &own);
+            self.observe_others(memory, service, nodes, cancel).await?;
+            moving |= memory.stuck_reason(service, &picture).is_none();
             let (good, wanted) = (picture.good, picture.wanted);
             lacking.push((service, own, good, wanted));
         }
@@ -333,7 +334,7 @@ impl Services {
         let mut stuck: Vec<Stuck> = stays.iter().map(|task| stays_on(task, all, nodes)).collect();
         for (service, own, good, wanted) in lacking {
             let is_new = |task: &Task| task.created_at > before.since;
-            let cause = match telling(&own, is_new) {
+            let cause = match most_informative_task(&own, is_new) {
                 Some(task) => Some(Box::new(self.describe(service, task, nodes, cancel).await?)),
                 None => None,
             };
@@ -344,11 +345,11 @@ impl Services {
 }
 
 /// State across several observations of a drain.
-struct Watch<'a> {
-    before: &'a Before,
-    show: Show<'a>,
-    memories: HashMap<Id, Memory>,
-    silent: Silent,
+struct DrainWatch<'a> {
+    before: &'a DrainBaseline,
+    show: DrainProgress<'a>,
+    memories: HashMap<Id, WatchState>,
+    silent: SilentNodes,
     /// Whether a warning about nodes that are down was shown.
     warned: bool,
     /// Services and nodes, and the time of the query.
@@ -358,7 +359,7 @@ struct Watch<'a> {
 fn stays_on(task: &Task, all: &[Service], nodes: &[Node]) -> Stuck {
     let service = all.iter().find(|service| service.id == task.service_id);
     let name = service.map_or_else(|| task.id.to_string(), |service| task_name(service, task));
-    Stuck::Stays { task: name, node: host(nodes, &task.node_id).to_owned() }
+    Stuck::Stays { task: name, node: hostname_of(nodes, &task.node_id).to_owned() }
 }
 
 /// Whether a node is down. The last state of its tasks stays as it was.
@@ -367,7 +368,7 @@ pub(crate) fn is_down(nodes: &[Node], id: &Id) -> bool {
 }
 
 /// Tasks that are still on the nodes. The state of tasks on a down node is unknown.
-fn leaving<'a>(before: &Before, nodes: &[Node], tasks: &'a [Task]) -> Vec<&'a Task> {
+fn remaining_tasks<'a>(before: &DrainBaseline, nodes: &[Node], tasks: &'a [Task]) -> Vec<&'a Task> {
     let there = |task: &&Task| {
         before.targets.contains(&task.node_id)
             && (TaskState::Assigned..=TaskState::Running).contains(&task.status.state)
@@ -376,27 +377,32 @@ fn leaving<'a>(before: &Before, nodes: &[Node], tasks: &'a [Task]) -> Vec<&'a Ta
     tasks.iter().filter(there).collect()
 }
 
-fn warn_of_the_dead(before: &Before, nodes: &[Node], tasks: &[Task], events: &Events) -> bool {
+fn warn_of_the_dead(
+    before: &DrainBaseline,
+    nodes: &[Node],
+    tasks: &[Task],
+    events: &Events,
+) -> bool {
     let mut warned = false;
     for id in before.targets.iter().filter(|id| is_down(nodes, id)) {
         let there = tasks.iter().filter(|task| task.node_id == *id && !task.status.state.is_over());
         if there.count() > 0 {
             warned = true;
             let text = "it is down: the state of its tasks is unknown";
-            events.warn(host(nodes, id), text);
+            events.warn(hostname_of(nodes, id), text);
         }
     }
     warned
 }
 
 /// One step per moving task, if there are few.
-struct Show<'a> {
+struct DrainProgress<'a> {
     events: &'a Events,
     lines: HashMap<Id, (Option<Span>, String)>,
 }
 
-impl Show<'_> {
-    fn service(&mut self, service: &Service, own: &[Task], nodes: &[Node], before: &Before) {
+impl DrainProgress<'_> {
+    fn service(&mut self, service: &Service, own: &[Task], nodes: &[Node], before: &DrainBaseline) {
         let there = |task: &&Task| before.targets.contains(&task.node_id);
         for old in own.iter().filter(there) {
             let over = old.status.state.is_over();
@@ -409,14 +415,14 @@ impl Show<'_> {
                     && task.id != old.id
                     && task.desired_state <= TaskState::Running
             });
-            let from = host(nodes, &old.node_id);
+            let from = hostname_of(nodes, &old.node_id);
             let does = if over { old.status.state.as_str() } else { "leaving" };
             let mut detail =
                 format!("{does} {} {from}", if over { "on" } else { "" }).replace("  ", " ");
             if let Some(new) = new {
                 detail += &format!("; new task {}", new.status.state.as_str());
                 if !new.node_id.as_str().is_empty() {
-                    detail += &format!(" on {}", host(nodes, &new.node_id));
+                    detail += &format!(" on {}", hostname_of(nodes, &new.node_id));
                 }
             }
             let (span, said) = self.lines.entry(old.id.clone()).or_insert_with(|| {
@@ -453,6 +459,11 @@ impl Show<'_> {
         }
     }
 }
+
+/// Earlier name of [`DrainBaseline`].
+#[doc(hidden)]
+#[deprecated(note = "use `DrainBaseline`")]
+pub type Before = DrainBaseline;
 
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::Value;
-use skep_context::{Context, poll_until, when};
+use skep_context::{Context, break_if, poll_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const ROUNDS: usize = 3;
 
 /// The number of a service's slots by the state of their tasks.
-struct Slots {
+struct SlotCounts {
     mode: Mode,
     all: u64,
     running: u64,
@@ -74,11 +74,11 @@ impl Services {
         &self,
         service: &Id,
         tasks: &BTreeSet<Id>,
-        is_met: impl Fn(&Slots) -> bool,
+        is_met: impl Fn(&SlotCounts) -> bool,
         context: Context<'_>,
     ) -> Result<(), ServiceError> {
         let polled = poll_until(context.cancel, POLL_INTERVAL, context.deadline(), async || {
-            Ok(when(is_met(&self.count_slots(service, tasks, context.cancel).await?)))
+            Ok(break_if(is_met(&self.count_slots(service, tasks, context.cancel).await?)))
         });
         polled.await.map(drop)
     }
@@ -88,14 +88,15 @@ impl Services {
         service: &Id,
         ended: &BTreeSet<Id>,
         cancel: &CancellationToken,
-    ) -> Result<Slots, ServiceError> {
+    ) -> Result<SlotCounts, ServiceError> {
         let filters = [("service", service.as_str()), PRESENT];
         let (service, tasks, nodes) = tokio::try_join!(
             self.service(service.as_str(), cancel),
             self.tasks(&filters, cancel),
             self.nodes(cancel)
         )?;
-        let mut slots = Slots { mode: service.spec.mode.clone(), all: 0, running: 0, ended: 0 };
+        let mut slots =
+            SlotCounts { mode: service.spec.mode.clone(), all: 0, running: 0, ended: 0 };
         // A slot may also have tasks that ended earlier, and any of them may represent it.
         let stopped = tasks.iter().filter(|task| ended.contains(&task.id));
         let stopped: BTreeSet<_> = stopped.map(|task| Slot::of(&service, task)).collect();

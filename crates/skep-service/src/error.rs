@@ -55,6 +55,9 @@ pub enum ServiceError {
     /// Neither a service nor a task matches. The text is docker's.
     #[error("no such task or service: {name}")]
     NoLog { name: String },
+    /// The swarm has ended a command, for example because its node went down.
+    #[error("the swarm stopped the task on node {node} before its command ended")]
+    Stopped { node: String },
 }
 
 impl ServiceError {

@@ -2,7 +2,7 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use skep_context::{after, poll_until, scaled};
+use skep_context::{deadline_after, poll_until, scaled};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -12,10 +12,10 @@ use crate::{
     kind::Kind,
 };
 
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Timeout for the swarm to choose a service's ports.
-const CHOICE: Duration = Duration::from_secs(10);
+const PORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An object with an ID and a name.
 pub trait Named {
@@ -35,7 +35,7 @@ impl Named for Service {
 }
 
 /// A node's host name, or its ID if it is not in `nodes`.
-pub(crate) fn host<'a>(nodes: &'a [Node], id: &'a Id) -> &'a str {
+pub(crate) fn hostname_of<'a>(nodes: &'a [Node], id: &'a Id) -> &'a str {
     let node = nodes.iter().find(|node| node.id == *id);
     node.map_or(id.as_str(), |node| node.hostname.as_str())
 }
@@ -101,14 +101,15 @@ impl Services {
         text: &str,
         cancel: &CancellationToken,
     ) -> Result<Service, ServiceError> {
-        let found = poll_until(cancel, LOOK, after(scaled(CHOICE)), async || {
-            let service = self.service(text, cancel).await?;
-            let is_open = |port: &PublishedPort| port.published_port == 0 && port.is_mesh();
-            Ok::<_, ServiceError>(match service.ports().iter().any(is_open) {
-                true => ControlFlow::Continue(service),
-                false => ControlFlow::Break(service),
-            })
-        });
+        let found =
+            poll_until(cancel, POLL_INTERVAL, deadline_after(scaled(PORT_TIMEOUT)), async || {
+                let service = self.service(text, cancel).await?;
+                let is_open = |port: &PublishedPort| port.published_port == 0 && port.is_mesh();
+                Ok::<_, ServiceError>(match service.ports().iter().any(is_open) {
+                    true => ControlFlow::Continue(service),
+                    false => ControlFlow::Break(service),
+                })
+            });
         Ok(found.await?.met().unwrap_or_else(|late| late))
     }
 }

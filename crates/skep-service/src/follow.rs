@@ -14,13 +14,13 @@ use crate::{
     Services,
     api::{Id, Node, TaskState},
     cause::task_name,
-    converge::{PATIENCE, may_pass},
+    converge::{OUTAGE_TIMEOUT, may_pass},
     error::ServiceError,
-    find::host,
+    find::hostname_of,
 };
 
 /// Interval between polls. Tasks have no events.
-const LOOK: Duration = Duration::from_millis(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 /// A new state of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,13 +82,13 @@ impl Follower {
                 return None;
             }
             if self.id.is_some() {
-                pause(&cancel, scaled(LOOK)).await;
+                pause(&cancel, scaled(POLL_INTERVAL)).await;
             }
-            match self.look(&cancel).await {
+            match self.poll(&cancel).await {
                 Ok(()) => heard = Instant::now(),
                 // The swarm may be electing a leader.
-                Err(error) if may_pass(&error) && heard.elapsed() < scaled(PATIENCE) => {
-                    pause(&cancel, scaled(LOOK)).await;
+                Err(error) if may_pass(&error) && heard.elapsed() < scaled(OUTAGE_TIMEOUT) => {
+                    pause(&cancel, scaled(POLL_INTERVAL)).await;
                 }
                 Err(error) => {
                     self.ended = true;
@@ -98,7 +98,7 @@ impl Follower {
         }
     }
 
-    async fn look(&mut self, cancel: &CancellationToken) -> Result<(), ServiceError> {
+    async fn poll(&mut self, cancel: &CancellationToken) -> Result<(), ServiceError> {
         let service = match &self.id {
             None => self.services.service(&self.name, cancel).await?,
             Some(id) => match self.services.existing(id, cancel).await? {
@@ -122,7 +122,7 @@ impl Follower {
             self.seen.insert(task.id.clone(), task.status.state.clone());
             self.changes.push_back(TaskChange {
                 task: task_name(&service, &task),
-                node: host(&nodes, &task.node_id).to_owned(),
+                node: hostname_of(&nodes, &task.node_id).to_owned(),
                 id: task.id,
                 state: task.status.state,
                 error: task.status.err,

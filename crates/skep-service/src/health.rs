@@ -13,7 +13,7 @@ use crate::{
     Services,
     api::{Id, Node, Service, Task, TaskState, UpdateState},
     cause::Cause,
-    converge::{PRESENT, Picture, RolloutState, Slot, is_refused, judge, monitor},
+    converge::{PRESENT, Picture, RolloutState, Slot, is_refused, judge, monitor_window},
     error::ServiceError,
 };
 
@@ -107,7 +107,7 @@ fn is_unsettled(service: &Service, picture: &Picture<'_>, tasks: &[Task], now: T
     let has_failed = |task: &&Task| task.status.state == TaskState::Failed;
     let failed: HashSet<Slot> =
         tasks.iter().filter(has_failed).map(|task| Slot::of(service, task)).collect();
-    let window = SignedDuration::try_from(monitor(service)).unwrap_or(SignedDuration::MAX);
+    let window = SignedDuration::try_from(monitor_window(service)).unwrap_or(SignedDuration::MAX);
     let is_new = |task: &Task| {
         task.status.state == TaskState::Running
             && task.status.timestamp.is_some_and(|since| now.duration_since(since) < window)
@@ -163,7 +163,7 @@ impl Services {
         // A task without a node is more informative than older tasks.
         let waits =
             tasks.iter().any(|task| is_refused(task) && task.desired_state <= TaskState::Running);
-        self.why(service, &tasks, &nodes, |_| !waits, cancel).await
+        self.find_cause(service, &tasks, &nodes, |_| !waits, cancel).await
     }
 }
 

@@ -32,10 +32,10 @@ use crate::{
 
 /// Maximum silence of a log without `follow`. An engine waits forever for a node that it does not
 /// consider down yet.
-const SILENCE: Duration = Duration::from_secs(5);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Interval for checking the nodes while a log is followed.
-const LOOK: Duration = Duration::from_secs(3);
+const NODE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The service or task whose log is read.
 #[derive(Debug, Clone)]
@@ -221,7 +221,7 @@ impl Services {
             parameters.push(("details", "true"));
         }
         let mut watch = DownWatch::default();
-        watch.look(self, source, cancel, &mut sink).await?;
+        watch.check_nodes(self, source, cancel, &mut sink).await?;
         let path = source.path();
         let stream = self.engine.get_stream(&path, &parameters, cancel).await;
         let mut stream = stream.map_err(wrong("read the logs"))?;
@@ -229,14 +229,14 @@ impl Services {
         let (mut heard, mut looked) = (Instant::now(), Instant::now());
         let mut known: HashSet<Id> = source.tasks().iter().map(|task| task.id.clone()).collect();
         loop {
-            let piece = timeout(LOOK, stream.next()).await;
+            let piece = timeout(NODE_CHECK_INTERVAL, stream.next()).await;
             // Check nodes even while other tasks write.
-            if looked.elapsed() >= LOOK {
-                watch.look(self, source, cancel, &mut sink).await?;
+            if looked.elapsed() >= NODE_CHECK_INTERVAL {
+                watch.check_nodes(self, source, cancel, &mut sink).await?;
                 looked = Instant::now();
             }
             let Ok(piece) = piece else {
-                if !follow && heard.elapsed() >= scaled(SILENCE) {
+                if !follow && heard.elapsed() >= scaled(SILENCE_TIMEOUT) {
                     return Ok(());
                 }
                 continue;
@@ -249,7 +249,7 @@ impl Services {
             }
             frames.push(&piece);
             while let Some((stream, frame)) = frames.next() {
-                match read(stream, frame) {
+                match parse_frame(stream, frame) {
                     Ok(entry) => {
                         // The engine adds new tasks to the stream; their names are queried once.
                         if known.insert(entry.task.clone()) {
@@ -288,7 +288,7 @@ impl Services {
 }
 
 /// A frame's content: an entry, or why the engine stopped.
-fn read(stream: Stream, frame: &[u8]) -> Result<Entry, Silence> {
+fn parse_frame(stream: Stream, frame: &[u8]) -> Result<Entry, Silence> {
     let text = || String::from_utf8_lossy(frame).trim().to_owned();
     if stream == Stream::Engine {
         return Err(Silence::Engine(text()));
@@ -297,7 +297,7 @@ fn read(stream: Stream, frame: &[u8]) -> Result<Entry, Silence> {
 }
 
 /// Why a node cannot be queried; `None` if it can.
-fn down(nodes: &[Node], id: &Id) -> Option<Silence> {
+fn unreachable_reason(nodes: &[Node], id: &Id) -> Option<Silence> {
     match nodes.iter().find(|node| node.id == *id) {
         None => Some(Silence::NoNode),
         Some(node) if node.state == NodeState::Ready => None,
@@ -312,7 +312,7 @@ struct DownWatch {
 }
 
 impl DownWatch {
-    async fn look(
+    async fn check_nodes(
         &mut self,
         services: &Services,
         source: &LogSource,
@@ -321,7 +321,7 @@ impl DownWatch {
     ) -> Result<(), ServiceError> {
         let nodes = services.nodes(cancel).await?;
         for node in &nodes {
-            let Some(reason) = down(&nodes, &node.id) else {
+            let Some(reason) = unreachable_reason(&nodes, &node.id) else {
                 self.said.remove(&node.id);
                 continue;
             };

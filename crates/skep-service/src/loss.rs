@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Services,
-    drain::{Before, DrainOutcome, Stuck},
+    drain::{DrainBaseline, DrainOutcome, Stuck},
     error::ServiceError,
 };
 
@@ -31,7 +31,7 @@ fn not_recovered(stuck: &[Stuck], f: &mut fmt::Formatter<'_>) -> fmt::Result {
 #[derive(Debug, Clone)]
 pub struct NodeLoss {
     services: Services,
-    before: Before,
+    before: DrainBaseline,
 }
 
 impl Services {

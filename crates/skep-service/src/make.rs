@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Services,
     api::{Id, PublishedPort, Service, Version},
-    change::{changes, force_update, is_ignored_placement},
+    change::{diff_specs, force_update, is_ignored_placement},
     error::ServiceError,
     kind::Kind,
     objects::ObjectKind,
@@ -81,7 +81,7 @@ impl Services {
     ) -> Result<Made, ServiceError> {
         let action = "create the service";
         let (id, answer) = self.post_new("/services/create", spec, action, "ID", cancel).await?;
-        Ok(Made { id, warnings: warnings(&answer) })
+        Ok(Made { id, warnings: parse_warnings(&answer) })
     }
 
     /// Creates an object. Returns the response, and the ID in its `field`.
@@ -115,7 +115,7 @@ impl Services {
         let resolved = self.resolve(&update.options, &update.remove, cancel).await?;
         self.check_ports(Some(&service.id), update.options.ports(), cancel).await?;
         // Before the registry is queried, so that invalid requests fail at once.
-        let mut spec = self.raw(&service.id, cancel).await?.spec;
+        let mut spec = self.fetch_raw(&service.id, cancel).await?.spec;
         update.apply(&mut spec, &resolved)?;
         let mut warnings = Vec::new();
         let mut pinned = None;
@@ -133,7 +133,7 @@ impl Services {
             if let Some((image, platforms)) = &pinned {
                 set_image(spec, image, platforms);
             }
-            if is_ignored_placement(&changes(&before, spec)) {
+            if is_ignored_placement(&diff_specs(&before, spec)) {
                 force_update(spec);
             }
             Ok(())
@@ -183,6 +183,15 @@ impl Services {
         service: &Id,
         cancel: &CancellationToken,
     ) -> Result<Made, ServiceError> {
+        let found =
+            self.engine.get_json::<Value>(&format!("/services/{service}"), &[], cancel).await;
+        if let Some(previous) = found.ok().and_then(crate::rollback::correct_previous_spec) {
+            let mut restore = |spec: &mut Value| {
+                spec.clone_from(&previous);
+                Ok(())
+            };
+            return self.change(service, &mut restore, cancel).await;
+        }
         let query = [("rollback", "previous")];
         self.post_in_sequence(service, &query, &mut |_| Ok(()), cancel).await
     }
@@ -209,7 +218,7 @@ impl Services {
         cancel: &CancellationToken,
     ) -> Result<Made, ServiceError> {
         for _ in 0..TRIES {
-            let Raw { version, mut spec } = self.raw(service, cancel).await?;
+            let RawService { version, mut spec } = self.fetch_raw(service, cancel).await?;
             change(&mut spec)?;
             match self.post_update(service, version, query, &spec, cancel).await {
                 Err(error) if is_out_of_sequence(&error) => {}
@@ -233,10 +242,14 @@ impl Services {
         let path = format!("/services/{service}/update");
         let answer = self.engine.post_json(&path, &all, spec, cancel).await;
         let answer = answer.map_err(ServiceError::of("update the service"))?;
-        Ok(Made { id: service.clone(), warnings: warnings(&answer) })
+        Ok(Made { id: service.clone(), warnings: parse_warnings(&answer) })
     }
 
-    async fn raw(&self, service: &Id, cancel: &CancellationToken) -> Result<Raw, ServiceError> {
+    async fn fetch_raw(
+        &self,
+        service: &Id,
+        cancel: &CancellationToken,
+    ) -> Result<RawService, ServiceError> {
         let raw = self.engine.get_json(&format!("/services/{service}"), &[], cancel).await;
         raw.map_err(ServiceError::of("read the service"))
     }
@@ -360,7 +373,7 @@ impl Services {
         let answer: Result<Value, _> = self.engine.get_json(&path, &[], cancel).await;
         match answer {
             Ok(answer) => {
-                let Some((pinned, platforms)) = image::pinned(&image, &answer) else {
+                let Some((pinned, platforms)) = image::pin_to_digest(&image, &answer) else {
                     return Ok(warning);
                 };
                 let platform = |one: &crate::api::Platform| json!({ "Architecture": one.architecture, "OS": one.os });
@@ -378,7 +391,7 @@ impl Services {
                 )))
             }
             Err(error) => {
-                let Some((message, denied)) = refusal(&error) else { return Ok(warning) };
+                let Some((message, denied)) = registry_refusal(&error) else { return Ok(warning) };
                 let here = format!("/images/{image}/json");
                 let here: Result<Value, _> = self.engine.get_json(&here, &[], cancel).await;
                 match here {
@@ -420,7 +433,7 @@ impl Services {
 /// A service as the engine has it.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Raw {
+struct RawService {
     version: Version,
     spec: Value,
 }
@@ -447,7 +460,7 @@ fn by_name(kind: Kind, all: &[crate::objects::Object], name: &str) -> Result<Str
         .ok_or_else(|| ServiceError::Unknown { kind, name: name.into() })
 }
 
-fn warnings(answer: &Value) -> Vec<String> {
+fn parse_warnings(answer: &Value) -> Vec<String> {
     // `Warnings` of both responses; `create` of old engines has one `Warning`.
     let list = answer["Warnings"].as_array().map(Vec::as_slice).unwrap_or_default();
     list.iter().filter_map(Value::as_str).map(str::to_owned).collect()
@@ -465,7 +478,7 @@ fn is_timeout(error: &EngineError) -> bool {
 }
 
 /// The registry's message, if the registry rejected the request, and whether credentials may help.
-fn refusal(error: &EngineError) -> Option<(String, bool)> {
+fn registry_refusal(error: &EngineError) -> Option<(String, bool)> {
     let (status, message) = error.api()?;
     let denied = matches!(status, 401 | 403);
     // Other 404 responses come from an engine without this endpoint. All other errors between the

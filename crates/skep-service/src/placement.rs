@@ -115,14 +115,14 @@ impl fmt::Display for Site {
 
 /// Each node with its obstacles for the next task of `service`, in natural order of names. `tasks`
 /// are those of all services, because their reservations and ports count.
-pub(crate) fn sites(service: &Service, nodes: &[Node], tasks: &[Task]) -> Vec<Site> {
+pub(crate) fn evaluate_nodes(service: &Service, nodes: &[Node], tasks: &[Task]) -> Vec<Site> {
     let mut sites: Vec<Site> = nodes
         .iter()
         .map(|node| {
             let here = |task: &&Task| task.node_id == node.id && holds_its_place(task);
             let tasks: Vec<&Task> = tasks.iter().filter(here).collect();
             let name = node.hostname.clone();
-            Site { node: node.id.clone(), name, obstacles: obstacles(service, node, &tasks) }
+            Site { node: node.id.clone(), name, obstacles: find_obstacles(service, node, &tasks) }
         })
         .collect();
     sites.sort_by(|a, b| natural(&a.name, &b.name));
@@ -134,7 +134,7 @@ pub(crate) fn sites(service: &Service, nodes: &[Node], tasks: &[Task]) -> Vec<Si
 pub(crate) fn is_eligible(service: &Service, node: &Node) -> bool {
     node.state == NodeState::Ready
         && node.availability == Availability::Active
-        && unmet(service, node).next().is_none()
+        && unmet_constraints(service, node).next().is_none()
 }
 
 /// Whether stopping tasks free resources for one more task of `service`: without them, one of their
@@ -143,7 +143,7 @@ pub(crate) fn is_room_coming(service: &Service, nodes: &[Node], tasks: &[Task]) 
     let is_ending = |task: &Task| task.desired_state > TaskState::Running && holds_its_place(task);
     let (ending, staying): (Vec<Task>, Vec<Task>) = tasks.iter().cloned().partition(is_ending);
     !ending.is_empty()
-        && sites(service, nodes, &staying).iter().any(|site| {
+        && evaluate_nodes(service, nodes, &staying).iter().any(|site| {
             site.obstacles.is_empty() && ending.iter().any(|task| task.node_id == site.node)
         })
 }
@@ -154,7 +154,7 @@ fn holds_its_place(task: &Task) -> bool {
     !task.status.state.is_over()
 }
 
-fn obstacles(service: &Service, node: &Node, tasks: &[&Task]) -> Vec<Obstacle> {
+fn find_obstacles(service: &Service, node: &Node, tasks: &[&Task]) -> Vec<Obstacle> {
     let mut found = Vec::new();
     if node.state != NodeState::Ready {
         found.push(Obstacle::NotReady { state: node.state.clone() });
@@ -162,15 +162,18 @@ fn obstacles(service: &Service, node: &Node, tasks: &[&Task]) -> Vec<Obstacle> {
     if node.availability != Availability::Active {
         found.push(Obstacle::Unavailable { availability: node.availability.clone() });
     }
-    found.extend(unmet(service, node));
-    found.extend(platform(service, node));
-    found.extend(resources(service, node, tasks));
+    found.extend(unmet_constraints(service, node));
+    found.extend(check_platform(service, node));
+    found.extend(check_resources(service, node, tasks));
     found.extend(max_replicas(service, tasks));
-    found.extend(ports(service, tasks));
+    found.extend(check_ports(service, tasks));
     found
 }
 
-fn unmet<'a>(service: &'a Service, node: &'a Node) -> impl Iterator<Item = Obstacle> + 'a {
+fn unmet_constraints<'a>(
+    service: &'a Service,
+    node: &'a Node,
+) -> impl Iterator<Item = Obstacle> + 'a {
     service.spec.task_template.placement.constraints.iter().filter_map(|text| {
         // The engine rejects invalid constraints itself, so they are not an obstacle here.
         let constraint = Constraint::parse(text)?;
@@ -179,14 +182,14 @@ fn unmet<'a>(service: &'a Service, node: &'a Node) -> impl Iterator<Item = Obsta
     })
 }
 
-fn platform(service: &Service, node: &Node) -> Option<Obstacle> {
+fn check_platform(service: &Service, node: &Node) -> Option<Obstacle> {
     let wants = &service.spec.task_template.placement.platforms;
     let has = &node.platform;
     let fits = |one: &Platform| {
         (one.os.is_empty() || one.os.eq_ignore_ascii_case(&has.os))
             && (one.architecture.is_empty()
-                || constraint::architecture(&one.architecture)
-                    == constraint::architecture(&has.architecture))
+                || constraint::normalize_architecture(&one.architecture)
+                    == constraint::normalize_architecture(&has.architecture))
     };
     (!wants.is_empty() && !wants.iter().any(fits)).then(|| Obstacle::Platform {
         has: platform_text(has),
@@ -200,13 +203,13 @@ fn platform_text(platform: &Platform) -> String {
 
 /// A task's reservations: processors in billionths, bytes, and generic resources by kind.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Reserved {
+struct Reservations {
     nano_cpus: i64,
     memory: i64,
     generic: BTreeMap<String, i64>,
 }
 
-impl Reserved {
+impl Reservations {
     fn by(resources: &Value) -> Self {
         let reservations = &resources["Reservations"];
         let number = |name: &str| reservations[name].as_i64().unwrap_or_default();
@@ -226,10 +229,10 @@ impl Reserved {
     }
 }
 
-fn resources(service: &Service, node: &Node, tasks: &[&Task]) -> Vec<Obstacle> {
-    let wants = Reserved::by(&service.spec.task_template.resources);
-    let taken: Vec<Reserved> =
-        tasks.iter().map(|task| Reserved::by(&task.spec.resources)).collect();
+fn check_resources(service: &Service, node: &Node, tasks: &[&Task]) -> Vec<Obstacle> {
+    let wants = Reservations::by(&service.spec.task_template.resources);
+    let taken: Vec<Reservations> =
+        tasks.iter().map(|task| Reservations::by(&task.spec.resources)).collect();
     let mut found = Vec::new();
     let mut check = |what: &str, wants: i64, total: i64, taken: i64, text: fn(i64) -> String| {
         let free = (total - taken).max(0);
@@ -242,18 +245,18 @@ fn resources(service: &Service, node: &Node, tasks: &[&Task]) -> Vec<Obstacle> {
             });
         }
     };
-    let sum = |of: fn(&Reserved) -> i64| taken.iter().map(of).sum();
-    check("CPUs", wants.nano_cpus, node.nano_cpus, sum(|one| one.nano_cpus), cpus);
-    check("of memory", wants.memory, node.memory, sum(|one| one.memory), bytes);
+    let sum = |of: fn(&Reservations) -> i64| taken.iter().map(of).sum();
+    check("CPUs", wants.nano_cpus, node.nano_cpus, sum(|one| one.nano_cpus), format_cpus);
+    check("of memory", wants.memory, node.memory, sum(|one| one.memory), format_bytes);
     for (kind, wants) in &wants.generic {
         let taken = taken.iter().filter_map(|one| one.generic.get(kind)).sum();
-        check(kind, *wants, generic(node, kind), taken, |number| number.to_string());
+        check(kind, *wants, generic_amount(node, kind), taken, |number| number.to_string());
     }
     found
 }
 
 /// A node's amount of a generic resource.
-fn generic(node: &Node, kind: &str) -> i64 {
+fn generic_amount(node: &Node, kind: &str) -> i64 {
     let all = node.generic_resources.as_array();
     let of_kind = |one: &Value| {
         let discrete = &one["DiscreteResourceSpec"];
@@ -275,7 +278,10 @@ fn max_replicas(service: &Service, tasks: &[&Task]) -> Option<Obstacle> {
     (counted && limit > 0 && own >= limit).then_some(Obstacle::MaxReplicas { limit })
 }
 
-fn ports<'a>(service: &'a Service, tasks: &'a [&Task]) -> impl Iterator<Item = Obstacle> + 'a {
+fn check_ports<'a>(
+    service: &'a Service,
+    tasks: &'a [&Task],
+) -> impl Iterator<Item = Obstacle> + 'a {
     let wants = service.spec.endpoint_spec.iter().flat_map(|spec| &spec.ports);
     let wants = wants.filter(|port| !port.is_mesh() && port.published_port != 0);
     wants.filter_map(|port| {
@@ -290,13 +296,13 @@ fn ports<'a>(service: &'a Service, tasks: &'a [&Task]) -> impl Iterator<Item = O
 }
 
 /// Converts billionths of processors to a number of processors: `0.5`.
-fn cpus(nano: i64) -> String {
+fn format_cpus(nano: i64) -> String {
     let text = format!("{}.{:09}", nano / 1_000_000_000, nano.rem_euclid(1_000_000_000));
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
 /// Formats bytes with a suitable unit: `1.9 GiB`.
-fn bytes(bytes: i64) -> String {
+fn format_bytes(bytes: i64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let (mut tenths, mut unit) = (i128::from(bytes) * 10, 0);
     while tenths >= 10_240 && unit + 1 < UNITS.len() {

@@ -5,23 +5,31 @@
 //! [`Loss`] has the reason.
 //!
 //! - [`Probe`] asks a service at every node, so often or until an update has ended.
-//! - [`Ask`] and [`Target`]: what is sent, and where.
+//! - [`ProbeRequest`] and [`Target`]: what is sent, and where.
 //! - [`count`] sends so many and ends; [`steady`] sends at a rate until it is stopped.
 //! - [`Tally`]: what came of it at one node.
 
 mod answerer;
-mod ask;
 mod client;
 mod follow;
 mod port;
+mod request;
 mod run;
 mod survey;
 mod tally;
 
 use std::{fmt, net::SocketAddr};
 
-pub use ask::{Ask, AskError};
-pub use port::{Place, PortError};
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs for earlier versions use it")]
+#[deprecated]
+pub use port::Place;
+pub use port::{NodePort, PortError};
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs for earlier versions use it")]
+#[deprecated]
+pub use request::Ask;
+pub use request::{AskError, ProbeRequest};
 pub use run::{count, steady};
 pub use survey::{Line, Probe, ProbeError, Watched};
 pub use tally::{Percentiles, Tally, Value};

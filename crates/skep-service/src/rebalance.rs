@@ -14,7 +14,7 @@ use crate::{
     Services,
     api::{Id, Mode, Node, Service, Task, TaskState},
     error::ServiceError,
-    placement::{Obstacle, is_eligible, sites},
+    placement::{Obstacle, evaluate_nodes, is_eligible},
 };
 
 /// The distribution of a service's tasks.
@@ -33,7 +33,7 @@ pub struct Spread {
 /// It is unbalanced if a node has at least two tasks more than another one that could take one.
 /// With placement preferences, which first spread tasks over groups of nodes, groups are compared,
 /// and nodes within a group.
-pub(crate) fn spread(service: &Service, nodes: &[Node], tasks: &[Task]) -> Spread {
+pub(crate) fn measure_spread(service: &Service, nodes: &[Node], tasks: &[Task]) -> Spread {
     let count = |id: &Id| {
         let here = |task: &&Task| {
             task.service_id == service.id
@@ -47,7 +47,7 @@ pub(crate) fn spread(service: &Service, nodes: &[Node], tasks: &[Task]) -> Sprea
     let takes_more = |id: &Id| {
         let others: Vec<Task> =
             tasks.iter().filter(|task| task.service_id != service.id).cloned().collect();
-        sites(service, nodes, &others).iter().any(|site| {
+        evaluate_nodes(service, nodes, &others).iter().any(|site| {
             site.node == *id
                 && !site.obstacles.iter().any(|one| !matches!(one, Obstacle::MaxReplicas { .. }))
         })
@@ -60,7 +60,7 @@ pub(crate) fn spread(service: &Service, nodes: &[Node], tasks: &[Task]) -> Sprea
     lying.sort_by(|(a, _), (b, _)| natural(&a.hostname, &b.hostname));
     let mut groups: BTreeMap<String, Group> = BTreeMap::new();
     for (node, count) in &lying {
-        let group = groups.entry(group(service, node)).or_default();
+        let group = groups.entry(preference_group(service, node)).or_default();
         group.sum += count;
         group.most = group.most.max(*count);
         if takes_more(&node.id) {
@@ -85,7 +85,7 @@ struct Group {
     least: Option<usize>,
 }
 
-fn group(service: &Service, node: &Node) -> String {
+fn preference_group(service: &Service, node: &Node) -> String {
     let first = service.spec.task_template.placement.preferences.first();
     let by = first.and_then(|one| one["Spread"]["SpreadDescriptor"].as_str()).unwrap_or_default();
     if let Some(label) = by.strip_prefix("node.labels.") {
@@ -107,7 +107,7 @@ impl Services {
     ) -> Result<Spread, ServiceError> {
         let nodes = self.nodes(cancel).await?;
         let tasks = self.tasks(&[("desired-state", "running")], cancel).await?;
-        Ok(spread(service, &nodes, &tasks))
+        Ok(measure_spread(service, &nodes, &tasks))
     }
 
     /// Replaces every task of a service without other changes, as `docker service update --force`.

@@ -3,9 +3,10 @@
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Services, api::Id, change::changes, error::ServiceError};
+use crate::{Services, api::Id, change::diff_specs, error::ServiceError};
 
 pub use crate::change::Change;
+use crate::change::PREVIOUS_IMAGE_LABEL;
 
 /// The effect of a rollback.
 #[derive(Debug, Clone, PartialEq)]
@@ -22,7 +23,7 @@ impl Rollback {
         match &service["PreviousSpec"] {
             Value::Null => Rollback::Nothing,
             previous => {
-                let changes = changes(&service["Spec"], previous);
+                let changes = diff_specs(&service["Spec"], previous);
                 let entries = changes.iter().flat_map(Change::entries);
                 Rollback::Changes(entries.map(|entry| entry.masked()).collect())
             }
@@ -39,6 +40,19 @@ impl Rollback {
             }
         }
     }
+}
+
+/// Returns a service's previous specification with the image that it had, if that name means another one now.
+pub(crate) fn correct_previous_spec(mut service: Value) -> Option<Value> {
+    let image = service["Spec"]["Labels"].get(PREVIOUS_IMAGE_LABEL)?.clone();
+    let mut previous = service.get_mut("PreviousSpec")?.take();
+    // Later updates may have kept the label.
+    let is_first = previous["Labels"].get(PREVIOUS_IMAGE_LABEL).is_none();
+    let own = previous.pointer_mut("/TaskTemplate/ContainerSpec/Image")?;
+    let repository = image.as_str()?.rsplit_once(':')?.0;
+    let has_moved = is_first && !own.as_str()?.starts_with(repository);
+    *own = image;
+    has_moved.then_some(previous)
 }
 
 impl Services {

@@ -18,7 +18,7 @@ use std::collections::HashMap;
 use crate::api::{Id, Node};
 
 /// The name that an operator assigned to a node, else its host name.
-fn called(node: Node) -> (Id, String) {
+fn display_name(node: Node) -> (Id, String) {
     (node.id, if node.name.is_empty() { node.hostname } else { node.name })
 }
 

@@ -27,24 +27,24 @@ impl Services {
         text: &str,
         cancel: &CancellationToken,
     ) -> Result<Option<Running>, ServiceError> {
-        let (source, slot) = match (self.log_source(text, cancel).await, replica(text)) {
+        let (source, slot) = match (self.log_source(text, cancel).await, parse_replica(text)) {
             (Err(ServiceError::NoLog { .. }), Some((service, slot))) => {
                 let unknown = |_| ServiceError::NoLog { name: text.to_owned() };
                 (self.log_source(service, cancel).await.map_err(unknown)?, Some(slot))
             }
             (source, _) => (source?, None),
         };
-        Ok(first(source.tasks(), slot))
+        Ok(first_running(source.tasks(), slot))
     }
 }
 
 /// `web.3` is the third replica of `web`.
-fn replica(text: &str) -> Option<(&str, u64)> {
+fn parse_replica(text: &str) -> Option<(&str, u64)> {
     let (service, slot) = text.rsplit_once('.')?;
     Some((service, slot.parse().ok()?))
 }
 
-fn first(tasks: &[Task], slot: Option<u64>) -> Option<Running> {
+fn first_running(tasks: &[Task], slot: Option<u64>) -> Option<Running> {
     let runs = |task: &&Task| {
         task.status.state == TaskState::Running && slot.is_none_or(|slot| task.slot == slot)
     };
@@ -72,11 +72,11 @@ mod tests {
             task(2, "running", "running"),
             task(4, "running", "starting"),
         ];
-        let container = |slot| first(&tasks, slot).map(|running| running.container);
+        let container = |slot| first_running(&tasks, slot).map(|running| running.container);
         assert_eq!(container(None).unwrap(), "c2running");
         assert_eq!(container(Some(3)).unwrap(), "c3running");
         assert_eq!(container(Some(4)), None);
-        assert_eq!(replica("shop.web.3"), Some(("shop.web", 3)));
-        assert_eq!(replica("shop.web"), None);
+        assert_eq!(parse_replica("shop.web.3"), Some(("shop.web", 3)));
+        assert_eq!(parse_replica("shop.web"), None);
     }
 }

@@ -28,8 +28,8 @@ mod policy;
 pub mod port;
 pub mod update;
 pub mod value;
+mod value_error;
 pub mod words;
-mod wrong_value;
 
 use std::collections::BTreeMap;
 
@@ -42,8 +42,8 @@ pub use options::{Health, Options, Removals, Resources, Restart, Rollout, Swappi
 pub use port::Ports;
 pub use update::ServiceUpdate;
 pub use value::{Cpus, KeyValue, Label, Memory, PositiveSpan, Ratio, Span, Swap};
+pub use value_error::ValueError;
 pub use words::Words;
-pub use wrong_value::ValueError;
 
 /// The IDs of objects that options refer to, by their names.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -12,35 +12,45 @@
 
 mod apply;
 mod config;
+mod container_keys;
 mod deploy;
+mod dotenv;
 mod fault;
 mod hints;
 mod interpolate;
-mod last;
+mod last_wins;
+mod loader;
 mod merge;
 mod mounts;
-mod normal;
+mod normalize;
 mod objects;
+mod order;
 mod plan;
+mod profiles;
 mod project;
 mod reader;
 mod service;
-mod single;
 mod unsupported;
+mod workflow;
 mod yaml;
 
 pub use crate::{
-    change::{Change, PAUSED},
+    change::{Change, PAUSED, PREVIOUS_IMAGE_LABEL},
     mask::mask_secrets,
 };
 pub use apply::Deployed;
 pub use config::{Variables, config, config_with};
+pub use dotenv::collect_variables;
 pub use fault::{Fault, Obstacle, Place, StackError};
-pub use normal::Unsupported;
+pub use loader::ComposeFile;
+pub use normalize::Unsupported;
 pub use objects::{Data, Network, Object, Volume};
-pub use plan::{Action, Plan, ResolveImage, Step};
-pub use project::{ComposeFile, Project, check_name};
+pub use plan::{Action, LocalImage, Plan, ResolveImage, Step};
+pub use project::{Project, check_name};
 pub use service::StackService;
+pub use workflow::{
+    Build, Condition, LoadOptions, NO_REGISTRY, WatchAction, WatchRule, Workflow, local_repository,
+};
 
 use std::collections::BTreeMap;
 
@@ -66,12 +76,19 @@ pub struct Stacks {
     registries: BTreeMap<String, Services>,
     /// Whether obsolete services may be removed before others are created.
     prunes: bool,
+    /// By service.
+    local_images: BTreeMap<String, LocalImage>,
 }
 
 impl Stacks {
     /// Creates a client for the swarm of `engine`, which must be a manager's. Sends no request.
     pub fn new(engine: &Engine) -> Self {
-        Self { services: Services::new(engine), registries: BTreeMap::new(), prunes: false }
+        Self {
+            services: Services::new(engine),
+            registries: BTreeMap::new(),
+            prunes: false,
+            local_images: BTreeMap::new(),
+        }
     }
 
     /// Sets whether a plan may reuse the published ports of obsolete services. [`Stacks::apply`]
@@ -80,6 +97,12 @@ impl Stacks {
     #[must_use]
     pub fn with_pruning(self, prunes: bool) -> Self {
         Self { prunes, ..self }
+    }
+
+    /// Sets what the caller knows about the images of services, by their names.
+    #[must_use]
+    pub fn with_local_images(self, local_images: BTreeMap<String, LocalImage>) -> Self {
+        Self { local_images, ..self }
     }
 
     /// Adds credentials for one registry. They are used to look up its images, and sent to the
@@ -109,6 +132,6 @@ pub(crate) const IMAGE_LABEL: &str = "com.docker.stack.image";
 const DEFAULT_NETWORK: &str = "default";
 
 /// The name in the swarm for `name` in a stack's file.
-fn scope(stack: &str, name: &str) -> String {
+fn scoped_name(stack: &str, name: &str) -> String {
     format!("{stack}_{name}")
 }

@@ -21,22 +21,22 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use skep_context::Context;
 use skep_model::Events;
-use skep_service::probe::{Ask, Loss, Phase, Tally, Target, count, steady};
+use skep_service::probe::{Loss, Phase, ProbeRequest, Tally, Target, count, steady};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
 };
 use tokio_util::sync::CancellationToken;
 
-fn ask() -> Ask {
-    Ask::new("GET", "/", "Server", Duration::from_secs(20)).unwrap()
+fn ask() -> ProbeRequest {
+    ProbeRequest::new("GET", "/", "Server", Duration::from_secs(20)).unwrap()
 }
 
-fn hurried() -> Ask {
-    Ask::new("GET", "/", "Server", Duration::from_millis(50)).unwrap()
+fn hurried() -> ProbeRequest {
+    ProbeRequest::new("GET", "/", "Server", Duration::from_millis(50)).unwrap()
 }
 
-fn expecting(text: &str) -> Ask {
+fn expecting(text: &str) -> ProbeRequest {
     ask().expecting(text).unwrap()
 }
 
@@ -78,7 +78,7 @@ async fn after_request(mut stream: TcpStream, bytes: &'static [u8]) -> TcpStream
     stream
 }
 
-async fn probe(address: SocketAddr, ask: &Ask, requests: u64) -> Tally {
+async fn probe(address: SocketAddr, ask: &ProbeRequest, requests: u64) -> Tally {
     let (events, cancel) = (Events::none(), CancellationToken::new());
     let context = Context::new(&events, &cancel);
     count(&[target(address)], ask, requests, 4, context).await.remove(0)

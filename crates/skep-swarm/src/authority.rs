@@ -22,7 +22,7 @@ const LOOK: &str = "read the swarm's CA";
 const ROTATE: &str = "rotate the swarm's CA";
 
 /// Poll interval of a rotation, the same as docker's.
-const INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How to replace the CA. Without a certificate and key the managers create new ones.
 #[derive(Debug, Clone, Default)]
@@ -177,10 +177,10 @@ impl Swarm {
                 Err(_) if cancel.is_cancelled() => continue,
                 Err(error) => return Err(error),
             }
-            if Instant::now() + scaled(INTERVAL) >= end {
+            if Instant::now() + scaled(POLL_INTERVAL) >= end {
                 return Err(SwarmError::NotReady { deadline, waiting });
             }
-            pause(cancel, scaled(INTERVAL)).await;
+            pause(cancel, scaled(POLL_INTERVAL)).await;
         }
     }
 }

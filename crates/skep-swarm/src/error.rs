@@ -57,9 +57,9 @@ pub enum SwarmError {
         /// The last observed state.
         reason: String,
     },
-    #[error("node `{selector}` not found in the swarm; {}", listed("it has ", .candidates))]
+    #[error("node `{selector}` not found in the swarm; {}", format_candidates("it has ", .candidates))]
     UnknownNode { selector: String, candidates: Vec<Candidate> },
-    #[error("node `{selector}` is ambiguous: {}; use the ID", listed("", .candidates))]
+    #[error("node `{selector}` is ambiguous: {}; use the ID", format_candidates("", .candidates))]
     AmbiguousNode { selector: String, candidates: Vec<Candidate> },
     #[error("not ready within {} s: {}", .deadline.as_secs_f32(), .waiting.join("; "))]
     NotReady {
@@ -90,7 +90,7 @@ impl fmt::Display for Candidate {
     }
 }
 
-fn listed(before: &str, candidates: &[Candidate]) -> String {
+fn format_candidates(before: &str, candidates: &[Candidate]) -> String {
     if candidates.is_empty() {
         return "it has none".to_owned();
     }

@@ -1,13 +1,16 @@
-//! Swarms in memory that follow the rules of real ones: quorum, elections, role changes. Needs the
-//! feature `fake`.
+//! Swarms in memory that follow the rules of real ones: quorum, elections, role changes, tasks.
+//! Needs the feature `fake`.
 //!
 //! [`FakeSwarms::answer`] takes requests of the Docker Engine API and returns status and body, with
 //! the messages of engine 26.1. Time is tokio's, so tests can pause it. The contract tests compare
 //! it with real engines.
 //!
-//! Not simulated: autolock, certificates, overlay networks.
+//! Not simulated: certificates, traffic, updates of services.
 
+mod autolock;
+mod inspection;
 mod nodes;
+mod services;
 
 use std::{
     collections::BTreeMap,
@@ -20,11 +23,11 @@ use skep_model::Role;
 use tokio::time::Instant;
 
 /// Time without a leader after the managers lost one and have a quorum.
-const ELECTION: Duration = Duration::from_secs(5);
+const ELECTION_DELAY: Duration = Duration::from_secs(5);
 /// Duration of a role change.
-const ROLE: Duration = Duration::from_millis(600);
+const ROLE_CHANGE_DELAY: Duration = Duration::from_millis(600);
 /// Time until an engine notices its demotion.
-const DEMOTED: Duration = Duration::from_millis(1500);
+const DEMOTION_DELAY: Duration = Duration::from_millis(1500);
 
 /// The swarms of some engines.
 #[derive(Debug, Default)]
@@ -63,6 +66,7 @@ struct Member {
     managers: Vec<(String, String)>,
     /// Whether it was removed from the Raft group, and still has a manager's certificate.
     is_between_roles: bool,
+    is_locked: bool,
 }
 
 #[derive(Debug)]
@@ -74,6 +78,8 @@ struct Cluster {
     elected: Option<Instant>,
     spec: Value,
     version: u64,
+    key_rotations: usize,
+    workload: services::Workload,
 }
 
 #[derive(Debug)]
@@ -101,19 +107,19 @@ impl Node {
 /// A status and a body.
 type Reply = (u16, Value);
 
-fn refuse(status: u16, message: impl Into<String>) -> Reply {
+fn error_reply(status: u16, message: impl Into<String>) -> Reply {
     (status, json!({ "message": message.into() }))
 }
 
 fn no_leader() -> Reply {
-    refuse(
+    error_reply(
         500,
         "rpc error: code = Unknown desc = The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.",
     )
 }
 
 fn no_manager() -> Reply {
-    refuse(
+    error_reply(
         503,
         "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. Please run this command on a manager node or promote the current node to a manager.",
     )
@@ -128,7 +134,8 @@ impl FakeSwarms {
         }
         // What was due before this change.
         state.settle();
-        let now = Instant::now();
+        state.end_tasks(host);
+        let (now, state) = (Instant::now(), &mut *state);
         let own = state.hosts.entry(host.to_owned()).or_insert_with(|| Host {
             name: name.to_owned(),
             address: address.to_owned(),
@@ -140,6 +147,7 @@ impl FakeSwarms {
             (own.is_on, own.since) = (is_on, now);
             if let Some(member) = &mut own.member {
                 member.is_ready = false;
+                member.is_locked = member.is_manager && state.swarms[member.swarm].locks_managers();
             }
         }
         state.settle();
@@ -193,6 +201,9 @@ impl FakeSwarms {
         let (path, query) = request.split_once('?').unwrap_or((request, ""));
         let is_forced = query.split('&').any(|one| one == "force=true");
         let words: Vec<&str> = path.split([' ', '/']).filter(|word| !word.is_empty()).collect();
+        if let Some(reply) = state.answer_locked(host, &words, body) {
+            return reply;
+        }
         match words[..] {
             ["GET", "info"] => {
                 (200, json!({ "DockerRootDir": "/var/lib/docker", "Swarm": state.info(host) }))
@@ -212,10 +223,12 @@ impl FakeSwarms {
                     ["DELETE", "nodes", id] => state.remove(place, id, is_forced),
                     ["GET", "swarm"] => (200, state.swarms[place].json()),
                     ["POST", "swarm", "update"] => state.swarms[place].update(query, body),
-                    ["GET", "services" | "tasks" | "networks" | "secrets" | "configs"] => {
-                        (200, json!([]))
+                    ["GET", "swarm", "unlockkey"] => {
+                        (200, json!({ "UnlockKey": state.swarms[place].unlock_key() }))
                     }
-                    _ => refuse(404, "page not found"),
+                    ["GET", "secrets" | "configs"] => (200, json!([])),
+                    _ => (state.swarms[place].workload.answer(&words, query, body))
+                        .unwrap_or_else(|| error_reply(404, "page not found")),
                 }
             }
         }
@@ -242,8 +255,9 @@ impl Cluster {
 
     fn update(&mut self, query: &str, body: &Value) -> Reply {
         if !is_current(query, self.version) {
-            return refuse(500, "rpc error: code = Unknown desc = update out of sequence");
+            return error_reply(500, "rpc error: code = Unknown desc = update out of sequence");
         }
+        self.key_rotations += usize::from(query.contains("rotateManagerUnlockKey=true"));
         self.spec = body.clone();
         self.version += 1;
         (200, Value::Null)
@@ -263,7 +277,8 @@ impl State {
     /// Whether a node's engine runs, and is still this node.
     fn runs(&self, node: &Node) -> bool {
         let host = self.hosts.get(&node.host).filter(|host| host.is_on);
-        host.and_then(|host| host.member.as_ref()).is_some_and(|member| member.node == node.id)
+        let member = host.and_then(|host| host.member.as_ref());
+        member.is_some_and(|member| member.node == node.id && !member.is_locked)
     }
 
     fn votes(&self, node: &Node) -> bool {
@@ -291,7 +306,7 @@ impl State {
             }
             if !has_quorum {
                 cluster.leaderless = now;
-            } else if cluster.leader.is_none() && now >= cluster.leaderless + ELECTION {
+            } else if cluster.leader.is_none() && now >= cluster.leaderless + ELECTION_DELAY {
                 (cluster.leader, cluster.elected) = (alive.first().cloned(), Some(now));
             }
             if cluster.leader.is_none() {
@@ -299,11 +314,13 @@ impl State {
             }
             for (at, runs) in running.iter().enumerate() {
                 let node = &cluster.nodes[at];
-                if now < node.changed + ROLE || node.is_member == node.is_meant_to_manage() {
+                if now < node.changed + ROLE_CHANGE_DELAY
+                    || node.is_member == node.is_meant_to_manage()
+                {
                     continue;
                 }
                 if node.is_member {
-                    if cluster.spares(at, &running) {
+                    if cluster.has_quorum_without(at, &running) {
                         (cluster.nodes[at].is_member, cluster.nodes[at].never_votes) =
                             (false, false);
                         // A leader hands over before it goes.
@@ -316,12 +333,13 @@ impl State {
                     cluster.nodes[at].is_member = true;
                 }
             }
-            self.tell(place, now);
+            self.notify_engines(place, now);
+            self.schedule(place, now);
         }
     }
 
     /// Tells the engines of a swarm that has a leader.
-    fn tell(&mut self, place: usize, now: Instant) {
+    fn notify_engines(&mut self, place: usize, now: Instant) {
         let cluster = &mut self.swarms[place];
         let members = cluster.nodes.iter().filter(|node| node.is_member);
         let managers: Vec<_> =
@@ -329,7 +347,7 @@ impl State {
         for node in &mut cluster.nodes {
             let own = self.hosts.get_mut(&node.host).filter(|host| host.is_on);
             let Some(member) = own.and_then(|host| host.member.as_mut()) else { continue };
-            if member.node != node.id {
+            if member.node != node.id || member.is_locked {
                 continue;
             }
             if member.is_between_roles && !member.is_ready && !node.is_meant_to_manage() {
@@ -338,7 +356,7 @@ impl State {
             }
             member.is_ready = true;
             member.managers.clone_from(&managers);
-            if node.is_member || now >= node.changed + DEMOTED {
+            if node.is_member || now >= node.changed + DEMOTION_DELAY {
                 member.is_manager = node.is_member && !node.never_votes;
             }
             member.is_between_roles = member.is_manager && !node.is_member;
@@ -375,7 +393,7 @@ impl State {
     /// The swarm that an engine can manage.
     fn managed_by(&self, host: &str) -> Result<usize, Reply> {
         let Some(member) = &self.hosts[host].member else {
-            return Err(refuse(
+            return Err(error_reply(
                 503,
                 "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm and try again.",
             ));
@@ -393,7 +411,7 @@ impl State {
             if body["ForceNewCluster"] == true && member.is_manager {
                 return self.force(member.clone());
             }
-            return refuse(
+            return error_reply(
                 503,
                 "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one.",
             );
@@ -412,6 +430,8 @@ impl State {
             elected: None,
             spec,
             version: 1,
+            key_rotations: 0,
+            workload: services::Workload::default(),
         };
         self.swarms.push(cluster);
         let node = self.add(host, swarm, "manager", body);
@@ -436,7 +456,7 @@ impl State {
 
     fn join(&mut self, host: &str, body: &Value) -> Reply {
         if self.hosts[host].member.is_some() {
-            return refuse(
+            return error_reply(
                 503,
                 "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one.",
             );
@@ -447,7 +467,7 @@ impl State {
         let manager = manager
             .filter(|(_, host)| host.member.as_ref().is_some_and(|member| member.is_manager));
         let Some((manager, _)) = manager else {
-            return refuse(
+            return error_reply(
                 500,
                 format!(
                     "rpc error: code = Unavailable desc = connection error: desc = \"transport: Error while dialing: dial tcp {remote}: connect: connection refused\""
@@ -462,7 +482,7 @@ impl State {
         let role = match token.strip_prefix(&format!("SWMTKN-1-{}-", self.swarms[swarm].id)) {
             Some(role @ ("manager" | "worker")) => role.to_owned(),
             _ => {
-                return refuse(
+                return error_reply(
                     400,
                     "rpc error: code = InvalidArgument desc = A valid join token is necessary to join this cluster",
                 );
@@ -486,6 +506,7 @@ impl State {
             is_ready: true,
             managers: Vec::new(),
             is_between_roles: false,
+            is_locked: false,
         });
         let (hostname, address) = (own.name.clone(), own.address.clone());
         self.swarms[swarm].nodes.push(Node {
@@ -504,10 +525,10 @@ impl State {
     }
 
     fn leave(&mut self, host: &str, is_forced: bool) -> Reply {
-        let Some(own) = self.hosts.get_mut(host) else { return refuse(404, "no such engine") };
+        let Some(own) = self.hosts.get_mut(host) else { return error_reply(404, "no such engine") };
         match &own.member {
-            None => refuse(503, "This node is not part of a swarm"),
-            Some(member) if member.is_manager && !is_forced => refuse(
+            None => error_reply(503, "This node is not part of a swarm"),
+            Some(member) if member.is_manager && !is_forced => error_reply(
                 503,
                 "You are attempting to leave the swarm on a node that is participating as a manager. Use `--force` to ignore this message. ",
             ),

@@ -18,7 +18,7 @@ const KEY: &str = "fetch the unlock key";
 const ROTATE: &str = "rotate the unlock key";
 
 /// Timeout for an unlocked manager to participate. An election takes up to 20 s.
-pub const UNLOCK_PATIENCE: Duration = Duration::from_secs(30);
+pub const UNLOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of unlocking a manager.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,3 +82,8 @@ impl Swarm {
         edited.await.map(drop)
     }
 }
+
+/// Earlier name of [`UNLOCK_TIMEOUT`].
+#[doc(hidden)]
+#[deprecated(note = "use `UNLOCK_TIMEOUT`")]
+pub const UNLOCK_PATIENCE: Duration = UNLOCK_TIMEOUT;

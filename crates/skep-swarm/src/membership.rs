@@ -4,7 +4,7 @@ use std::{net::SocketAddr, ops::ControlFlow, time::Duration};
 
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::{Value, json};
-use skep_context::{Polled, after, pause, poll_until, scaled, when};
+use skep_context::{Polled, break_if, deadline_after, pause, poll_until, scaled};
 use skep_model::Role;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -18,7 +18,7 @@ use crate::{
     node::NodeId,
     options::{InitOptions, JoinOptions, Joined, Tokens},
     pool,
-    retry::INTERVAL,
+    retry::RETRY_INTERVAL,
 };
 
 const INIT: &str = "initialize a swarm";
@@ -28,17 +28,17 @@ const TOKENS: &str = "read the join tokens";
 const ROTATE: &str = "rotate the join token";
 
 /// Timeout for a CA rotation, which takes 5 to 10 s on emulated machines.
-const ROTATION: Duration = Duration::from_secs(30);
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout for leaving. Engines wait up to 15 s for their own components to stop.
-const LEAVE_DEADLINE: Duration = Duration::from_secs(60);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time without a node ID after which a join counts as failed. When a member's engine starts, it
 /// reads its node ID within a few milliseconds.
-const NO_IDENTITY: Duration = Duration::from_millis(500);
+const NODE_ID_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Timeout for initializing a swarm. A forced new swarm stops the node first.
-const INIT_DEADLINE: Duration = Duration::from_secs(60);
+const INIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Swarm {
     /// Initializes a swarm with this node as its first manager. Does nothing if the node is already
@@ -56,7 +56,7 @@ impl Swarm {
     ) -> Result<Joined, SwarmError> {
         pool::check(&options.pools, options.subnet_size, &[])?;
         options.settings.check()?;
-        let engine = self.engine.with_deadline(scaled(INIT_DEADLINE));
+        let engine = self.engine.with_deadline(scaled(INIT_TIMEOUT));
         let posted = engine.post_json("/swarm/init", &[], &init_body(options), cancel).await;
         let error = match posted.map_err(|error| SwarmError::of(INIT, error)) {
             Ok(Value::String(id)) => return Ok(Joined { node: NodeId::new(id), already: false }),
@@ -78,6 +78,37 @@ impl Swarm {
         }
     }
 
+    /// Makes this node the only manager of the swarm whose state it has, and keeps all settings.
+    ///
+    /// After a forced initialization, the engine merges the request's settings into the swarm's. Even empty ones disable
+    /// autolock, and rotate a CA that was rotated before. So this sends some that it rejects at that last step.
+    ///
+    /// # Errors
+    /// [`SwarmError::Refused`], [`SwarmError::Engine`].
+    pub async fn restart_alone(
+        &self,
+        address: std::net::IpAddr,
+        cancel: &CancellationToken,
+    ) -> Result<(), SwarmError> {
+        const INVALID: &str = "keep-the-settings";
+        let mut body =
+            init_body(&InitOptions { force_new_cluster: true, ..InitOptions::new(address) });
+        body["Spec"]["CAConfig"]["ExternalCAs"] = json!([{"Protocol": INVALID}]);
+        let is_last_step =
+            |said: &str| said.contains("error updating cluster settings") && said.contains(INVALID);
+        match self
+            .engine
+            .with_deadline(scaled(INIT_TIMEOUT))
+            .post_json("/swarm/init", &[], &body, cancel)
+            .await
+        {
+            Err(error) if !error.api().is_some_and(|(_, said)| is_last_step(said)) => {
+                Err(SwarmError::of(INIT, error))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Joins the swarm of the token and the managers' addresses. Does nothing for a member (its
     /// role is not checked), and waits for a join in progress. A join that never reached a manager
     /// is undone, so that the next one can start over. One that received an identity is kept,
@@ -95,7 +126,7 @@ impl Swarm {
         options: &JoinOptions,
         cancel: &CancellationToken,
     ) -> Result<Joined, SwarmError> {
-        let end = after(options.deadline);
+        let end = deadline_after(options.deadline);
         let mut remotes = options.remotes.iter().cycle().copied();
         let mut untried = options.remotes.len();
         let mut may_discard = true;
@@ -112,7 +143,7 @@ impl Swarm {
                 return self.wait_joined(options, end, false, cancel).await;
             };
             let error = SwarmError::of(JOIN, error);
-            let in_time = Instant::now() + INTERVAL < end;
+            let in_time = Instant::now() + RETRY_INTERVAL < end;
             match error.cause() {
                 Some(Cause::AlreadyInSwarm) => {
                     if may_discard && self.is_leftover(options, cancel).await? {
@@ -127,9 +158,9 @@ impl Swarm {
                     return self.wait_joined(options, end, false, cancel).await;
                 }
                 Some(Cause::ManagerUnreachable) if untried > 0 && in_time => {}
-                Some(_) if is_late(&error) && in_time => pause(cancel, INTERVAL).await,
+                Some(_) if is_late(&error) && in_time => pause(cancel, RETRY_INTERVAL).await,
                 Some(cause) if cause.may_pass() && in_time => {
-                    pause(cancel, INTERVAL).await;
+                    pause(cancel, RETRY_INTERVAL).await;
                 }
                 _ => return Err(error),
             }
@@ -144,7 +175,7 @@ impl Swarm {
         already: bool,
         cancel: &CancellationToken,
     ) -> Result<Joined, SwarmError> {
-        let polled = poll_until(cancel, INTERVAL, end - INTERVAL, async || {
+        let polled = poll_until(cancel, RETRY_INTERVAL, end - RETRY_INTERVAL, async || {
             let local = self.local(cancel).await?;
             match (local.state, local.node.clone()) {
                 (LocalNodeState::Active, Some(node)) => {
@@ -153,7 +184,7 @@ impl Swarm {
                     }
                     Ok(ControlFlow::Break(Some(Joined { node, already })))
                 }
-                (LocalNodeState::Locked, _) => Err(stuck(local)),
+                (LocalNodeState::Locked, _) => Err(join_error(local)),
                 // The engine has abandoned the join in the meantime.
                 (LocalNodeState::Inactive, _) => Ok(ControlFlow::Break(None)),
                 // A member without a connection to its managers reports an error until it has found
@@ -166,7 +197,7 @@ impl Swarm {
         match polled.await?.met() {
             Ok(Some(joined)) => return Ok(joined),
             Err(local) if local.state != LocalNodeState::Pending || !local.has_never_joined() => {
-                return Err(stuck(local));
+                return Err(join_error(local));
             }
             // Without force, so that the engine can reject this if the node is a manager.
             Err(_) => drop(self.leave(false, cancel).await?),
@@ -187,10 +218,15 @@ impl Swarm {
         options: &JoinOptions,
         cancel: &CancellationToken,
     ) -> Result<bool, SwarmError> {
-        let polled = poll_until(cancel, INTERVAL, after(scaled(NO_IDENTITY)), async || {
-            let local = self.local(cancel).await?;
-            Ok::<_, SwarmError>(when(!is_leftover(&local, options)))
-        });
+        let polled = poll_until(
+            cancel,
+            RETRY_INTERVAL,
+            deadline_after(scaled(NODE_ID_TIMEOUT)),
+            async || {
+                let local = self.local(cancel).await?;
+                Ok::<_, SwarmError>(break_if(!is_leftover(&local, options)))
+            },
+        );
         Ok(matches!(polled.await?, Polled::Late(())))
     }
 
@@ -202,7 +238,7 @@ impl Swarm {
     /// [`SwarmError::Engine`].
     pub async fn leave(&self, force: bool, cancel: &CancellationToken) -> Result<bool, SwarmError> {
         let query: &[_] = if force { &[("force", "true")] } else { &[] };
-        let engine = self.engine.with_deadline(scaled(LEAVE_DEADLINE));
+        let engine = self.engine.with_deadline(scaled(LEAVE_TIMEOUT));
         match engine.post_json("/swarm/leave", query, &(), cancel).await {
             Ok(_) => Ok(true),
             Err(error) => match SwarmError::of(LEAVE, error) {
@@ -218,16 +254,21 @@ impl Swarm {
     /// # Errors
     /// [`SwarmError::Refused`] if the node is not a manager; [`SwarmError::Engine`].
     pub async fn tokens(&self, cancel: &CancellationToken) -> Result<Tokens, SwarmError> {
-        let settled = poll_until(cancel, INTERVAL, after(scaled(ROTATION)), async || {
-            let swarm = self.swarm_object(TOKENS, cancel).await?;
-            let changes = swarm["RootRotationInProgress"] == true
-                && self.nodes(cancel).await?.iter().all(|node| node.state != NodeState::Down);
-            Ok::<_, SwarmError>(if changes {
-                ControlFlow::Continue(swarm)
-            } else {
-                ControlFlow::Break(swarm)
-            })
-        });
+        let settled = poll_until(
+            cancel,
+            RETRY_INTERVAL,
+            deadline_after(scaled(ROTATION_TIMEOUT)),
+            async || {
+                let swarm = self.swarm_object(TOKENS, cancel).await?;
+                let changes = swarm["RootRotationInProgress"] == true
+                    && self.nodes(cancel).await?.iter().all(|node| node.state != NodeState::Down);
+                Ok::<_, SwarmError>(if changes {
+                    ControlFlow::Continue(swarm)
+                } else {
+                    ControlFlow::Break(swarm)
+                })
+            },
+        );
         let (Polled::Met(swarm) | Polled::Late(swarm) | Polled::Cancelled(swarm)) = settled.await?;
         let token = |field: &'static str| {
             let token = swarm["JoinTokens"][field].as_str();
@@ -308,7 +349,7 @@ fn is_late(error: &SwarmError) -> bool {
 }
 
 /// Derives the result of a join from the engine's state.
-fn stuck(local: LocalState) -> SwarmError {
+fn join_error(local: LocalState) -> SwarmError {
     let reason = match (local.state, &local.node) {
         (LocalNodeState::Pending, Some(node)) if local.error.is_empty() => format!("it is {node}"),
         _ => local.error,

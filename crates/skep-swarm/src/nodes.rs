@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use serde_json::Value;
-use skep_context::{after, poll_until};
+use skep_context::{deadline_after, poll_until};
 use skep_engine::filters_json;
 use tokio_util::sync::CancellationToken;
 
@@ -13,7 +13,7 @@ use crate::{
     error::SwarmError,
     local::LocalState,
     node::{Node, NodeId, NodeState},
-    retry::{INTERVAL, Retry},
+    retry::{RETRY_INTERVAL, Retry},
     row::{self, NodeRow},
     select::{self, Selector},
     update::NodeUpdate,
@@ -59,7 +59,7 @@ impl Swarm {
         patience: Duration,
         cancel: &CancellationToken,
     ) -> Result<Vec<NodeRow>, SwarmError> {
-        let polled = poll_until(cancel, INTERVAL, after(patience), async || {
+        let polled = poll_until(cancel, RETRY_INTERVAL, deadline_after(patience), async || {
             let rows = self.rows(cancel).await?;
             let is_new = rows.iter().any(|row| row.state == NodeState::Unknown);
             Ok::<_, SwarmError>(if is_new {
@@ -88,7 +88,7 @@ impl Swarm {
             nodes.map_err(|error| SwarmError::of(LIST, error))
         };
         let (nodes, local) = tokio::try_join!(nodes, self.local(cancel))?;
-        Ok(row::rows(&nodes, &local))
+        Ok(row::build_rows(&nodes, &local))
     }
 
     /// Finds a node.
@@ -142,7 +142,7 @@ impl Swarm {
         let retry = Retry::new(cancel);
         loop {
             match self.update_once(node, update, cancel).await {
-                Err(error) if retry.is_worth(&error).await => {}
+                Err(error) if retry.should_retry(&error).await => {}
                 Err(error)
                     if error.cause() == Some(Cause::QuorumLoss)
                         && retry.is_in_time()

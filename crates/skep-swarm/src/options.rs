@@ -18,7 +18,7 @@ pub const MANAGER_PORT: u16 = 2377;
 
 /// Default of [`JoinOptions::deadline`]. An engine whose manager does not respond reports that
 /// after 20 s and keeps trying.
-pub(crate) const JOIN_DEADLINE: Duration = Duration::from_secs(60);
+pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node's addresses.
 #[derive(Debug, Clone)]
@@ -121,7 +121,7 @@ impl JoinOptions {
             availability: Availability::Active,
             members: None,
             discard_leftover: false,
-            deadline: scaled(JOIN_DEADLINE),
+            deadline: scaled(JOIN_TIMEOUT),
         }
     }
 }

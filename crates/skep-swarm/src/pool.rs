@@ -42,17 +42,17 @@ pub fn check(pools: &[Ipv4Net], size: Option<u8>, taken: &[Ipv4Net]) -> Result<(
         if pool.prefix_len() > subnet {
             return Err(PoolError::Small { pool, size: subnet });
         }
-        if let Some(&other) = pools[at + 1..].iter().find(|other| overlap(pool, **other)) {
+        if let Some(&other) = pools[at + 1..].iter().find(|other| is_overlapping(pool, **other)) {
             return Err(PoolError::Overlap { one: pool, other });
         }
-        if let Some(&taken) = taken.iter().find(|taken| overlap(pool, **taken)) {
+        if let Some(&taken) = taken.iter().find(|taken| is_overlapping(pool, **taken)) {
             return Err(PoolError::Taken { pool, taken });
         }
     }
     Ok(())
 }
 
-fn overlap(a: Ipv4Net, b: Ipv4Net) -> bool {
+fn is_overlapping(a: Ipv4Net, b: Ipv4Net) -> bool {
     a.contains(&b.network()) || b.contains(&a.network())
 }
 
@@ -91,7 +91,7 @@ mod tests {
         fn networks_overlap_if_they_share_an_address(a: u32, b: u32, x in 20u8..=32, y in 20u8..=32) {
             let (a, b) = (Ipv4Net::new(a.into(), x).unwrap(), Ipv4Net::new((a ^ (b % 4096)).into(), y).unwrap());
             let shared = a.network() <= b.broadcast() && b.network() <= a.broadcast();
-            prop_assert_eq!(overlap(a, b), shared);
+            prop_assert_eq!(is_overlapping(a, b), shared);
         }
     }
 }

@@ -17,7 +17,7 @@ pub const fn needed(managers: usize) -> usize {
 }
 
 /// The number of `managers` that can fail without losing the quorum.
-pub(crate) const fn tolerated(managers: usize) -> usize {
+pub(crate) const fn fault_tolerance(managers: usize) -> usize {
     managers.saturating_sub(1) / 2
 }
 
@@ -146,17 +146,17 @@ fn judge_promotion(before: Quorum, targets: &[&Node]) -> Judgement {
         return Judgement::Warn {
             text: format!(
                 "{} must be ready first: only a responding node can become a manager",
-                names(&down)
+                format_names(&down)
             ),
         };
     }
-    warned(advice(before.members + new.len()))
+    warn_if_some(advice(before.members + new.len()))
 }
 
 fn judge_loss(before: Quorum, change: Change, managers: &[&Node]) -> Judgement {
     let lost = managers.len();
     let lost_reachable = managers.iter().filter(|node| node.is_reachable_manager()).count();
-    let who = names(managers);
+    let who = format_names(managers);
     let stay_members = matches!(change, Change::Stop | Change::Leave);
     let after = Quorum {
         members: if stay_members { before.members } else { before.members - lost },
@@ -201,14 +201,14 @@ fn judge_loss(before: Quorum, change: Change, managers: &[&Node]) -> Judgement {
     }
     if change == Change::Stop {
         let spare = after.reachable - needed(after.members);
-        return warned((spare == 0).then(|| {
+        return warn_if_some((spare == 0).then(|| {
             format!(
                 "{change} {who} leaves {}: if another one fails, the swarm cannot be changed",
                 after.shown()
             )
         }));
     }
-    warned(advice(after.members))
+    warn_if_some(advice(after.members))
 }
 
 fn last_managers(change: Change, who: &str) -> Judgement {
@@ -238,7 +238,7 @@ fn no_quorum(before: Quorum, change: Change, targets: &[&Node]) -> Judgement {
     Judgement::Refuse {
         text: format!(
             "{change} {} needs a quorum of managers: {}; start the missing ones first",
-            names(targets),
+            format_names(targets),
             before.shown()
         ),
         force_helps: false,
@@ -247,7 +247,7 @@ fn no_quorum(before: Quorum, change: Change, targets: &[&Node]) -> Judgement {
 
 /// A recommendation for a number of managers, if there is one.
 pub fn advice(managers: usize) -> Option<String> {
-    let lost = tolerated(managers);
+    let lost = fault_tolerance(managers);
     match managers {
         0 => Some("a swarm needs at least one manager".to_owned()),
         2 => {
@@ -267,11 +267,11 @@ pub fn advice(managers: usize) -> Option<String> {
     }
 }
 
-fn warned(text: Option<String>) -> Judgement {
+fn warn_if_some(text: Option<String>) -> Judgement {
     text.map_or(Judgement::Fine, |text| Judgement::Warn { text })
 }
 
-fn names(nodes: &[&Node]) -> String {
+fn format_names(nodes: &[&Node]) -> String {
     let names: Vec<&str> = nodes.iter().map(|node| node.called()).collect();
     names.join(", ")
 }

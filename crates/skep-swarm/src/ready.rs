@@ -2,7 +2,7 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use skep_context::{Polled, after, poll_until};
+use skep_context::{Polled, deadline_after, poll_until};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Polling interval. One request takes about a millisecond.
-const INTERVAL: Duration = Duration::from_millis(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
 /// A node with its expected state.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,12 +80,12 @@ impl Swarm {
         deadline: Duration,
         cancel: &CancellationToken,
     ) -> Result<Vec<Node>, SwarmError> {
-        let end = after(deadline);
+        let end = deadline_after(deadline);
         // Another request without time for a response would hide the last result.
-        let polled = poll_until(cancel, INTERVAL, end - 2 * INTERVAL, async || {
+        let polled = poll_until(cancel, POLL_INTERVAL, end - 2 * POLL_INTERVAL, async || {
             let left = end.saturating_duration_since(Instant::now());
             match Swarm::new(&self.engine.with_deadline(left)).nodes(cancel).await {
-                Ok(nodes) => Ok(match waiting(expected, &nodes) {
+                Ok(nodes) => Ok(match pending_reasons(expected, &nodes) {
                     waiting if waiting.is_empty() => ControlFlow::Break(nodes),
                     waiting => ControlFlow::Continue(waiting),
                 }),
@@ -104,7 +104,7 @@ impl Swarm {
     }
 }
 
-fn waiting(expected: &[Expected], nodes: &[Node]) -> Vec<String> {
+fn pending_reasons(expected: &[Expected], nodes: &[Node]) -> Vec<String> {
     expected
         .iter()
         .filter_map(|one| one.missing(nodes).map(|reason| format!("{}: {reason}", one.node)))
@@ -139,7 +139,7 @@ mod tests {
             Expected::host("worker9"),
         ];
         assert_eq!(
-            waiting(&expected, &nodes),
+            pending_reasons(&expected, &nodes),
             [
                 "worker1: it is not a manager yet",
                 "worker2: its state is Down: heartbeat failure",
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn an_old_self_does_not_stand_in_the_way() {
         let nodes = [node("old", "worker1", "down", None), node("new", "worker1", "ready", None)];
-        assert!(waiting(&[Expected::host("worker1")], &nodes).is_empty());
-        assert_eq!(waiting(&[Expected::id(&NodeId::new("old"))], &nodes).len(), 1);
+        assert!(pending_reasons(&[Expected::host("worker1")], &nodes).is_empty());
+        assert_eq!(pending_reasons(&[Expected::id(&NodeId::new("old"))], &nodes).len(), 1);
     }
 }

@@ -10,13 +10,13 @@ use crate::{cause::Cause, error::SwarmError};
 
 /// Maximum time for retries. Managers elect a leader within 10 to 20 s of losing one, and retry an
 /// incomplete demotion every 5 s.
-const DEADLINE: Duration = Duration::from_secs(20);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Timeout after a promotion: the node joins the Raft group within 15 to 20 s, on a busy host later.
-const ENTERING: Duration = Duration::from_secs(60);
+const RAFT_JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Delay between two attempts.
-pub(crate) const INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether a rejected request should be retried.
 pub(crate) struct Retry<'a> {
@@ -29,24 +29,24 @@ impl<'a> Retry<'a> {
     /// From now on.
     pub(crate) fn new(cancel: &'a CancellationToken) -> Self {
         let now = Instant::now();
-        Self { end: now + scaled(DEADLINE), entered: now + scaled(ENTERING), cancel }
+        Self { end: now + scaled(RETRY_TIMEOUT), entered: now + scaled(RAFT_JOIN_TIMEOUT), cancel }
     }
 
     /// Whether there is time for another attempt.
     pub(crate) fn is_in_time(&self) -> bool {
-        Instant::now() + scaled(INTERVAL) < self.end && !self.cancel.is_cancelled()
+        Instant::now() + scaled(RETRY_INTERVAL) < self.end && !self.cancel.is_cancelled()
     }
 
     /// Waits before the next attempt, which handles a cancellation.
     pub(crate) async fn pause(&self) {
-        pause(self.cancel, scaled(INTERVAL)).await;
+        pause(self.cancel, scaled(RETRY_INTERVAL)).await;
     }
 
     /// Decides whether to retry after `error`, and waits for the right time.
     ///
     /// A conflict with another client's change is retried immediately: each time, one of the
     /// clients succeeds.
-    pub(crate) async fn is_worth(&self, error: &SwarmError) -> bool {
+    pub(crate) async fn should_retry(&self, error: &SwarmError) -> bool {
         let in_time = self.is_in_time();
         match error.cause() {
             Some(Cause::OutOfSequence) => in_time,

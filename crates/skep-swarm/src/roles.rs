@@ -7,7 +7,7 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use skep_context::{after, poll_until, scaled};
+use skep_context::{deadline_after, poll_until, scaled};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -16,15 +16,15 @@ use crate::{
     error::SwarmError,
     node::{Node, NodeId, NodeRole, NodeState},
     quorum::{Change, Judgement, judge},
-    retry::INTERVAL,
+    retry::RETRY_INTERVAL,
 };
 
 /// How long to wait for the managers to remove a node from their group.
-const SETTLED: Duration = Duration::from_secs(15);
+const DEMOTION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Timeout for a promotion. It takes 0.6 s, but 15 s and more if the node was demoted just before.
 /// The next promotion need not wait for that.
-const ENTERED: Duration = Duration::from_secs(3);
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether a promotion is not complete yet, and the node is able to become a manager.
 fn is_entering_managers(node: &Node) -> bool {
@@ -47,13 +47,18 @@ impl Swarm {
     /// # Errors
     /// As [`Swarm::nodes`].
     pub async fn settled_nodes(&self, cancel: &CancellationToken) -> Result<Vec<Node>, SwarmError> {
-        let polled = poll_until(cancel, INTERVAL, after(scaled(SETTLED)), async || {
-            let nodes = self.nodes(cancel).await?;
-            Ok::<_, SwarmError>(match nodes.iter().any(Node::is_being_demoted) {
-                true => ControlFlow::Continue(nodes),
-                false => ControlFlow::Break(nodes),
-            })
-        });
+        let polled = poll_until(
+            cancel,
+            RETRY_INTERVAL,
+            deadline_after(scaled(DEMOTION_TIMEOUT)),
+            async || {
+                let nodes = self.nodes(cancel).await?;
+                Ok::<_, SwarmError>(match nodes.iter().any(Node::is_being_demoted) {
+                    true => ControlFlow::Continue(nodes),
+                    false => ControlFlow::Break(nodes),
+                })
+            },
+        );
         Ok(polled.await?.met().unwrap_or_else(|unsettled| unsettled))
     }
 
@@ -69,23 +74,27 @@ impl Swarm {
         cancel: &CancellationToken,
     ) -> Result<(), SwarmError> {
         let begin = Instant::now();
-        let polled = poll_until(cancel, INTERVAL, begin + scaled(SETTLED), async || {
-            let nodes = match self.nodes(cancel).await {
-                Ok(nodes) => nodes,
-                // A demoted leader first transfers its leadership.
-                Err(error) if error.may_pass() => return Ok(ControlFlow::Continue(Some(error))),
-                Err(error) if error.cause() == Some(Cause::NotAManager) => {
-                    // An engine stops its manager after the others have completed its demotion.
-                    let is_own = self.local(cancel).await?.node.as_ref() == Some(node);
-                    return if is_own { Ok(ControlFlow::Break(())) } else { Err(error) };
-                }
-                Err(error) => return Err(error),
-            };
-            let waits = nodes.iter().find(|one| one.id == *node).is_some_and(|node| {
-                node.is_being_demoted() || is_entering_managers(node) && begin.elapsed() < ENTERED
+        let polled =
+            poll_until(cancel, RETRY_INTERVAL, begin + scaled(DEMOTION_TIMEOUT), async || {
+                let nodes = match self.nodes(cancel).await {
+                    Ok(nodes) => nodes,
+                    // A demoted leader first transfers its leadership.
+                    Err(error) if error.may_pass() => {
+                        return Ok(ControlFlow::Continue(Some(error)));
+                    }
+                    Err(error) if error.cause() == Some(Cause::NotAManager) => {
+                        // An engine stops its manager after the others have completed its demotion.
+                        let is_own = self.local(cancel).await?.node.as_ref() == Some(node);
+                        return if is_own { Ok(ControlFlow::Break(())) } else { Err(error) };
+                    }
+                    Err(error) => return Err(error),
+                };
+                let waits = nodes.iter().find(|one| one.id == *node).is_some_and(|node| {
+                    node.is_being_demoted()
+                        || is_entering_managers(node) && begin.elapsed() < PROMOTION_TIMEOUT
+                });
+                Ok(if waits { ControlFlow::Continue(None) } else { ControlFlow::Break(()) })
             });
-            Ok(if waits { ControlFlow::Continue(None) } else { ControlFlow::Break(()) })
-        });
         match polled.await?.met() {
             Err(Some(error)) => Err(error),
             Ok(()) | Err(None) => Ok(()),
@@ -102,7 +111,7 @@ impl Swarm {
         patience: Duration,
         cancel: &CancellationToken,
     ) -> Result<Vec<Node>, SwarmError> {
-        let polled = poll_until(cancel, INTERVAL, after(patience), async || {
+        let polled = poll_until(cancel, RETRY_INTERVAL, deadline_after(patience), async || {
             match self.nodes(cancel).await {
                 Err(error) if error.may_pass() => Ok(ControlFlow::Continue(error)),
                 ended => ended.map(ControlFlow::Break),

@@ -73,13 +73,13 @@ pub struct NodeRow {
 
 /// The rows of `docker node ls`, in natural order of names; `local` is the state of the queried
 /// node.
-pub(crate) fn rows(nodes: &[Node], local: &LocalState) -> Vec<NodeRow> {
+pub(crate) fn build_rows(nodes: &[Node], local: &LocalState) -> Vec<NodeRow> {
     let mut nodes: Vec<&Node> = nodes.iter().collect();
     nodes.sort_by(|a, b| natural(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
-    nodes.into_iter().map(|node| row(node, local)).collect()
+    nodes.into_iter().map(|node| build_row(node, local)).collect()
 }
 
-fn row(node: &Node, local: &LocalState) -> NodeRow {
+fn build_row(node: &Node, local: &LocalState) -> NodeRow {
     NodeRow {
         id: node.id.clone(),
         is_self: local.node.as_ref() == Some(&node.id),
@@ -130,7 +130,7 @@ mod tests {
         ];
         nodes[1].tls_info = json!({"TrustRoot": "old"});
         nodes[3].tls_info = json!({"TrustRoot": "new"});
-        let rows = rows(&nodes, &local("m1"));
+        let rows = build_rows(&nodes, &local("m1"));
         let shown: Vec<String> = rows
             .iter()
             .map(|row| {

@@ -76,16 +76,16 @@ pub fn find<'a>(
         [node] => Ok(node),
         [] => Err(SwarmError::UnknownNode {
             selector: selector.to_string(),
-            candidates: nodes.iter().map(candidate).collect(),
+            candidates: nodes.iter().map(to_candidate).collect(),
         }),
         several => Err(SwarmError::AmbiguousNode {
             selector: selector.to_string(),
-            candidates: several.iter().map(|node| candidate(node)).collect(),
+            candidates: several.iter().map(|node| to_candidate(node)).collect(),
         }),
     }
 }
 
-fn candidate(node: &Node) -> Candidate {
+fn to_candidate(node: &Node) -> Candidate {
     Candidate {
         hostname: node.hostname.clone(),
         id: node.id.clone(),

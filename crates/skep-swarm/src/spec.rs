@@ -17,7 +17,7 @@ const UPDATE: &str = "update the swarm";
 const DATA_PATH_PORT: u16 = 4789;
 
 /// The minimum validity of node certificates.
-pub(crate) const SHORTEST_EXPIRY: Duration = Duration::from_secs(3600);
+pub(crate) const MIN_CERTIFICATE_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// An external CA that issues node certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl SwarmUpdate {
     /// [`SwarmError::Setting`].
     pub fn check(&self) -> Result<(), SwarmError> {
         match self.cert_expiry {
-            Some(expiry) if expiry < SHORTEST_EXPIRY => Err(SwarmError::Setting {
+            Some(expiry) if expiry < MIN_CERTIFICATE_LIFETIME => Err(SwarmError::Setting {
                 wrong: "node certificates must be valid for at least 1h".into(),
             }),
             _ => Ok(()),
@@ -81,7 +81,7 @@ impl SwarmUpdate {
             set("Orchestration", "TaskHistoryRetentionLimit", limit.into());
         }
         if let Some(period) = self.dispatcher_heartbeat {
-            set("Dispatcher", "HeartbeatPeriod", nanoseconds(period));
+            set("Dispatcher", "HeartbeatPeriod", to_nanoseconds(period));
         }
         if let Some(kept) = self.max_snapshots {
             set("Raft", "KeepOldSnapshots", kept.into());
@@ -93,21 +93,21 @@ impl SwarmUpdate {
             set("EncryptionConfig", "AutoLockManagers", autolock.into());
         }
         if let Some(expiry) = self.cert_expiry {
-            set("CAConfig", "NodeCertExpiry", nanoseconds(expiry));
+            set("CAConfig", "NodeCertExpiry", to_nanoseconds(expiry));
         }
         if let Some(cas) = &self.external_cas {
-            let all: Vec<Value> = cas.iter().map(|ca| external(ca, root)).collect();
+            let all: Vec<Value> = cas.iter().map(|ca| external_ca_json(ca, root)).collect();
             set("CAConfig", "ExternalCAs", all.into());
         }
         *spec != before
     }
 }
 
-fn nanoseconds(duration: Duration) -> Value {
+fn to_nanoseconds(duration: Duration) -> Value {
     i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX).into()
 }
 
-fn external(ca: &ExternalCa, root: Option<&str>) -> Value {
+fn external_ca_json(ca: &ExternalCa, root: Option<&str>) -> Value {
     let mut value = json!({"Protocol": ca.protocol, "URL": ca.url, "Options": ca.options});
     if let Some(root) = ca.ca_cert.as_deref().or(root) {
         value["CACert"] = root.into();
@@ -182,6 +182,24 @@ impl Swarm {
         Ok(update.autolock == Some(true) && !is_autolocked(&before))
     }
 
+    /// Sets fields of the API's `Raft` object, and keeps the others.
+    ///
+    /// # Errors
+    /// As [`Swarm::update_swarm`].
+    pub async fn set_raft_options(
+        &self,
+        fields: &Value,
+        cancel: &CancellationToken,
+    ) -> Result<(), SwarmError> {
+        let edited = self.edit_swarm(UPDATE, &[], cancel, |swarm| {
+            for (name, value) in fields.as_object().into_iter().flatten() {
+                swarm["Spec"]["Raft"][name] = value.clone();
+            }
+            Ok(())
+        });
+        edited.await.map(drop)
+    }
+
     /// Edits the swarm's specification, and sends it with `query`. Retries if another client
     /// changed it in between. Returns the previous object.
     pub(crate) async fn edit_swarm(
@@ -194,7 +212,7 @@ impl Swarm {
         let retry = Retry::new(cancel);
         loop {
             match self.edit_once(action, query, cancel, &edit).await {
-                Err(error) if retry.is_worth(&error).await => {}
+                Err(error) if retry.should_retry(&error).await => {}
                 ended => return ended,
             }
         }

@@ -36,6 +36,7 @@
 
 mod change;
 mod crash;
+mod details;
 mod live;
 pub mod logs;
 pub mod metrics;
@@ -49,6 +50,7 @@ pub mod svg;
 
 pub use change::{Change, ChangeError};
 pub use crash::CrashLoop;
+pub use details::ServiceDetails;
 pub use live::{Live, Manager, Seen};
 pub use news::News;
 pub use picture::{Managers, NodeColumn, Phase, Picture, Rank, ServiceRow, TaskBox};

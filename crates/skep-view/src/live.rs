@@ -21,6 +21,7 @@ use std::{
 use jiff::Timestamp;
 use skep_api::{Id, Node, NodeState, Service, Task};
 use skep_engine::{Engine, EngineError, EngineStream, filters_json};
+use skep_model::Reading;
 use skep_service::{ServiceError, Services};
 use tokio::{
     sync::watch,
@@ -31,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     CrashLoop, News, Picture, Slots,
     crash::{SwarmClock, crash_loops},
+    details::ServiceDetails,
 };
 
 /// Poll interval while tasks or updates are in progress.
@@ -44,10 +46,10 @@ const MIN_INTERVAL: Duration = Duration::from_millis(40);
 
 /// Frequent polls continue for this long after a change, because tasks start some time after their
 /// service's event.
-const SETTLE_TIME: Duration = Duration::from_secs(2);
+const SETTLE_PERIOD: Duration = Duration::from_secs(2);
 
 /// Frequent polls end after this long without a change: a task can wait for a node for hours.
-const STUCK_TIME: Duration = Duration::from_secs(60);
+const STUCK_THRESHOLD: Duration = Duration::from_secs(60);
 
 /// Time limit for a response before another manager is tried.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -96,6 +98,11 @@ impl Seen {
         Some(Slots::of(service, &self.tasks, &self.nodes))
     }
 
+    /// The details of a service; `None` if it does not exist.
+    pub fn details(&self, service: &Id) -> Option<ServiceDetails> {
+        Some(ServiceDetails::of(self.services.iter().find(|one| one.id == *service)?, &self.tasks))
+    }
+
     fn add_event(&mut self, at: Timestamp, text: String) {
         self.news.push_back(News { at, text });
         let old = self.news.len().saturating_sub(MAX_EVENTS);
@@ -115,9 +122,21 @@ impl Seen {
 #[derive(Debug, Clone, Default)]
 pub struct Live {
     seen: Arc<watch::Sender<Arc<Seen>>>,
+    readings: Arc<watch::Sender<Vec<Reading>>>,
 }
 
 impl Live {
+    /// Sets what the caller has measured on the machines, and notifies the subscribers.
+    pub fn set_readings(&self, readings: Vec<Reading>) {
+        self.readings.send_replace(readings);
+        self.seen.send_modify(|_| {});
+    }
+
+    /// The latest readings.
+    pub fn readings(&self) -> Vec<Reading> {
+        self.readings.borrow().clone()
+    }
+
     /// The latest state.
     pub fn now(&self) -> Arc<Seen> {
         self.seen.borrow().clone()
@@ -145,7 +164,7 @@ impl Live {
                         search = SEARCH_TIMEOUT.0;
                         self.connected(&manager, clock());
                         let Err(error) = self.watch(&manager, &clock).await;
-                        format!("{} {}; trying other managers", manager.name, reason(&error))
+                        format!("{} {}; trying other managers", manager.name, describe_loss(&error))
                     }
                     Ok(Err(reason)) => reason,
                     Err(_elapsed) => {
@@ -190,20 +209,21 @@ impl Live {
         clock: &impl Fn() -> Timestamp,
     ) -> Result<Infallible, ServiceError> {
         let cancel = CancellationToken::new();
-        let services = Services::new(&manager.engine.with_deadline(RESPONSE_TIMEOUT));
+        let services =
+            Services::new(&manager.engine.with_deadline(skep_context::scaled(RESPONSE_TIMEOUT)));
         let mut events = None;
         let mut moved = Instant::now();
         let mut swarm_clock = SwarmClock::default();
         loop {
             if events.is_none() {
-                events = listen(services.engine(), &cancel).await;
+                events = subscribe_to_events(services.engine(), &cancel).await;
             }
             let (is_changed, is_settled) =
                 self.poll(&services, clock, &mut swarm_clock, &cancel).await?;
             if is_changed {
                 moved = Instant::now();
             }
-            if wait(&mut events, pause(moved.elapsed(), is_settled)).await {
+            if wait_for_event(&mut events, poll_delay(moved.elapsed(), is_settled)).await {
                 moved = Instant::now();
             }
         }
@@ -245,13 +265,13 @@ impl Live {
 }
 
 /// The time until the next poll, if no event arrives.
-fn pause(unchanged: Duration, is_settled: bool) -> Duration {
-    let is_moving = unchanged < SETTLE_TIME || (!is_settled && unchanged < STUCK_TIME);
+fn poll_delay(unchanged: Duration, is_settled: bool) -> Duration {
+    let is_moving = unchanged < SETTLE_PERIOD || (!is_settled && unchanged < STUCK_THRESHOLD);
     if is_moving { BUSY_INTERVAL } else { IDLE_INTERVAL }
 }
 
 /// Subscribes to relevant events of the engine. Polling also works without them.
-async fn listen(engine: &Engine, cancel: &CancellationToken) -> Option<EngineStream> {
+async fn subscribe_to_events(engine: &Engine, cancel: &CancellationToken) -> Option<EngineStream> {
     let types = ["node", "service", "container"].map(|kind| ("type", kind));
     let events = ["create", "update", "remove", "start", "die"].map(|event| ("event", event));
     let filters = filters_json(&[types.as_slice(), &events].concat());
@@ -259,7 +279,7 @@ async fn listen(engine: &Engine, cancel: &CancellationToken) -> Option<EngineStr
 }
 
 /// Waits for an event or until the time has passed. Returns whether an event arrived.
-async fn wait(events: &mut Option<EngineStream>, pause: Duration) -> bool {
+async fn wait_for_event(events: &mut Option<EngineStream>, pause: Duration) -> bool {
     tokio::time::sleep(MIN_INTERVAL).await;
     let Some(stream) = events else {
         tokio::time::sleep(pause).await;
@@ -287,7 +307,7 @@ fn keep_known_states(nodes: &mut [Node], before: &[Node]) {
 }
 
 /// Describes a lost manager: its own error message, if there is one.
-fn reason(error: &ServiceError) -> String {
+fn describe_loss(error: &ServiceError) -> String {
     let error: &(dyn Error + 'static) = error;
     let causes = std::iter::successors(Some(error), |error| (*error).source());
     let said = causes.filter_map(|error| error.downcast_ref::<EngineError>()?.api()).last();

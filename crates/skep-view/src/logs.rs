@@ -45,7 +45,7 @@ pub async fn follow(
     cancel: &CancellationToken,
     sink: impl FnMut(LogLine),
 ) -> Result<(), ServiceError> {
-    read(manager, source, &LogQuery { since: None, tail: Some(past) }, cancel, sink).await
+    stream_lines(manager, source, &LogQuery { since: None, tail: Some(past) }, cancel, sink).await
 }
 
 /// Like [`follow`], but without lines from before `since`.
@@ -61,10 +61,11 @@ pub async fn resume(
     sink: impl FnMut(LogLine),
 ) -> Result<(), ServiceError> {
     let since = format!("{}.{:09}", since.as_second(), since.subsec_nanosecond());
-    read(manager, source, &LogQuery { since: Some(since), tail: Some(past) }, cancel, sink).await
+    stream_lines(manager, source, &LogQuery { since: Some(since), tail: Some(past) }, cancel, sink)
+        .await
 }
 
-async fn read(
+async fn stream_lines(
     manager: &Engine,
     source: &str,
     query: &LogQuery,
@@ -73,7 +74,7 @@ async fn read(
 ) -> Result<(), ServiceError> {
     let services = Services::new(manager);
     let source = services.log_source(source, cancel).await?;
-    let mut names = Names { service: source.service(), tasks: HashMap::new() };
+    let mut names = TaskNames { service: source.service(), tasks: HashMap::new() };
     names.learn(source.tasks());
     let sink = |item: LogItem| names.read(item).into_iter().for_each(&mut sink);
     // Times and details are only optional for terminals, whose lines they would become part of.
@@ -81,12 +82,12 @@ async fn read(
 }
 
 /// Names of tasks, by ID.
-struct Names<'a> {
+struct TaskNames<'a> {
     service: &'a Service,
     tasks: HashMap<Id, String>,
 }
 
-impl Names<'_> {
+impl TaskNames<'_> {
     fn learn(&mut self, tasks: &[Task]) {
         let named = tasks.iter().map(|task| (task.id.clone(), task_name(self.service, task)));
         self.tasks.extend(named);

@@ -7,6 +7,7 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge},
     registry::Registry,
 };
+use skep_model::Reading;
 
 use crate::{Phase, Picture, probe::Counts};
 
@@ -39,23 +40,42 @@ pub struct Lifetime {
 
 /// The metrics, all with the prefix `skep_`.
 pub fn text(picture: &Picture, extra: &ExtraMetrics) -> String {
+    text_with_readings(picture, extra, &[])
+}
+
+/// As [`text`], with two gauges for each reading.
+pub fn text_with_readings(picture: &Picture, extra: &ExtraMetrics, readings: &[Reading]) -> String {
     let mut registry = Registry::with_prefix("skep");
-    nodes(picture, &mut registry);
-    services(picture, &mut registry);
-    answers(&extra.counts, &mut registry);
+    if !readings.is_empty() {
+        let labels = |one: &Reading| {
+            vec![("check", one.kind.as_str().into()), ("machine", one.machine.clone())]
+        };
+        let values = readings.iter().filter_map(|one| Some((labels(one), one.value?)));
+        register_gauges(&mut registry, "check_value", "What a check has measured", values);
+        let problems = readings.iter().map(|one| (labels(one), one.is_problem.into()));
+        register_gauges(
+            &mut registry,
+            "check_problem",
+            "Whether a check has found a problem",
+            problems,
+        );
+    }
+    register_nodes(picture, &mut registry);
+    register_services(picture, &mut registry);
+    register_probes(&extra.counts, &mut registry);
     let certificates = extra.certificates.iter();
     let days = certificates.map(|one| {
         let labels = vec![("machine", one.machine.clone()), ("holder", one.holder.to_owned())];
         (labels, one.days)
     });
-    register(&mut registry, "certificate_days", "Days until a certificate expires", days);
+    register_gauges(&mut registry, "certificate_days", "Days until a certificate expires", days);
     let mut text = String::new();
     // Writing to a `String` cannot fail.
     let _ = encode(&mut text, &registry);
     text
 }
 
-fn nodes(picture: &Picture, registry: &mut Registry) {
+fn register_nodes(picture: &Picture, registry: &mut Registry) {
     let mut counts: BTreeMap<(&str, &str, &str), i64> = BTreeMap::new();
     for node in &picture.nodes {
         let rank = if node.rank == crate::Rank::Worker { "worker" } else { "manager" };
@@ -64,12 +84,22 @@ fn nodes(picture: &Picture, registry: &mut Registry) {
     let all = counts.into_iter().map(|((role, state, availability), count)| {
         (vec![("role", role), ("state", state), ("availability", availability)], count)
     });
-    register(registry, "nodes", "Nodes of the swarm", all);
+    register_gauges(registry, "nodes", "Nodes of the swarm", all);
     let managers = picture.managers;
-    let single = |count: usize| [(Vec::<(_, String)>::new(), number(count))];
-    register(registry, "managers_reachable", "Reachable managers", single(managers.reachable));
-    register(registry, "managers_needed", "Managers that a quorum needs", single(managers.needed));
-    register(
+    let single = |count: usize| [(Vec::<(_, String)>::new(), gauge_value(count))];
+    register_gauges(
+        registry,
+        "managers_reachable",
+        "Reachable managers",
+        single(managers.reachable),
+    );
+    register_gauges(
+        registry,
+        "managers_needed",
+        "Managers that a quorum needs",
+        single(managers.needed),
+    );
+    register_gauges(
         registry,
         "managers_spare",
         "Managers that can fail without losing the quorum",
@@ -77,13 +107,18 @@ fn nodes(picture: &Picture, registry: &mut Registry) {
     );
 }
 
-fn services(picture: &Picture, registry: &mut Registry) {
+fn register_services(picture: &Picture, registry: &mut Registry) {
     let rows = || picture.services.iter();
     let of = |name: &str| vec![("service", name.to_owned())];
-    let wanted = rows().map(|row| (of(&row.name), number(row.wanted)));
-    register(registry, "service_tasks_wanted", "Desired number of tasks of a service", wanted);
-    let updated = rows().map(|row| (of(&row.name), number(row.updated)));
-    register(
+    let wanted = rows().map(|row| (of(&row.name), gauge_value(row.wanted)));
+    register_gauges(
+        registry,
+        "service_tasks_wanted",
+        "Desired number of tasks of a service",
+        wanted,
+    );
+    let updated = rows().map(|row| (of(&row.name), gauge_value(row.updated)));
+    register_gauges(
         registry,
         "service_tasks_updated",
         "Running tasks with the current specification of a service",
@@ -93,7 +128,7 @@ fn services(picture: &Picture, registry: &mut Registry) {
         let state = if row.update.is_empty() { "none" } else { &row.update };
         (vec![("service", row.name.clone()), ("state", state.replace(' ', "_"))], 1)
     });
-    register(registry, "service_update", "The state of a service's update", updating);
+    register_gauges(registry, "service_update", "The state of a service's update", updating);
     // Report 0 for services without running tasks.
     let none = rows().enumerate().map(|(place, _)| ((place, Phase::Runs), 0));
     let mut counts: BTreeMap<(usize, Phase), i64> = none.collect();
@@ -109,10 +144,10 @@ fn services(picture: &Picture, registry: &mut Registry) {
         let service = picture.services.get(place)?.name.clone();
         Some((vec![("service", service), ("state", state.to_owned())], count))
     });
-    register(registry, "service_tasks", "Tasks of a service", counts);
+    register_gauges(registry, "service_tasks", "Tasks of a service", counts);
 }
 
-fn answers(counts: &Counts, registry: &mut Registry) {
+fn register_probes(counts: &Counts, registry: &mut Registry) {
     let requests = Family::<Labels, Counter>::default();
     let median = Family::<Labels, Gauge<f64, AtomicU64>>::default();
     for ((service, node), count) in counts {
@@ -128,7 +163,7 @@ fn answers(counts: &Counts, registry: &mut Registry) {
     registry.register("probe_median_seconds", help, median);
 }
 
-fn register<Value: Into<String>>(
+fn register_gauges<Value: Into<String>>(
     registry: &mut Registry,
     name: &str,
     help: &str,
@@ -142,7 +177,7 @@ fn register<Value: Into<String>>(
     registry.register(name, help, family);
 }
 
-fn number(count: usize) -> i64 {
+fn gauge_value(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 

@@ -32,14 +32,20 @@ impl Picture {
         let were: HashMap<&Id, &NodeColumn> =
             before.nodes.iter().map(|node| (&node.id, node)).collect();
         let known: HashSet<(&Id, Phase)> =
-            before.nodes.iter().flat_map(|node| &node.tasks).map(seen).collect();
+            before.nodes.iter().flat_map(|node| &node.tasks).map(id_and_phase).collect();
         for node in &self.nodes {
             news.extend(of_node(node, were.get(&node.id).copied()));
-            let new = node.tasks.iter().filter(|task| !known.contains(&seen(task)));
+            let new = node.tasks.iter().filter(|task| !known.contains(&id_and_phase(task)));
             let told = new.filter(|task| task.phase != Phase::Ends);
             news.extend(told.map(|task| {
                 let why = if task.error.is_empty() { "" } else { ": " };
-                format!("{} {} on {}{why}{}", task.name, state(task.phase), node.name, task.error)
+                format!(
+                    "{} {} on {}{why}{}",
+                    task.name,
+                    phase_name(task.phase),
+                    node.name,
+                    task.error
+                )
             }));
         }
         let gone = before.nodes.iter().filter(|was| self.nodes.iter().all(|n| n.id != was.id));
@@ -48,7 +54,7 @@ impl Picture {
     }
 }
 
-fn state(phase: Phase) -> &'static str {
+fn phase_name(phase: Phase) -> &'static str {
     match phase {
         Phase::Begins => "starting",
         Phase::Runs => "running",
@@ -57,7 +63,7 @@ fn state(phase: Phase) -> &'static str {
     }
 }
 
-fn seen(task: &TaskBox) -> (&Id, Phase) {
+fn id_and_phase(task: &TaskBox) -> (&Id, Phase) {
     (&task.id, task.phase)
 }
 

@@ -173,13 +173,13 @@ impl Picture {
         all.sort_by(|one, other| natural(&one.spec.name, &other.spec.name));
         let places: HashMap<&Id, usize> =
             all.iter().enumerate().map(|(place, service)| (&service.id, place)).collect();
-        let mut rows: Vec<ServiceRow> = all.iter().map(|service| row(service)).collect();
+        let mut rows: Vec<ServiceRow> = all.iter().map(|service| service_row(service)).collect();
         let mut by_node: BTreeMap<&str, Vec<TaskBox>> = BTreeMap::new();
         for task in tasks {
             let Some(&place) = places.get(&task.service_id) else { continue };
             let (service, row) = (all[place], &mut rows[place]);
             let is_wanted = is_wanted(service, task);
-            let Some(phase) = phase(task, is_wanted) else { continue };
+            let Some(phase) = task_phase(task, is_wanted) else { continue };
             let is_old = is_old(service, task);
             row.running += usize::from(phase == Phase::Runs);
             row.updated += usize::from(phase == Phase::Runs && !is_old);
@@ -200,10 +200,10 @@ impl Picture {
             own.sort_by(|one, other| natural(&one.name, &other.name).then(one.id.cmp(&other.id)));
         }
         let mut columns: Vec<NodeColumn> =
-            nodes.iter().map(|node| column(node, &mut by_node)).collect();
+            nodes.iter().map(|node| node_column(node, &mut by_node)).collect();
         columns.sort_by(|one, other| natural(&one.name, &other.name).then(one.id.cmp(&other.id)));
         let waiting = by_node.remove("").unwrap_or_default();
-        Self { nodes: columns, services: rows, waiting, managers: managers(nodes) }
+        Self { nodes: columns, services: rows, waiting, managers: summarize_managers(nodes) }
     }
 
     /// Whether all services have their desired number of tasks, and no update is in progress.
@@ -234,14 +234,14 @@ pub(crate) fn without_digest(image: &str) -> String {
     image.split('@').next().unwrap_or(image).to_owned()
 }
 
-fn managers(nodes: &[Node]) -> Managers {
+fn summarize_managers(nodes: &[Node]) -> Managers {
     let quorum = Quorum::of(nodes);
     let needed = if quorum.members == 0 { 0 } else { quorum::needed(quorum.members) };
     let Quorum { members, reachable } = quorum;
     Managers { members, reachable, needed, spare: quorum.spare() }
 }
 
-fn row(service: &Service) -> ServiceRow {
+fn service_row(service: &Service) -> ServiceRow {
     let (is_scaled, wanted) = match &service.spec.mode {
         Mode::Replicated { replicas } => (true, replicas.unwrap_or(1)),
         _ => (false, 0),
@@ -270,7 +270,7 @@ fn row(service: &Service) -> ServiceRow {
     }
 }
 
-fn column(node: &Node, tasks: &mut BTreeMap<&str, Vec<TaskBox>>) -> NodeColumn {
+fn node_column(node: &Node, tasks: &mut BTreeMap<&str, Vec<TaskBox>>) -> NodeColumn {
     let rank = match &node.manager {
         Some(manager) if manager.leader => Rank::Leader,
         Some(_) => Rank::Manager,
@@ -304,7 +304,7 @@ fn is_wanted(service: &Service, task: &Task) -> bool {
 }
 
 /// The phase of a task; `None` for tasks that are not shown because they ended as intended.
-fn phase(task: &Task, is_wanted: bool) -> Option<Phase> {
+fn task_phase(task: &Task, is_wanted: bool) -> Option<Phase> {
     match &task.status.state {
         TaskState::Running if is_wanted => Some(Phase::Runs),
         state if !state.is_over() => Some(if is_wanted { Phase::Begins } else { Phase::Ends }),

@@ -8,17 +8,21 @@ use skep_engine::Engine;
 use skep_model::{Events, Reason};
 use skep_service::{
     Services,
-    probe::{Ask, Line, PortError, Probe, ProbeError},
+    probe::{Line, PortError, Probe, ProbeError, ProbeRequest},
 };
 use tokio_util::sync::CancellationToken;
 
+pub use skep_service::probe::NodePort;
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs for earlier versions use it")]
+#[deprecated]
 pub use skep_service::probe::Place;
 
 /// Number of requests per node and round.
 const REQUESTS: u64 = 5;
 
 /// Time limit for a response.
-const PATIENCE: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// This header distinguishes versions of a service: most servers put theirs there.
 const VERSION: &str = "Server";
@@ -70,7 +74,7 @@ pub fn add(counts: &mut Counts, service: &str, round: &[Answers]) {
 pub async fn round(
     manager: &Engine,
     service: &str,
-    reach: impl Fn(&Place, u16) -> Result<SocketAddr, Reason>,
+    reach: impl Fn(&NodePort, u16) -> Result<SocketAddr, Reason>,
     cancel: &CancellationToken,
 ) -> Result<Vec<Answers>, ProbeError> {
     let services = Services::new(manager);
@@ -82,15 +86,17 @@ pub async fn round(
         found => found?,
     };
     // These constants are valid.
-    let Ok(ask) = Ask::new("GET", "/", VERSION, PATIENCE) else { return Ok(Vec::new()) };
+    let Ok(ask) = ProbeRequest::new("GET", "/", VERSION, RESPONSE_TIMEOUT) else {
+        return Ok(Vec::new());
+    };
     let events = Events::none();
     let context = Context::new(&events, cancel);
     let lines = Box::pin(probe.count(&ask, REQUESTS, 1, reach, context)).await;
     let expected = |line: &Line| line.place.port.is_some();
-    Ok(lines.unwrap_or_default().into_iter().filter(expected).map(answers).collect())
+    Ok(lines.unwrap_or_default().into_iter().filter(expected).map(summarize_line).collect())
 }
 
-fn answers(line: Line) -> Answers {
+fn summarize_line(line: Line) -> Answers {
     let node = line.place.node;
     let Some(tally) = line.tally else {
         let why = line.closed.map(|reason| reason.text).unwrap_or_default();

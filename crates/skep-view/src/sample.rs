@@ -35,7 +35,7 @@ impl Lists {
         (state, desired): (&str, &str),
     ) {
         let number = self.tasks.len();
-        self.tasks.push(read(json!({
+        self.tasks.push(from_json(json!({
             "ID": format!("t{number}"), "ServiceID": service, "Slot": slot, "NodeID": node,
             "CreatedAt": format!("2026-01-02T03:{:02}:00Z", number % 60),
             "Status": {"State": state, "Timestamp": "2026-01-02T04:00:00Z"},
@@ -43,7 +43,7 @@ impl Lists {
     }
 }
 
-fn read<T: serde::de::DeserializeOwned>(value: Value) -> T {
+fn from_json<T: serde::de::DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).expect("the sample should be valid engine JSON")
 }
 
@@ -57,7 +57,7 @@ pub fn node(name: &str, rank: &str, availability: &str, state: &str) -> Node {
     if !rank.is_empty() {
         node["ManagerStatus"] = json!({"Leader": rank == "leader", "Reachability": "reachable"});
     }
-    read(node)
+    from_json(node)
 }
 
 /// A service; global if `replicas` is `None`.
@@ -66,7 +66,7 @@ pub fn service(name: &str, image: &str, replicas: Option<u64>, update: &str) -> 
         Some(replicas) => json!({"Replicated": {"Replicas": replicas}}),
         None => json!({"Global": {}}),
     };
-    read(json!({"ID": name, "UpdateStatus": {"State": update},
+    from_json(json!({"ID": name, "UpdateStatus": {"State": update},
         "Endpoint": {"Ports": [{"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080}]},
         "Spec": {"Name": name, "Mode": mode, "TaskTemplate": {"ContainerSpec": {"Image": image}}}}))
 }
@@ -74,7 +74,7 @@ pub fn service(name: &str, image: &str, replicas: Option<u64>, update: &str) -> 
 /// Four nodes with 20 running tasks.
 pub fn four() -> Lists {
     let mut lists = Lists {
-        nodes: FOUR.map(|name| node(name, rank(name), "active", "ready")).into(),
+        nodes: FOUR.map(|name| node(name, rank_of(name), "active", "ready")).into(),
         services: vec![
             service("web", NEW, Some(8), "completed"),
             service("shop_api", "shop/api:7", Some(6), ""),
@@ -131,6 +131,6 @@ pub fn large() -> Lists {
     lists
 }
 
-fn rank(name: &str) -> &'static str {
+fn rank_of(name: &str) -> &'static str {
     if name == "manager1" { "leader" } else { "" }
 }

@@ -17,16 +17,16 @@ const HEAD: usize = 52;
 const LINE: usize = 24;
 const TOP: usize = 56;
 
-/// Colors of services, in turn, for light and dark mode. The dashboard uses the same.
+/// Colors of services, in turn, for light and dark mode. The dashboard uses the same. Red and green mean health.
 const COLORS: [(&str, &str); 8] = [
     ("#2f6fd0", "#7fb0ff"),
-    ("#0c7f73", "#4fd0c0"),
+    ("#0b7a96", "#55cdea"),
     ("#a3620a", "#f0b555"),
     ("#7450c0", "#b8a0f5"),
-    ("#b83a64", "#f592b0"),
-    ("#437f28", "#94d070"),
+    ("#a236a8", "#e996ee"),
+    ("#3b3fa8", "#c3c6ff"),
     ("#54657a", "#a9bacf"),
-    ("#b64d14", "#f5a06a"),
+    ("#77603f", "#d6bd98"),
 ];
 
 const STYLE: &str = "text{font:13px system-ui,sans-serif;fill:#1c2530}.s{fill:#5a6675;font-size:11.5px}\
@@ -39,7 +39,7 @@ pub fn document(picture: &Picture, title: &str) -> String {
     let across = picture.nodes.len().clamp(3, ACROSS);
     let rows: Vec<&[NodeColumn]> = picture.nodes.chunks(across).collect();
     let width = 2 * MARGIN + across * (WIDTH + GAP) - GAP;
-    let height = TOP + rows.iter().map(|row| tall(row) + GAP).sum::<usize>() + MARGIN + LINE;
+    let height = TOP + rows.iter().map(|row| row_height(row) + GAP).sum::<usize>() + MARGIN + LINE;
     let mut svg = String::new();
     // Writing to a `String` cannot fail.
     let _ = write!(
@@ -47,25 +47,25 @@ pub fn document(picture: &Picture, title: &str) -> String {
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" width=\"{width}\" \
          height=\"{height}\" role=\"img\" aria-label=\"{}\">\n<style>{STYLE}{}</style>\n\
          <rect class=\"p\" width=\"{width}\" height=\"{height}\" rx=\"8\"/>\n",
-        clean(&format!("The swarm {title}: {}", summary(picture))),
-        colors(),
+        escape_xml(&format!("The swarm {title}: {}", format_summary(picture))),
+        color_rules(),
     );
-    text(&mut svg, (MARGIN, 26), "b", title);
-    text(&mut svg, (MARGIN, 43), "s", &summary(picture));
+    draw_text(&mut svg, (MARGIN, 26), "b", title);
+    draw_text(&mut svg, (MARGIN, 43), "s", &format_summary(picture));
     let mut y = TOP;
     for row in rows {
         for (place, node) in row.iter().enumerate() {
-            draw_node(&mut svg, (MARGIN + place * (WIDTH + GAP), y), tall(row), node);
+            draw_node(&mut svg, (MARGIN + place * (WIDTH + GAP), y), row_height(row), node);
         }
-        y += tall(row) + GAP;
+        y += row_height(row) + GAP;
     }
-    legend(&mut svg, picture, (MARGIN, y + 14), width);
+    draw_legend(&mut svg, picture, (MARGIN, y + 14), width);
     svg.push_str("</svg>\n");
     svg
 }
 
 /// `4 of 4 nodes ready, 1 manager, 12 tasks`
-fn summary(picture: &Picture) -> String {
+fn format_summary(picture: &Picture) -> String {
     let ready = picture.nodes.iter().filter(|node| node.is_ready()).count();
     let tasks: usize = picture.services.iter().map(|row| row.running).sum();
     let (nodes, managers) = (picture.nodes.len(), picture.managers.members);
@@ -79,7 +79,7 @@ fn summary(picture: &Picture) -> String {
 }
 
 /// Height of a row of nodes.
-fn tall(row: &[NodeColumn]) -> usize {
+fn row_height(row: &[NodeColumn]) -> usize {
     let most = row.iter().map(|node| node.tasks.len().min(TASKS + 1)).max().unwrap_or_default();
     HEAD + most.max(1) * LINE + 4
 }
@@ -94,15 +94,15 @@ fn draw_node(svg: &mut String, (x, y): (usize, usize), height: usize, node: &Nod
         svg,
         "<rect class=\"{class}\" x=\"{x}\" y=\"{y}\" width=\"{WIDTH}\" height=\"{height}\" rx=\"6\"/>"
     );
-    text(svg, (x + 10, y + 20), "b", &short(&node.name, 20));
+    draw_text(svg, (x + 10, y + 20), "b", &truncate_name(&node.name, 20));
     let about = [node.rank.as_str(), node.trouble()];
     let about: Vec<&str> = about.into_iter().filter(|text| !text.is_empty()).collect();
-    text(svg, (x + 10, y + 37), "s", &about.join(", "));
+    draw_text(svg, (x + 10, y + 37), "s", &about.join(", "));
     for (place, task) in node.tasks.iter().take(TASKS).enumerate() {
         draw_task(svg, (x + 8, y + HEAD - 4 + place * LINE), task);
     }
     if let Some(more) = node.tasks.len().checked_sub(TASKS).filter(|more| *more > 0) {
-        text(svg, (x + 10, y + HEAD + 12 + TASKS * LINE), "s", &format!("and {more} more"));
+        draw_text(svg, (x + 10, y + HEAD + 12 + TASKS * LINE), "s", &format!("and {more} more"));
     }
 }
 
@@ -120,13 +120,18 @@ fn draw_task(svg: &mut String, (x, y): (usize, usize), task: &TaskBox) {
         Phase::Failed => ("✕", "f"),
     };
     let old = if task.is_old { " (old)" } else { "" };
-    text(svg, (x + 6, y + 14), class, &format!("{sign} {}{old}", short(&task.name, 17)));
+    draw_text(
+        svg,
+        (x + 6, y + 14),
+        class,
+        &format!("{sign} {}{old}", truncate_name(&task.name, 17)),
+    );
 }
 
 /// The services with their colors, as many as fit.
-fn legend(svg: &mut String, picture: &Picture, (mut x, y): (usize, usize), width: usize) {
+fn draw_legend(svg: &mut String, picture: &Picture, (mut x, y): (usize, usize), width: usize) {
     for (place, row) in picture.services.iter().enumerate() {
-        let label = format!("{} {}/{}", short(&row.name, 24), row.running, row.wanted);
+        let label = format!("{} {}/{}", truncate_name(&row.name, 24), row.running, row.wanted);
         let long = 22 + label.chars().count() * 7;
         if x + long > width {
             break;
@@ -137,12 +142,12 @@ fn legend(svg: &mut String, picture: &Picture, (mut x, y): (usize, usize), width
             "<rect class=\"c{color}\" x=\"{x}\" y=\"{}\" width=\"10\" height=\"10\" rx=\"3\"/>",
             y - 9
         );
-        text(svg, (x + 15, y), "s", &label);
+        draw_text(svg, (x + 15, y), "s", &label);
         x += long;
     }
 }
 
-fn colors() -> String {
+fn color_rules() -> String {
     let rules = |pick: fn(&(&'static str, &'static str)) -> &'static str| {
         let rule = |(place, pair)| format!(".c{place}{{fill:{0};stroke:{0}}}", pick(pair));
         COLORS.iter().enumerate().map(rule).collect::<String>()
@@ -151,13 +156,13 @@ fn colors() -> String {
     format!("{}@media(prefers-color-scheme:dark){{{dark}}}", rules(|pair| pair.0))
 }
 
-fn text(svg: &mut String, (x, y): (usize, usize), class: &str, text: &str) {
+fn draw_text(svg: &mut String, (x, y): (usize, usize), class: &str, text: &str) {
     let class = if class.is_empty() { String::new() } else { format!(" class=\"{class}\"") };
-    let _ = writeln!(svg, "<text x=\"{x}\" y=\"{y}\"{class}>{}</text>", clean(text));
+    let _ = writeln!(svg, "<text x=\"{x}\" y=\"{y}\"{class}>{}</text>", escape_xml(text));
 }
 
 /// Truncates a name to `most` characters.
-fn short(name: &str, most: usize) -> String {
+fn truncate_name(name: &str, most: usize) -> String {
     match name.chars().count() > most {
         true => name.chars().take(most - 1).chain(['…']).collect(),
         false => name.to_owned(),
@@ -166,7 +171,7 @@ fn short(name: &str, most: usize) -> String {
 
 /// Escapes text for XML and removes control characters and noncharacters, which XML 1.0 forbids:
 /// hostnames can contain anything.
-fn clean(text: &str) -> String {
+fn escape_xml(text: &str) -> String {
     let mut clean = String::with_capacity(text.len());
     let is_valid =
         |letter: &char| !letter.is_control() && !matches!(*letter, '\u{fffe}' | '\u{ffff}');

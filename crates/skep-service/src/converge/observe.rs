@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::{sync::Mutex, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::{PRESENT, STALE};
+use super::{MAX_CACHE_AGE, PRESENT};
 use crate::{
     Services,
     api::{Id, Node, Service, Task},
@@ -16,11 +16,11 @@ use crate::{
 const FEW: usize = 20;
 
 /// The shortest interval between shared observations.
-const INTERVAL: Duration = Duration::from_millis(250);
+const MIN_INTERVAL: Duration = Duration::from_millis(250);
 
 /// One observation of a service.
 #[derive(Debug, Clone)]
-pub(super) struct Known {
+pub(super) struct Observation {
     pub(super) service: Service,
     pub(super) tasks: Vec<Task>,
     pub(super) nodes: Arc<[Node]>,
@@ -30,7 +30,7 @@ pub(super) struct Known {
 /// The last observation of all services.
 #[derive(Debug, Default)]
 pub(crate) struct Overview {
-    services: HashMap<Id, Known>,
+    services: HashMap<Id, Observation>,
     expires: Option<Instant>,
 }
 
@@ -43,19 +43,19 @@ impl Services {
     }
 
     /// The current observation; `None` if the service was removed.
-    pub(super) async fn look(
+    pub(super) async fn observe(
         &self,
         id: &Id,
-        before: Option<&Known>,
+        before: Option<&Observation>,
         cancel: &CancellationToken,
-    ) -> Result<Option<Known>, ServiceError> {
+    ) -> Result<Option<Observation>, ServiceError> {
         if let Some(overview) = &self.overview
-            && let Some(known) = self.look_up(overview, id, cancel).await
+            && let Some(known) = self.find_in_overview(overview, id, cancel).await
         {
             return Ok(Some(known));
         }
         let filters = [("service", id.as_str()), PRESENT];
-        let fresh = before.filter(|known| known.nodes_at.elapsed() < STALE);
+        let fresh = before.filter(|known| known.nodes_at.elapsed() < MAX_CACHE_AGE);
         let nodes = async {
             match fresh {
                 Some(known) => Ok((known.nodes.clone(), known.nodes_at)),
@@ -66,29 +66,29 @@ impl Services {
             tokio::join!(self.existing(id, cancel), self.tasks(&filters, cancel), nodes);
         let Some(service) = service? else { return Ok(None) };
         let (tasks, (nodes, nodes_at)) = (tasks?, nodes?);
-        Ok(Some(Known { service, tasks, nodes, nodes_at }))
+        Ok(Some(Observation { service, tasks, nodes, nodes_at }))
     }
 
     /// A service in the shared observation. If it is missing or the engine fails, its own requests find the reason.
-    async fn look_up(
+    async fn find_in_overview(
         &self,
         overview: &Mutex<Overview>,
         id: &Id,
         cancel: &CancellationToken,
-    ) -> Option<Known> {
+    ) -> Option<Observation> {
         let mut overview = overview.lock().await;
         let begun = Instant::now();
         if cancel.is_cancelled() || overview.expires.is_none_or(|expires| expires <= begun) {
-            overview.services = self.look_at_all(cancel).await.unwrap_or_default();
-            overview.expires = Some(Instant::now() + INTERVAL.max(begun.elapsed()));
+            overview.services = self.observe_all(cancel).await.unwrap_or_default();
+            overview.expires = Some(Instant::now() + MIN_INTERVAL.max(begun.elapsed()));
         }
         overview.services.get(id).cloned()
     }
 
-    async fn look_at_all(
+    async fn observe_all(
         &self,
         cancel: &CancellationToken,
-    ) -> Result<HashMap<Id, Known>, ServiceError> {
+    ) -> Result<HashMap<Id, Observation>, ServiceError> {
         let (services, tasks, nodes) = tokio::try_join!(
             self.list(cancel),
             self.tasks(&[PRESENT], cancel),
@@ -98,7 +98,7 @@ impl Services {
         let known = |service: Service| {
             (
                 service.id.clone(),
-                Known { service, tasks: Vec::new(), nodes: nodes.clone(), nodes_at },
+                Observation { service, tasks: Vec::new(), nodes: nodes.clone(), nodes_at },
             )
         };
         let mut all: HashMap<_, _> = services.into_iter().map(known).collect();

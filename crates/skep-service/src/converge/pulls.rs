@@ -9,7 +9,7 @@ use skep_model::Events;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{lasts, observe::Known};
+use super::{has_lasted, observe::Observation};
 use crate::{Services, api::TaskState, spec::image};
 
 /// How long tasks may prepare before the warning.
@@ -26,12 +26,12 @@ impl Services {
     pub(super) async fn warn_of_slow_pulls(
         &self,
         pulls: &mut Pulls,
-        Known { service, tasks, .. }: &Known,
+        Observation { service, tasks, .. }: &Observation,
         events: &Events,
         cancel: &CancellationToken,
     ) {
         let is_preparing = tasks.iter().any(|task| task.status.state == TaskState::Preparing);
-        if !lasts(&mut pulls.since, is_preparing, Instant::now(), WARNING_DELAY)
+        if !has_lasted(&mut pulls.since, is_preparing, Instant::now(), WARNING_DELAY)
             || pulls.is_reported
         {
             return;

@@ -32,7 +32,7 @@ fn a_service_that_is_here_only_is_interrupted() {
         task("web", 2, "b", &none),
         task("away", 1, "b", &none),
     ];
-    let plan = plan(&[Id::new("a")], &services, &nodes(&["a", "b"]), &tasks);
+    let plan = plan_drain(&[Id::new("a")], &services, &nodes(&["a", "b"]), &tasks);
     assert_eq!(plan.interrupted, [("solo".to_owned(), 1)]);
     assert_eq!(plan.unplaceable, []);
 }
@@ -44,7 +44,7 @@ fn what_finds_no_place_is_told_with_what_is_in_the_way() {
     let tasks =
         [task("web", 1, "a", &large), task("web", 2, "a", &large), task("db", 1, "b", &large)];
     let services = [service("web", &large), service("db", &large)];
-    let plan = plan(&[Id::new("a")], &services, &nodes(&["a", "b"]), &tasks);
+    let plan = plan_drain(&[Id::new("a")], &services, &nodes(&["a", "b"]), &tasks);
     assert_eq!(plan.interrupted, [("web".to_owned(), 2)]);
     let [unplaceable] = plan.unplaceable.as_slice() else { panic!("{plan:?}") };
     assert_eq!((unplaceable.service.as_str(), unplaceable.tasks), ("web", 1));
@@ -58,8 +58,8 @@ fn two_nodes_at_once_leave_no_way_between_them() {
     let services = [service("web", &one)];
     let tasks = [task("web", 1, "a", &one), task("web", 2, "b", &one)];
     let all = nodes(&["a", "b", "c"]);
-    assert_eq!(plan(&[Id::new("a")], &services, &all, &tasks).unplaceable, []);
-    let both = plan(&[Id::new("a"), Id::new("b")], &services, &all, &tasks);
+    assert_eq!(plan_drain(&[Id::new("a")], &services, &all, &tasks).unplaceable, []);
+    let both = plan_drain(&[Id::new("a"), Id::new("b")], &services, &all, &tasks);
     assert_eq!(both.unplaceable[0].tasks, 1);
     assert_eq!(both.unplaceable[0].sites.len(), 1, "drained nodes are not an obstacle: {both:?}");
 }

@@ -12,20 +12,21 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Entry, LogItem, LogQuery, LogSource, Missing, SILENCE, Silence, down, frame::Frames, read,
+    Entry, LogItem, LogQuery, LogSource, Missing, SILENCE_TIMEOUT, Silence, frame::Frames,
+    parse_frame, unreachable_reason,
 };
 use crate::{
     Services,
     api::{Id, Task},
     error::ServiceError,
-    find::host,
+    find::hostname_of,
 };
 
 /// Maximum number of logs to open in parallel.
 const AT_ONCE: usize = 24;
 
 /// Tolerated difference between the nodes' clocks.
-const SKEW: Duration = Duration::from_secs(10);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(10);
 
 /// The log of one task, read entry by entry.
 pub(super) struct TaskLog {
@@ -70,7 +71,7 @@ impl TaskLog {
     pub(super) async fn next(&mut self) -> Result<Option<Entry>, EngineError> {
         loop {
             while let Some((stream, frame)) = self.frames.next() {
-                match read(stream, frame) {
+                match parse_frame(stream, frame) {
                     Ok(entry) => return Ok(Some(entry)),
                     Err(reason) => self.wrong = Some(reason),
                 }
@@ -110,7 +111,7 @@ impl Services {
         let failed = || ServiceError::of("read the logs");
         let mut missing: BTreeMap<(String, Silence), BTreeSet<Id>> = BTreeMap::new();
         let mut miss = |task: &Task, reason| {
-            let key = (host(&nodes, &task.node_id).to_owned(), reason);
+            let key = (hostname_of(&nodes, &task.node_id).to_owned(), reason);
             missing.entry(key).or_default().insert(task.id.clone());
         };
         // A task's log is opened when the merged time reaches the task's creation. So a long
@@ -118,9 +119,9 @@ impl Services {
         // time, and the oldest logs are opened.
         let mut later: Vec<(String, &Task)> = Vec::new();
         for task in source.tasks().iter().filter(|task| !task.node_id.as_str().is_empty()) {
-            match down(&nodes, &task.node_id) {
+            match unreachable_reason(&nodes, &task.node_id) {
                 Some(reason) => miss(task, reason),
-                None => later.push((earliest(task), task)),
+                None => later.push((earliest_entry_time(task), task)),
             }
         }
         later.sort_by(|a, b| b.0.cmp(&a.0));
@@ -142,7 +143,14 @@ impl Services {
                     tasks.partition(|task| silent.contains(&task.node_id));
                 skipped.into_iter().for_each(|task| miss(task, Silence::NoAnswer));
                 let logs = tasks.into_iter().map(async |task| {
-                    let mut log = TaskLog::open(self, &task.id, query, SILENCE, cancel).await?;
+                    let mut log = TaskLog::open(
+                        self,
+                        &task.id,
+                        query,
+                        skep_context::scaled(SILENCE_TIMEOUT),
+                        cancel,
+                    )
+                    .await?;
                     let first = log.next().await?;
                     Ok::<_, EngineError>((task, log, first))
                 });
@@ -182,8 +190,8 @@ impl Services {
 }
 
 /// The earliest time that an entry of a task can have, in the format of [`Entry::at`].
-fn earliest(task: &Task) -> String {
+fn earliest_entry_time(task: &Task) -> String {
     task.created_at
-        .and_then(|at| at.checked_sub(SKEW).ok())
+        .and_then(|at| at.checked_sub(MAX_CLOCK_SKEW).ok())
         .map_or_else(String::new, |at| format!("{at:.9}"))
 }

@@ -21,7 +21,7 @@ pub fn since(text: &str, now: Timestamp, zone: &TimeZone) -> Result<String, Sinc
     if is_seconds(text) {
         return Ok(text.to_owned());
     }
-    let at = if let Some(ago) = ago(text) {
+    let at = if let Some(ago) = parse_age(text) {
         now.checked_sub(jiff::SignedDuration::try_from(ago).map_err(|_| wrong())?)
             .map_err(|_| wrong())?
     } else if let Ok(at) = text.parse::<Timestamp>() {
@@ -43,7 +43,7 @@ fn is_seconds(text: &str) -> bool {
 }
 
 /// An age in Go's format: `1h30m`, `1.5h`, `300ms`.
-fn ago(text: &str) -> Option<Duration> {
+fn parse_age(text: &str) -> Option<Duration> {
     let mut rest = text;
     let mut all = Duration::ZERO;
     while !rest.is_empty() {

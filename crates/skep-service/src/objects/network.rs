@@ -139,13 +139,13 @@ impl NewNetwork {
             "EnableIPv6": self.ipv6,
             "IPAM": {
                 "Driver": self.ipam_driver,
-                "Options": map(&self.ipam_options),
+                "Options": to_map(&self.ipam_options),
                 "Config": self.subnets()?,
             },
             "Internal": self.internal,
             "Attachable": self.attachable,
             "Ingress": self.ingress,
-            "Options": map(&self.options),
+            "Options": to_map(&self.options),
             "Labels": labels.collect::<BTreeMap<_, _>>(),
         });
         if let Some(ipv4) = self.ipv4 {
@@ -195,7 +195,7 @@ impl NewNetwork {
     }
 }
 
-fn map(pairs: &[KeyValue]) -> BTreeMap<&str, &str> {
+fn to_map(pairs: &[KeyValue]) -> BTreeMap<&str, &str> {
     pairs.iter().map(|pair| (pair.key.as_str(), pair.value.as_str())).collect()
 }
 
@@ -288,7 +288,7 @@ impl Services {
                 },
                 "Links": attachment.links,
                 "Aliases": attachment.aliases,
-                "DriverOpts": map(&attachment.driver_options),
+                "DriverOpts": to_map(&attachment.driver_options),
             },
         });
         if let Some(priority) = attachment.gateway_priority {

@@ -84,7 +84,7 @@ impl<'a> Constraint<'a> {
 }
 
 /// A common name for each architecture: nodes report `x86_64`, images `amd64`.
-pub(super) fn architecture(name: &str) -> &str {
+pub(super) fn normalize_architecture(name: &str) -> &str {
     match name {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

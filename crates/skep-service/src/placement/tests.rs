@@ -49,7 +49,7 @@ fn task(service: &str, node: &str, more: &Value) -> Task {
 }
 
 fn told(template: &Value, node: Node, tasks: &[Task]) -> String {
-    sites(&service(template), &[node], tasks)[0].to_string()
+    evaluate_nodes(&service(template), &[node], tasks)[0].to_string()
 }
 
 fn constraint(text: &str) -> String {
@@ -173,7 +173,7 @@ fn a_task_may_wait_for_the_one_it_is_to_replace() {
         [{"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080, "PublishMode": "host"}]}}});
     let waits = |holder: &str| {
         let tasks = [task(holder, "n", &holds)];
-        let sites = sites(&service(&json!({})), &[node("n", &json!({}))], &tasks);
+        let sites = evaluate_nodes(&service(&json!({})), &[node("n", &json!({}))], &tasks);
         crate::cause::Cause { sites, ..Default::default() }.waits_for_its_predecessor()
     };
     assert!(waits("web") && !waits("db"));
@@ -182,8 +182,8 @@ fn a_task_may_wait_for_the_one_it_is_to_replace() {
 #[test]
 fn figures_are_short() {
     assert_eq!(
-        [0, 1023, 1024, 1536, 500 << 30].map(bytes),
+        [0, 1023, 1024, 1536, 500 << 30].map(format_bytes),
         ["0 B", "1023 B", "1 KiB", "1.5 KiB", "500 GiB"]
     );
-    assert_eq!([500_000_000, 2_000_000_000, 10_000_000_000].map(cpus), ["0.5", "2", "10"]);
+    assert_eq!([500_000_000, 2_000_000_000, 10_000_000_000].map(format_cpus), ["0.5", "2", "10"]);
 }

@@ -16,7 +16,10 @@ const MOST: usize = 8;
 
 /// Words of a response that may identify a container (12 or 64 hexadecimal digits, of which the
 /// first 12 are used) or a task (25 of `0-9a-z`).
-pub(super) fn clues<'a>(headers: impl Iterator<Item = &'a [u8]>, body: &'a [u8]) -> Vec<String> {
+pub(super) fn find_clues<'a>(
+    headers: impl Iterator<Item = &'a [u8]>,
+    body: &'a [u8],
+) -> Vec<String> {
     let body = &body[..body.len().min(SEARCHED)];
     let mut clues = Vec::new();
     for text in headers.chain([body]) {
@@ -86,15 +89,18 @@ mod tests {
 
     #[test]
     fn identifiers_are_found_wherever_an_answer_has_them() {
-        let found = clues(
+        let found = find_clues(
             [&b"b7a4c1708ca3"[..], b"nginx/1.26"].into_iter(),
             b"I am web.1.0123456789abcdefghijklmno!",
         );
         assert_eq!(found, ["b7a4c1708ca3", TASK]);
-        assert_eq!(clues([].into_iter(), CONTAINER.as_bytes()), ["b7a4c1708ca3"]);
+        assert_eq!(find_clues([].into_iter(), CONTAINER.as_bytes()), ["b7a4c1708ca3"]);
         assert!(
-            clues([&b"B7A4C1708CA3"[..]].into_iter(), b"b7a4c1708cag 012345678901234567890123")
-                .is_empty()
+            find_clues(
+                [&b"B7A4C1708CA3"[..]].into_iter(),
+                b"b7a4c1708cag 012345678901234567890123"
+            )
+            .is_empty()
         );
     }
 
@@ -107,7 +113,7 @@ mod tests {
         .unwrap();
         let mut answerers = Answerers::default();
         answerers.add(&service, &[task], |_| String::new());
-        let both = clues([&b"b7a4c1708ca3"[..]].into_iter(), TASK.as_bytes());
+        let both = find_clues([&b"b7a4c1708ca3"[..]].into_iter(), TASK.as_bytes());
         let seen = BTreeMap::from([
             (both, 5),
             (vec!["000000000000".to_owned()], 9),

@@ -18,14 +18,14 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use tokio::{net::TcpStream, time::timeout};
 
-use super::{Ask, Loss, Phase, answerer};
+use super::{Loss, Phase, ProbeRequest, answerer};
 
 /// Maximum length of a body to search for texts; the rest is discarded.
 const KEPT: usize = 1 << 20;
 
 /// A complete, expected response.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct ProbeResponse {
     /// The time from opening the connection to the end of the body.
     pub(super) latency: Duration,
     /// The value of the counted header.
@@ -34,7 +34,7 @@ pub(super) struct Answer {
     pub(super) clues: Vec<String>,
 }
 
-pub(super) async fn send(address: SocketAddr, ask: &Ask) -> Result<Answer, Loss> {
+pub(super) async fn send(address: SocketAddr, ask: &ProbeRequest) -> Result<ProbeResponse, Loss> {
     let began = Instant::now();
     let stream = timeout(ask.timeout, TcpStream::connect(address)).await;
     let stream = stream.map_err(|_| Loss::TimedOut(Phase::Connect))?;
@@ -45,9 +45,9 @@ pub(super) async fn send(address: SocketAddr, ask: &Ask) -> Result<Answer, Loss>
     let handshake = http1::handshake(TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.map_err(|error| of_hyper(&error))?;
     let exchange = async {
-        let answer = timeout(ask.timeout, sender.send_request(request(address, ask)?)).await;
+        let answer = timeout(ask.timeout, sender.send_request(build_request(address, ask)?)).await;
         let answer = answer.map_err(|_| Loss::TimedOut(Phase::Answer))?;
-        read(answer.map_err(|error| of_hyper(&error))?, ask, began).await
+        read_response(answer.map_err(|error| of_hyper(&error))?, ask, began).await
     };
     let (mut exchange, mut connection) = (pin!(exchange), pin!(connection));
     let mut open = true;
@@ -61,7 +61,7 @@ pub(super) async fn send(address: SocketAddr, ask: &Ask) -> Result<Answer, Loss>
     }
 }
 
-fn request(address: SocketAddr, ask: &Ask) -> Result<Request<Empty<Bytes>>, Loss> {
+fn build_request(address: SocketAddr, ask: &ProbeRequest) -> Result<Request<Empty<Bytes>>, Loss> {
     let request = Request::builder().method(ask.method.clone()).uri(ask.path.clone());
     let request = match &ask.host {
         Some(host) => request.header(HOST, host),
@@ -74,7 +74,11 @@ fn request(address: SocketAddr, ask: &Ask) -> Result<Request<Empty<Bytes>>, Loss
         .map_err(|_| Loss::NotSent)
 }
 
-async fn read(answer: Response<Incoming>, ask: &Ask, began: Instant) -> Result<Answer, Loss> {
+async fn read_response(
+    answer: Response<Incoming>,
+    ask: &ProbeRequest,
+    began: Instant,
+) -> Result<ProbeResponse, Loss> {
     let (head, mut body) = answer.into_parts();
     let text = async {
         let mut kept = Vec::new();
@@ -94,16 +98,16 @@ async fn read(answer: Response<Incoming>, ask: &Ask, began: Instant) -> Result<A
         None if status >= 400 => return Err(Loss::Status(status)),
         _ => {}
     }
-    if !ask.texts.iter().all(|text| contains(&kept, text.as_bytes())) {
+    if !ask.texts.iter().all(|text| contains_bytes(&kept, text.as_bytes())) {
         return Err(Loss::Content);
     }
     let value =
         |value: &hyper::header::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-    let clues = answerer::clues(head.headers.values().map(|value| value.as_bytes()), &kept);
-    Ok(Answer { latency, value: head.headers.get(&ask.header).map(value), clues })
+    let clues = answerer::find_clues(head.headers.values().map(|value| value.as_bytes()), &kept);
+    Ok(ProbeResponse { latency, value: head.headers.get(&ask.header).map(value), clues })
 }
 
-fn contains(body: &[u8], text: &[u8]) -> bool {
+fn contains_bytes(body: &[u8], text: &[u8]) -> bool {
     text.is_empty() || body.windows(text.len()).any(|window| window == text)
 }
 

@@ -12,11 +12,11 @@ use crate::{
     error::ServiceError,
 };
 
-const INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Progress of a service update.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Update {
+pub(super) enum UpdateProgress {
     /// No update so far.
     Idle,
     UnderWay,
@@ -26,16 +26,16 @@ pub(super) enum Update {
 
 /// Distinguishes an observed update from earlier ones.
 #[derive(Debug, Clone)]
-pub(super) struct Follow {
+pub(super) struct UpdateTracker {
     before: Option<Timestamp>,
     seen: bool,
 }
 
-impl Follow {
+impl UpdateTracker {
     /// Starts observing a service.
     pub(super) fn new(service: &Service) -> Self {
         let mut follow = Self { before: None, seen: false };
-        if follow.look(service) != Update::UnderWay {
+        if follow.observe(service) != UpdateProgress::UnderWay {
             follow.before = service.update_status.as_ref().and_then(|status| status.started_at);
             follow.seen = false;
         }
@@ -43,20 +43,20 @@ impl Follow {
     }
 
     /// Looks again.
-    pub(super) fn look(&mut self, service: &Service) -> Update {
-        let Some(status) = &service.update_status else { return Update::Idle };
+    pub(super) fn observe(&mut self, service: &Service) -> UpdateProgress {
+        let Some(status) = &service.update_status else { return UpdateProgress::Idle };
         match &status.state {
             UpdateState::Updating | UpdateState::RollbackStarted => {
                 self.seen = true;
-                Update::UnderWay
+                UpdateProgress::UnderWay
             }
-            UpdateState::None | UpdateState::Other(_) => Update::Idle,
+            UpdateState::None | UpdateState::Other(_) => UpdateProgress::Idle,
             // An update that began and ended between two observations has a different start time.
             state if self.seen || status.started_at != self.before => {
                 self.seen = true;
-                Update::Ended(state.clone())
+                UpdateProgress::Ended(state.clone())
             }
-            _ => Update::Idle,
+            _ => UpdateProgress::Idle,
         }
     }
 }
@@ -72,11 +72,11 @@ impl Services {
         service: &Service,
         cancel: &CancellationToken,
     ) -> Result<UpdateState, ServiceError> {
-        let mut follow = Follow::new(service);
+        let mut follow = UpdateTracker::new(service);
         loop {
             match self.service_of(&service.id, cancel).await {
                 Ok(now) => {
-                    if let Update::Ended(state) = follow.look(&now) {
+                    if let UpdateProgress::Ended(state) = follow.observe(&now) {
                         return Ok(state);
                     }
                 }
@@ -84,7 +84,7 @@ impl Services {
                 Err(error) => return Err(error),
             }
             // The next request handles a cancellation.
-            pause(cancel, INTERVAL).await;
+            pause(cancel, POLL_INTERVAL).await;
         }
     }
 
@@ -112,29 +112,41 @@ mod tests {
 
     #[test]
     fn an_update_from_before_is_not_waited_for() {
-        let mut follow = Follow::new(&service("completed", 1));
-        assert_eq!(follow.look(&service("completed", 1)), Update::Idle);
-        assert_eq!(follow.look(&service("updating", 2)), Update::UnderWay);
-        assert_eq!(follow.look(&service("paused", 2)), Update::Ended(UpdateState::Paused));
+        let mut follow = UpdateTracker::new(&service("completed", 1));
+        assert_eq!(follow.observe(&service("completed", 1)), UpdateProgress::Idle);
+        assert_eq!(follow.observe(&service("updating", 2)), UpdateProgress::UnderWay);
+        assert_eq!(
+            follow.observe(&service("paused", 2)),
+            UpdateProgress::Ended(UpdateState::Paused)
+        );
     }
 
     #[test]
     fn an_update_under_way_and_one_between_two_looks_are_seen() {
-        let mut follow = Follow::new(&service("updating", 1));
-        assert_eq!(follow.look(&service("completed", 1)), Update::Ended(UpdateState::Completed));
-        let mut follow = Follow::new(&service("", 0));
-        assert_eq!(follow.look(&service("", 0)), Update::Idle);
-        assert_eq!(follow.look(&service("completed", 1)), Update::Ended(UpdateState::Completed));
-        let mut follow = Follow::new(&service("completed", 1));
-        assert_eq!(follow.look(&service("completed", 2)), Update::Ended(UpdateState::Completed));
+        let mut follow = UpdateTracker::new(&service("updating", 1));
+        assert_eq!(
+            follow.observe(&service("completed", 1)),
+            UpdateProgress::Ended(UpdateState::Completed)
+        );
+        let mut follow = UpdateTracker::new(&service("", 0));
+        assert_eq!(follow.observe(&service("", 0)), UpdateProgress::Idle);
+        assert_eq!(
+            follow.observe(&service("completed", 1)),
+            UpdateProgress::Ended(UpdateState::Completed)
+        );
+        let mut follow = UpdateTracker::new(&service("completed", 1));
+        assert_eq!(
+            follow.observe(&service("completed", 2)),
+            UpdateProgress::Ended(UpdateState::Completed)
+        );
     }
 
     #[test]
     fn a_rollback_belongs_to_its_update() {
-        let mut follow = Follow::new(&service("completed", 1));
-        assert_eq!(follow.look(&service("updating", 2)), Update::UnderWay);
-        assert_eq!(follow.look(&service("rollback_started", 3)), Update::UnderWay);
-        let ended = Update::Ended(UpdateState::RollbackCompleted);
-        assert_eq!(follow.look(&service("rollback_completed", 3)), ended);
+        let mut follow = UpdateTracker::new(&service("completed", 1));
+        assert_eq!(follow.observe(&service("updating", 2)), UpdateProgress::UnderWay);
+        assert_eq!(follow.observe(&service("rollback_started", 3)), UpdateProgress::UnderWay);
+        let ended = UpdateProgress::Ended(UpdateState::RollbackCompleted);
+        assert_eq!(follow.observe(&service("rollback_completed", 3)), ended);
     }
 }

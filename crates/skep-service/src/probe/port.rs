@@ -15,17 +15,17 @@ pub enum PortError {
     /// It publishes no TCP port.
     #[error("service {service} does not publish a TCP port")]
     None { service: String },
-    #[error("service {service} publishes several ports: {}", list(.ports))]
+    #[error("service {service} publishes several ports: {}", format_ports(.ports))]
     Several { service: String, ports: Vec<PublishedPort> },
     /// It does not publish the requested port.
-    #[error("service {service} does not publish port {port}: it publishes {}", list(.ports))]
+    #[error("service {service} does not publish port {port}: it publishes {}", format_ports(.ports))]
     Unknown { service: String, port: u16, ports: Vec<PublishedPort> },
     /// The swarm has not chosen the port yet.
     #[error("the swarm has not assigned port {port} of service {service} yet")]
     NotChosen { service: String, port: u16 },
 }
 
-fn list(ports: &[PublishedPort]) -> String {
+fn format_ports(ports: &[PublishedPort]) -> String {
     let text = |port: &PublishedPort| match port.published_port {
         0 => format!("{} (different on each node)", port.target_port),
         published if published == port.target_port => published.to_string(),
@@ -36,7 +36,7 @@ fn list(ports: &[PublishedPort]) -> String {
 
 /// The TCP port to probe: the only one, or the one with the published port `wanted`, or else with
 /// this target port.
-pub(super) fn published(
+pub(super) fn select_port(
     service: &Service,
     wanted: Option<u16>,
 ) -> Result<PublishedPort, PortError> {
@@ -65,7 +65,7 @@ pub(super) fn published(
 
 /// A node and its published port.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct NodePort {
     pub node: String,
     /// The node's address in the swarm.
     pub address: String,
@@ -76,15 +76,19 @@ pub struct Place {
 
 /// The nodes that publish a service, in their order: all nodes with the routing mesh, else nodes
 /// with one of its tasks.
-pub(super) fn places(port: &PublishedPort, nodes: &[Node], tasks: &[Task]) -> Vec<Place> {
+pub(super) fn publishing_nodes(
+    port: &PublishedPort,
+    nodes: &[Node],
+    tasks: &[Task],
+) -> Vec<NodePort> {
     let of_tasks = |node: &Node| {
-        let here = tasks.iter().filter(|task| task.node_id == node.id && runs(task));
+        let here = tasks.iter().filter(|task| task.node_id == node.id && is_running(task));
         let ports = here.flat_map(|task| &task.status.port_status.ports);
         let mut same = ports
             .filter(|one| one.target_port == port.target_port && one.protocol == port.protocol);
         same.next().map(|port| port.published_port)
     };
-    let place = |node: &Node| Place {
+    let place = |node: &Node| NodePort {
         node: node.hostname.clone(),
         address: node.address.clone(),
         port: if port.is_mesh() { Some(port.published_port) } else { of_tasks(node) },
@@ -92,7 +96,7 @@ pub(super) fn places(port: &PublishedPort, nodes: &[Node], tasks: &[Task]) -> Ve
     nodes.iter().map(place).collect()
 }
 
-fn runs(task: &Task) -> bool {
+fn is_running(task: &Task) -> bool {
     task.status.state == TaskState::Running && task.desired_state == TaskState::Running
 }
 
@@ -119,7 +123,7 @@ pub(super) fn no_task(service: &Service, tasks: &[Task]) -> Option<String> {
 
 /// Facts about a node that does not respond.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Silent {
+pub(super) struct SilentNode {
     pub node: String,
     /// The node's state, if known.
     pub state: Option<NodeState>,
@@ -128,8 +132,13 @@ pub(super) struct Silent {
 }
 
 /// Why a node does not respond, as far as visible from outside, and the fix.
-pub(super) fn why(silent: &Silent, port: &PublishedPort, at: u16, tally: &Tally) -> Reason {
-    let Silent { node, state, ipvs } = silent;
+pub(super) fn explain_silence(
+    silent: &SilentNode,
+    port: &PublishedPort,
+    at: u16,
+    tally: &Tally,
+) -> Reason {
+    let SilentNode { node, state, ipvs } = silent;
     if let Some(state) = state.as_ref().filter(|state| **state != NodeState::Ready) {
         return format!("{node} is {state}").into();
     }
@@ -162,6 +171,11 @@ pub(super) fn why(silent: &Silent, port: &PublishedPort, at: u16, tally: &Tally)
     text.into()
 }
 
+/// Earlier name of [`NodePort`].
+#[doc(hidden)]
+#[deprecated(note = "use `NodePort`")]
+pub type Place = NodePort;
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -181,25 +195,25 @@ mod tests {
     fn the_port_is_the_only_one_or_the_one_that_was_named() {
         let one =
             service(json!([port("udp", 53, 53, "ingress"), port("tcp", 80, 8080, "ingress")]));
-        assert_eq!(published(&one, None).unwrap().published_port, 8080);
-        assert_eq!(published(&one, Some(80)).unwrap().published_port, 8080);
-        let error = published(&one, Some(81)).unwrap_err();
+        assert_eq!(select_port(&one, None).unwrap().published_port, 8080);
+        assert_eq!(select_port(&one, Some(80)).unwrap().published_port, 8080);
+        let error = select_port(&one, Some(81)).unwrap_err();
         assert_eq!(
             error.to_string(),
             "service web does not publish port 81: it publishes 8080 (for 80)"
         );
         let two = service(json!([port("tcp", 443, 443, "ingress"), port("tcp", 80, 443, "host")]));
-        let error = published(&two, None).unwrap_err();
+        let error = select_port(&two, None).unwrap_err();
         assert_eq!(error.to_string(), "service web publishes several ports: 443, 443 (for 80)");
-        let none = published(&service(json!([])), None).unwrap_err();
+        let none = select_port(&service(json!([])), None).unwrap_err();
         assert!(none.to_string().contains("does not publish a TCP port"), "{none}");
-        let open = published(&service(json!([port("tcp", 80, 0, "ingress")])), None).unwrap_err();
+        let open = select_port(&service(json!([port("tcp", 80, 0, "ingress")])), None).unwrap_err();
         assert_eq!(open, PortError::NotChosen { service: "web".into(), port: 80 });
     }
 
     #[test]
     fn what_is_published_on_the_tasks_nodes_is_looked_for_there() {
-        let port = published(&service(json!([port("tcp", 80, 0, "host")])), None).unwrap();
+        let port = select_port(&service(json!([port("tcp", 80, 0, "host")])), None).unwrap();
         let node = |id: &str| json!({"ID": id, "Description": {"Hostname": id}, "Status": {"Addr": "192.0.2.1"}});
         let nodes: Vec<Node> = serde_json::from_value(json!([node("a"), node("b")])).unwrap();
         let task = |node: &str, state: &str| {
@@ -209,7 +223,7 @@ mod tests {
         let tasks: Vec<Task> =
             serde_json::from_value(json!([task("a", "failed"), task("b", "running")])).unwrap();
         let ports: Vec<_> =
-            places(&port, &nodes, &tasks).into_iter().map(|place| place.port).collect();
+            publishing_nodes(&port, &nodes, &tasks).into_iter().map(|place| place.port).collect();
         assert_eq!(ports, [None, Some(32768)]);
     }
 
@@ -239,13 +253,15 @@ mod tests {
         let mut tally = Tally::default();
         tally.losses.insert(Loss::Refused, 5);
         let mut silent =
-            Silent { node: "w1".into(), state: Some(NodeState::Ready), ipvs: Some(true) };
-        assert!(why(&silent, &mesh, 80, &tally).text.contains("nothing listens on port 80"));
+            SilentNode { node: "w1".into(), state: Some(NodeState::Ready), ipvs: Some(true) };
+        assert!(
+            explain_silence(&silent, &mesh, 80, &tally).text.contains("nothing listens on port 80")
+        );
         silent.ipvs = Some(false);
-        let no_ipvs = why(&silent, &mesh, 80, &tally);
+        let no_ipvs = explain_silence(&silent, &mesh, 80, &tally);
         assert!(no_ipvs.text.contains("no IPVS"));
         assert_eq!(no_ipvs.advice(), Some(Advice::UseVirtualMachines));
         silent.state = Some(NodeState::Down);
-        assert_eq!(why(&silent, &mesh, 80, &tally), "w1 is down".into());
+        assert_eq!(explain_silence(&silent, &mesh, 80, &tally), "w1 is down".into());
     }
 }

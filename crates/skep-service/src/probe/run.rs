@@ -9,13 +9,13 @@ use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use skep_context::Context;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{Ask, Loss, Tally, Target, client::send};
+use super::{Loss, ProbeRequest, Tally, Target, client::send};
 
 /// Number of unanswered requests after which a node is skipped, because each of them takes the full
 /// timeout.
 const ENOUGH: u64 = 5;
 
-const FRAME: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Maximum number of pending requests per node, if it is slower than the rate.
 const UNDER_WAY: usize = 2000;
@@ -25,7 +25,7 @@ const UNDER_WAY: usize = 2000;
 /// results.
 pub async fn count(
     targets: &[Target],
-    ask: &Ask,
+    ask: &ProbeRequest,
     requests: u64,
     concurrency: usize,
     context: Context<'_>,
@@ -64,7 +64,12 @@ pub async fn count(
 
 /// Sends `rate` requests per second to each target until cancelled, waits for pending ones, and
 /// returns the results in the targets' order.
-pub async fn steady(targets: &[Target], ask: &Ask, rate: f64, context: Context<'_>) -> Vec<Tally> {
+pub async fn steady(
+    targets: &[Target],
+    ask: &ProbeRequest,
+    rate: f64,
+    context: Context<'_>,
+) -> Vec<Tally> {
     let Context { events, cancel, .. } = context;
     let start = Instant::now();
     let nodes = targets.iter().map(|target| async move {
@@ -74,7 +79,7 @@ pub async fn steady(targets: &[Target], ask: &Ask, rate: f64, context: Context<'
         let mut due = interval(Duration::from_secs_f64(1.0 / rate));
         // A busy host sends fewer requests, without a burst afterwards.
         due.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let mut shown = interval(FRAME);
+        let mut shown = interval(PROGRESS_INTERVAL);
         loop {
             tokio::select! {
                 () = cancel.cancelled() => break,
@@ -84,7 +89,7 @@ pub async fn steady(targets: &[Target], ask: &Ask, rate: f64, context: Context<'
                 _ = due.tick(), if under_way.len() < UNDER_WAY => {
                     under_way.push(Box::pin(send(target.address, ask)));
                 }
-                _ = shown.tick() => step.progress(line(&tally)),
+                _ = shown.tick() => step.progress(format_tally(&tally)),
             }
         }
         while let Some(ended) = under_way.next().await {
@@ -100,7 +105,7 @@ pub async fn steady(targets: &[Target], ask: &Ask, rate: f64, context: Context<'
 }
 
 /// `1200 sent, 3 lost, nginx/1.22.1 900, nginx/1.26.3 297`
-fn line(tally: &Tally) -> String {
+fn format_tally(tally: &Tally) -> String {
     let mut line = format!("{} sent, {} lost", tally.sent, tally.lost());
     for (value, seen) in tally.values.iter().filter(|(value, _)| !value.is_empty()).take(4) {
         line.push_str(&format!(", {value} {}", seen.count));

@@ -13,10 +13,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Ask, Tally, Target,
+    ProbeRequest, Tally, Target,
     answerer::Answerers,
     count,
-    port::{self, Place, PortError, Silent},
+    port::{self, NodePort, PortError, SilentNode},
     steady,
 };
 use crate::{
@@ -26,10 +26,10 @@ use crate::{
 };
 
 /// How long requests continue after an update, while old tasks stop.
-const AFTERWARDS: Duration = Duration::from_secs(5);
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Timeout for listing the tasks afterwards.
-const LIST: Duration = Duration::from_secs(5);
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a service cannot be probed.
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +53,7 @@ pub struct Probe<'a> {
 /// The results of one node.
 #[derive(Debug)]
 pub struct Line {
-    pub place: Place,
+    pub place: NodePort,
     /// The results of the requests, if any were sent.
     pub tally: Option<Tally>,
     /// Why the node could not be probed.
@@ -98,8 +98,8 @@ impl<'a> Probe<'a> {
         cancel: &CancellationToken,
     ) -> Result<Self, ProbeError> {
         let service = services.service_with_ports(service, cancel).await?;
-        let port = port::published(&service, port)?;
-        let mut nodes = alive(services.nodes(cancel).await?);
+        let port = port::select_port(&service, port)?;
+        let mut nodes = drop_stale_nodes(services.nodes(cancel).await?);
         nodes.sort_by(|one, other| natural(&one.hostname, &other.hostname));
         let tasks = services.tasks(&[("service", service.id.as_str())], cancel).await?;
         Ok(Self { services, service, port, nodes, tasks })
@@ -119,10 +119,10 @@ impl<'a> Probe<'a> {
     /// this host reaches a node's port, or the reason why it cannot. `None` if cancelled.
     pub async fn count(
         &self,
-        ask: &Ask,
+        ask: &ProbeRequest,
         requests: u64,
         concurrency: usize,
-        reach: impl Fn(&Place, u16) -> Result<SocketAddr, Reason>,
+        reach: impl Fn(&NodePort, u16) -> Result<SocketAddr, Reason>,
         context: Context<'_>,
     ) -> Option<Vec<Line>> {
         let (mut lines, targets) = self.lines(reach);
@@ -138,10 +138,10 @@ impl<'a> Probe<'a> {
     /// meanwhile has ended, `duration` has passed, or the probe is cancelled.
     pub async fn watch(
         &self,
-        ask: &Ask,
+        ask: &ProbeRequest,
         rate: f64,
         duration: Option<Duration>,
-        reach: impl Fn(&Place, u16) -> Result<SocketAddr, Reason>,
+        reach: impl Fn(&NodePort, u16) -> Result<SocketAddr, Reason>,
         context: Context<'_>,
     ) -> (Vec<Line>, Watched) {
         let (mut lines, targets) = self.lines(reach);
@@ -152,7 +152,7 @@ impl<'a> Probe<'a> {
             let update = async {
                 let ended = self.services.until_updated(&self.service, &stop).await;
                 if ended.is_ok() {
-                    tokio::time::sleep(AFTERWARDS).await;
+                    tokio::time::sleep(GRACE_PERIOD).await;
                 }
                 ended
             };
@@ -170,10 +170,10 @@ impl<'a> Probe<'a> {
     /// One line per node, and the targets: the reachable nodes, in order.
     fn lines(
         &self,
-        reach: impl Fn(&Place, u16) -> Result<SocketAddr, Reason>,
+        reach: impl Fn(&NodePort, u16) -> Result<SocketAddr, Reason>,
     ) -> (Vec<Line>, Vec<Target>) {
         let mut targets = Vec::new();
-        let line = |place: Place| {
+        let line = |place: NodePort| {
             let mut line = Line { place, tally: None, closed: None, tasks: BTreeMap::new() };
             match line.place.port.map(|port| reach(&line.place, port)) {
                 Some(Ok(address)) => {
@@ -186,7 +186,7 @@ impl<'a> Probe<'a> {
             }
             line
         };
-        let places = port::places(&self.port, &self.nodes, &self.tasks);
+        let places = port::publishing_nodes(&self.port, &self.nodes, &self.tasks);
         (places.into_iter().map(line).collect(), targets)
     }
 
@@ -211,7 +211,7 @@ impl<'a> Probe<'a> {
         let uncancelled = CancellationToken::new();
         let filters = [("service", self.service.id.as_str())];
         let now = self.services.tasks(&filters, &uncancelled);
-        if let Ok(Ok(now)) = tokio::time::timeout(LIST, now).await {
+        if let Ok(Ok(now)) = tokio::time::timeout(LIST_TIMEOUT, now).await {
             answerers.add(&self.service, &now, node);
         }
         answerers
@@ -235,14 +235,19 @@ impl<'a> Probe<'a> {
                 Some(NodeState::Ready) if self.port.is_mesh() => has_ipvs(node).await,
                 _ => None,
             };
-            port::why(&Silent { node: node.clone(), state, ipvs }, &self.port, at, tally)
+            port::explain_silence(
+                &SilentNode { node: node.clone(), state, ipvs },
+                &self.port,
+                at,
+                tally,
+            )
         });
         join_all(problem).await
     }
 }
 
 /// The nodes, without stale entries of machines that have rejoined.
-fn alive(nodes: Vec<Node>) -> Vec<Node> {
+fn drop_stale_nodes(nodes: Vec<Node>) -> Vec<Node> {
     let mut alive: BTreeMap<String, Node> = BTreeMap::new();
     for node in nodes {
         match alive.entry(node.hostname.clone()) {

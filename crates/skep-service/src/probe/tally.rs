@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::{Loss, client::Answer};
+use super::{Loss, client::ProbeResponse};
 
 /// Maximum number of distinct values and sets of clues. Limits the memory if each response has a
 /// new value.
@@ -48,7 +48,7 @@ pub struct Percentiles {
 }
 
 impl Tally {
-    pub(super) fn add(&mut self, ended: Result<Answer, Loss>, at: Duration) {
+    pub(super) fn add(&mut self, ended: Result<ProbeResponse, Loss>, at: Duration) {
         self.sent += 1;
         match ended {
             Ok(answer) => {
@@ -125,9 +125,9 @@ mod tests {
 
     use super::*;
 
-    fn answer(micros: u64, value: &str) -> Result<Answer, Loss> {
+    fn answer(micros: u64, value: &str) -> Result<ProbeResponse, Loss> {
         let value = Some(value.to_owned()).filter(|value| !value.is_empty());
-        Ok(Answer { latency: Duration::from_micros(micros), value, clues: Vec::new() })
+        Ok(ProbeResponse { latency: Duration::from_micros(micros), value, clues: Vec::new() })
     }
 
     #[test]

@@ -21,7 +21,7 @@ fn lies(template: &Value, nodes: &[(&str, &str)], counts: &[(&str, usize)]) -> S
     };
     let tasks: Vec<Task> =
         counts.iter().flat_map(|(name, count)| (0..*count).map(move |_| task(name))).collect();
-    spread(&service, &nodes, &tasks)
+    measure_spread(&service, &nodes, &tasks)
 }
 
 #[test]

@@ -6,7 +6,7 @@ use skep_engine::filters_json;
 use skep_model::natural;
 use tokio_util::sync::CancellationToken;
 
-use super::{PortRange, familiar, merged, task::Answer};
+use super::{PortRange, familiar, merged, task::TaskFields};
 use crate::{
     Services,
     api::{Id, Mode, Node, NodeState, Service, TaskState},
@@ -53,7 +53,7 @@ impl Services {
         let (services, nodes) =
             tokio::try_join!(services, nodes).map_err(ServiceError::of("list the services"))?;
         let lost = self.lost_tasks(&nodes, cancel).await?;
-        Ok(rows(services, &lost))
+        Ok(build_rows(services, &lost))
     }
 
     /// The tasks on nodes that are down; queried only if there are such nodes.
@@ -61,7 +61,7 @@ impl Services {
         &self,
         nodes: &[Node],
         cancel: &CancellationToken,
-    ) -> Result<Vec<Answer>, ServiceError> {
+    ) -> Result<Vec<TaskFields>, ServiceError> {
         let is_lost =
             |node: &&Node| matches!(node.state, NodeState::Down | NodeState::Disconnected);
         let lost = nodes.iter().filter(is_lost);
@@ -73,16 +73,16 @@ impl Services {
     }
 }
 
-fn rows(services: Vec<Service>, lost: &[Answer]) -> Vec<ServiceRow> {
-    let mut silent: HashMap<&Id, Vec<&Answer>> = HashMap::new();
+fn build_rows(services: Vec<Service>, lost: &[TaskFields]) -> Vec<ServiceRow> {
+    let mut silent: HashMap<&Id, Vec<&TaskFields>> = HashMap::new();
     for task in lost.iter().filter(|task| task.status.state == TaskState::Running) {
         silent.entry(&task.service_id).or_default().push(task);
     }
     let mut rows: Vec<_> = services
         .into_iter()
         .map(|service| {
-            let lost = silent.get(&service.id).map_or(0, |tasks| counted(tasks, &service));
-            row(service, lost)
+            let lost = silent.get(&service.id).map_or(0, |tasks| count_tasks(tasks, &service));
+            build_row(service, lost)
         })
         .collect();
     rows.sort_by(|a, b| natural(&a.name, &b.name));
@@ -90,15 +90,15 @@ fn rows(services: Vec<Service>, lost: &[Answer]) -> Vec<ServiceRow> {
 }
 
 /// Counts tasks as the engine does: for a job, only those of its last run.
-fn counted(tasks: &[&Answer], service: &Service) -> u64 {
+fn count_tasks(tasks: &[&TaskFields], service: &Service) -> u64 {
     let run = service.job_status.as_ref().map(|status| status.job_iteration);
-    let current = |task: &&&Answer| {
+    let current = |task: &&&TaskFields| {
         run.is_none() || task.job_iteration.unwrap_or_default() >= run.unwrap_or_default()
     };
     tasks.iter().filter(current).count() as u64
 }
 
-fn row(service: Service, lost: u64) -> ServiceRow {
+fn build_row(service: Service, lost: u64) -> ServiceRow {
     let ports = merged(&service.ports());
     let Service { id, spec, service_status, .. } = service;
     let status = service_status.unwrap_or_default();
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn tasks_of_nodes_that_are_down_do_not_run() {
-        let lost: Vec<Answer> = serde_json::from_str(
+        let lost: Vec<TaskFields> = serde_json::from_str(
             r#"[{"ServiceID":"b","Status":{"State":"running"}},
                 {"ServiceID":"b","Status":{"State":"running"}},
                 {"ServiceID":"b","Status":{"State":"running"}},
@@ -142,14 +142,14 @@ mod tests {
                 {"ServiceID":"a","Status":{"State":"running"},"JobIteration":{"Index":6}}]"#,
         )
         .unwrap();
-        let rows = rows(answers(SERVICES), &lost);
+        let rows = build_rows(answers(SERVICES), &lost);
         let counts: Vec<_> = rows.iter().map(|row| (row.name.as_str(), row.running)).collect();
         assert_eq!(counts, [("web9", 1), ("web10", 8)]);
     }
 
     #[test]
     fn a_row_has_what_a_line_shows() {
-        let rows = rows(answers(SERVICES), &[]);
+        let rows = build_rows(answers(SERVICES), &[]);
         assert_eq!(rows[1].image, "nginx:1");
         assert_eq!(rows[1].max_per_node, 2);
         assert_eq!((rows[0].running, rows[0].desired, rows[0].completed), (2, 2, 3));

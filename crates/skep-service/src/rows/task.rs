@@ -7,7 +7,7 @@ use serde::Deserialize;
 use skep_model::natural;
 use tokio_util::sync::CancellationToken;
 
-use super::{called, name_of};
+use super::{display_name, name_of};
 use crate::{
     Services,
     api::{Id, PortStatus, PublishedPort, Service, TaskState, Version},
@@ -53,7 +53,7 @@ pub struct TaskRow {
 /// The fields of a task for rows.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Answer {
+pub(super) struct TaskFields {
     #[serde(rename = "ID")]
     id: Id,
     created_at: Option<Timestamp>,
@@ -101,13 +101,13 @@ impl Services {
         names: Names,
         cancel: &CancellationToken,
     ) -> Result<Vec<TaskRow>, ServiceError> {
-        let tasks = self.answers(filters, cancel);
+        let tasks = self.fetch_task_fields(filters, cancel);
         if names == Names::Ids {
-            return Ok(rows(tasks.await?, &HashMap::new(), &HashMap::new()));
+            return Ok(build_rows(tasks.await?, &HashMap::new(), &HashMap::new()));
         }
         let (tasks, services, nodes) =
             tokio::try_join!(tasks, self.service_names(cancel), self.node_names(cancel))?;
-        Ok(rows(tasks, &by_id(services), &nodes))
+        Ok(build_rows(tasks, &by_id(services), &nodes))
     }
 
     /// The tasks of the named services, as [`Services::task_rows`], and an error for each missing
@@ -136,19 +136,19 @@ impl Services {
         if filters.len() == asked {
             return Ok((Vec::new(), unknown));
         }
-        let tasks = self.answers(&filters, cancel);
+        let tasks = self.fetch_task_fields(&filters, cancel);
         if names == Names::Ids {
-            return Ok((rows(tasks.await?, &HashMap::new(), &HashMap::new()), unknown));
+            return Ok((build_rows(tasks.await?, &HashMap::new(), &HashMap::new()), unknown));
         }
         let (tasks, nodes) = tokio::try_join!(tasks, self.node_names(cancel))?;
-        Ok((rows(tasks, &by_id(all), &nodes), unknown))
+        Ok((build_rows(tasks, &by_id(all), &nodes), unknown))
     }
 
-    async fn answers(
+    async fn fetch_task_fields(
         &self,
         filters: &[(&str, &str)],
         cancel: &CancellationToken,
-    ) -> Result<Vec<Answer>, ServiceError> {
+    ) -> Result<Vec<TaskFields>, ServiceError> {
         self.listed("/tasks", filters, "list the tasks", cancel).await
     }
 
@@ -163,7 +163,7 @@ impl Services {
         &self,
         cancel: &CancellationToken,
     ) -> Result<HashMap<Id, String>, ServiceError> {
-        Ok(self.nodes(cancel).await?.into_iter().map(called).collect())
+        Ok(self.nodes(cancel).await?.into_iter().map(display_name).collect())
     }
 }
 
@@ -171,8 +171,8 @@ fn by_id(services: Vec<Service>) -> HashMap<Id, String> {
     services.into_iter().map(|service| (service.id, service.spec.name)).collect()
 }
 
-fn rows(
-    tasks: Vec<Answer>,
+fn build_rows(
+    tasks: Vec<TaskFields>,
     services: &HashMap<Id, String>,
     nodes: &HashMap<Id, String>,
 ) -> Vec<TaskRow> {
@@ -193,12 +193,17 @@ fn rows(
     let mut rows: Vec<TaskRow> = Vec::with_capacity(named.len());
     for (name, task) in named {
         let previous = rows.last().is_some_and(|row| row.name == name);
-        rows.push(row(name, previous, task, nodes));
+        rows.push(build_row(name, previous, task, nodes));
     }
     rows
 }
 
-fn row(name: String, previous: bool, task: Answer, nodes: &HashMap<Id, String>) -> TaskRow {
+fn build_row(
+    name: String,
+    previous: bool,
+    task: TaskFields,
+    nodes: &HashMap<Id, String>,
+) -> TaskRow {
     TaskRow {
         id: task.id,
         name,
@@ -222,7 +227,7 @@ mod tests {
 
     #[test]
     fn a_slot_s_history_is_newest_first_below_its_present() {
-        let tasks: Vec<Answer> = serde_json::from_str(
+        let tasks: Vec<TaskFields> = serde_json::from_str(
             r#"[{"ID":"t1","ServiceID":"s","Slot":1,"NodeID":"n","CreatedAt":"2026-01-01T00:00:00Z"},
                 {"ID":"t10","ServiceID":"s","Slot":10,"CreatedAt":"2026-01-01T00:00:01Z"},
                 {"ID":"t2","ServiceID":"s","Slot":1,"NodeID":"m","CreatedAt":"2026-01-01T00:00:02Z"},
@@ -232,7 +237,7 @@ mod tests {
         .unwrap();
         let services = HashMap::from([(Id::new("s"), "web".to_owned())]);
         let nodes = HashMap::from([(Id::new("n"), "worker1".to_owned())]);
-        let rows = rows(tasks, &services, &nodes);
+        let rows = build_rows(tasks, &services, &nodes);
         let seen: Vec<_> = rows
             .iter()
             .map(|row| (row.name.as_str(), row.id.as_str(), row.previous, row.node.as_str()))

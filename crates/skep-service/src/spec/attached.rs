@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use crate::spec::{
     number,
     value::{fields, is_long_form},
-    wrong_value::ValueError,
+    value_error::ValueError,
 };
 
 /// `--network web` or `--network name=web,alias=shop,driver-opt=key=value`.
@@ -135,7 +135,7 @@ impl FromStr for FileReference {
                 "gid" => found.gid = value.into(),
                 "mode" => {
                     let bad = || wrong(format!("invalid mode `{value}`: use a form like 0440"));
-                    let mode = number::whole(value).and_then(|mode| mode.try_into().ok());
+                    let mode = number::parse_unsigned(value).and_then(|mode| mode.try_into().ok());
                     found.mode = mode.ok_or_else(bad)?;
                 }
                 _ => {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, net::IpAddr, str::FromStr};
 
 use serde_json::{Value, json};
 
-use crate::spec::wrong_value::ValueError;
+use crate::spec::value_error::ValueError;
 
 /// `--ulimit nofile=1024:2048`; a single number sets both limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -231,7 +231,7 @@ impl FromStr for CredentialSpec {
 
 /// The engine's name of a capability: `CAP_NET_ADMIN` for `net_admin`; `ALL` and `RESET` are
 /// unchanged.
-fn normal(capability: &str) -> String {
+fn normalize_capability(capability: &str) -> String {
     let name = capability.trim().to_uppercase();
     if name == ALL || name == RESET || name.starts_with("CAP_") {
         name
@@ -243,11 +243,11 @@ fn normal(capability: &str) -> String {
 const ALL: &str = "ALL";
 const RESET: &str = "RESET";
 
-fn set(capabilities: &[String]) -> BTreeSet<String> {
-    capabilities.iter().map(|one| normal(one)).collect()
+fn capability_set(capabilities: &[String]) -> BTreeSet<String> {
+    capabilities.iter().map(|one| normalize_capability(one)).collect()
 }
 
-fn list(mut capabilities: BTreeSet<String>) -> Vec<String> {
+fn capability_list(mut capabilities: BTreeSet<String>) -> Vec<String> {
     capabilities.remove(RESET);
     if capabilities.contains(ALL) {
         return vec![ALL.into()];
@@ -257,7 +257,8 @@ fn list(mut capabilities: BTreeSet<String>) -> Vec<String> {
 
 /// Capabilities of a new service: added ones are not dropped.
 pub(crate) fn new_capabilities(add: &[String], drop: &[String]) -> (Vec<String>, Vec<String>) {
-    let (add, mut drop) = (list(set(add)), list(set(drop)));
+    let (add, mut drop) =
+        (capability_list(capability_set(add)), capability_list(capability_set(drop)));
     drop.retain(|one| !add.contains(one));
     (add, drop)
 }
@@ -269,8 +270,8 @@ pub(crate) fn changed_capabilities(
     add: &[String],
     drop: &[String],
 ) -> (Vec<String>, Vec<String>) {
-    let (mut adds, mut drops) = (set(before.0), set(before.1));
-    let (mut add, mut drop) = (set(add), set(drop));
+    let (mut adds, mut drops) = (capability_set(before.0), capability_set(before.1));
+    let (mut add, mut drop) = (capability_set(add), capability_set(drop));
     if add.remove(RESET) {
         adds.clear();
     }
@@ -287,7 +288,7 @@ pub(crate) fn changed_capabilities(
             adds.insert(one);
         }
     }
-    (list(adds), list(drops))
+    (capability_list(adds), capability_list(drops))
 }
 
 #[cfg(test)]

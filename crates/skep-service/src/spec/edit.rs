@@ -8,9 +8,12 @@ use crate::spec::{
     FileReference, Options, Ports, Resolved, SpecError,
     command::Command,
     container::{CredentialSpec, host_removal},
-    json::{child, edit_map, edit_strings, list, map, set, strings, text},
+    json::{
+        edit_map, edit_strings, ensure_object, list_at, set_if_some, string_map, strings_at,
+        text_at,
+    },
     options::Removals,
-    policy::{health, nanoseconds, restart, rollout},
+    policy::{to_nanoseconds, write_health, write_restart, write_rollout},
     port::{self, Claims},
     value::{KeyValue, Label},
 };
@@ -26,41 +29,46 @@ pub(super) struct Edit<'a> {
 impl Edit<'_> {
     pub(super) fn apply(&self, spec: &mut Value) -> Result<(), SpecError> {
         let Self { options, remove, .. } = *self;
-        edit_map(spec, "Labels", &remove.labels, labels(&options.labels));
-        let task = child(spec, "TaskTemplate");
-        self.container(child(task, "ContainerSpec"))?;
+        edit_map(spec, "Labels", &remove.labels, label_pairs(&options.labels));
+        let task = ensure_object(spec, "TaskTemplate");
+        self.container(ensure_object(task, "ContainerSpec"))?;
         self.resources(task)?;
-        restart(task, &options.restart, self.command);
+        write_restart(task, &options.restart, self.command);
         self.placement(task);
         self.networks(task)?;
         self.log_driver(task)?;
-        rollout(spec, "UpdateConfig", &options.update, self.command);
-        rollout(spec, "RollbackConfig", &options.rollback, self.command);
+        write_rollout(spec, "UpdateConfig", &options.update, self.command);
+        write_rollout(spec, "RollbackConfig", &options.rollback, self.command);
         self.endpoint(spec)
     }
 
     fn container(&self, container: &mut Value) -> Result<(), SpecError> {
         let Self { options, remove, .. } = *self;
         let command = self.command;
-        let added = labels(&options.container_labels);
+        let added = label_pairs(&options.container_labels);
         edit_map(container, "Labels", &remove.container_labels, added);
-        set(container, "Command", options.entrypoint.as_ref().map(|words| words.0.clone()));
-        set(container, "Hostname", options.hostname.clone());
-        set(container, "Dir", options.workdir.clone());
-        set(container, "User", options.user.clone());
+        set_if_some(container, "Command", options.entrypoint.as_ref().map(|words| words.0.clone()));
+        set_if_some(container, "Hostname", options.hostname.clone());
+        set_if_some(container, "Dir", options.workdir.clone());
+        set_if_some(container, "User", options.user.clone());
         edit_strings(container, "Groups", &remove.groups, options.groups.clone(), command);
-        set(container, "Init", options.init);
-        set(container, "StopSignal", options.stop_signal.clone());
-        set(container, "TTY", options.tty);
-        set(container, "OpenStdin", options.open_stdin);
-        set(container, "ReadOnly", options.read_only);
-        set(container, "OomScoreAdj", options.oom_score_adj);
-        set(container, "Isolation", options.isolation.clone());
-        set(container, "StopGracePeriod", nanoseconds(options.stop_grace_period));
+        set_if_some(container, "Init", options.init);
+        set_if_some(container, "StopSignal", options.stop_signal.clone());
+        set_if_some(container, "TTY", options.tty);
+        set_if_some(container, "OpenStdin", options.open_stdin);
+        set_if_some(container, "ReadOnly", options.read_only);
+        set_if_some(container, "OomScoreAdj", options.oom_score_adj);
+        set_if_some(container, "Isolation", options.isolation.clone());
+        set_if_some(container, "StopGracePeriod", to_nanoseconds(options.stop_grace_period));
         self.mounts(container)?;
-        health(container, &options.health, command)?;
+        write_health(container, &options.health, command)?;
         self.names(container);
-        edit_map(container, "Sysctls", &keys(&remove.sysctls), pairs(&options.sysctls));
+        edit_map(
+            container,
+            "Sysctls",
+            &keys_to_remove(&remove.sysctls),
+            as_pairs(&options.sysctls),
+        );
         self.ulimits(container);
         self.each_once("secret target", options.secrets.iter().map(|file| &file.target))?;
         self.each_once("config target", options.configs.iter().map(|file| &file.target))?;
@@ -77,9 +85,9 @@ impl Edit<'_> {
         if add.is_empty() && remove.is_empty() {
             return Ok(());
         }
-        let mut mounts = list(container, "Mounts");
+        let mut mounts = list_at(container, "Mounts");
         mounts.retain(|mount| {
-            let target = text(mount, "Target");
+            let target = text_at(mount, "Target");
             !remove.iter().any(|gone| gone == target) && !add.iter().any(|new| new.target == target)
         });
         self.each_once("mount target", add.iter().map(|mount| &mount.target))?;
@@ -90,7 +98,7 @@ impl Edit<'_> {
         }
         if self.command == Command::Update {
             let key = |mount: &Value| {
-                (text(mount, "Source").to_owned(), text(mount, "Target").to_owned())
+                (text_at(mount, "Source").to_owned(), text_at(mount, "Target").to_owned())
             };
             mounts.sort_by_key(key);
         }
@@ -108,7 +116,7 @@ impl Edit<'_> {
             ("Options", &remove.dns_options, options.dns_options.clone()),
         ];
         if lists.iter().any(|(_, remove, add)| !remove.is_empty() || !add.is_empty()) {
-            let dns = child(container, "DNSConfig");
+            let dns = ensure_object(container, "DNSConfig");
             for (key, remove, add) in lists {
                 edit_strings(dns, key, remove, add, command);
             }
@@ -117,7 +125,7 @@ impl Edit<'_> {
             return;
         }
         let mut hosts: Vec<String> = Vec::new();
-        for entry in strings(container, "Hosts") {
+        for entry in strings_at(container, "Hosts") {
             let mut words = entry.split_whitespace();
             let address = words.next().unwrap_or_default();
             let is_gone = |name: &str| {
@@ -144,17 +152,17 @@ impl Edit<'_> {
     }
 
     fn ulimits(&self, container: &mut Value) {
-        let (add, remove) = (&self.options.ulimits, keys(&self.remove.ulimits));
+        let (add, remove) = (&self.options.ulimits, keys_to_remove(&self.remove.ulimits));
         if add.is_empty() && remove.is_empty() {
             return;
         }
-        let mut all = list(container, "Ulimits");
-        all.retain(|one| !remove.iter().any(|gone| gone == text(one, "Name")));
+        let mut all = list_at(container, "Ulimits");
+        all.retain(|one| !remove.iter().any(|gone| gone == text_at(one, "Name")));
         for limit in add {
-            all.retain(|one| text(one, "Name") != limit.name);
+            all.retain(|one| text_at(one, "Name") != limit.name);
             all.push(limit.to_json());
         }
-        all.sort_by_key(|one| text(one, "Name").to_owned());
+        all.sort_by_key(|one| text_at(one, "Name").to_owned());
         container["Ulimits"] = all.into();
     }
 
@@ -164,10 +172,10 @@ impl Edit<'_> {
             return;
         }
         let list_key = format!("{kind}s");
-        let mut all = list(container, &list_key);
+        let mut all = list_at(container, &list_key);
         let name = format!("{kind}Name");
         all.retain(|one| {
-            !one["Runtime"].is_null() || !remove.iter().any(|gone| gone == text(one, &name))
+            !one["Runtime"].is_null() || !remove.iter().any(|gone| gone == text_at(one, &name))
         });
         all.extend(add.iter().map(|file| {
             // The IDs of a stack's secrets are unknown until its deployment.
@@ -192,7 +200,7 @@ impl Edit<'_> {
     fn credentials(&self, container: &mut Value) {
         let Some(spec) = &self.options.credential_spec else { return };
         // Remove a config that only the previous credential spec used.
-        let mut configs = list(container, "Configs");
+        let mut configs = list_at(container, "Configs");
         let before = configs.len();
         configs.retain(|config| config["Runtime"].is_null());
         let json = match spec {
@@ -210,13 +218,13 @@ impl Edit<'_> {
                 if self.command == Command::Stack {
                     // docker's order. With another one, docker's next deployment would replace
                     // the tasks.
-                    configs.sort_by_key(|config| text(config, "ConfigName").to_owned());
+                    configs.sort_by_key(|config| text_at(config, "ConfigName").to_owned());
                 }
                 Some(json!({ "Config": id }))
             }
         };
         if let Some(json) = json {
-            child(container, "Privileges")["CredentialSpec"] = json;
+            ensure_object(container, "Privileges")["CredentialSpec"] = json;
         }
         if before > 0 || !configs.is_empty() {
             container["Configs"] = configs.into();
@@ -227,22 +235,22 @@ impl Edit<'_> {
         let asked = &self.options.resources;
         let gone = &self.remove.generic_resources;
         if asked.limit_cpu.is_some() || asked.limit_memory.is_some() || asked.limit_pids.is_some() {
-            let limits = child(child(task, "Resources"), "Limits");
-            set(limits, "NanoCPUs", asked.limit_cpu.map(|cpus| cpus.nano()));
-            set(limits, "MemoryBytes", asked.limit_memory.map(|memory| memory.bytes()));
-            set(limits, "Pids", asked.limit_pids);
+            let limits = ensure_object(ensure_object(task, "Resources"), "Limits");
+            set_if_some(limits, "NanoCPUs", asked.limit_cpu.map(|cpus| cpus.nano()));
+            set_if_some(limits, "MemoryBytes", asked.limit_memory.map(|memory| memory.bytes()));
+            set_if_some(limits, "Pids", asked.limit_pids);
         }
         if asked.reserve_cpu.is_some() || asked.reserve_memory.is_some() {
-            let reserved = child(child(task, "Resources"), "Reservations");
-            set(reserved, "NanoCPUs", asked.reserve_cpu.map(|cpus| cpus.nano()));
-            set(reserved, "MemoryBytes", asked.reserve_memory.map(|memory| memory.bytes()));
+            let reserved = ensure_object(ensure_object(task, "Resources"), "Reservations");
+            set_if_some(reserved, "NanoCPUs", asked.reserve_cpu.map(|cpus| cpus.nano()));
+            set_if_some(reserved, "MemoryBytes", asked.reserve_memory.map(|memory| memory.bytes()));
         }
         if asked.generic.is_empty() && gone.is_empty() {
             return Ok(());
         }
-        let reserved = child(child(task, "Resources"), "Reservations");
-        let kind = |one: &Value| text(&one["DiscreteResourceSpec"], "Kind").to_owned();
-        let mut all = list(reserved, "GenericResources");
+        let reserved = ensure_object(ensure_object(task, "Resources"), "Reservations");
+        let kind = |one: &Value| text_at(&one["DiscreteResourceSpec"], "Kind").to_owned();
+        let mut all = list_at(reserved, "GenericResources");
         self.each_once("generic resource", asked.generic.iter().map(|one| &one.kind))?;
         for new in &asked.generic {
             match all.iter_mut().find(|one| kind(one) == new.kind) {
@@ -270,19 +278,19 @@ impl Edit<'_> {
         if !constraints && !preferences && options.replicas_max_per_node.is_none() {
             return;
         }
-        let placement = child(task, "Placement");
+        let placement = ensure_object(task, "Placement");
         let new = options.constraints.clone();
         edit_strings(placement, "Constraints", &remove.constraints, new, self.command);
         if preferences {
-            let mut all = list(placement, "Preferences");
+            let mut all = list_at(placement, "Preferences");
             all.retain(|one| {
-                let over = text(&one["Spread"], "SpreadDescriptor");
+                let over = text_at(&one["Spread"], "SpreadDescriptor");
                 !gone.iter().any(|gone| gone.spread == over)
             });
             all.extend(add.iter().map(|preference| preference.to_json()));
             placement["Preferences"] = all.into();
         }
-        set(placement, "MaxReplicas", options.replicas_max_per_node);
+        set_if_some(placement, "MaxReplicas", options.replicas_max_per_node);
     }
 
     fn networks(&self, task: &mut Value) -> Result<(), SpecError> {
@@ -295,17 +303,17 @@ impl Edit<'_> {
             self.resolved.networks.get(name).cloned().unwrap_or_else(|| name.to_owned())
         };
         let gone: Vec<String> = remove.iter().map(|name| id(name)).collect();
-        let mut all = list(task, "Networks");
-        all.retain(|one| !gone.iter().any(|gone| gone == text(one, "Target")));
+        let mut all = list_at(task, "Networks");
+        all.retain(|one| !gone.iter().any(|gone| gone == text_at(one, "Target")));
         for attachment in add {
             let id = id(&attachment.network);
-            let is_there = all.iter().any(|one| text(one, "Target") == id);
+            let is_there = all.iter().any(|one| text_at(one, "Target") == id);
             if is_there && self.command != Command::Create {
                 return Err(SpecError::Attached { network: attachment.network.clone() });
             }
             all.push(attachment.to_json(&id));
         }
-        all.sort_by_key(|one| text(one, "Target").to_owned());
+        all.sort_by_key(|one| text_at(one, "Target").to_owned());
         task["Networks"] = all.into();
         Ok(())
     }
@@ -321,7 +329,7 @@ impl Edit<'_> {
             Some(driver) => {
                 task["LogDriver"] = json!({ "Name": driver });
                 if !options.is_empty() || !is_stack {
-                    task["LogDriver"]["Options"] = map(pairs(options));
+                    task["LogDriver"]["Options"] = string_map(as_pairs(options));
                 }
             }
         }
@@ -331,21 +339,21 @@ impl Edit<'_> {
     fn endpoint(&self, spec: &mut Value) -> Result<(), SpecError> {
         let Self { options, remove, .. } = *self;
         if let Some(mode) = &options.endpoint_mode {
-            child(spec, "EndpointSpec")["Mode"] = mode.into();
+            ensure_object(spec, "EndpointSpec")["Mode"] = mode.into();
         }
         if options.publish.is_empty() && remove.publish.is_empty() {
             return Ok(());
         }
-        let endpoint = child(spec, "EndpointSpec");
+        let endpoint = ensure_object(spec, "EndpointSpec");
         for ports in [&options.publish, &remove.publish] {
             let count = ports.iter().map(Ports::count).sum();
             if count > port::MAX_PORTS {
                 return Err(SpecError::Ports { count });
             }
         }
-        let mut all = list(endpoint, "Ports");
+        let mut all = list_at(endpoint, "Ports");
         port::remove(&mut all, &remove.publish)?;
-        let before: HashSet<String> = all.iter().map(key).collect();
+        let before: HashSet<String> = all.iter().map(port_key).collect();
         let mut claims = Claims::default();
         for port in options.ports() {
             if claims.collides(&port) {
@@ -354,12 +362,12 @@ impl Edit<'_> {
             }
             claims.add(&port);
             let json = port.to_json();
-            if !before.contains(&key(&json)) {
+            if !before.contains(&port_key(&json)) {
                 all.push(json);
             }
         }
         if self.command == Command::Update {
-            all.sort_by_key(key);
+            all.sort_by_key(port_key);
         }
         endpoint["Ports"] = all.into();
         Ok(())
@@ -367,24 +375,24 @@ impl Edit<'_> {
 }
 
 /// Identifies a published port. docker sorts by this text.
-fn key(port: &Value) -> String {
+fn port_key(port: &Value) -> String {
     let number = |name: &str| port[name].as_u64().unwrap_or_default();
-    let (protocol, mode) = (text(port, "Protocol"), text(port, "PublishMode"));
+    let (protocol, mode) = (text_at(port, "Protocol"), text_at(port, "PublishMode"));
     format!("{}:{}/{protocol}/{mode}", number("PublishedPort"), number("TargetPort"))
 }
 
 type Names<'a> =
     (&'a [String], &'a [FileReference], &'a std::collections::BTreeMap<String, String>);
 
-fn labels(labels: &[Label]) -> impl Iterator<Item = (&str, &str)> {
+fn label_pairs(labels: &[Label]) -> impl Iterator<Item = (&str, &str)> {
     labels.iter().map(|label| (label.0.key.as_str(), label.0.value.as_str()))
 }
 
-fn pairs(pairs: &[KeyValue]) -> impl Iterator<Item = (&str, &str)> {
+fn as_pairs(pairs: &[KeyValue]) -> impl Iterator<Item = (&str, &str)> {
     pairs.iter().map(|pair| (pair.key.as_str(), pair.value.as_str()))
 }
 
 /// The names to remove; docker also accepts `NAME=VALUE`.
-fn keys(names: &[String]) -> Vec<String> {
+fn keys_to_remove(names: &[String]) -> Vec<String> {
     names.iter().map(|name| name.split('=').next().unwrap_or(name).to_owned()).collect()
 }

@@ -1,6 +1,6 @@
 //! Environment variables of a service's containers.
 
-use crate::spec::wrong_value::ValueError;
+use crate::spec::value_error::ValueError;
 
 /// Returns `NAME=VALUE` unchanged. `NAME` alone gets its value from `lookup`. Without a value it
 /// stays unchanged, as in docker.
@@ -59,7 +59,7 @@ pub fn file(
 }
 
 /// The name of a variable.
-pub(crate) fn name(variable: &str) -> &str {
+pub(crate) fn variable_name(variable: &str) -> &str {
     variable.split_once('=').map_or(variable, |(name, _)| name)
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn name(variable: &str) -> &str {
 pub(crate) fn last_of_each(variables: &[String]) -> Vec<String> {
     let mut kept: Vec<String> = Vec::with_capacity(variables.len());
     for variable in variables {
-        kept.retain(|other| other == variable || name(other) != name(variable));
+        kept.retain(|other| other == variable || variable_name(other) != variable_name(variable));
         kept.push(variable.clone());
     }
     kept
@@ -77,7 +77,7 @@ pub(crate) fn last_of_each(variables: &[String]) -> Vec<String> {
 pub(crate) fn merged(variables: &[String], add: &[String]) -> Vec<String> {
     let mut merged = variables.to_vec();
     for variable in add {
-        match merged.iter_mut().find(|other| name(other) == name(variable)) {
+        match merged.iter_mut().find(|other| variable_name(other) == variable_name(variable)) {
             Some(other) => other.clone_from(variable),
             None => merged.push(variable.clone()),
         }

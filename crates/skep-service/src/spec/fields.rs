@@ -4,7 +4,7 @@ const OPEN: &str = "a quote is not closed";
 
 /// The fields of a text's first line. A field that begins with a double quote extends to the
 /// closing quote and can contain commas, and quotes as `""`. Quotes are not permitted elsewhere.
-pub(crate) fn fields(text: &str) -> Result<Vec<String>, &'static str> {
+pub(crate) fn split_fields(text: &str) -> Result<Vec<String>, &'static str> {
     let mut fields = Vec::new();
     let mut rest = text;
     loop {
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn a_quote_stands_around_a_field() {
-        let read = |text: &str| fields(text).ok();
+        let read = |text: &str| split_fields(text).ok();
         let some = |fields: &[&str]| Some(fields.iter().map(|&field| field.to_owned()).collect());
         assert_eq!(read(r#"a,"b,""c""",d"#), some(&["a", "b,\"c\"", "d"]));
         assert_eq!(read("a,\nb"), some(&["a", ""]));
@@ -66,7 +66,7 @@ mod tests {
         fn what_is_quoted_arrives(wanted in prop::collection::vec("[a-z \\\\'\"#,\n]{0,8}", 1..4)) {
             let quote = |field: &String| format!("\"{}\"", field.replace('"', "\"\""));
             let line = wanted.iter().map(quote).collect::<Vec<_>>().join(",");
-            prop_assert_eq!(fields(&line).unwrap(), wanted);
+            prop_assert_eq!(split_fields(&line).unwrap(), wanted);
         }
     }
 }

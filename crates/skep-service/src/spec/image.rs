@@ -9,7 +9,7 @@ pub(crate) const DEFAULT_REGISTRY: &str = "docker.io";
 
 /// The image name as docker stores it: without the Docker Hub prefix, and with `:latest` if it has
 /// neither tag nor digest. Other texts, including image IDs (64 hexadecimal digits), are unchanged.
-pub(crate) fn with_tag(image: &str) -> String {
+pub fn with_tag(image: &str) -> String {
     let Some(Reference { name, rest }) = Reference::parse(image) else { return image.into() };
     let rest = if rest.is_empty() { ":latest" } else { rest };
     format!("{name}{rest}")
@@ -132,7 +132,7 @@ pub fn registry(image: &str) -> &str {
 
 /// The name with the digest from the engine's `GET /distribution/NAME/json`, and its platforms;
 /// `None` without a digest.
-pub(crate) fn pinned(image: &str, answer: &Value) -> Option<(String, Vec<Platform>)> {
+pub(crate) fn pin_to_digest(image: &str, answer: &Value) -> Option<(String, Vec<Platform>)> {
     let digest = answer["Descriptor"]["digest"].as_str().filter(|digest| !digest.is_empty())?;
     let platforms = answer["Platforms"].as_array().map(Vec::as_slice).unwrap_or_default();
     let platform = |platform: &Value| Platform {
@@ -257,11 +257,11 @@ mod tests {
     fn a_digest_is_pinned_with_its_platforms() {
         let answer = json!({"Descriptor": {"digest": "sha256:1"}, "Platforms": [
             {"architecture": "amd64", "os": "linux"}, {"architecture": "arm", "os": "linux"}]});
-        let (image, platforms) = pinned("nginx:1", &answer).unwrap();
+        let (image, platforms) = pin_to_digest("nginx:1", &answer).unwrap();
         assert_eq!(image, "nginx:1@sha256:1");
         assert_eq!(platforms[1], Platform { architecture: String::new(), os: "linux".into() });
-        assert_eq!(pinned("nginx:1", &json!({})), None);
-        assert_eq!(pinned("nginx@sha256:2", &answer).unwrap().0, "nginx@sha256:2");
+        assert_eq!(pin_to_digest("nginx:1", &json!({})), None);
+        assert_eq!(pin_to_digest("nginx@sha256:2", &answer).unwrap().0, "nginx@sha256:2");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use crate::spec::command::Command;
 
 /// The object under `key`, created if missing.
-pub(super) fn child<'a>(value: &'a mut Value, key: &str) -> &'a mut Value {
+pub(super) fn ensure_object<'a>(value: &'a mut Value, key: &str) -> &'a mut Value {
     let slot = &mut value[key];
     if slot.is_null() {
         *slot = json!({});
@@ -13,25 +13,25 @@ pub(super) fn child<'a>(value: &'a mut Value, key: &str) -> &'a mut Value {
     slot
 }
 
-pub(super) fn set(value: &mut Value, key: &str, to: Option<impl Into<Value>>) {
+pub(super) fn set_if_some(value: &mut Value, key: &str, to: Option<impl Into<Value>>) {
     if let Some(to) = to {
         value[key] = to.into();
     }
 }
 
 /// The list under `key`; empty if missing.
-pub(super) fn list(value: &Value, key: &str) -> Vec<Value> {
+pub(super) fn list_at(value: &Value, key: &str) -> Vec<Value> {
     value[key].as_array().cloned().unwrap_or_default()
 }
 
 /// The strings under `key`.
-pub(super) fn strings(value: &Value, key: &str) -> Vec<String> {
+pub(super) fn strings_at(value: &Value, key: &str) -> Vec<String> {
     let texts = value[key].as_array().map(Vec::as_slice).unwrap_or_default();
     texts.iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 /// The string under `key`; empty if missing.
-pub(super) fn text<'a>(value: &'a Value, key: &str) -> &'a str {
+pub(super) fn text_at<'a>(value: &'a Value, key: &str) -> &'a str {
     value[key].as_str().unwrap_or_default()
 }
 
@@ -46,7 +46,7 @@ pub(super) fn edit_map<'a>(
     if add.peek().is_none() && (remove.is_empty() || !value[key].is_object()) {
         return;
     }
-    if let Some(map) = child(value, key).as_object_mut() {
+    if let Some(map) = ensure_object(value, key).as_object_mut() {
         // As in docker, remove entries before adding others.
         for gone in remove {
             map.shift_remove(gone);
@@ -68,7 +68,7 @@ pub(super) fn edit_strings(
     if add.peek().is_none() && remove.is_empty() {
         return;
     }
-    let mut all = strings(value, key);
+    let mut all = strings_at(value, key);
     all.extend(add);
     all.retain(|one| !remove.contains(one));
     if command == Command::Update {
@@ -80,7 +80,7 @@ pub(super) fn edit_strings(
 }
 
 /// An object with string values.
-pub(super) fn map<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Value {
+pub(super) fn string_map<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Value {
     let pairs = pairs.into_iter().map(|(key, value)| (key.to_owned(), Value::from(value)));
     Value::Object(pairs.collect::<Map<_, _>>())
 }

@@ -20,54 +20,54 @@ pub(crate) struct Refusal {
     pub(crate) fix: &'static str,
 }
 
-fn refusal(key: &'static str, value: &str, problem: String, fix: &'static str) -> Refusal {
+fn new_refusal(key: &'static str, value: &str, problem: String, fix: &'static str) -> Refusal {
     Refusal { key, value: value.into(), problem, fix }
 }
 
 /// All values in a `ServiceSpec` that managers reject.
-pub(crate) fn refusals(spec: &Value) -> Vec<Refusal> {
+pub(crate) fn find_refusals(spec: &Value) -> Vec<Refusal> {
     let task = &spec["TaskTemplate"];
     let container = &task["ContainerSpec"];
     let mut found = Vec::new();
-    found.extend(image(container));
-    found.extend(templates(container));
-    found.extend(members(&task["Placement"]["Constraints"]).filter_map(constraint));
-    found.extend(resources(&task["Resources"]));
-    found.extend(health(&container["Healthcheck"]));
+    found.extend(check_image(container));
+    found.extend(check_templates(container));
+    found.extend(list_members(&task["Placement"]["Constraints"]).filter_map(check_constraint));
+    found.extend(check_resources(&task["Resources"]));
+    found.extend(check_health(&container["Healthcheck"]));
     for (key, what) in [("volumes", "Mounts"), ("secrets", "Secrets"), ("configs", "Configs")] {
-        found.extend(twice(key, &container[what]));
+        found.extend(check_duplicate_targets(key, &container[what]));
     }
-    found.extend(endpoint(&spec["EndpointSpec"]));
+    found.extend(check_endpoint(&spec["EndpointSpec"]));
     let is_job = ["ReplicatedJob", "GlobalJob"].iter().any(|job| !spec["Mode"][job].is_null());
     if is_job && !spec["UpdateConfig"].is_null() {
         let problem = "jobs do not support rolling updates".into();
-        found.push(refusal("deploy.update_config", "", problem, "remove it"));
+        found.push(new_refusal("deploy.update_config", "", problem, "remove it"));
     }
     found
 }
 
-fn members(list: &Value) -> impl Iterator<Item = &Value> {
+fn list_members(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-fn image(container: &Value) -> Option<Refusal> {
+fn check_image(container: &Value) -> Option<Refusal> {
     let name = container["Image"].as_str().unwrap_or_default();
     let problem = || format!("invalid image name `{name}`");
-    (!image::is_name(name)).then(|| refusal("image", "", problem(), "write NAME:TAG"))
+    (!image::is_name(name)).then(|| new_refusal("image", "", problem(), "write NAME:TAG"))
 }
 
 /// Go templates that a swarm cannot evaluate, which it checks when a service is created.
-fn templates(container: &Value) -> impl Iterator<Item = Refusal> {
-    let variables = members(&container["Env"]).filter_map(|one| one.as_str()?.split_once('='));
+fn check_templates(container: &Value) -> impl Iterator<Item = Refusal> {
+    let variables = list_members(&container["Env"]).filter_map(|one| one.as_str()?.split_once('='));
     let variables = variables.map(|(_, value)| ("environment", value));
     let mounts =
-        members(&container["Mounts"]).flat_map(|mount| [&mount["Source"], &mount["Target"]]);
+        list_members(&container["Mounts"]).flat_map(|mount| [&mount["Source"], &mount["Target"]]);
     let mounts = mounts.filter_map(Value::as_str).map(|path| ("volumes", path));
     let hostname = container["Hostname"].as_str().map(|name| ("hostname", name));
     variables.chain(mounts).chain(hostname).filter_map(|(key, text)| {
         let problem = template_problem(text)?;
         let fix = "supported fields are .Service.Name, .Node.Hostname, .Task.Slot and similar";
-        Some(refusal(key, text, problem, fix))
+        Some(new_refusal(key, text, problem, fix))
     })
 }
 
@@ -116,7 +116,7 @@ fn template_problem(text: &str) -> Option<String> {
 }
 
 /// `node.labels.zone == a`
-fn constraint(one: &Value) -> Option<Refusal> {
+fn check_constraint(one: &Value) -> Option<Refusal> {
     let text = one.as_str()?;
     let key = |text: &str| {
         let inner = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
@@ -132,10 +132,15 @@ fn constraint(one: &Value) -> Option<Refusal> {
         return None;
     }
     let problem = format!("invalid constraint `{text}`");
-    Some(refusal("deploy.placement.constraints", text, problem, "write KEY==VALUE or KEY!=VALUE"))
+    Some(new_refusal(
+        "deploy.placement.constraints",
+        text,
+        problem,
+        "write KEY==VALUE or KEY!=VALUE",
+    ))
 }
 
-fn resources(resources: &Value) -> impl Iterator<Item = Refusal> {
+fn check_resources(resources: &Value) -> impl Iterator<Item = Refusal> {
     // The swarm's minimum: a thousandth of a processor, and 4 MiB.
     const CPU: (&str, i64, &str) = ("NanoCPUs", 1_000_000, "0.001 processors");
     const MEMORY: (&str, i64, &str) = ("MemoryBytes", 4 << 20, "4M");
@@ -149,11 +154,11 @@ fn resources(resources: &Value) -> impl Iterator<Item = Refusal> {
         let given = resources[kind][amount].as_i64()?;
         let is_less = given != 0 && given < least;
         let problem = || format!("the minimum is {words}");
-        is_less.then(|| refusal(key, "", problem(), "use a higher value, or remove it"))
+        is_less.then(|| new_refusal(key, "", problem(), "use a higher value, or remove it"))
     })
 }
 
-fn health(check: &Value) -> impl Iterator<Item = Refusal> {
+fn check_health(check: &Value) -> impl Iterator<Item = Refusal> {
     let times = [
         ("healthcheck.interval", "Interval"),
         ("healthcheck.timeout", "Timeout"),
@@ -163,39 +168,39 @@ fn health(check: &Value) -> impl Iterator<Item = Refusal> {
     times.into_iter().filter_map(|(key, time)| {
         let given = check[time].as_i64()?;
         let problem = || "health check times must be at least 1ms".into();
-        (1..1_000_000).contains(&given).then(|| refusal(key, "", problem(), "use 1ms or more"))
+        (1..1_000_000).contains(&given).then(|| new_refusal(key, "", problem(), "use 1ms or more"))
     })
 }
 
 /// Mounts with the same target.
-fn twice(key: &'static str, list: &Value) -> impl Iterator<Item = Refusal> {
+fn check_duplicate_targets(key: &'static str, list: &Value) -> impl Iterator<Item = Refusal> {
     let mut seen = BTreeSet::new();
-    let targets =
-        members(list).filter_map(|one| one["Target"].as_str().or(one["File"]["Name"].as_str()));
+    let targets = list_members(list)
+        .filter_map(|one| one["Target"].as_str().or(one["File"]["Name"].as_str()));
     let again: Vec<_> = targets.filter(|target| !seen.insert(*target)).collect();
     again.into_iter().map(move |target| {
         let problem = format!("duplicate target `{target}` in the container");
-        refusal(key, target, problem, "use a different `target` for each")
+        new_refusal(key, target, problem, "use a different `target` for each")
     })
 }
 
-fn endpoint(endpoint: &Value) -> Vec<Refusal> {
+fn check_endpoint(endpoint: &Value) -> Vec<Refusal> {
     let mut found = Vec::new();
     let mut seen = BTreeMap::new();
     let dnsrr = endpoint["Mode"] == "dnsrr";
-    for port in members(&endpoint["Ports"]) {
+    for port in list_members(&endpoint["Ports"]) {
         let published = port["PublishedPort"].as_u64().unwrap_or_default();
         let is_host = port["PublishMode"] == "host";
         if dnsrr && !is_host {
             let problem = "a service in dnsrr mode cannot publish ports in the routing mesh";
             let fix = "publish them with `mode: host`, or remove `endpoint_mode`";
-            found.push(refusal("deploy.endpoint_mode", "", problem.into(), fix));
+            found.push(new_refusal("deploy.endpoint_mode", "", problem.into(), fix));
             break;
         }
         let protocol = port["Protocol"].as_str().unwrap_or("tcp");
         if published != 0 && seen.insert((published, protocol), ()).is_some() {
             let problem = format!("port {published}/{protocol} is published twice");
-            found.push(refusal("ports", &published.to_string(), problem, "use another port"));
+            found.push(new_refusal("ports", &published.to_string(), problem, "use another port"));
         }
     }
     found
@@ -228,7 +233,7 @@ mod tests {
 
     fn refused(spec: &Value) -> String {
         let line = |one: Refusal| format!("{} [{}] {}\n", one.key, one.value, one.problem);
-        refusals(spec).into_iter().map(line).collect()
+        find_refusals(spec).into_iter().map(line).collect()
     }
 
     #[test]

@@ -7,8 +7,8 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::spec::{
-    value::{Memory, fields, truth},
-    wrong_value::ValueError,
+    value::{Memory, fields, parse_bool},
+    value_error::ValueError,
 };
 
 const WHAT: &str = "mount";
@@ -136,7 +136,7 @@ impl Mount {
     }
 
     fn option(&mut self, key: &str, value: &str) -> Result<(), Problem> {
-        let yes = || truth(value).map(Some).map_err(|_| Problem::Value);
+        let yes = || parse_bool(value).map(Some).map_err(|_| Problem::Value);
         match key {
             "type" => self.kind = value.to_lowercase(),
             "source" | "src" => self.source = Some(value.into()),
@@ -162,9 +162,9 @@ impl Mount {
             }
             "volume-subpath" => self.volume().subpath = Some(value.into()),
             "volume-nocopy" => self.volume().no_copy = yes()?,
-            "volume-label" => pair(self.volume().labels.get_or_insert_default(), value),
+            "volume-label" => insert_pair(self.volume().labels.get_or_insert_default(), value),
             "volume-driver" => self.driver().name = Some(value.into()),
-            "volume-opt" => pair(self.driver().options.get_or_insert_default(), value),
+            "volume-opt" => insert_pair(self.driver().options.get_or_insert_default(), value),
             _ => return Err(Problem::Key),
         }
         Ok(())
@@ -228,7 +228,7 @@ impl Mount {
     }
 }
 
-fn pair(map: &mut Map<String, Value>, text: &str) {
+fn insert_pair(map: &mut Map<String, Value>, text: &str) {
     let (key, value) = text.split_once('=').unwrap_or((text, ""));
     if !key.is_empty() {
         map.insert(key.into(), value.into());

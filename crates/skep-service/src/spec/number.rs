@@ -1,10 +1,10 @@
 //! Parses numbers in Go's format, because docker's flags accept what `strconv` and `math/big`
 //! accept: `010` is 8, `0x10` is 16, `1_000` is a thousand.
 
-use crate::spec::wrong_value::ValueError;
+use crate::spec::value_error::ValueError;
 
 /// An unsigned integer, as parsed by `strconv.ParseUint` with base 0.
-pub(crate) fn whole(text: &str) -> Option<i128> {
+pub(crate) fn parse_unsigned(text: &str) -> Option<i128> {
     let (radix, digits) = match text.as_bytes() {
         [b'0', b'x' | b'X', _, ..] => (16, &text[2..]),
         [b'0', b'o' | b'O', _, ..] => (8, &text[2..]),
@@ -32,7 +32,7 @@ fn without_underscores(digits: &str, behind_base: bool) -> Option<String> {
 /// # Errors
 /// [`ValueError`] for other values.
 pub fn count(text: &str) -> Result<u64, ValueError> {
-    let number = whole(text).and_then(|number| number.try_into().ok());
+    let number = parse_unsigned(text).and_then(|number| number.try_into().ok());
     number.ok_or_else(|| ValueError::new("number", text, "write 0, 1, 2, …"))
 }
 
@@ -41,12 +41,12 @@ pub fn count(text: &str) -> Result<u64, ValueError> {
 /// # Errors
 /// [`ValueError`] for other values.
 pub fn signed(text: &str) -> Result<i64, ValueError> {
-    let (sign, digits) = sign(text);
-    let number = whole(digits).and_then(|number| (sign * number).try_into().ok());
+    let (sign, digits) = split_sign(text);
+    let number = parse_unsigned(digits).and_then(|number| (sign * number).try_into().ok());
     number.ok_or_else(|| ValueError::new("number", text, "write 0, 1, 2, …"))
 }
 
-fn sign(text: &str) -> (i128, &str) {
+fn split_sign(text: &str) -> (i128, &str) {
     match text.strip_prefix('-') {
         Some(rest) => (-1, rest),
         None => (1, text.strip_prefix('+').unwrap_or(text)),
@@ -54,31 +54,36 @@ fn sign(text: &str) -> (i128, &str) {
 }
 
 /// A floating-point number, as parsed by `strconv.ParseFloat`.
-pub(crate) fn float(text: &str) -> Option<f64> {
-    let (sign, rest) = sign(text);
+pub(crate) fn parse_float(text: &str) -> Option<f64> {
+    let (sign, rest) = split_sign(text);
     match rest.strip_prefix("0x").or_else(|| rest.strip_prefix("0X")) {
-        Some(digits) => hexadecimal(digits).map(|number| if sign < 0 { -number } else { number }),
+        Some(digits) => {
+            parse_hex_float(digits).map(|number| if sign < 0 { -number } else { number })
+        }
         None => without_underscores(text, false)?.parse().ok(),
     }
 }
 
 /// `1.8p-2`: the exponent is a power of 2, and required.
-fn hexadecimal(text: &str) -> Option<f64> {
+fn parse_hex_float(text: &str) -> Option<f64> {
     let (number, exponent) = text.split_once(['p', 'P'])?;
     let (before, behind) = number.split_once('.').unwrap_or((number, ""));
-    let digits = whole(&format!("0x{before}{behind}"))?;
+    let digits = parse_unsigned(&format!("0x{before}{behind}"))?;
     let places = i32::try_from(behind.len()).ok()?;
     Some(digits as f64 * 2_f64.powi(exponent.parse::<i32>().ok()?.checked_sub(4 * places)?))
 }
 
 /// A fraction as parsed by `big.Rat`, with numerator and denominator: `1/4`, `0.25`, `25e-2`.
-pub(crate) fn rational(text: &str) -> Option<(i128, i128)> {
-    let (sign, text) = sign(text);
+pub(crate) fn parse_rational(text: &str) -> Option<(i128, i128)> {
+    let (sign, text) = split_sign(text);
     if let Some((above, below)) = text.split_once('/') {
-        return Some((sign * whole(above)?, whole(below).filter(|below| *below != 0)?));
+        return Some((
+            sign * parse_unsigned(above)?,
+            parse_unsigned(below).filter(|below| *below != 0)?,
+        ));
     }
     if text.starts_with("0x") {
-        return Some((sign * whole(text)?, 1));
+        return Some((sign * parse_unsigned(text)?, 1));
     }
     let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (before, behind) = number.split_once('.').unwrap_or((number, ""));
@@ -125,25 +130,28 @@ mod tests {
 
     #[test]
     fn fractions_have_three_forms() {
-        assert_eq!(rational("1/4"), Some((1, 4)));
-        assert_eq!(rational("-0.25"), Some((-25, 100)));
-        assert_eq!(rational("25e-2"), Some((25, 100)));
-        assert_eq!(rational("+1.5e3"), Some((1500, 1)));
-        assert_eq!(rational("1_0"), Some((10, 1)));
+        assert_eq!(parse_rational("1/4"), Some((1, 4)));
+        assert_eq!(parse_rational("-0.25"), Some((-25, 100)));
+        assert_eq!(parse_rational("25e-2"), Some((25, 100)));
+        assert_eq!(parse_rational("+1.5e3"), Some((1500, 1)));
+        assert_eq!(parse_rational("1_0"), Some((10, 1)));
         for text in ["", ".", "e1", "1/0", "1/-2", "x", "1e", "1e999", "--1"] {
-            assert_eq!(rational(text), None, "{text}");
+            assert_eq!(parse_rational(text), None, "{text}");
         }
         assert_eq!(
-            (float("0x1p-2"), float("-0x1.8p1"), float("0x1")),
+            (parse_float("0x1p-2"), parse_float("-0x1.8p1"), parse_float("0x1")),
             (Some(0.25), Some(-3.0), None)
         );
-        assert_eq!((float("1e-1"), float("1_0.5"), float("_1")), (Some(0.1), Some(10.5), None));
+        assert_eq!(
+            (parse_float("1e-1"), parse_float("1_0.5"), parse_float("_1")),
+            (Some(0.1), Some(10.5), None)
+        );
     }
 
     proptest! {
         #[test]
         fn no_text_is_too_strange(text in "[-+0-9a-fxoEb_./é]{0,12}") {
-            let _ = (count(&text), signed(&text), float(&text), rational(&text));
+            let _ = (count(&text), signed(&text), parse_float(&text), parse_rational(&text));
         }
 
         #[test]

@@ -7,7 +7,7 @@ use crate::{
     spec::{
         attached::{Attachment, FileReference},
         container::{CredentialSpec, GenericResource, Host, Preference, Ulimit},
-        json::{child, set},
+        json::{ensure_object, set_if_some},
         mount::Mount,
         port::Ports,
         value::{Cpus, KeyValue, Label, Memory, PositiveSpan, Ratio, Span, Swap},
@@ -124,9 +124,9 @@ impl Swapping {
     /// Writes it into a service's JSON.
     pub(crate) fn write(self, spec: &mut Value) {
         if self != Self::default() {
-            let resources = child(child(spec, "TaskTemplate"), "Resources");
-            set(resources, "SwapBytes", self.swap.map(Swap::bytes));
-            set(resources, "MemorySwappiness", self.swappiness);
+            let resources = ensure_object(ensure_object(spec, "TaskTemplate"), "Resources");
+            set_if_some(resources, "SwapBytes", self.swap.map(Swap::bytes));
+            set_if_some(resources, "MemorySwappiness", self.swappiness);
         }
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::spec::{
     SpecError,
     command::Command,
-    json::{child, set},
+    json::{ensure_object, set_if_some},
     options::{Health, Restart, Rollout},
     value::Span,
 };
@@ -15,7 +15,7 @@ use crate::spec::{
 /// `api/defaults/service.go`.
 const FIVE_SECONDS: i64 = 5_000_000_000;
 
-pub(super) fn restart(task: &mut Value, asked: &Restart, command: Command) {
+pub(super) fn write_restart(task: &mut Value, asked: &Restart, command: Command) {
     if !asked.is_asked() {
         return;
     }
@@ -27,13 +27,13 @@ pub(super) fn restart(task: &mut Value, asked: &Restart, command: Command) {
         };
     }
     let policy = &mut task["RestartPolicy"];
-    set(policy, "Condition", asked.condition.clone());
-    set(policy, "Delay", nanoseconds(asked.delay));
-    set(policy, "MaxAttempts", asked.max_attempts);
-    set(policy, "Window", nanoseconds(asked.window));
+    set_if_some(policy, "Condition", asked.condition.clone());
+    set_if_some(policy, "Delay", to_nanoseconds(asked.delay));
+    set_if_some(policy, "MaxAttempts", asked.max_attempts);
+    set_if_some(policy, "Window", to_nanoseconds(asked.window));
 }
 
-pub(super) fn rollout(spec: &mut Value, key: &str, asked: &Rollout, command: Command) {
+pub(super) fn write_rollout(spec: &mut Value, key: &str, asked: &Rollout, command: Command) {
     if !asked.is_asked() {
         return;
     }
@@ -51,15 +51,15 @@ pub(super) fn rollout(spec: &mut Value, key: &str, asked: &Rollout, command: Com
         };
     }
     let config = &mut spec[key];
-    set(config, "Parallelism", asked.parallelism);
-    set(config, "Delay", nanoseconds(asked.delay));
-    set(config, "Monitor", nanoseconds(asked.monitor));
-    set(config, "FailureAction", asked.failure_action.clone());
-    set(config, "MaxFailureRatio", asked.max_failure_ratio.map(|ratio| ratio.as_f64()));
-    set(config, "Order", asked.order.clone());
+    set_if_some(config, "Parallelism", asked.parallelism);
+    set_if_some(config, "Delay", to_nanoseconds(asked.delay));
+    set_if_some(config, "Monitor", to_nanoseconds(asked.monitor));
+    set_if_some(config, "FailureAction", asked.failure_action.clone());
+    set_if_some(config, "MaxFailureRatio", asked.max_failure_ratio.map(|ratio| ratio.as_f64()));
+    set_if_some(config, "Order", asked.order.clone());
 }
 
-pub(super) fn health(
+pub(super) fn write_health(
     container: &mut Value,
     asked: &Health,
     command: Command,
@@ -76,16 +76,16 @@ pub(super) fn health(
     if asked.none || !asked.is_asked() {
         return Ok(());
     }
-    let check = child(container, "Healthcheck");
+    let check = ensure_object(container, "Healthcheck");
     if check["Test"][0] == "NONE" {
         check["Test"] = Value::Null;
     }
-    set(check, "Test", asked.test.clone());
-    set(check, "Interval", nanoseconds(asked.interval.map(|span| span.0)));
-    set(check, "Timeout", nanoseconds(asked.timeout.map(|span| span.0)));
-    set(check, "Retries", asked.retries);
-    set(check, "StartPeriod", nanoseconds(asked.start_period.map(|span| span.0)));
-    set(check, "StartInterval", nanoseconds(asked.start_interval.map(|span| span.0)));
+    set_if_some(check, "Test", asked.test.clone());
+    set_if_some(check, "Interval", to_nanoseconds(asked.interval.map(|span| span.0)));
+    set_if_some(check, "Timeout", to_nanoseconds(asked.timeout.map(|span| span.0)));
+    set_if_some(check, "Retries", asked.retries);
+    set_if_some(check, "StartPeriod", to_nanoseconds(asked.start_period.map(|span| span.0)));
+    set_if_some(check, "StartInterval", to_nanoseconds(asked.start_interval.map(|span| span.0)));
     let is_empty = |test: &Value| test.as_array().is_none_or(Vec::is_empty);
     if is_empty(&check["Test"])
         && let Some(check) = check.as_object_mut()
@@ -95,6 +95,6 @@ pub(super) fn health(
     Ok(())
 }
 
-pub(super) fn nanoseconds(span: Option<Span>) -> Option<i64> {
+pub(super) fn to_nanoseconds(span: Option<Span>) -> Option<i64> {
     span.map(Span::as_nanoseconds)
 }

@@ -11,7 +11,7 @@ use crate::{
     spec::{
         SpecError,
         value::{fields, is_long_form},
-        wrong_value::ValueError,
+        value_error::ValueError,
     },
 };
 
@@ -147,7 +147,11 @@ impl FromStr for Ports {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        if is_long_form(text) { long(text).map(Self::one) } else { short(text) }
+        if is_long_form(text) {
+            parse_long_form(text).map(Self::one)
+        } else {
+            parse_short_form(text)
+        }
     }
 }
 
@@ -161,7 +165,7 @@ fn collide(one: &PublishedPort, other: &PublishedPort) -> bool {
         && [one, other].iter().any(|port| port.is_mesh())
 }
 
-fn port(protocol: PortProtocol, published: u16, target: u16) -> PublishedPort {
+fn new_port(protocol: PortProtocol, published: u16, target: u16) -> PublishedPort {
     PublishedPort {
         protocol,
         target_port: target,
@@ -170,20 +174,20 @@ fn port(protocol: PortProtocol, published: u16, target: u16) -> PublishedPort {
     }
 }
 
-fn long(text: &str) -> Result<PublishedPort, ValueError> {
+fn parse_long_form(text: &str) -> Result<PublishedPort, ValueError> {
     let wrong = |fix: String| ValueError::new(WHAT, text, fix);
-    let mut found = port(PortProtocol::Tcp, 0, 0);
+    let mut found = new_port(PortProtocol::Tcp, 0, 0);
     for field in fields(WHAT, text)? {
         let field = field.to_lowercase();
         let (key, value) = field
             .split_once('=')
             .ok_or_else(|| wrong(format!("`{field}` must be a key=value pair")))?;
         match key {
-            "protocol" => found.protocol = protocol(value, text)?,
+            "protocol" => found.protocol = parse_protocol(value, text)?,
             "mode" if PublishMode::WORDS.contains(&value) => found.publish_mode = value.into(),
             "mode" => return Err(wrong(format!("mode `{value}` is neither ingress nor host"))),
-            "target" => found.target_port = number(value, text)?,
-            "published" => found.published_port = number(value, text)?,
+            "target" => found.target_port = parse_number(value, text)?,
+            "published" => found.published_port = parse_number(value, text)?,
             _ => {
                 let known = "target, published, protocol or mode";
                 return Err(wrong(format!("`{key}` is not {known}")));
@@ -196,10 +200,10 @@ fn long(text: &str) -> Result<PublishedPort, ValueError> {
     Ok(found)
 }
 
-fn short(text: &str) -> Result<Ports, ValueError> {
+fn parse_short_form(text: &str) -> Result<Ports, ValueError> {
     let wrong = |fix: &str| ValueError::new(WHAT, text, fix);
     let (ports, proto) = text.split_once('/').unwrap_or((text, ""));
-    let proto = protocol(if proto.is_empty() { "tcp" } else { proto }, text)?;
+    let proto = parse_protocol(if proto.is_empty() { "tcp" } else { proto }, text)?;
     let (published, target) = match ports.rsplit_once(':') {
         None => ("", ports),
         Some((published, target)) => match published.rsplit_once(':') {
@@ -216,21 +220,21 @@ fn short(text: &str) -> Result<Ports, ValueError> {
     if target.is_empty() {
         return Err(wrong("use TARGET, PUBLISHED:TARGET, or ranges such as 8080-8082:80-82"));
     }
-    let (first, last) = range(target, text)?;
+    let (first, last) = parse_range(target, text)?;
     if first == 0 {
         return Err(wrong("ports are 1 to 65535"));
     }
     if published.is_empty() {
-        let first_port = port(proto, 0, first);
+        let first_port = new_port(proto, 0, first);
         let count = last - first + 1;
         return Ok(Ports { first: first_port, count, published_rise: false, targets_rise: true });
     }
-    let (from, to) = range(published, text)?;
+    let (from, to) = parse_range(published, text)?;
     // Reject a range from 0, which would have 65,536 ports: 0 lets the swarm choose.
     let Some(count) = (to - from).checked_add(1) else {
         return Err(wrong("ports are 1 to 65535"));
     };
-    let first_port = port(proto, from, first);
+    let first_port = new_port(proto, from, first);
     if first == last {
         return Ok(Ports { first: first_port, count, published_rise: true, targets_rise: false });
     }
@@ -245,7 +249,7 @@ fn short(text: &str) -> Result<Ports, ValueError> {
     Ok(Ports { first: first_port, count, published_rise: true, targets_rise: true })
 }
 
-fn protocol(text: &str, whole: &str) -> Result<PortProtocol, ValueError> {
+fn parse_protocol(text: &str, whole: &str) -> Result<PortProtocol, ValueError> {
     match text {
         "tcp" | "TCP" => Ok(PortProtocol::Tcp),
         "udp" | "UDP" => Ok(PortProtocol::Udp),
@@ -257,7 +261,7 @@ fn protocol(text: &str, whole: &str) -> Result<PortProtocol, ValueError> {
     }
 }
 
-fn number(text: &str, whole: &str) -> Result<u16, ValueError> {
+fn parse_number(text: &str, whole: &str) -> Result<u16, ValueError> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     text.parse().ok().filter(|_| digits).ok_or_else(|| {
         ValueError::new(WHAT, whole, format!("`{text}` is not a number from 0 to 65535"))
@@ -265,11 +269,11 @@ fn number(text: &str, whole: &str) -> Result<u16, ValueError> {
 }
 
 /// `80` or `80-82`.
-fn range(text: &str, whole: &str) -> Result<(u16, u16), ValueError> {
+fn parse_range(text: &str, whole: &str) -> Result<(u16, u16), ValueError> {
     // A leading minus does not start a range.
     let ends = text.split_once('-').filter(|(from, _)| !from.is_empty());
     let (from, to) = ends.unwrap_or((text, text));
-    let (from, to) = (number(from, whole)?, number(to, whole)?);
+    let (from, to) = (parse_number(from, whole)?, parse_number(to, whole)?);
     if from > to {
         let fix = format!("the range {text} is reversed");
         return Err(ValueError::new(WHAT, whole, fix));

@@ -9,7 +9,7 @@ use crate::spec::{
     container,
     edit::Edit,
     env, image,
-    json::{self, child, strings},
+    json::{self, ensure_object, strings_at},
     options::Removals,
     port::not_published,
 };
@@ -73,18 +73,20 @@ impl ServiceUpdate {
     /// [`SpecError`]; the JSON may be partially changed then.
     pub(crate) fn apply(&self, spec: &mut Value, resolved: &Resolved) -> Result<(), SpecError> {
         let options = &self.options;
-        let task = child(spec, "TaskTemplate");
-        let container = child(task, "ContainerSpec");
-        json::set(container, "Image", self.image.as_deref().map(image::with_tag));
-        json::set(container, "Args", self.args.as_ref().map(|words| words.0.clone()));
+        let task = ensure_object(spec, "TaskTemplate");
+        let container = ensure_object(task, "ContainerSpec");
+        json::set_if_some(container, "Image", self.image.as_deref().map(image::with_tag));
+        json::set_if_some(container, "Args", self.args.as_ref().map(|words| words.0.clone()));
         if !options.env.is_empty() || !self.remove.env.is_empty() {
-            let mut all = strings(container, "Env");
-            all.retain(|variable| !self.remove.env.iter().any(|gone| gone == env::name(variable)));
+            let mut all = strings_at(container, "Env");
+            all.retain(|variable| {
+                !self.remove.env.iter().any(|gone| gone == env::variable_name(variable))
+            });
             container["Env"] = json!(env::merged(&all, &options.env));
         }
         if !options.cap_add.is_empty() || !options.cap_drop.is_empty() {
             let before =
-                (strings(container, "CapabilityAdd"), strings(container, "CapabilityDrop"));
+                (strings_at(container, "CapabilityAdd"), strings_at(container, "CapabilityDrop"));
             let (add, drop) = container::changed_capabilities(
                 (&before.0, &before.1),
                 &options.cap_add,

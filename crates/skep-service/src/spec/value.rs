@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::spec::{fields, number, wrong_value::ValueError};
+use crate::spec::{fields, number, value_error::ValueError};
 
 /// A duration in nanoseconds, in the format of Go's `time.ParseDuration`: `1m30s`, `1.5h`, `0`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,7 +51,7 @@ impl FromStr for Span {
                 "h" => 3_600_000_000_000,
                 _ => return Err(wrong()),
             };
-            let part = scaled(number, unit).ok_or_else(wrong)?;
+            let part = scale_decimal(number, unit).ok_or_else(wrong)?;
             total = i64::try_from(part)
                 .ok()
                 .and_then(|part| total.checked_add(part))
@@ -63,7 +63,7 @@ impl FromStr for Span {
 }
 
 /// A decimal number times an integer, truncated; `None` if it is not a number.
-fn scaled(number: &str, unit: i128) -> Option<i128> {
+fn scale_decimal(number: &str, unit: i128) -> Option<i128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if whole.is_empty() && fraction.is_empty() {
         return None;
@@ -125,7 +125,7 @@ impl FromStr for Memory {
             "p" | "pb" | "pib" => 5,
             _ => return Err(wrong()),
         };
-        let bytes = number::float(number).ok_or_else(wrong)? * 1024_f64.powi(power);
+        let bytes = number::parse_float(number).ok_or_else(wrong)? * 1024_f64.powi(power);
         if !(0.0..MAX_BYTES).contains(&bytes) {
             return Err(wrong());
         }
@@ -186,7 +186,7 @@ impl FromStr for Cpus {
     fn from_str(text: &str) -> Result<Self, ValueError> {
         const NANO: i128 = 1_000_000_000;
         let wrong = |fix| ValueError::new("number of processors", text, fix);
-        let (above, below) = number::rational(text)
+        let (above, below) = number::parse_rational(text)
             .filter(|(above, _)| *above >= 0)
             .and_then(|(above, below)| Some((above.checked_mul(NANO)?, below)))
             .ok_or_else(|| wrong("write 0.5, 1 or 2.25"))?;
@@ -223,7 +223,7 @@ impl FromStr for Ratio {
 /// # Errors
 /// [`ValueError`] if it is not a number.
 pub fn any_ratio(text: &str) -> Result<Ratio, ValueError> {
-    let ratio = number::float(text).filter(|ratio| ratio.is_finite());
+    let ratio = number::parse_float(text).filter(|ratio| ratio.is_finite());
     let ratio = ratio.map(|ratio| Ratio(ratio as f32));
     ratio.ok_or_else(|| ValueError::new("ratio", text, "use a number from 0 to 1"))
 }
@@ -265,7 +265,7 @@ impl FromStr for Label {
 ///
 /// # Errors
 /// [`ValueError`] for other values.
-pub fn truth(text: &str) -> Result<bool, ValueError> {
+pub fn parse_bool(text: &str) -> Result<bool, ValueError> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
@@ -283,7 +283,7 @@ pub fn fields(what: &'static str, text: &str) -> Result<Vec<String>, ValueError>
     if text.is_empty() {
         return Err(wrong("it is empty"));
     }
-    fields::fields(text).map_err(wrong)
+    fields::split_fields(text).map_err(wrong)
 }
 
 /// Whether a text has the format `key=value,…`. As docker, selects between the long and short form
@@ -299,6 +299,11 @@ impl fmt::Display for Memory {
         write!(f, "{}b", self.0)
     }
 }
+
+/// Earlier name of [`parse_bool`].
+#[doc(hidden)]
+#[deprecated(note = "use `parse_bool`")]
+pub use self::parse_bool as truth;
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,7 @@
 
 use std::{iter::Peekable, str::Chars, str::FromStr};
 
-use crate::spec::wrong_value::ValueError;
+use crate::spec::value_error::ValueError;
 
 /// Splits words as docker does: `sh -c 'echo a b'` has three. A backslash escapes any character, also in double
 /// quotes and at the end of a line; a `#` at the start of a word begins a comment. Source: `github.com/google/shlex`.
@@ -22,7 +22,7 @@ impl FromStr for Words {
                 None => return Ok(Self(words)),
                 Some('#') => while rest.next().is_some_and(|c| c != '\n') {},
                 Some(_) => {
-                    let word = word(&mut rest, is_blank);
+                    let word = next_word(&mut rest, is_blank);
                     words.push(word.map_err(|fix| ValueError::new("command", text, fix))?);
                 }
             }
@@ -31,7 +31,7 @@ impl FromStr for Words {
 }
 
 /// The next word, or the missing terminator.
-fn word(
+fn next_word(
     rest: &mut Peekable<Chars<'_>>,
     is_blank: impl Fn(&char) -> bool,
 ) -> Result<String, &'static str> {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
 use serde_json::Value;
-use skep_context::{Polled, after, poll_until, scaled, when};
+use skep_context::{Polled, break_if, deadline_after, poll_until, scaled};
 use skep_engine::{Engine, EngineError, filters_json};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -16,12 +16,12 @@ use super::{
 use crate::{
     Kind, ServiceError, Services,
     api::{Id, Service},
-    converge::{PATIENCE, may_pass},
+    converge::{OUTAGE_TIMEOUT, may_pass},
     drain::is_down,
 };
 
 /// Interval for checking whether tasks have ended.
-const INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A deployed service of a stack.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,14 +50,14 @@ impl Stacks {
             tell(step);
             let id = match (&step.action, &step.id) {
                 (Action::Prune, _) => {
-                    self.prune_service(step, cancel).await?;
+                    self.prune_object(step, cancel).await?;
                     continue;
                 }
                 (Action::Keep, Some(id)) => {
                     self.renew_credentials(step, id, &mut warn, cancel).await?;
                     id.clone()
                 }
-                _ => self.make(step, &mut warn, cancel).await?,
+                _ => self.apply_step(step, &mut warn, cancel).await?,
             };
             if step.kind == Kind::Service {
                 deployed.push(Deployed { id, name: step.name.clone() });
@@ -66,7 +66,7 @@ impl Stacks {
         Ok(deployed)
     }
 
-    async fn make(
+    async fn apply_step(
         &self,
         step: &Step,
         warn: &mut (impl FnMut(String) + Send),
@@ -82,7 +82,7 @@ impl Stacks {
             Desired::Service(spec) => self.with_identifiers(spec, cancel).await?,
             Desired::Nothing => Value::Null,
         };
-        let collection = collection(step.kind);
+        let collection = collection_path(step.kind);
         let services = self.services_for(&body);
         let answer = match &step.id {
             None => {
@@ -95,7 +95,7 @@ impl Stacks {
                     Ok(())
                 };
                 let made = services.change(id, &mut change, cancel).await;
-                made.map_err(|error| failed(step, error))?.warnings.into_iter().for_each(warn);
+                made.map_err(|error| step_error(step, error))?.warnings.into_iter().for_each(warn);
                 return Ok(id.clone());
             }
             Some(id) => {
@@ -130,7 +130,7 @@ impl Stacks {
             return Ok(());
         }
         let made = services.change(id, &mut |_| Ok(()), cancel).await;
-        made.map_err(|error| failed(step, error))?.warnings.into_iter().for_each(warn);
+        made.map_err(|error| step_error(step, error))?.warnings.into_iter().for_each(warn);
         Ok(())
     }
 
@@ -188,18 +188,35 @@ impl Stacks {
     ) -> Result<(), StackError> {
         for step in plan.pruned() {
             tell(step);
-            self.prune_service(step, cancel).await?;
+            self.prune_object(step, cancel).await?;
         }
         Ok(())
     }
 
-    async fn prune_service(
+    /// Removes the versions of secrets and configs that neither a service nor its rollback needs after the plan.
+    ///
+    /// # Errors
+    /// [`StackError::Object`].
+    pub async fn remove_old_versions(
+        &self,
+        plan: &Plan,
+        mut tell: impl FnMut(&Step) + Send,
+        cancel: &CancellationToken,
+    ) -> Result<(), StackError> {
+        for step in plan.steps.iter().filter(|step| step.is_old_version()) {
+            tell(step);
+            self.prune_object(step, cancel).await?;
+        }
+        Ok(())
+    }
+
+    async fn prune_object(
         &self,
         step: &Step,
         cancel: &CancellationToken,
     ) -> Result<(), StackError> {
         let Some(id) = &step.id else { return Ok(()) };
-        remove(self.engine(), Kind::Service, &step.name, id, Instant::now(), cancel).await
+        remove_object(self.engine(), step.kind, &step.name, id, Instant::now(), cancel).await
     }
 
     /// The objects of a stack: kind, name and ID, in removal order.
@@ -215,7 +232,7 @@ impl Stacks {
         let filters = filters_json(&[("label", &label)]);
         let mut parts = Vec::new();
         for kind in [Kind::Service, Kind::Secret, Kind::Config, Kind::Network] {
-            let path = format!("/{}", collection(kind));
+            let path = format!("/{}", collection_path(kind));
             let query = [("filters", filters.as_str())];
             let found: Vec<Value> = self
                 .engine()
@@ -256,16 +273,17 @@ impl Stacks {
         let mut left = Vec::new();
         // As docker, remove secrets and configs after services, and networks last, because the
         // engine rejects the removal of a network in use.
-        let deadline = after(wait.unwrap_or_default());
+        let deadline = deadline_after(wait.unwrap_or_default());
         let is_busy = |error: &StackError| matches!(error, StackError::Object { source, .. } if is_in_use(source));
         for (kind, name, id) in parts {
             tell(*kind, name);
-            let removed = poll_until(cancel, INTERVAL, deadline, async || {
-                match remove(self.engine(), *kind, name, id, deadline, cancel).await {
-                    Err(error) if is_busy(&error) => Ok(ControlFlow::Continue(error)),
-                    ended => ended.map(ControlFlow::Break),
-                }
-            });
+            let removed =
+                poll_until(cancel, POLL_INTERVAL, deadline, async || {
+                    match remove_object(self.engine(), *kind, name, id, deadline, cancel).await {
+                        Err(error) if is_busy(&error) => Ok(ControlFlow::Continue(error)),
+                        ended => ended.map(ControlFlow::Break),
+                    }
+                });
             match removed.await.and_then(Polled::met) {
                 Err(error) if error.is_cancelled() => return Err(error),
                 Err(StackError::Object { what, source, .. }) => {
@@ -280,10 +298,11 @@ impl Stacks {
         }
         // Managers still list a network for a moment after its removal.
         if wait.is_some() && left.is_empty() {
-            let polled = poll_until(cancel, INTERVAL, deadline, async || {
+            let polled = poll_until(cancel, POLL_INTERVAL, deadline, async || {
                 let list = || self.parts(stack, cancel);
-                let remaining = retry(deadline, cancel, is_interrupted, list).await?;
-                Ok::<_, StackError>(when(remaining.is_empty()))
+                let remaining =
+                    retry_during_election(deadline, cancel, is_interrupted, list).await?;
+                Ok::<_, StackError>(break_if(remaining.is_empty()))
             });
             if polled.await?.met().is_err() {
                 left.push("some of its objects still exist".to_owned());
@@ -305,12 +324,14 @@ impl Stacks {
             return Ok(None);
         }
         let label = format!("{NAMESPACE_LABEL}={stack}");
-        let polled = poll_until(cancel, INTERVAL, deadline, async || {
+        let polled = poll_until(cancel, POLL_INTERVAL, deadline, async || {
             let running = || self.running_tasks(&label, cancel);
-            Ok::<_, ServiceError>(match retry(deadline, cancel, may_pass, running).await? {
-                0 => ControlFlow::Break(()),
-                running => ControlFlow::Continue(running),
-            })
+            Ok::<_, ServiceError>(
+                match retry_during_election(deadline, cancel, may_pass, running).await? {
+                    0 => ControlFlow::Break(()),
+                    running => ControlFlow::Continue(running),
+                },
+            )
         });
         let running = polled.await?.met().err();
         Ok(running.map(|running| format!("{running} tasks have not ended yet")))
@@ -382,7 +403,7 @@ fn replace_spec(spec: &mut Value, with: &Value) {
     spec["TaskTemplate"]["ForceUpdate"] = forced.into();
 }
 
-fn failed(step: &Step, error: ServiceError) -> StackError {
+fn step_error(step: &Step, error: ServiceError) -> StackError {
     match error {
         ServiceError::Engine { source, .. } => object_error(step, source),
         other => other.into(),
@@ -398,8 +419,8 @@ fn object_error(step: &Step, source: EngineError) -> StackError {
 }
 
 /// Repeats a request that fails because the swarm is electing a leader, until `deadline` and for at
-/// most [`PATIENCE`].
-async fn retry<T, E, L>(
+/// most [`OUTAGE_TIMEOUT`].
+async fn retry_during_election<T, E, L>(
     deadline: Instant,
     cancel: &CancellationToken,
     is_interrupted: impl Fn(&E) -> bool,
@@ -408,8 +429,8 @@ async fn retry<T, E, L>(
 where
     L: Future<Output = Result<T, E>>,
 {
-    let deadline = deadline.min(after(scaled(PATIENCE)));
-    let polled = poll_until(cancel, INTERVAL, deadline, async || match request().await {
+    let deadline = deadline.min(deadline_after(scaled(OUTAGE_TIMEOUT)));
+    let polled = poll_until(cancel, POLL_INTERVAL, deadline, async || match request().await {
         Err(error) if is_interrupted(&error) => Ok(ControlFlow::Continue(error)),
         ended => ended.map(ControlFlow::Break),
     });
@@ -417,7 +438,7 @@ where
 }
 
 /// Removes an object. A missing object is not an error.
-async fn remove(
+async fn remove_object(
     engine: &Engine,
     kind: Kind,
     name: &str,
@@ -425,9 +446,9 @@ async fn remove(
     deadline: Instant,
     cancel: &CancellationToken,
 ) -> Result<(), StackError> {
-    let path = format!("/{}/{id}", collection(kind));
+    let path = format!("/{}/{id}", collection_path(kind));
     let request = || engine.delete(&path, &[], cancel);
-    match retry(deadline, cancel, has_no_leader, request).await {
+    match retry_during_election(deadline, cancel, has_no_leader, request).await {
         Ok(()) => Ok(()),
         Err(error) if is_gone(&error) => Ok(()),
         Err(source) => {
@@ -459,7 +480,7 @@ fn is_in_use(error: &EngineError) -> bool {
     error.api().is_some_and(|(_, message)| words.iter().any(|word| message.contains(word)))
 }
 
-fn collection(kind: Kind) -> &'static str {
+fn collection_path(kind: Kind) -> &'static str {
     match kind {
         Kind::Network => "networks",
         Kind::Secret => "secrets",

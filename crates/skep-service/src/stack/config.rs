@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, path::Path};
 
 use super::{
     fault::StackError,
-    normal::{Unsupported, World},
-    project::{ComposeFile, Unset, faulty, merged},
+    loader::{ComposeFile, Loader},
+    normalize::{LoadContext, Unsupported},
     reader::Faults,
     yaml::{Content, Node},
 };
@@ -45,23 +45,22 @@ pub fn config_with(
     unsupported: Unsupported,
 ) -> Result<(String, Vec<String>), StackError> {
     let faults = Faults::default();
-    let mut world = World::new(directory, environment, &faults, unsupported);
-    world.keeps_variables = variables == Variables::Kept;
-    let (mut unset, mut warnings) = (Unset::new(), Vec::new());
-    let replaced = (variables == Variables::Replaced).then_some(&mut unset);
-    let whole = merged(None, sources, &world, replaced, &mut warnings);
+    let mut context = LoadContext::new(directory, environment, &faults, unsupported);
+    context.keeps_variables = variables == Variables::Kept;
+    let mut loader = Loader::default();
+    let whole = loader.merge_files(None, sources, &context);
     let (faults, notes) = faults.into_parts();
-    warnings.extend(notes);
+    loader.warnings.extend(notes);
     let Some(whole) = whole.filter(|_| faults.is_empty()) else {
-        return Err(faulty(faults, &unset, sources));
+        return Err(loader.into_error(faults, sources));
     };
     let mut text = String::new();
-    write(&mut text, &whole, 0, variables);
-    Ok((text.trim_start().to_owned(), warnings))
+    write_node(&mut text, &whole, 0, variables);
+    Ok((text.trim_start().to_owned(), loader.warnings))
 }
 
 /// Writes a value after its key or dash.
-fn write(out: &mut String, node: &Node, depth: usize, variables: Variables) {
+fn write_node(out: &mut String, node: &Node, depth: usize, variables: Variables) {
     let begin = |out: &mut String| {
         out.push('\n');
         out.extend(std::iter::repeat_n("  ", depth));
@@ -74,7 +73,7 @@ fn write(out: &mut String, node: &Node, depth: usize, variables: Variables) {
                 Variables::Kept => text.clone(),
             };
             out.push(' ');
-            out.push_str(&scalar(text, *plain));
+            out.push_str(&format_scalar(text, *plain));
         }
         Content::List(items) if items.is_empty() => out.push_str(" []"),
         Content::Map(entries) if entries.is_empty() => out.push_str(" {}"),
@@ -82,15 +81,15 @@ fn write(out: &mut String, node: &Node, depth: usize, variables: Variables) {
             for item in items {
                 begin(out);
                 out.push('-');
-                write(out, item, depth + 1, variables);
+                write_node(out, item, depth + 1, variables);
             }
         }
         Content::Map(entries) => {
             for entry in entries {
                 begin(out);
-                out.push_str(&scalar(entry.key.clone(), false));
+                out.push_str(&format_scalar(entry.key.clone(), false));
                 out.push(':');
-                write(out, &entry.value, depth + 1, variables);
+                write_node(out, &entry.value, depth + 1, variables);
             }
         }
     }
@@ -100,7 +99,7 @@ fn write(out: &mut String, node: &Node, depth: usize, variables: Variables) {
 }
 
 /// A string in YAML, quoted only if necessary.
-fn scalar(text: String, plain: bool) -> String {
+fn format_scalar(text: String, plain: bool) -> String {
     let other = ["true", "false", "yes", "no", "on", "off", "null", "y", "n"];
     let is_word = text.starts_with(|first: char| first.is_ascii_alphabetic() || first == '/')
         && !other.contains(&text.to_ascii_lowercase().as_str());

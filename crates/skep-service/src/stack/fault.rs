@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use skep_model::{Advice, listed::with_reasons};
 
-use crate::ServiceError;
+use crate::{ServiceError, converge::Shortfall};
 
 /// A line of a file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,7 +69,7 @@ pub struct Obstacle {
 #[non_exhaustive]
 pub enum StackError {
     /// The files are invalid. No request was sent.
-    #[error(fmt = invalid)]
+    #[error(fmt = format_faults)]
     Files {
         /// All errors, sorted by line.
         faults: Vec<Fault>,
@@ -81,7 +81,7 @@ pub enum StackError {
     )]
     Name { name: String },
     /// The swarm's objects conflict with the files. Nothing was changed.
-    #[error(fmt = obstructed)]
+    #[error(fmt = format_obstacles)]
     Obstacles { stack: String, obstacles: Vec<Obstacle> },
     #[error(transparent)]
     Service(#[from] ServiceError),
@@ -94,6 +94,13 @@ pub enum StackError {
         #[source]
         source: skep_engine::EngineError,
     },
+    /// A service that others depend on has not met its condition.
+    #[error("not deployed, because {} is not ready: {}", .short.service, .waiting.join(", "))]
+    Dependency {
+        short: Box<Shortfall>,
+        /// The services that were left unchanged.
+        waiting: Vec<String>,
+    },
     #[error(fmt = left_over)]
     Left {
         stack: String,
@@ -102,12 +109,16 @@ pub enum StackError {
     },
 }
 
-fn invalid(faults: &[Fault], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let number = count(faults.len(), "value");
-    with_reasons(f, format_args!("{number} of {} cannot be deployed", files(faults)), faults)
+fn format_faults(faults: &[Fault], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let number = format_count(faults.len(), "value");
+    with_reasons(f, format_args!("{number} of {} cannot be deployed", format_files(faults)), faults)
 }
 
-fn obstructed(stack: &str, obstacles: &[Obstacle], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn format_obstacles(
+    stack: &str,
+    obstacles: &[Obstacle],
+    f: &mut fmt::Formatter<'_>,
+) -> fmt::Result {
     let text = format_args!("stack {stack} cannot be deployed; nothing was changed");
     with_reasons(f, text, obstacles.iter().map(|one| &one.problem))
 }
@@ -129,11 +140,11 @@ impl StackError {
     }
 }
 
-fn count(number: usize, what: &str) -> String {
+fn format_count(number: usize, what: &str) -> String {
     format!("{number} {what}{}", if number == 1 { "" } else { "s" })
 }
 
-fn files(faults: &[Fault]) -> String {
+fn format_files(faults: &[Fault]) -> String {
     let mut files: Vec<_> = faults.iter().map(|fault| &*fault.place.file).collect();
     files.sort_unstable();
     files.dedup();

@@ -11,7 +11,7 @@ pub(super) fn add_hint(fault: &mut Fault, lines: &[&str]) {
     let space = near.find_map(|at| Some((at + 1, skep_read::describe_odd_space(lines.get(at)?)?)));
     if let Some((number, space)) = space {
         fault.problem += &format!("; line {number} has {space}");
-    } else if let Some((number, key)) = find_commented_key(&lines[..index], indentation(line)) {
+    } else if let Some((number, key)) = find_commented_key(&lines[..index], indent_width(line)) {
         fault.problem +=
             &format!("; it seems to belong to `{key}`, which is commented out in line {number}");
     }
@@ -23,13 +23,13 @@ fn find_commented_key<'l>(before: &[&'l str], depth: usize) -> Option<(usize, &'
     const REACH: usize = 200;
     for (index, line) in before.iter().enumerate().rev().take(REACH) {
         let Some(comment) = line.trim_start().strip_prefix('#') else {
-            if !line.trim().is_empty() && indentation(line) < depth {
+            if !line.trim().is_empty() && indent_width(line) < depth {
                 return None;
             }
             continue;
         };
         // The `#` is either in the key's column or in the first one.
-        let column = indentation(line) + indentation(comment).saturating_sub(1);
+        let column = indent_width(line) + indent_width(comment).saturating_sub(1);
         let is_key = |key: &&str| key.chars().all(|one| one.is_ascii_lowercase() || one == '_');
         let key = comment.trim().strip_suffix(':').filter(|key| !key.is_empty()).filter(is_key);
         if let Some(key) = key.filter(|_| column < depth) {
@@ -39,6 +39,6 @@ fn find_commented_key<'l>(before: &[&'l str], depth: usize) -> Option<(usize, &'
     None
 }
 
-fn indentation(line: &str) -> usize {
+fn indent_width(line: &str) -> usize {
     line.len() - line.trim_start_matches(' ').len()
 }

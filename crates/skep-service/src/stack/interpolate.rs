@@ -5,11 +5,12 @@
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
+    rc::Rc,
 };
 
 use super::{
     fault::{Fault, Place},
-    reader::truth,
+    reader::parse_bool,
     yaml::{Content, Node, is_null_word},
 };
 
@@ -19,47 +20,64 @@ const MAX_VALUES: usize = 64 << 20;
 /// The variables for a stack, with a limit on their use: a short file can refer to a long value many times.
 #[derive(Debug)]
 pub(super) struct Environment<'e> {
-    values: &'e BTreeMap<String, String>,
+    pub(super) values: &'e BTreeMap<String, String>,
     /// `None` once the limit is exceeded.
-    budget: Cell<Option<usize>>,
+    budget: Rc<Cell<Option<usize>>>,
 }
 
 impl<'e> Environment<'e> {
     pub(super) fn new(values: &'e BTreeMap<String, String>) -> Self {
-        Self { values, budget: Cell::new(Some(MAX_VALUES)) }
+        Self { values, budget: Rc::new(Cell::new(Some(MAX_VALUES))) }
+    }
+
+    /// Returns other variables that count against the same limit.
+    pub(super) fn with_values<'o>(&self, values: &'o BTreeMap<String, String>) -> Environment<'o> {
+        Environment { values, budget: self.budget.clone() }
     }
 
     /// Returns a value, and counts its size. Only the first use above the limit is an error; later ones are empty.
-    pub(super) fn use_value(&self, name: &str) -> Result<Option<&'e str>, Unknown> {
+    pub(super) fn use_value(&self, name: &str) -> Result<Option<&'e str>, VariableError> {
         let Some(value) = self.values.get(name) else { return Ok(None) };
         let Some(budget) = self.budget.get() else { return Ok(Some(&value[..0])) };
         self.budget.set(budget.checked_sub(value.len()));
-        self.budget.get().map(|_| Some(value.as_str())).ok_or(Unknown::TooMuch)
+        self.budget.get().map(|_| Some(value.as_str())).ok_or(VariableError::TooMuch)
     }
+}
+
+/// Unset variables, each with the place of a reference.
+pub(super) type Unset = BTreeSet<(String, Place)>;
+
+/// Returns a warning for each unset variable.
+pub(super) fn describe_unset(unset: &Unset) -> impl Iterator<Item = String> {
+    let names: BTreeSet<_> = unset.iter().map(|(name, _)| name).collect();
+    names.into_iter().map(|name| {
+        format!("the variable {name} is not set and is replaced by an empty string; write ${{{name}:-}} to hide this warning")
+    })
 }
 
 /// Replaces variables in the values below `node`, but not in keys. Unset variables become empty,
 /// and are added to `unset` with their place.
-pub(super) fn interpolate(
+pub(super) fn interpolate_node(
     node: &mut Node,
     path: &str,
     environment: &Environment<'_>,
-    unset: &mut BTreeSet<(String, Place)>,
+    unset: &mut Unset,
     faults: &mut Vec<Fault>,
 ) {
     match &mut node.content {
         Content::Scalar { text, plain } if text.contains('$') => {
             let mut missing = BTreeSet::new();
-            let new = substitute(text, environment, &mut missing);
+            let new = substitute_text(text, environment, &mut missing);
             unset.extend(missing.into_iter().map(|name| (name, node.place.clone())));
             match new {
                 // An interpolated value is a string, even if it is empty or `null`, or a boolean if
                 // the key needs one.
                 Ok(new) => {
-                    let is_text = is_null_word(&new) || truth(&new).is_some() && !is_truth_at(path);
+                    let is_text =
+                        is_null_word(&new) || parse_bool(&new).is_some() && !is_truth_at(path);
                     (*text, *plain) = (new, *plain && !is_text);
                 }
-                Err(error @ Unknown::TooMuch) => {
+                Err(error @ VariableError::TooMuch) => {
                     faults.push(Fault::at(&node.place, error.to_string()).of(path));
                 }
                 Err(unknown) => {
@@ -72,13 +90,13 @@ pub(super) fn interpolate(
         Content::Scalar { .. } => {}
         Content::List(items) => {
             for (index, item) in items.iter_mut().enumerate() {
-                interpolate(item, &format!("{path}[{index}]"), environment, unset, faults);
+                interpolate_node(item, &format!("{path}[{index}]"), environment, unset, faults);
             }
         }
         Content::Map(entries) => {
             for entry in entries {
                 let path = format!("{path}.{}", entry.key);
-                interpolate(&mut entry.value, &path, environment, unset, faults);
+                interpolate_node(&mut entry.value, &path, environment, unset, faults);
             }
         }
     }
@@ -105,7 +123,7 @@ const MAX_NESTED: usize = 32;
 
 /// Errors in variable references. They do not quote the value, which may be a secret.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unknown {
+pub(super) enum VariableError {
     #[error("the values of variables exceed the limit of {} MiB for a stack", MAX_VALUES >> 20)]
     TooMuch,
     #[error("`${{` is not closed")]
@@ -122,11 +140,11 @@ pub(super) enum Unknown {
     Unset { name: String, why: String },
 }
 
-fn substitute(
+pub(super) fn substitute_text(
     text: &str,
     environment: &Environment<'_>,
     unset: &mut BTreeSet<String>,
-) -> Result<String, Unknown> {
+) -> Result<String, VariableError> {
     let mut out = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('$') {
@@ -136,12 +154,12 @@ fn substitute(
             rest = after;
         } else if let Some(after) = after.strip_prefix('{') {
             let end = closing_brace(after)?;
-            out.push_str(&braced(&after[..end], environment, unset)?);
+            out.push_str(&expand_braced(&after[..end], environment, unset)?);
             rest = &after[end + 1..];
         } else {
             let length = name_length(after);
             if length == 0 {
-                return Err(Unknown::NoName);
+                return Err(VariableError::NoName);
             }
             let (name, after) = after.split_at(length);
             out.push_str(&value_of(name, environment, unset)?);
@@ -153,18 +171,18 @@ fn substitute(
 }
 
 /// The position of the brace that closes an expression, which begins `after` a `${`.
-fn closing_brace(after: &str) -> Result<usize, Unknown> {
+fn closing_brace(after: &str) -> Result<usize, VariableError> {
     let mut open = 1;
     for (position, byte) in after.bytes().enumerate() {
         match byte {
-            b'{' if open == MAX_NESTED => return Err(Unknown::Nested),
+            b'{' if open == MAX_NESTED => return Err(VariableError::Nested),
             b'{' => open += 1,
             b'}' if open == 1 => return Ok(position),
             b'}' => open -= 1,
             _ => {}
         }
     }
-    Err(Unknown::Open)
+    Err(VariableError::Open)
 }
 
 fn name_length(text: &str) -> usize {
@@ -178,21 +196,21 @@ fn value_of(
     name: &str,
     environment: &Environment<'_>,
     unset: &mut BTreeSet<String>,
-) -> Result<String, Unknown> {
+) -> Result<String, VariableError> {
     let value = environment.use_value(name)?;
     unset.extend(value.is_none().then(|| name.to_owned()));
     Ok(value.unwrap_or_default().to_owned())
 }
 
 /// The text between `${` and `}`.
-fn braced(
+fn expand_braced(
     inner: &str,
     environment: &Environment<'_>,
     unset: &mut BTreeSet<String>,
-) -> Result<String, Unknown> {
+) -> Result<String, VariableError> {
     let (name, rest) = inner.split_at(name_length(inner));
     if name.is_empty() {
-        return Err(Unknown::Nameless);
+        return Err(VariableError::Nameless);
     }
     if rest.is_empty() {
         return value_of(name, environment, unset);
@@ -200,14 +218,18 @@ fn braced(
     // With a colon, an empty value counts as unset.
     let (form, has_colon) = rest.strip_prefix(':').map_or((rest, false), |form| (form, true));
     let value = environment.values.get(name).filter(|value| !(has_colon && value.is_empty()));
+    if let Some(replacement) = form.strip_prefix('+') {
+        return substitute_text(value.map_or("", |_| replacement), environment, unset);
+    }
     let (default, why) = (form.strip_prefix('-'), form.strip_prefix('?'));
     match (value, default, why) {
-        (_, None, None) => Err(Unknown::Form(name.to_owned())),
+        (_, None, None) => Err(VariableError::Form(name.to_owned())),
         (Some(_), ..) => value_of(name, environment, unset),
-        (None, Some(default), _) => substitute(default, environment, unset),
+        (None, Some(default), _) => substitute_text(default, environment, unset),
         (None, None, Some(why)) => {
-            let why = substitute(why, environment, unset)?;
-            Err(Unknown::Unset { name: name.to_owned(), why })
+            let why = substitute_text(why, environment, unset)?;
+            unset.extend((!environment.values.contains_key(name)).then(|| name.to_owned()));
+            Err(VariableError::Unset { name: name.to_owned(), why })
         }
     }
 }
@@ -218,10 +240,10 @@ mod tests {
 
     use super::*;
 
-    fn with(text: &str) -> Result<String, Unknown> {
+    fn with(text: &str) -> Result<String, VariableError> {
         let environment = [("A", "one"), ("EMPTY", "")];
         let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        substitute(text, &Environment::new(&environment.into()), &mut BTreeSet::new())
+        substitute_text(text, &Environment::new(&environment.into()), &mut BTreeSet::new())
     }
 
     #[test]
@@ -232,6 +254,7 @@ mod tests {
             ("${NO:-x}${EMPTY:-y}${A:-z}", "xyone"),
             ("${NO-x}${EMPTY-y}", "x"),
             ("${A:?why}${EMPTY?why}", "one"),
+            ("${A:+<$A>}${EMPTY:+no}${EMPTY+yes}${NO+no}", "<one>yes"),
             ("[$NO]", "[]"),
             ("${NO:-${A}}${NO:-${NO:-$A}}${EMPTY:-[${NO}]}", "oneone[]"),
             ("${NO-$$A}${A:-${}}", "$Aone"),
@@ -264,7 +287,7 @@ mod tests {
         let nested = |depth| format!("{}x{}", "${NO:-".repeat(depth), "}".repeat(depth));
         assert_eq!(with(&nested(MAX_NESTED)).unwrap(), "x");
         for depth in [MAX_NESTED + 1, 1 << 20] {
-            assert!(matches!(with(&nested(depth)), Err(Unknown::Nested)));
+            assert!(matches!(with(&nested(depth)), Err(VariableError::Nested)));
         }
     }
 

@@ -15,22 +15,63 @@
 
 use std::collections::HashSet;
 
-use super::yaml::{Content, Node};
+use super::{
+    normalize::{expand_names, expand_pairs},
+    yaml::{Content, Entry, Node},
+};
+
+/// What is merged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum MergeRules {
+    Files,
+    /// A service and its base, as the Compose specification has it: empty values count, and lists have no duplicates.
+    Extends,
+}
+
+/// Converts the short form of a key that keeps its form, unless another file has the long one.
+fn expand_short_form(node: &mut Node, path: &[&str]) {
+    match (path, &node.content) {
+        ([_, _, "build"], Content::Scalar { .. }) => {
+            let entry =
+                Entry { key: "context".into(), place: node.place.clone(), value: node.clone() };
+            node.content = Content::Map(vec![entry]);
+        }
+        ([_, _, "build", "args" | "labels"], _) => expand_pairs(node, true),
+        ([_, _, "depends_on"], _) => expand_names(node),
+        _ => {}
+    }
+}
 
 /// Merges `over` into `base`. `path` is their location, with `*` for the names of services and
 /// objects: `["services", "*", "ports"]`.
-pub(super) fn merge(base: &mut Node, over: Node, path: &mut Vec<String>) {
+pub(super) fn merge_nodes(
+    base: &mut Node,
+    mut over: Node,
+    path: &mut Vec<String>,
+    rules: MergeRules,
+) {
     let here: Vec<&str> = path.iter().map(String::as_str).collect();
     if matches!(here.as_slice(), [section, _] if *section != "services") {
         *base = over;
         return;
     }
-    if is_empty(&over) && !keeps_empty(&here) {
+    let is_omitted = match rules {
+        MergeRules::Files => is_empty(&over),
+        MergeRules::Extends => {
+            over.is_null()
+                && !matches!(here[..], [_, _, "environment", _] | [_, _, "command" | "entrypoint"])
+        }
+    };
+    if is_omitted && !keeps_empty(&here) {
         return;
     }
-    if replaced(&here) || is_another_log_driver(&here, base, &over) {
+    if is_replaced(&here) || is_another_log_driver(&here, base, &over) {
         *base = over;
         return;
+    }
+    if matches!(base.content, Content::Map(_)) != matches!(over.content, Content::Map(_)) {
+        expand_short_form(base, &here);
+        expand_short_form(&mut over, &here);
     }
     let key = list_key(&here);
     match (&mut base.content, over.content) {
@@ -40,7 +81,7 @@ pub(super) fn merge(base: &mut Node, over: Node, path: &mut Vec<String>) {
                     Some(known) => {
                         let named = path.len() == 1 || (path.len() == 3 && path[2] == "networks");
                         path.push(if named { "*".to_owned() } else { entry.key });
-                        merge(&mut known.value, entry.value, path);
+                        merge_nodes(&mut known.value, entry.value, path, rules);
                         path.pop();
                     }
                     None => base.push(entry),
@@ -49,9 +90,10 @@ pub(super) fn merge(base: &mut Node, over: Node, path: &mut Vec<String>) {
         }
         (Content::List(base), Content::List(over)) => match key {
             Some(key) => {
-                let several = several(base, key);
-                let owned =
-                    |item: &Node| identity(item, key, &several).map(|part| part.map(str::to_owned));
+                let several = repeated_sources(base, key);
+                let owned = |item: &Node| {
+                    member_identity(item, key, &several).map(|part| part.map(str::to_owned))
+                };
                 let mut seen = HashSet::new();
                 // Keep the last entry of each identity.
                 let mut new: Vec<_> =
@@ -61,13 +103,18 @@ pub(super) fn merge(base: &mut Node, over: Node, path: &mut Vec<String>) {
                 base.extend(new);
                 base.sort_by_key(|item| sort_key(item, key));
             }
+            None if rules == MergeRules::Extends => {
+                let is_new = |item: &Node| !base.iter().any(|known| known.is_equivalent(item));
+                let new: Vec<_> = over.into_iter().filter(is_new).collect();
+                base.extend(new);
+            }
             None => base.extend(over),
         },
         (_, content) => *base = Node { place: over.place, content },
     }
 }
 
-fn replaced(path: &[&str]) -> bool {
+fn is_replaced(path: &[&str]) -> bool {
     matches!(
         path,
         ["services", _, "command" | "entrypoint"]
@@ -120,7 +167,7 @@ fn keeps_empty(path: &[&str]) -> bool {
 }
 
 /// The secrets or configs that occur several times in a list.
-fn several(list: &[Node], key: &str) -> HashSet<String> {
+fn repeated_sources(list: &[Node], key: &str) -> HashSet<String> {
     let mut seen = HashSet::new();
     let sources = list.iter().filter(|_| key == "source").filter_map(|item| text_of(item, key));
     sources.filter(|source| !seen.insert(*source)).map(str::to_owned).collect()
@@ -129,7 +176,7 @@ fn several(list: &[Node], key: &str) -> HashSet<String> {
 /// The identity of a list's members. Ports without a published port are identified by their target,
 /// others by number and protocol; secrets that occur several times also by their target. A short
 /// form whose variables were kept is identified by its text.
-fn identity<'n>(
+fn member_identity<'n>(
     node: &'n Node,
     key: &'static str,
     several: &HashSet<String>,

@@ -3,72 +3,76 @@
 use std::collections::BTreeMap;
 
 use super::{
-    normal::{World, volume::NO_SELINUX},
+    normalize::{LoadContext, volume::NO_SELINUX},
     objects::Volume,
-    reader::{Spot, unknown},
+    reader::{Cursor, no_explanation},
 };
 use crate::spec::{BindOptions, Memory, Mount, TmpfsOptions, VolumeOptions};
 
 /// Parses a mount in its long form. `volumes` are the stack's volumes.
-pub(super) fn mount(
-    spot: &Spot<'_>,
+pub(super) fn parse_mount(
+    cursor: &Cursor<'_>,
     volumes: &BTreeMap<String, Volume>,
-    world: &World<'_>,
+    context: &LoadContext<'_>,
 ) -> Option<Mount> {
-    let mut fields = spot.fields()?;
+    let mut fields = cursor.fields()?;
     let kind = fields.take_word("type").map_or_else(
         || Some("volume".to_owned()),
-        |spot| spot.word(&["volume", "bind", "tmpfs", "npipe", "cluster"]),
+        |cursor| cursor.word(&["volume", "bind", "tmpfs", "npipe", "cluster"]),
     );
-    let source_spot = fields.take("source");
-    let source = source_spot.as_ref().and_then(Spot::text).unwrap_or_default();
-    let target = fields.take("target").and_then(|spot| spot.text());
-    let read_only = fields.take("read_only").and_then(|spot| spot.truth()).filter(|yes| *yes);
+    let source_cursor = fields.take("source");
+    let source = source_cursor.as_ref().and_then(Cursor::text).unwrap_or_default();
+    let target = fields.take("target").and_then(|cursor| cursor.text());
+    let read_only = fields.take("read_only").and_then(|cursor| cursor.boolean()).filter(|yes| *yes);
     let consistency = fields.take_word("consistency");
-    let consistency =
-        consistency.and_then(|spot| spot.word(&["default", "consistent", "cached", "delegated"]));
-    let bind = fields.take("bind").and_then(|spot| Some((bind(&spot)?, spot)));
-    let volume = fields.take("volume").and_then(|spot| Some((volume(&spot)?, spot)));
-    let tmpfs = fields.take("tmpfs").and_then(|spot| Some((tmpfs(&spot)?, spot)));
-    fields.end(unknown);
+    let consistency = consistency
+        .and_then(|cursor| cursor.word(&["default", "consistent", "cached", "delegated"]));
+    let bind = fields.take("bind").and_then(|cursor| Some((parse_bind_options(&cursor)?, cursor)));
+    let volume =
+        fields.take("volume").and_then(|cursor| Some((parse_volume_options(&cursor)?, cursor)));
+    let tmpfs =
+        fields.take("tmpfs").and_then(|cursor| Some((parse_tmpfs_options(&cursor)?, cursor)));
+    fields.end(no_explanation);
     let kind = kind?;
-    for (key, spot) in [
-        ("bind", bind.as_ref().map(|(_, spot)| spot)),
-        ("volume", volume.as_ref().map(|(_, spot)| spot)),
-        ("tmpfs", tmpfs.as_ref().map(|(_, spot)| spot)),
+    for (key, cursor) in [
+        ("bind", bind.as_ref().map(|(_, cursor)| cursor)),
+        ("volume", volume.as_ref().map(|(_, cursor)| cursor)),
+        ("tmpfs", tmpfs.as_ref().map(|(_, cursor)| cursor)),
     ] {
         let fits = key == kind || (key == "bind" && kind == "npipe");
-        if let (Some(spot), false) = (spot, fits) {
-            spot.wrong::<()>(
+        if let (Some(cursor), false) = (cursor, fits) {
+            cursor.report::<()>(
                 format!("`{key}` options cannot be used with type {kind}"),
                 "remove them",
             );
         }
     }
     let Some(target) = target else {
-        return spot.wrong("missing `target`, the path in the container", "");
+        return cursor.report("missing `target`, the path in the container", "");
     };
     let mut mount = Mount { kind, target, read_only, consistency, ..Mount::default() };
     match (mount.kind.as_str(), source.as_str()) {
         ("bind" | "npipe", "") => {
-            return spot.wrong("missing `source`, the path on the node", "");
+            return cursor.report("missing `source`, the path on the node", "");
         }
         ("tmpfs", "") => mount.tmpfs_options = tmpfs.map(|(options, _)| options),
-        ("tmpfs", _) => return spot.wrong("`source` is not supported for type tmpfs", "remove it"),
+        ("tmpfs", _) => {
+            return cursor.report("`source` is not supported for type tmpfs", "remove it");
+        }
         ("bind" | "npipe", path) => {
             // Windows pipes have no directory.
-            let path = if mount.kind == "bind" { world.absolute(path) } else { path.to_owned() };
+            let path = if mount.kind == "bind" { context.absolute(path) } else { path.to_owned() };
             mount.source = Some(path);
             mount.bind_options = bind.map(|(options, _)| options);
         }
-        ("cluster", "") => return spot.wrong("missing `source`, the volume", ""),
+        ("cluster", "") => return cursor.report("missing `source`, the volume", ""),
         (_, "") => {}
         // Volume groups belong to the swarm, not to a stack.
         ("cluster", group) if group.starts_with("group:") => mount.source = Some(group.into()),
         (_, name) => {
             let Some(declared) = volumes.get(name) else {
-                let spot = source_spot.as_ref().unwrap_or(spot);
-                return spot.wrong(
+                let cursor = source_cursor.as_ref().unwrap_or(cursor);
+                return cursor.report(
                     format!("undefined volume `{name}`"),
                     format!("declare it at the top level: `volumes: {{{name}: {{}}}}`"),
                 );
@@ -84,30 +88,30 @@ pub(super) fn mount(
     Some(mount)
 }
 
-fn bind(spot: &Spot<'_>) -> Option<BindOptions> {
-    let mut fields = spot.fields()?;
+fn parse_bind_options(cursor: &Cursor<'_>) -> Option<BindOptions> {
+    let mut fields = cursor.fields()?;
     let words = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
-    let propagation = fields.take_word("propagation").and_then(|spot| spot.word(&words));
+    let propagation = fields.take_word("propagation").and_then(|cursor| cursor.word(&words));
     // `docker compose config` always adds this default.
     fields.take("create_host_path");
-    fields.pass_over(&["selinux"], NO_SELINUX);
-    fields.end(unknown);
+    fields.ignore(&["selinux"], NO_SELINUX);
+    fields.end(no_explanation);
     Some(BindOptions { propagation, ..BindOptions::default() })
 }
 
 /// Volume options of a mount: whether the image's files are copied, and a subdirectory.
-fn volume(spot: &Spot<'_>) -> Option<VolumeOptions> {
-    let mut fields = spot.fields()?;
-    let no_copy = fields.take("nocopy").and_then(|spot| spot.truth()).filter(|no| *no);
-    let subpath = fields.take_word("subpath").and_then(|spot| spot.text());
-    fields.end(unknown);
+fn parse_volume_options(cursor: &Cursor<'_>) -> Option<VolumeOptions> {
+    let mut fields = cursor.fields()?;
+    let no_copy = fields.take("nocopy").and_then(|cursor| cursor.boolean()).filter(|no| *no);
+    let subpath = fields.take_word("subpath").and_then(|cursor| cursor.text());
+    fields.end(no_explanation);
     Some(VolumeOptions { no_copy, subpath, ..VolumeOptions::default() })
 }
 
-fn tmpfs(spot: &Spot<'_>) -> Option<TmpfsOptions> {
-    let mut fields = spot.fields()?;
-    let size = fields.take("size").and_then(|spot| spot.parse::<Memory>());
-    let mode = fields.take("mode").and_then(|spot| spot.whole());
-    fields.end(unknown);
+fn parse_tmpfs_options(cursor: &Cursor<'_>) -> Option<TmpfsOptions> {
+    let mut fields = cursor.fields()?;
+    let size = fields.take("size").and_then(|cursor| cursor.parse::<Memory>());
+    let mode = fields.take("mode").and_then(|cursor| cursor.integer());
+    fields.end(no_explanation);
     Some(TmpfsOptions { size_bytes: size.map(Memory::bytes), mode })
 }

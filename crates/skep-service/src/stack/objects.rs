@@ -10,9 +10,9 @@ use skep_read::limit;
 use super::{
     NAMESPACE_LABEL,
     fault::Place,
-    normal::World,
-    reader::{Spot, unknown},
-    scope,
+    normalize::LoadContext,
+    reader::{Cursor, no_explanation},
+    scoped_name,
 };
 use crate::spec::{DriverConfig, VolumeOptions};
 
@@ -26,6 +26,11 @@ const EXTERNAL: &str = "external objects cannot be configured here";
 pub struct Data(Vec<u8>);
 
 impl Data {
+    /// The content, for a build that needs it.
+    pub fn expose(&self) -> &[u8] {
+        &self.0
+    }
+
     /// The API's JSON.
     pub(super) fn to_base64(&self) -> String {
         STANDARD.encode(&self.0)
@@ -90,77 +95,78 @@ pub(super) fn stack_labels(stack: &str, labels: BTreeMap<String, String>) -> Map
 fn name_of(
     stack: &str,
     key: &str,
-    external: Option<Spot<'_>>,
-    name: Option<Spot<'_>>,
+    external: Option<Cursor<'_>>,
+    name: Option<Cursor<'_>>,
 ) -> (String, bool) {
     let mut old_name = None;
-    let is_external = external.is_some_and(|spot| match &spot.node.content {
+    let is_external = external.is_some_and(|cursor| match &cursor.node.content {
         // The old form `external: {name: …}`.
         super::yaml::Content::Map(_) => {
-            if let Some(mut fields) = spot.fields() {
-                old_name = fields.take("name").and_then(|spot| spot.text());
-                fields.end(unknown);
+            if let Some(mut fields) = cursor.fields() {
+                old_name = fields.take("name").and_then(|cursor| cursor.text());
+                fields.end(no_explanation);
             }
             if let (Some(_), Some(name)) = (&old_name, &name) {
-                name.wrong::<()>("duplicate name", "remove `external.name`");
+                name.report::<()>("duplicate name", "remove `external.name`");
             }
             true
         }
-        _ => spot.truth().unwrap_or_default(),
+        _ => cursor.boolean().unwrap_or_default(),
     });
-    let name = name.and_then(|spot| spot.text()).filter(|name| !name.is_empty()).or(old_name);
-    let own = || if is_external { key.to_owned() } else { scope(stack, key) };
+    let name = name.and_then(|cursor| cursor.text()).filter(|name| !name.is_empty()).or(old_name);
+    let own = || if is_external { key.to_owned() } else { scoped_name(stack, key) };
     (name.unwrap_or_else(own), is_external)
 }
 
 /// Parses a member of the top-level `networks`; `None` is the implicit default network.
-pub(super) fn network(stack: &str, key: &str, spot: Option<&Spot<'_>>) -> Network {
-    let spot = spot.filter(|spot| !spot.node.is_null());
-    let place = spot.map(|spot| spot.place().clone());
+pub(super) fn parse_network(stack: &str, key: &str, cursor: Option<&Cursor<'_>>) -> Network {
+    let cursor = cursor.filter(|cursor| !cursor.node.is_null());
+    let place = cursor.map(|cursor| cursor.place().clone());
     let mut create = json!({
         "CheckDuplicate": true,
         "Driver": OVERLAY,
         "Labels": stack_labels(stack, BTreeMap::new()),
     });
-    let Some((spot, mut fields)) = spot.and_then(|spot| Some((spot, spot.fields()?))) else {
-        return Network { name: scope(stack, key), create: Some(create), place };
+    let Some((cursor, mut fields)) = cursor.and_then(|cursor| Some((cursor, cursor.fields()?)))
+    else {
+        return Network { name: scoped_name(stack, key), create: Some(create), place };
     };
     let (name, external) = name_of(stack, key, fields.take("external"), fields.take("name"));
     if external {
         if name == "none" {
             let problem = "services cannot use the network `none`";
-            spot.wrong::<()>(problem, "use an `internal` network");
+            cursor.report::<()>(problem, "use an `internal` network");
         }
         let keys = ["driver", "driver_opts", "ipam", "internal", "attachable", "labels"];
-        fields.pass_over(&keys, EXTERNAL);
-        fields.end(unknown);
+        fields.ignore(&keys, EXTERNAL);
+        fields.end(no_explanation);
         return Network { name, create: None, place };
     }
     if matches!(name.as_str(), "bridge" | "host" | "none" | "default") {
         let problem = format!("the network `{name}` exists on every node");
-        spot.wrong::<()>(problem, "declare it `external: true`, or use another `name`");
+        cursor.report::<()>(problem, "declare it `external: true`, or use another `name`");
     }
-    if let Some(spot) = fields.take_word("driver") {
+    if let Some(cursor) = fields.take_word("driver") {
         if let Some("bridge" | "host" | "none" | "null" | "macvlan" | "ipvlan") =
-            spot.text().as_deref()
+            cursor.text().as_deref()
         {
             let problem = "services need a swarm network, but this driver creates a local one";
-            spot.wrong::<()>(problem, "remove it: a stack's networks are overlay networks");
+            cursor.report::<()>(problem, "remove it: a stack's networks are overlay networks");
         }
-        create["Driver"] = spot.text().into();
+        create["Driver"] = cursor.text().into();
     }
     for (key, flag) in [("internal", "Internal"), ("attachable", "Attachable")] {
-        if let Some(true) = fields.take(key).and_then(|spot| spot.truth()) {
+        if let Some(true) = fields.take(key).and_then(|cursor| cursor.boolean()) {
             create[flag] = true.into();
         }
     }
-    if let Some(options) = fields.take("driver_opts").and_then(|spot| spot.pairs()) {
+    if let Some(options) = fields.take("driver_opts").and_then(|cursor| cursor.pairs()) {
         create["Options"] = json!(options);
     }
-    if let Some(labels) = fields.take("labels").and_then(|spot| spot.pairs()) {
+    if let Some(labels) = fields.take("labels").and_then(|cursor| cursor.pairs()) {
         create["Labels"] = stack_labels(stack, labels).into();
     }
-    if let Some(ipam) = fields.take("ipam").and_then(|spot| ipam(&spot)) {
+    if let Some(ipam) = fields.take("ipam").and_then(|cursor| parse_ipam(&cursor)) {
         create["IPAM"] = ipam;
     }
     fields.end(|key| match key {
@@ -174,20 +180,20 @@ pub(super) fn network(stack: &str, key: &str, spot: Option<&Spot<'_>>) -> Networ
 }
 
 /// Adds a field if it has a value.
-fn put(map: &mut Map<String, Value>, key: &str, value: Option<impl Into<Value>>) {
+fn insert_if_some(map: &mut Map<String, Value>, key: &str, value: Option<impl Into<Value>>) {
     if let Some(value) = value {
         map.insert(key.to_owned(), value.into());
     }
 }
 
-fn ipam(spot: &Spot<'_>) -> Option<Value> {
-    let mut fields = spot.fields()?;
+fn parse_ipam(cursor: &Cursor<'_>) -> Option<Value> {
+    let mut fields = cursor.fields()?;
     let mut map = Map::new();
-    put(&mut map, "Driver", fields.take("driver").and_then(|spot| spot.text()));
-    let pools = fields.take("config").and_then(|spot| {
-        let pool = |spot: &Spot<'_>| {
-            let mut fields = spot.fields()?;
-            let subnet = fields.take("subnet").and_then(|spot| subnet(&spot));
+    insert_if_some(&mut map, "Driver", fields.take("driver").and_then(|cursor| cursor.text()));
+    let pools = fields.take("config").and_then(|cursor| {
+        let pool = |cursor: &Cursor<'_>| {
+            let mut fields = cursor.fields()?;
+            let subnet = fields.take("subnet").and_then(|cursor| parse_subnet(&cursor));
             fields.end(|_| {
                 Some((
                     "stack networks only support `subnet`",
@@ -196,23 +202,23 @@ fn ipam(spot: &Spot<'_>) -> Option<Value> {
             });
             Some(json!({"Subnet": subnet?}))
         };
-        Some(spot.items()?.iter().filter_map(pool).collect::<Vec<_>>())
+        Some(cursor.items()?.iter().filter_map(pool).collect::<Vec<_>>())
     });
-    put(&mut map, "Config", pools);
-    fields.end(unknown);
+    insert_if_some(&mut map, "Config", pools);
+    fields.end(no_explanation);
     Some(map).filter(|map| !map.is_empty()).map(Value::Object)
 }
 
 /// A subnet in the engine's format.
-fn subnet(spot: &Spot<'_>) -> Option<String> {
-    let text = spot.text()?;
+fn parse_subnet(cursor: &Cursor<'_>) -> Option<String> {
+    let text = cursor.text()?;
     match text.parse::<IpNet>() {
         Ok(subnet) if subnet == subnet.trunc() => Some(subnet.to_string()),
         Ok(subnet) => {
             let fix = format!("write {}", subnet.trunc());
-            spot.wrong(format!("`{text}` is a host address, not a subnet"), fix)
+            cursor.report(format!("`{text}` is a host address, not a subnet"), fix)
         }
-        Err(_) => spot.wrong(format!("invalid subnet `{text}`"), "use a form like 10.1.0.0/24"),
+        Err(_) => cursor.report(format!("invalid subnet `{text}`"), "use a form like 10.1.0.0/24"),
     }
 }
 
@@ -231,50 +237,50 @@ pub(super) fn volume_options(
 }
 
 /// Reads a member of the top-level `volumes`.
-pub(super) fn volume(stack: &str, key: &str, spot: &Spot<'_>) -> Volume {
+pub(super) fn parse_volume(stack: &str, key: &str, cursor: &Cursor<'_>) -> Volume {
     let own = |labels| stack_labels(stack, labels);
-    if spot.node.is_null() {
+    if cursor.node.is_null() {
         let options = volume_options(own(BTreeMap::new()), None, None);
-        return Volume { name: scope(stack, key), options };
+        return Volume { name: scoped_name(stack, key), options };
     }
-    let Some(mut fields) = spot.fields() else {
-        return Volume { name: scope(stack, key), options: VolumeOptions::default() };
+    let Some(mut fields) = cursor.fields() else {
+        return Volume { name: scoped_name(stack, key), options: VolumeOptions::default() };
     };
     let (name, external) = name_of(stack, key, fields.take("external"), fields.take("name"));
     if external {
         fields.end(|_| Some(("external volumes cannot be configured here", "remove this key")));
         return Volume { name, options: VolumeOptions::default() };
     }
-    let driver = fields.take_word("driver").and_then(|spot| spot.text());
-    let options = fields.take("driver_opts").and_then(|spot| spot.pairs());
-    let labels = fields.take("labels").and_then(|spot| spot.pairs()).unwrap_or_default();
+    let driver = fields.take_word("driver").and_then(|cursor| cursor.text());
+    let options = fields.take("driver_opts").and_then(|cursor| cursor.pairs());
+    let labels = fields.take("labels").and_then(|cursor| cursor.pairs()).unwrap_or_default();
     let why = "stacks cannot create cluster volumes (CSI): declare an existing one as external";
-    fields.pass_over(&["x-cluster-spec"], why);
-    fields.end(unknown);
+    fields.ignore(&["x-cluster-spec"], why);
+    fields.end(no_explanation);
     Volume { name, options: volume_options(own(labels), driver, options) }
 }
 
 /// Parses a member of the top-level `secrets` or `configs`, and reads its file.
-pub(super) fn object(
+pub(super) fn parse_object(
     stack: &str,
     key: &str,
-    spot: &Spot<'_>,
+    cursor: &Cursor<'_>,
     secret: bool,
-    world: &World<'_>,
+    context: &LoadContext<'_>,
 ) -> Option<Object> {
-    let mut fields = spot.fields()?;
+    let mut fields = cursor.fields()?;
     let (name, external) = name_of(stack, key, fields.take("external"), fields.take("name"));
-    let place = spot.place().clone();
+    let place = cursor.place().clone();
     if external {
         let from = ["file", "content", "environment", "driver", "driver_opts"];
-        fields.pass_over(&from, EXTERNAL);
-        fields.pass_over(&["template_driver", "labels"], EXTERNAL);
-        fields.end(unknown);
+        fields.ignore(&from, EXTERNAL);
+        fields.ignore(&["template_driver", "labels"], EXTERNAL);
+        fields.end(no_explanation);
         return Some(Object { name, create: None, data: None, origin: String::new(), place });
     }
-    let labels = fields.take("labels").and_then(|spot| spot.pairs()).unwrap_or_default();
+    let labels = fields.take("labels").and_then(|cursor| cursor.pairs()).unwrap_or_default();
     let mut create = json!({"Name": name, "Labels": stack_labels(stack, labels)});
-    if let Some(template) = fields.take_word("template_driver").and_then(|spot| spot.text()) {
+    if let Some(template) = fields.take_word("template_driver").and_then(|cursor| cursor.text()) {
         create["Templating"] = json!({"Name": template});
     }
     let driver = if secret { fields.take_word("driver") } else { None };
@@ -285,13 +291,13 @@ pub(super) fn object(
         if secret { None } else { fields.take("content") },
         driver,
     ];
-    fields.end(unknown);
+    fields.end(no_explanation);
     if sources.iter().flatten().count() != 1 {
         let (what, ways) = match secret {
             true => ("secret", "file, environment, driver and external"),
             false => ("config", "file, content and external"),
         };
-        return spot.wrong(
+        return cursor.report(
             format!(
                 "a {what} must have one source, but this has {}",
                 sources.iter().flatten().count()
@@ -301,27 +307,27 @@ pub(super) fn object(
     }
     let [file, environment, content, driver] = sources;
     let limit = if secret { limit::SECRET } else { limit::CONFIG };
-    let (data, origin) = if let Some(spot) = file {
-        let path = world.absolute(&spot.text()?);
+    let (data, origin) = if let Some(cursor) = file {
+        let path = context.absolute(&cursor.text()?);
         match skep_read::bytes(&path, limit) {
-            Ok(data) => match world.spend(data.len()) {
+            Ok(data) => match context.spend(data.len()) {
                 Ok(()) => (data, path),
-                Err(problem) => return spot.wrong(problem.to_string(), ""),
+                Err(problem) => return cursor.report(problem.to_string(), ""),
             },
-            Err(error) => return spot.wrong(format!("cannot read {path}: {error}"), ""),
+            Err(error) => return cursor.report(format!("cannot read {path}: {error}"), ""),
         }
-    } else if let Some(spot) = environment {
-        let name = spot.text()?;
-        match world.environment.get(&name) {
+    } else if let Some(cursor) = environment {
+        let name = cursor.text()?;
+        match context.environment.get(&name) {
             Some(value) => (value.clone().into_bytes(), format!("the variable {name}")),
-            None => return spot.wrong(format!("the variable {name} is not set"), "set it"),
+            None => return cursor.report(format!("the variable {name} is not set"), "set it"),
         }
-    } else if let Some(spot) = content {
-        (spot.text()?.into_bytes(), spot.place().to_string())
+    } else if let Some(cursor) = content {
+        (cursor.text()?.into_bytes(), cursor.place().to_string())
     } else {
         let plugin = driver?.text()?;
         create["Driver"] = json!({"Name": plugin});
-        if let Some(options) = driver_options.and_then(|spot| spot.pairs()) {
+        if let Some(options) = driver_options.and_then(|cursor| cursor.pairs()) {
             create["Driver"]["Options"] = json!(options);
         }
         let origin = format!("the driver {plugin}");
@@ -331,11 +337,11 @@ pub(super) fn object(
     let size = data.len() as u64;
     let what = if secret { "secret" } else { "config" };
     if size == 0 {
-        return spot.wrong(format!("{origin} is empty: a {what} needs content"), "");
+        return cursor.report(format!("{origin} is empty: a {what} needs content"), "");
     }
     if size > limit {
         let problem = format!("{origin} has {size} bytes; the limit for a {what} is {limit}");
-        return spot.wrong(problem, "");
+        return cursor.report(problem, "");
     }
     Some(Object { name, create: Some(create), data: Some(Data(data)), origin, place })
 }

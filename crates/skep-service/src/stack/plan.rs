@@ -1,16 +1,19 @@
 //! The steps to bring a stack to the desired state, and the obstacles.
 
+mod images;
 mod networks;
 mod ports;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::try_join_all;
 use serde_json::{Value, json};
-use skep_engine::{ApiVersion, EngineError};
+use skep_engine::ApiVersion;
 use skep_model::Advice;
 use tokio_util::sync::CancellationToken;
 
+pub use self::images::LocalImage;
 use super::{
     NAMESPACE_LABEL, Stacks,
     fault::{Obstacle, StackError},
@@ -21,8 +24,7 @@ use super::{
 use crate::{
     Kind, ServiceError,
     api::Id,
-    change::{Change, PAUSED, changes, force_update, is_ignored_placement},
-    spec::image,
+    change::{Change, PAUSED, diff_specs, force_update, is_ignored_placement},
 };
 
 /// Task fields that older engines silently ignore: their path, their key in files, and the minor
@@ -84,7 +86,7 @@ pub(super) enum Desired {
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub stack: String,
-    /// All objects of the files, and obsolete services.
+    /// All objects of the files, obsolete services, and old versions of secrets and configs.
     pub steps: Vec<Step>,
     pub warnings: Vec<String>,
 }
@@ -92,7 +94,18 @@ pub struct Plan {
 impl Step {
     /// A step for a missing object, for display only.
     pub fn new(kind: Kind, name: &str, action: Action) -> Self {
-        step(kind, name, action, None, Desired::Nothing)
+        new_step(kind, name, action, None, Desired::Nothing)
+    }
+
+    /// The image that a service gets.
+    pub fn image(&self) -> Option<&str> {
+        let Desired::Service(spec) = &self.desired else { return None };
+        Some(text_at(spec, "/TaskTemplate/ContainerSpec/Image"))
+    }
+
+    /// Whether it removes an unused version of a secret or config: see [`Stacks::remove_old_versions`].
+    pub fn is_old_version(&self) -> bool {
+        self.action == Action::Prune && matches!(self.kind, Kind::Secret | Kind::Config)
     }
 }
 
@@ -105,11 +118,13 @@ impl Plan {
 
     /// The obsolete services that [`Stacks::prune`] removes.
     pub fn pruned(&self) -> impl Iterator<Item = &Step> {
-        self.steps.iter().filter(|step| step.action == Action::Prune && !step.frees_port)
+        self.steps.iter().filter(|step| {
+            step.action == Action::Prune && !step.frees_port && !step.is_old_version()
+        })
     }
 }
 
-struct Found {
+struct ExistingObjects {
     services: Vec<Value>,
     /// Names of networks by ID.
     network_names: BTreeMap<String, String>,
@@ -118,7 +133,7 @@ struct Found {
     configs: Vec<Value>,
 }
 
-fn text<'v>(value: &'v Value, path: &str) -> &'v str {
+fn text_at<'v>(value: &'v Value, path: &str) -> &'v str {
     value.pointer(path).and_then(Value::as_str).unwrap_or_default()
 }
 
@@ -126,7 +141,7 @@ fn is_of(stack: &str, labels: &Value) -> bool {
     labels[NAMESPACE_LABEL] == stack
 }
 
-fn obstacle(problem: impl Into<String>, fix: impl Into<Advice>) -> Obstacle {
+fn new_obstacle(problem: impl Into<String>, fix: impl Into<Advice>) -> Obstacle {
     Obstacle { problem: problem.into(), fix: fix.into() }
 }
 
@@ -147,7 +162,7 @@ impl Stacks {
         };
         let services = list("/services", "list the services").await?;
         let networks = list("/networks", "list the networks").await?;
-        let found = Found {
+        let found = ExistingObjects {
             network_names: self.network_names(project, &networks, cancel).await?,
             services,
             networks,
@@ -160,33 +175,38 @@ impl Stacks {
         for network in &project.networks {
             steps.extend(networks::step_of(stack, network, &found, &mut obstacles, &mut notes));
         }
+        let mut later_versions = Vec::new();
         for (kind, objects) in [(Kind::Secret, &project.secrets), (Kind::Config, &project.configs)]
         {
             let steps_of = objects
                 .iter()
                 .map(|object| self.object_step(project, kind, object, &found, cancel));
-            for step in try_join_all(steps_of).await? {
+            for (object, step) in objects.iter().zip(try_join_all(steps_of).await?) {
                 match step {
+                    Ok(Some(step)) if step.name != object.name => {
+                        later_versions.push((&object.name, step.clone()));
+                        steps.push(step);
+                    }
                     Ok(step) => steps.extend(step),
                     Err(obstacle) => obstacles.push(obstacle),
                 }
             }
         }
         let ports::Conflicts { obstacles: taken, holders } =
-            ports::conflicts(project, &found, self.prunes);
+            ports::find_conflicts(project, &found, self.prunes);
         obstacles.extend(taken);
         obstacles.extend(self.unknown_to_engine(project));
         let (specs, mut warnings) =
-            self.images(project, &found, resolve, &mut obstacles, cancel).await?;
+            self.resolve_images(project, &found, resolve, &mut obstacles, cancel).await?;
         warnings.extend(notes);
         let names: BTreeSet<_> =
             project.services.iter().map(|wanted| wanted.name.as_str()).collect();
         let (mut first, mut last) = (Vec::new(), Vec::new());
         for service in &found.services {
-            let name = text(service, "/Spec/Name");
+            let name = text_at(service, "/Spec/Name");
             if is_of(stack, &service["Spec"]["Labels"]) && !names.contains(name) {
                 let prune =
-                    step(Kind::Service, name, Action::Prune, Some(service), Desired::Nothing);
+                    new_step(Kind::Service, name, Action::Prune, Some(service), Desired::Nothing);
                 match holders.contains(name) {
                     true => first.push(Step { frees_port: true, ..prune }),
                     false => last.push(prune),
@@ -194,13 +214,17 @@ impl Stacks {
             }
         }
         steps.extend(first);
-        for (wanted, spec) in project.services.iter().zip(specs) {
+        for (wanted, mut spec) in project.services.iter().zip(specs) {
+            later_versions
+                .iter()
+                .for_each(|(name, step)| versions::use_version(&mut spec, name, step));
             match service_step(stack, wanted, spec, &found) {
                 Ok(step) => steps.push(step),
                 Err(obstacle) => obstacles.push(obstacle),
             }
         }
         steps.extend(last);
+        steps.extend(versions::plan_removals(project, &steps, &found));
         if obstacles.is_empty() {
             return Ok(Plan { stack: stack.clone(), steps, warnings });
         }
@@ -215,201 +239,42 @@ impl Stacks {
             let task = &wanted.spec["TaskTemplate"];
             for (path, key, minor) in NEWER {
                 let needed = ApiVersion { major: 1, minor };
-                if found < needed && has(task, path) {
+                if found < needed && has_path(task, path) {
                     let name = &wanted.name;
                     let problem = format!(
                         "{name} uses {key}, which needs engine API {needed}; this engine has \
                          {found}"
                     );
-                    obstacles.push(obstacle(problem, "remove it, or update the engine"));
+                    obstacles.push(new_obstacle(problem, "remove it, or update the engine"));
                 }
             }
         }
         obstacles.dedup();
         obstacles
     }
-
-    /// Secrets cannot be read back, and neither secrets nor configs can be changed. To compare a
-    /// secret's data with the file, an update with an outdated version is sent: the engine rejects
-    /// different data before it checks the version (swarmkit, `manager/controlapi/secret.go`).
-    async fn object_step(
-        &self,
-        project: &Project,
-        kind: Kind,
-        object: &Object,
-        found: &Found,
-        cancel: &CancellationToken,
-    ) -> Result<Result<Option<Step>, Obstacle>, StackError> {
-        let name = &object.name;
-        let all = if kind == Kind::Secret { &found.secrets } else { &found.configs };
-        let known = all.iter().find(|one| text(one, "/Spec/Name") == name);
-        let (create, known) = match (&object.create, known) {
-            (None, Some(_)) => return Ok(Ok(None)),
-            (None, None) => {
-                let problem = format!("external {kind} {name} not found");
-                let fix = Advice::MakeObject { kind: kind.to_string(), name: name.clone() };
-                return Ok(Err(obstacle(problem, fix)));
-            }
-            (Some(_), None) => {
-                let desired = Desired::Object(object.clone());
-                return Ok(Ok(Some(step(kind, name, Action::Create, None, desired))));
-            }
-            (Some(create), Some(known)) => (create, known),
-        };
-        if !is_of(&project.stack, &known["Spec"]["Labels"]) {
-            let problem = format!("{kind} {name} already exists and does not belong to this stack");
-            return Ok(Err(obstacle(
-                problem,
-                "declare it `external: true`, or use another `name`",
-            )));
-        }
-        let same = match (&object.data, kind) {
-            (None, _) => true,
-            (Some(data), Kind::Config) => text(known, "/Spec/Data") == data.to_base64(),
-            (Some(_), _) => self.is_same_secret(text(known, "/ID"), object, cancel).await?,
-        };
-        let templating =
-            |spec: &Value| spec["Templating"]["Name"].as_str().unwrap_or_default().to_owned();
-        let differs = match same {
-            false => Some(format!("different data than {}", object.origin)),
-            true if templating(&known["Spec"]) != templating(create) => {
-                Some("a different `template_driver`".to_owned())
-            }
-            true => None,
-        };
-        if let Some(differs) = differs {
-            let users = project.users_of(kind, name).join(", ");
-            let problem = format!("{kind} {name} has {differs}, and a {kind} cannot be changed");
-            let fix = match users.as_str() {
-                "" => format!("use another `name`, such as {name}_v2"),
-                _ => format!("use another `name`, such as {name}_v2: {users} will be updated"),
-            };
-            return Ok(Err(obstacle(problem, fix)));
-        }
-        let labels = |spec: &Value| json!({"Labels": spec["Labels"]});
-        let found = changes(&labels(&known["Spec"]), &labels(create));
-        let action = if found.is_empty() { Action::Keep } else { Action::Update(found) };
-        let desired = Desired::Object(object.clone());
-        Ok(Ok(Some(step(kind, name, action, Some(known), desired))))
-    }
-
-    async fn is_same_secret(
-        &self,
-        id: &str,
-        object: &Object,
-        cancel: &CancellationToken,
-    ) -> Result<bool, StackError> {
-        let path = format!("/secrets/{id}/update");
-        let answer =
-            self.engine().post_json(&path, &[("version", "1")], &object.body(), cancel).await;
-        match answer {
-            Err(error) if refused(&error, "only updates to Labels") => Ok(false),
-            Err(error) if refused(&error, "out of sequence") => Ok(true),
-            Ok(_) => Ok(true),
-            Err(error) => Err(ServiceError::of("compare the secret")(error).into()),
-        }
-    }
-
-    /// The services' specs with their desired images.
-    async fn images(
-        &self,
-        project: &Project,
-        found: &Found,
-        resolve: ResolveImage,
-        obstacles: &mut Vec<Obstacle>,
-        cancel: &CancellationToken,
-    ) -> Result<(Vec<Value>, Vec<String>), StackError> {
-        let known: BTreeMap<&str, &Value> =
-            found.services.iter().map(|one| (text(one, "/Spec/Name"), one)).collect();
-        // The service in the swarm, if it runs the image of the file. Its label does not tell,
-        // because `service update --image` does not change it.
-        let same = |wanted: &StackService| {
-            let known = known.get(wanted.name.as_str()).copied()?;
-            let image = text(known, "/Spec/TaskTemplate/ContainerSpec/Image");
-            image::is_named(image, &wanted.image).then_some(known)
-        };
-        let is_looked_up = |wanted: &&StackService| match resolve {
-            ResolveImage::Always => true,
-            ResolveImage::Changed => same(wanted).is_none(),
-            ResolveImage::Never => false,
-        };
-        // Each image once, however many services have it.
-        let images: BTreeSet<String> = project
-            .services
-            .iter()
-            .filter(is_looked_up)
-            .map(|wanted| image::with_tag(&wanted.image))
-            .collect();
-        let looked_up = join_all(images.into_iter().map(async |image| {
-            let mut spec = json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } });
-            let warning = self.services_for(&spec).pin(&mut spec, cancel).await;
-            (image, warning.map(|warning| (spec, warning)))
-        }));
-        let mut by_image = BTreeMap::new();
-        for (image, found) in looked_up.await {
-            match found {
-                Err(error) if !matches!(error, ServiceError::NoImage { .. }) => {
-                    return Err(error.into());
-                }
-                found => by_image.insert(image, found),
-            };
-        }
-
-        let (mut specs, mut warnings) = (Vec::new(), BTreeSet::new());
-        for wanted in &project.services {
-            let image = image::with_tag(&wanted.image);
-            let (mut spec, same) = (wanted.spec.clone(), same(wanted));
-            spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.as_str().into();
-            match by_image.get(&image).filter(|_| is_looked_up(&wanted)) {
-                None => same.into_iter().for_each(|known| copy_image(&mut spec, &known["Spec"])),
-                Some(Ok((found, warning))) => {
-                    warnings.extend(warning.clone());
-                    // The known digest stays if the registry is unreachable.
-                    match (warning, same) {
-                        (Some(_), Some(known)) => copy_image(&mut spec, &known["Spec"]),
-                        _ => copy_image(&mut spec, found),
-                    }
-                }
-                Some(Err(error)) => obstacles.push(obstacle(
-                    format!("{}: {error}", wanted.name),
-                    "correct `image`; credentials are sent with --with-registry-auth",
-                )),
-            }
-            specs.push(spec);
-        }
-        Ok((specs, warnings.into_iter().collect()))
-    }
-}
-
-/// Takes the image, with its digest and platforms, from another `ServiceSpec`.
-fn copy_image(spec: &mut Value, from: &Value) {
-    let task = &from["TaskTemplate"];
-    spec["TaskTemplate"]["ContainerSpec"]["Image"] = task["ContainerSpec"]["Image"].clone();
-    let platforms = &task["Placement"]["Platforms"];
-    if !platforms.is_null() {
-        spec["TaskTemplate"]["Placement"]["Platforms"] = platforms.clone();
-    }
 }
 
 /// Whether a path exists; `*` is any member of a list.
-fn has(value: &Value, path: &str) -> bool {
+fn has_path(value: &Value, path: &str) -> bool {
     match path.split_once("/*") {
         None => value.pointer(path).is_some(),
         Some((list, rest)) => {
             let list = value.pointer(list).and_then(Value::as_array);
-            list.into_iter().flatten().any(|one| has(one, rest))
+            list.into_iter().flatten().any(|one| has_path(one, rest))
         }
     }
 }
 
-fn refused(error: &EngineError, words: &str) -> bool {
-    error.api().is_some_and(|(_, message)| message.contains(words))
-}
-
-fn step(kind: Kind, name: &str, action: Action, known: Option<&Value>, desired: Desired) -> Step {
+fn new_step(
+    kind: Kind,
+    name: &str,
+    action: Action,
+    known: Option<&Value>,
+    desired: Desired,
+) -> Step {
     let id = known.map(|known| match known.get("ID") {
-        Some(_) => Id::new(text(known, "/ID")),
-        None => Id::new(text(known, "/Id")),
+        Some(_) => Id::new(text_at(known, "/ID")),
+        None => Id::new(text_at(known, "/Id")),
     });
     let version = known.and_then(|known| known.pointer("/Version/Index")?.as_u64());
     let version = version.unwrap_or_default();
@@ -421,18 +286,18 @@ fn find_changed_volume<'s>(old: &Value, new: &'s Value) -> Option<&'s str> {
     fn named_volumes(spec: &Value) -> impl Iterator<Item = (&str, Value)> {
         let mounts =
             spec["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array().into_iter().flatten();
-        let named =
-            mounts.filter(|mount| mount["Type"] == "volume" && !text(mount, "/Source").is_empty());
+        let named = mounts
+            .filter(|mount| mount["Type"] == "volume" && !text_at(mount, "/Source").is_empty());
         named.map(|mount| {
-            let driver = Some(text(mount, "/VolumeOptions/DriverConfig/Name"))
+            let driver = Some(text_at(mount, "/VolumeOptions/DriverConfig/Name"))
                 .filter(|name| *name != "local");
             let options = &mount["VolumeOptions"]["DriverConfig"]["Options"];
-            (text(mount, "/Source"), json!({ "Driver": driver, "Options": options }))
+            (text_at(mount, "/Source"), json!({ "Driver": driver, "Options": options }))
         })
     }
     let old: BTreeMap<_, _> = named_volumes(old).collect();
     let differs = |(name, driver): &(&str, Value)| {
-        old.get(name).is_some_and(|old| !changes(old, driver).is_empty())
+        old.get(name).is_some_and(|old| !diff_specs(old, driver).is_empty())
     };
     named_volumes(new).find(differs).map(|(name, _)| name)
 }
@@ -441,15 +306,15 @@ fn service_step(
     stack: &str,
     wanted: &StackService,
     mut spec: Value,
-    found: &Found,
+    found: &ExistingObjects,
 ) -> Result<Step, Obstacle> {
     let name = &wanted.name;
-    let Some(known) = found.services.iter().find(|one| text(one, "/Spec/Name") == name) else {
-        return Ok(step(Kind::Service, name, Action::Create, None, Desired::Service(spec)));
+    let Some(known) = found.services.iter().find(|one| text_at(one, "/Spec/Name") == name) else {
+        return Ok(new_step(Kind::Service, name, Action::Create, None, Desired::Service(spec)));
     };
     if !is_of(stack, &known["Spec"]["Labels"]) {
         let problem = format!("service {name} already exists and does not belong to this stack");
-        return Err(obstacle(problem, "remove it, or use another stack name"));
+        return Err(new_obstacle(problem, "remove it, or use another stack name"));
     }
     // Keep the update counter, because a change would replace all tasks.
     spec["TaskTemplate"]["ForceUpdate"] = known["Spec"]["TaskTemplate"]["ForceUpdate"].clone();
@@ -457,29 +322,29 @@ fn service_step(
     // Compare networks by name, because the engine stores IDs.
     let attached = old.pointer_mut("/TaskTemplate/Networks").and_then(Value::as_array_mut);
     for network in attached.into_iter().flatten() {
-        if let Some(name) = found.network_names.get(text(network, "/Target")) {
+        if let Some(name) = found.network_names.get(text_at(network, "/Target")) {
             network["Target"] = name.as_str().into();
         }
     }
     if let Some(list) = old.pointer_mut("/TaskTemplate/Networks").and_then(Value::as_array_mut) {
-        list.sort_by(|one, other| text(one, "/Target").cmp(text(other, "/Target")));
+        list.sort_by(|one, other| text_at(one, "/Target").cmp(text_at(other, "/Target")));
     }
     let mode = |spec: &Value| spec["Mode"].as_object().and_then(|mode| mode.keys().next().cloned());
     if mode(&old) != mode(&spec) {
         let problem = format!("service {name} has another mode, which cannot be changed");
-        return Err(obstacle(problem, Advice::RemoveService(name.to_string())));
+        return Err(new_obstacle(problem, Advice::RemoveService(name.to_string())));
     }
     if let Some(volume) = find_changed_volume(&old, &spec) {
         let problem = format!(
             "volume {volume} has another driver or other `driver_opts`, and nodes keep the volume they have"
         );
-        return Err(obstacle(problem, format!("use another `name`, such as {volume}_v2")));
+        return Err(new_obstacle(problem, format!("use another `name`, such as {volume}_v2")));
     }
-    let mut changes = changes(&old, &spec);
+    let mut changes = diff_specs(&old, &spec);
     if is_ignored_placement(&changes) {
         force_update(&mut spec);
     }
-    let update = text(known, "/UpdateStatus/State");
+    let update = text_at(known, "/UpdateStatus/State");
     if changes.is_empty() && ["paused", "rollback_paused"].contains(&update) {
         // A paused update only resumes if the specification changes.
         force_update(&mut spec);
@@ -490,5 +355,5 @@ fn service_step(
         });
     }
     let action = if changes.is_empty() { Action::Keep } else { Action::Update(changes) };
-    Ok(step(Kind::Service, name, action, Some(known), Desired::Service(spec)))
+    Ok(new_step(Kind::Service, name, action, Some(known), Desired::Service(spec)))
 }

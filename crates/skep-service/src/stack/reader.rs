@@ -31,13 +31,13 @@ impl Faults {
 
     /// Returns the errors and warnings.
     pub(super) fn into_parts(self) -> (Vec<Fault>, Vec<String>) {
-        (self.faults.into_inner(), told(&self.notes.into_inner()))
+        (self.faults.into_inner(), unique_warnings(&self.notes.into_inner()))
     }
 }
 
 /// Warnings; each text is reported once.
-fn told(notes: &[Fault]) -> Vec<String> {
-    fn key(note: &Fault) -> &str {
+fn unique_warnings(notes: &[Fault]) -> Vec<String> {
+    fn last_key(note: &Fault) -> &str {
         let last = note.path.rsplit('.').next().unwrap_or_default();
         last.split('[').next().unwrap_or_default()
     }
@@ -46,7 +46,7 @@ fn told(notes: &[Fault]) -> Vec<String> {
         let is_same = |one: &Fault| {
             one.place.file == note.place.file
                 && one.problem == note.problem
-                && key(one) == key(note)
+                && last_key(one) == last_key(note)
         };
         match same.iter_mut().find(|(one, _)| is_same(one)) {
             Some((_, lines)) => lines.push(note.place.line),
@@ -59,26 +59,30 @@ fn told(notes: &[Fault]) -> Vec<String> {
         }
         lines.sort_unstable();
         let lines = lines.iter().map(usize::to_string).collect::<Vec<_>>().join(", ");
-        format!("{}:{lines}: {}: {}", note.place.file, key(note), note.problem)
+        format!("{}:{lines}: {}: {}", note.place.file, last_key(note), note.problem)
     };
     same.into_iter().map(text).collect()
 }
 
 /// A value with its path, and the collected errors.
 #[derive(Debug, Clone)]
-pub(super) struct Spot<'n> {
+pub(super) struct Cursor<'n> {
     pub(super) node: &'n Node,
     pub(super) path: String,
     pub(super) faults: &'n Faults,
 }
 
-impl<'n> Spot<'n> {
+impl<'n> Cursor<'n> {
     pub(super) fn place(&self) -> &'n Place {
         &self.node.place
     }
 
     /// Reports an error, and returns `None`.
-    pub(super) fn wrong<T>(&self, problem: impl Into<String>, fix: impl Into<Advice>) -> Option<T> {
+    pub(super) fn report<T>(
+        &self,
+        problem: impl Into<String>,
+        fix: impl Into<Advice>,
+    ) -> Option<T> {
         let fault = Fault::at(&self.node.place, problem).of(self.path.as_str()).with_fix(fix);
         self.faults.add(fault);
         None
@@ -89,12 +93,12 @@ impl<'n> Spot<'n> {
         self.faults.note(Fault::at(&self.node.place, problem).of(self.path.as_str()));
     }
 
-    fn child(&self, node: &'n Node, path: String) -> Spot<'n> {
-        Spot { node, path, faults: self.faults }
+    fn child(&self, node: &'n Node, path: String) -> Cursor<'n> {
+        Cursor { node, path, faults: self.faults }
     }
 
     fn unexpected<T>(&self, expected: &str) -> Option<T> {
-        self.wrong(format!("expected {expected}, not {}", self.node.kind()), "")
+        self.report(format!("expected {expected}, not {}", self.node.kind()), "")
     }
 
     pub(super) fn text(&self) -> Option<String> {
@@ -107,8 +111,10 @@ impl<'n> Spot<'n> {
     /// A string that must not look like a boolean, which docker rejects.
     pub(super) fn value(&self) -> Option<String> {
         match &self.node.content {
-            Content::Scalar { text, plain: true } if truth(text).is_some() && text.len() > 1 => {
-                self.wrong(
+            Content::Scalar { text, plain: true }
+                if parse_bool(text).is_some() && text.len() > 1 =>
+            {
+                self.report(
                     format!("`{text}` is a boolean in YAML, not text"),
                     format!("put it in quotes: \"{text}\""),
                 )
@@ -122,7 +128,7 @@ impl<'n> Spot<'n> {
         if words.contains(&text.as_str()) {
             return Some(text);
         }
-        self.wrong(format!("invalid value `{text}`"), format!("use one of {}", words.join(", ")))
+        self.report(format!("invalid value `{text}`"), format!("use one of {}", words.join(", ")))
     }
 
     /// One of several API values.
@@ -130,20 +136,20 @@ impl<'n> Spot<'n> {
         self.word(words).map(|word| T::from(&word))
     }
 
-    /// As [`Spot::api`], but ignores case.
+    /// As [`Cursor::api`], but ignores case.
     pub(super) fn api_in_any_case<T: for<'w> From<&'w str>>(&self, words: &[&str]) -> Option<T> {
         let text = self.text()?.to_ascii_lowercase();
         let known = words.iter().find(|word| **word == text);
         known.map_or_else(|| self.api(words), |word| Some(T::from(word)))
     }
 
-    pub(super) fn truth(&self) -> Option<bool> {
+    pub(super) fn boolean(&self) -> Option<bool> {
         let text = self.text()?;
-        truth(&text).or_else(|| self.wrong(format!("`{text}` is not true or false"), ""))
+        parse_bool(&text).or_else(|| self.report(format!("`{text}` is not true or false"), ""))
     }
 
     /// An integer. The prefixes `0` and `0o` mean octal, `0x` hexadecimal.
-    pub(super) fn whole<T: TryFrom<i64>>(&self) -> Option<T> {
+    pub(super) fn integer<T: TryFrom<i64>>(&self) -> Option<T> {
         let text = self.text()?;
         let (digits, base) = match text.as_str() {
             octal if octal.starts_with("0o") => (&octal[2..], 8),
@@ -154,7 +160,7 @@ impl<'n> Spot<'n> {
         let number = i64::from_str_radix(digits, base).ok();
         number
             .and_then(|number| T::try_from(number).ok())
-            .or_else(|| self.wrong(format!("invalid number `{text}`"), ""))
+            .or_else(|| self.report(format!("invalid number `{text}`"), ""))
     }
 
     /// A value that is parsed like that of a service flag.
@@ -162,11 +168,11 @@ impl<'n> Spot<'n> {
         let text = self.text()?;
         match text.parse() {
             Ok(value) => Some(value),
-            Err(error) => self.wrong(error.to_string(), ""),
+            Err(error) => self.report(error.to_string(), ""),
         }
     }
 
-    pub(super) fn items(&self) -> Option<Vec<Spot<'n>>> {
+    pub(super) fn items(&self) -> Option<Vec<Cursor<'n>>> {
         match &self.node.content {
             Content::List(items) => Some(
                 items
@@ -180,30 +186,30 @@ impl<'n> Spot<'n> {
     }
 
     pub(super) fn texts(&self) -> Option<Vec<String>> {
-        Some(self.items()?.iter().filter_map(Spot::value).collect())
+        Some(self.items()?.iter().filter_map(Cursor::value).collect())
     }
 
     /// The value at a path of keys, or the last existing one above it.
-    pub(super) fn below(&self, path: &str) -> Spot<'n> {
-        path.split('.').fold(self.clone(), |spot, key| match spot.node.get(key) {
-            Some(node) => spot.child(node, spot.join(key)),
-            None => spot,
+    pub(super) fn below(&self, path: &str) -> Cursor<'n> {
+        path.split('.').fold(self.clone(), |cursor, key| match cursor.node.get(key) {
+            Some(node) => cursor.child(node, cursor.join(key)),
+            None => cursor,
         })
     }
 
     /// The last value below this one that equals `text`.
-    pub(super) fn last_of(&self, text: &str) -> Option<Spot<'n>> {
+    pub(super) fn last_of(&self, text: &str) -> Option<Cursor<'n>> {
         match &self.node.content {
             Content::Scalar { text: own, .. } => (own == text).then(|| self.clone()),
-            Content::List(_) => self.items()?.iter().rev().find_map(|spot| spot.last_of(text)),
+            Content::List(_) => self.items()?.iter().rev().find_map(|cursor| cursor.last_of(text)),
             Content::Map(_) => {
-                self.members()?.iter().rev().find_map(|(_, spot)| spot.last_of(text))
+                self.members()?.iter().rev().find_map(|(_, cursor)| cursor.last_of(text))
             }
         }
     }
 
     /// The members of a mapping with user-defined keys.
-    pub(super) fn members(&self) -> Option<Vec<(&'n Entry, Spot<'n>)>> {
+    pub(super) fn members(&self) -> Option<Vec<(&'n Entry, Cursor<'n>)>> {
         match &self.node.content {
             Content::Map(entries) => Some(
                 entries
@@ -221,8 +227,8 @@ impl<'n> Spot<'n> {
 
     /// A mapping from names to strings; null is an empty string.
     pub(super) fn pairs(&self) -> Option<BTreeMap<String, String>> {
-        let pair = |(entry, spot): (&Entry, Spot<'n>)| {
-            let value = if spot.node.is_null() { String::new() } else { spot.value()? };
+        let pair = |(entry, cursor): (&Entry, Cursor<'n>)| {
+            let value = if cursor.node.is_null() { String::new() } else { cursor.value()? };
             Some((entry.key.clone(), value))
         };
         Some(self.members()?.into_iter().filter_map(pair).collect())
@@ -238,43 +244,44 @@ impl<'n> Spot<'n> {
 #[derive(Debug)]
 #[must_use]
 pub(super) struct Fields<'n> {
-    left: Vec<(&'n Entry, Spot<'n>)>,
+    left: Vec<(&'n Entry, Cursor<'n>)>,
 }
 
 impl<'n> Fields<'n> {
     /// The value of a key; `None` if it is missing or null.
-    pub(super) fn take(&mut self, key: &str) -> Option<Spot<'n>> {
+    pub(super) fn take(&mut self, key: &str) -> Option<Cursor<'n>> {
         let index = self.left.iter().position(|(entry, _)| entry.key == key)?;
-        Some(self.left.swap_remove(index).1).filter(|spot| !spot.node.is_null())
+        Some(self.left.swap_remove(index).1).filter(|cursor| !cursor.node.is_null())
     }
 
     /// As [`Fields::take`], but also `None` for an empty string, for example from an unset
     /// variable.
-    pub(super) fn take_word(&mut self, key: &str) -> Option<Spot<'n>> {
-        let is_empty = |spot: &Spot<'_>| matches!(&spot.node.content, Content::Scalar { text, .. } if text.is_empty());
-        self.take(key).filter(|spot| !is_empty(spot))
+    pub(super) fn take_word(&mut self, key: &str) -> Option<Cursor<'n>> {
+        let is_empty =
+            |node: &Node| matches!(&node.content, Content::Scalar { text, .. } if text.is_empty());
+        self.take(key).filter(|cursor| !is_empty(cursor.node))
     }
 
     /// Takes keys that have no effect, and adds a warning with the reason.
-    pub(super) fn pass_over(&mut self, keys: &[&str], why: &str) {
-        keys.iter().filter_map(|key| self.take(key)).for_each(|spot| spot.note(why));
+    pub(super) fn ignore(&mut self, keys: &[&str], why: &str) {
+        keys.iter().filter_map(|key| self.take(key)).for_each(|cursor| cursor.note(why));
     }
 
     /// Takes a key if its value has no effect, and adds a warning with the reason.
-    pub(super) fn pass_over_if(
+    pub(super) fn ignore_if(
         &mut self,
         key: &str,
         why: &str,
-        is_true: impl Fn(&Spot<'n>) -> bool,
+        is_true: impl Fn(&Cursor<'n>) -> bool,
     ) {
-        if self.left.iter().any(|(entry, spot)| entry.key == key && is_true(spot)) {
-            self.pass_over(&[key], why);
+        if self.left.iter().any(|(entry, cursor)| entry.key == key && is_true(cursor)) {
+            self.ignore(&[key], why);
         }
     }
 
     /// Reports every key that was not taken, except extensions (`x-…`).
     pub(super) fn end<F: Into<Advice>>(self, why: impl Fn(&str) -> Option<(&'static str, F)>) {
-        for (entry, spot) in self.left {
+        for (entry, cursor) in self.left {
             if entry.key.starts_with("x-") {
                 continue;
             }
@@ -282,14 +289,14 @@ impl<'n> Fields<'n> {
                 Some((problem, fix)) => (problem.to_owned(), fix.into()),
                 None => (format!("unknown key `{}`", entry.key), "".into()),
             };
-            let fault = Fault::at(&entry.place, problem).of(spot.path.as_str()).with_fix(fix);
-            spot.faults.add(fault);
+            let fault = Fault::at(&entry.place, problem).of(cursor.path.as_str()).with_fix(fix);
+            cursor.faults.add(fault);
         }
     }
 }
 
 /// docker's booleans. Source: <https://yaml.org/type/bool.html>.
-pub(super) fn truth(text: &str) -> Option<bool> {
+pub(super) fn parse_bool(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "y" | "yes" | "true" | "on" => Some(true),
         "n" | "no" | "false" | "off" => Some(false),
@@ -298,6 +305,6 @@ pub(super) fn truth(text: &str) -> Option<bool> {
 }
 
 /// No key has its own explanation.
-pub(super) fn unknown(_: &str) -> Option<(&'static str, &'static str)> {
+pub(super) fn no_explanation(_: &str) -> Option<(&'static str, &'static str)> {
     None
 }

@@ -5,26 +5,26 @@ use skep_model::Advice;
 
 use super::{
     fault::Fault,
-    normal::{Unsupported, World},
-    reader::{Fields, truth},
+    normalize::{LoadContext, Unsupported},
+    reader::{Fields, parse_bool},
     yaml::{Content, Entry, Node},
 };
 
 /// Removes a service's keys without an effect, with a warning for each.
 pub(super) fn pass_over(fields: &mut Fields<'_>, has_image: bool) {
-    fields.pass_over(&["container_name"], "a swarm names the tasks itself");
-    fields.pass_over(&["expose"], "services of a network reach each other on every port");
-    fields.pass_over(&["attach", "develop"], "it only affects `docker compose`");
+    fields.ignore(&["container_name"], "a swarm names the tasks itself");
+    fields.ignore(&["expose"], "services of a network reach each other on every port");
+    fields.ignore(&["attach", "develop"], "it only affects `docker compose`");
     if has_image {
-        fields.pass_over(&["build"], "a swarm does not build images, it runs `image`");
+        fields.ignore(&["build"], "a swarm does not build images, it runs `image`");
     }
-    fields.pass_over_if("pull_policy", "nodes pull images that they do not have", |spot| {
+    fields.ignore_if("pull_policy", "nodes pull images that they do not have", |cursor| {
         let usual = ["always", "missing", "if_not_present"];
-        matches!(&spot.node.content, Content::Scalar { text, .. } if usual.contains(&text.as_str()))
+        matches!(&cursor.node.content, Content::Scalar { text, .. } if usual.contains(&text.as_str()))
     });
     let is_own_name = |link: &str| link.split_once(':').is_none_or(|(name, alias)| name == alias);
-    fields.pass_over_if("links", "services of a network find each other by name", |spot| {
-        let links = spot.items().unwrap_or_default();
+    fields.ignore_if("links", "services of a network find each other by name", |cursor| {
+        let links = cursor.items().unwrap_or_default();
         links.iter().filter_map(|link| link.text()).all(|link| is_own_name(&link))
     });
 }
@@ -33,15 +33,14 @@ pub(super) fn pass_over(fields: &mut Fields<'_>, has_image: bool) {
 pub(super) fn service_key(key: &str) -> Option<(&'static str, Advice)> {
     let (problem, fix) = match key {
         "build" => return Some(("a swarm does not build images", Advice::LoadImage)),
-        "extends" => ("it is not supported", "use anchors and `<<`, or several files with -c"),
         "secret" | "config" => ("the key is plural", "use `secrets` or `configs`"),
-        key => impossible(key)?,
+        key => explain_key(key)?,
     };
     Some((problem, fix.into()))
 }
 
 /// Keys that services do not support, with fixes.
-fn impossible(key: &str) -> Option<(&'static str, &'static str)> {
+fn explain_key(key: &str) -> Option<(&'static str, &'static str)> {
     Some(match key {
         "links" | "external_links" => (
             "services of a network find each other by name",
@@ -71,7 +70,6 @@ fn impossible(key: &str) -> Option<(&'static str, &'static str)> {
             "swarm services do not support devices",
             "reserve generic resources: `deploy.resources.reservations.generic_resources`",
         ),
-        "profiles" => ("stacks do not support profiles", "use several files with -c"),
         "pull_policy" => ("nodes pull images that they do not have", "remove it"),
         "userns_mode"
         | "pid"
@@ -125,73 +123,56 @@ fn too_new(key: &str) -> Option<(&'static str, &'static str)> {
         .then_some(("swarm services support it since Docker 29", "remove it"))
 }
 
-/// Top-level keys that stacks do not support.
-pub(super) fn top_key(key: &str) -> Option<(&'static str, &'static str)> {
-    Some(match key {
-        "include" => ("it is not supported", "pass each file with -c"),
-        _ => return None,
-    })
-}
-
 /// Why a key is unsupported, and what to write instead.
-type Why = fn(&str) -> Option<(&'static str, &'static str)>;
+type KeyExplainer = fn(&str) -> Option<(&'static str, &'static str)>;
 
 /// Removes unsupported keys from all services, if they should be ignored or have no effect, for example
 /// `privileged: false`.
-pub(super) fn leave_out(whole: &mut Node, world: &World<'_>) {
+pub(super) fn leave_out(whole: &mut Node, context: &LoadContext<'_>) {
     let services = whole.get_mut("services").map(|node| &mut node.content);
     let Some(Content::Map(services)) = services else { return };
-    // `docker compose up` does not start such services either.
-    services.retain(|service| {
-        let profiles = service.value.entry("profiles").filter(|entry| !is_nothing(&entry.value));
-        let ignored = profiles.filter(|_| world.unsupported == Unsupported::Ignored);
-        let path = format!("services.{}", service.key);
-        ignored
-            .map(|entry| tell(entry, &path, "the service is ignored: no profile is active", world))
-            .is_none()
-    });
     for Entry { key, value, .. } in services {
         let path = format!("services.{key}");
-        remove(value, &path, impossible, world);
-        if world.unsupported == Unsupported::Ignored {
-            remove(value, &path, too_new, world);
+        remove_keys(value, &path, explain_key, context);
+        if context.unsupported == Unsupported::Ignored {
+            remove_keys(value, &path, too_new, context);
         }
         if let Some(Content::Map(networks)) = value.get_mut("networks").map(|all| &mut all.content)
         {
             for Entry { key, value, .. } in networks {
-                remove(value, &format!("{path}.networks.{key}"), attachment_key, world);
+                remove_keys(value, &format!("{path}.networks.{key}"), attachment_key, context);
             }
         }
         let below = ["deploy", "resources", "reservations"];
         let reserved = below.iter().try_fold(value, |node, key| node.get_mut(key));
         if let Some(reserved) = reserved {
-            remove(reserved, &format!("{path}.{}", below.join(".")), reservation_key, world);
+            remove_keys(reserved, &format!("{path}.{}", below.join(".")), reservation_key, context);
         }
     }
 }
 
 /// Removes the unsupported keys of a mapping.
-fn remove(node: &mut Node, path: &str, why: Why, world: &World<'_>) {
+fn remove_keys(node: &mut Node, path: &str, why: KeyExplainer, context: &LoadContext<'_>) {
     let Content::Map(entries) = &mut node.content else { return };
     entries.retain(|entry| match why(&entry.key) {
         Some(_) if is_nothing(&entry.value) => false,
-        Some((problem, _)) if world.unsupported == Unsupported::Ignored => {
-            tell(entry, path, &format!("ignored: {problem}"), world);
+        Some((problem, _)) if context.unsupported == Unsupported::Ignored => {
+            warn_about_key(entry, path, &format!("ignored: {problem}"), context);
             false
         }
         _ => true,
     });
 }
 
-fn tell(entry: &Entry, path: &str, problem: &str, world: &World<'_>) {
+fn warn_about_key(entry: &Entry, path: &str, problem: &str, context: &LoadContext<'_>) {
     let note = Fault::at(&entry.place, problem);
-    world.faults.note(note.of(format!("{path}.{}", entry.key)));
+    context.faults.note(note.of(format!("{path}.{}", entry.key)));
 }
 
 /// Whether a value has no effect.
 fn is_nothing(node: &Node) -> bool {
     match &node.content {
-        Content::Scalar { text, .. } => node.is_null() || truth(text) == Some(false),
+        Content::Scalar { text, .. } => node.is_null() || parse_bool(text) == Some(false),
         Content::List(items) => items.is_empty(),
         Content::Map(entries) => entries.is_empty(),
     }

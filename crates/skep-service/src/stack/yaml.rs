@@ -112,6 +112,32 @@ impl Node {
         Some(entries.remove(index))
     }
 
+    /// Whether both have the same values, regardless of places, quotes and the order of keys.
+    pub(super) fn is_equivalent(&self, other: &Node) -> bool {
+        match (&self.content, &other.content) {
+            (Content::Map(one), Content::Map(two)) => {
+                let is_in_other = |entry: &Entry| {
+                    other.get(&entry.key).is_some_and(|value| value.is_equivalent(&entry.value))
+                };
+                one.len() == two.len() && one.iter().all(is_in_other)
+            }
+            (Content::List(one), Content::List(two)) => {
+                one.len() == two.len()
+                    && one.iter().zip(two).all(|(one, two)| one.is_equivalent(two))
+            }
+            (Content::Map(entries), _) => entries.is_empty() && other.is_null(),
+            (_, Content::Map(_)) => other.is_equivalent(self),
+            _ if self.is_null() || other.is_null() => self.is_null() == other.is_null(),
+            (Content::Scalar { text: one, .. }, Content::Scalar { text: two, .. }) => one == two,
+            _ => false,
+        }
+    }
+
+    /// The memory that a copy takes, in bytes.
+    pub(super) fn estimate_size(&self) -> usize {
+        count_values(self) * size_of::<Entry>() + count_text_bytes(self)
+    }
+
     /// The name of its kind, for messages.
     pub(super) fn kind(&self) -> &'static str {
         match self.content {
@@ -200,7 +226,7 @@ impl<'text> Builder<'text> {
                 let Some(node) = self.anchors.get(&anchor).cloned() else {
                     return Err(Fault::at(&place, "an alias refers to itself"));
                 };
-                self.spend(values(&node), texts(&node), &place)?;
+                self.spend(count_values(&node), count_text_bytes(&node), &place)?;
                 return Ok(node);
             }
             Event::Scalar(text, style, anchor, tag) => {
@@ -294,22 +320,22 @@ fn merge_key(own: &mut Vec<Entry>, value: Node) -> Result<(), Fault> {
     }
 }
 
-fn values(node: &Node) -> usize {
+fn count_values(node: &Node) -> usize {
     match &node.content {
         Content::Scalar { .. } => 1,
-        Content::List(items) => 1 + items.iter().map(values).sum::<usize>(),
+        Content::List(items) => 1 + items.iter().map(count_values).sum::<usize>(),
         Content::Map(entries) => {
-            1 + entries.iter().map(|entry| 1 + values(&entry.value)).sum::<usize>()
+            1 + entries.iter().map(|entry| 1 + count_values(&entry.value)).sum::<usize>()
         }
     }
 }
 
-fn texts(node: &Node) -> usize {
+fn count_text_bytes(node: &Node) -> usize {
     match &node.content {
         Content::Scalar { text, .. } => text.len(),
-        Content::List(items) => items.iter().map(texts).sum(),
+        Content::List(items) => items.iter().map(count_text_bytes).sum(),
         Content::Map(entries) => {
-            entries.iter().map(|entry| entry.key.len() + texts(&entry.value)).sum()
+            entries.iter().map(|entry| entry.key.len() + count_text_bytes(&entry.value)).sum()
         }
     }
 }

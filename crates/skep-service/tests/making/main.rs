@@ -204,7 +204,10 @@ async fn one_who_is_never_in_sequence_is_told_so() {
     .await;
     let error = fake.services.roll_back(&Id::new("s1"), &cancel()).await.unwrap_err();
     assert!(matches!(error, ServiceError::OutOfSequence { .. }), "{error}");
-    assert_eq!(fake.asked()[1], "POST /services/s1/update?version=5&rollback=previous");
+    assert_eq!(
+        fake.asked().last().unwrap(),
+        "POST /services/s1/update?version=5&rollback=previous"
+    );
 }
 
 #[tokio::test]

@@ -99,14 +99,10 @@ async fn what_stands_in_the_way_is_told_at_once_and_nothing_is_touched() {
     ])
     .await;
     let found = obstacles(plan(&fake, &project()).await.unwrap_err());
-    let pw = found.iter().find(|text| text.starts_with("secret")).unwrap();
-    assert!(pw.starts_with("secret s_pw has different data than /"), "{pw}");
-    let others: Vec<_> = found.iter().filter(|text| !text.starts_with("secret")).collect();
     assert_eq!(
-        others,
+        found,
         [
             "network s_default already exists and does not belong to this stack",
-            "config s_c has different data than a.yaml:4, and a config cannot be changed",
             "port 8080/tcp of s_web is published by foreign too",
             "service s_web already exists and does not belong to this stack",
         ]

@@ -1,5 +1,6 @@
 //! Stacks: reading Compose files and deploying them to a scripted engine.
 
+mod composing;
 mod deploying;
 mod fake;
 mod files;
@@ -8,6 +9,7 @@ mod merging;
 mod redeploying;
 mod single;
 mod unchanged;
+mod workflows;
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -22,7 +24,9 @@ fn load_with(
 ) -> Result<Project, StackError> {
     let directory = TempDir::new().unwrap();
     for (name, text) in files {
-        std::fs::write(directory.path().join(name), text).unwrap();
+        let path = directory.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
     }
     let sources: Vec<_> = ["a.yaml", "b.yaml", "c.yaml"]
         .iter()

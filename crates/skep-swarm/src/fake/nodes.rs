@@ -5,14 +5,14 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::{Cluster, Node, Reply, State, is_current, refuse};
+use super::{Cluster, Node, Reply, State, error_reply, is_current};
 
 /// Time until managers notice that a node is down.
-const HEARTBEAT: Duration = Duration::from_secs(15);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time after an election in which a manager may be listed with a worker's hostname.
-const MIXED_UP: Duration = Duration::from_secs(8);
+const WRONG_HOSTNAME_WINDOW: Duration = Duration::from_secs(8);
 /// Time until managers notice that another manager is down.
-const UNREACHABLE: Duration = Duration::from_secs(3);
+const UNREACHABLE_DELAY: Duration = Duration::from_secs(3);
 
 impl State {
     pub(super) fn list(&self, place: usize) -> Vec<Value> {
@@ -26,13 +26,19 @@ impl State {
         }
         // One that has left told the managers.
         let host = self.hosts.get(&node.host).filter(|host| !host.is_on);
-        Some(host.map_or(HEARTBEAT, |host| host.since.elapsed()))
+        Some(host.map_or(HEARTBEAT_TIMEOUT, |host| host.since.elapsed()))
+    }
+
+    /// Whether the managers have noticed that a node's engine is off.
+    pub(super) fn is_down(&self, node: &Node) -> bool {
+        self.off_for(node).is_some_and(|off| off >= HEARTBEAT_TIMEOUT)
     }
 
     /// The worker that a new leader takes a manager for.
     fn taken_for(&self, place: usize, node: &Node) -> Option<&Node> {
         let cluster = &self.swarms[place];
-        let elected = cluster.elected.filter(|at| self.mixes_up && at.elapsed() < MIXED_UP);
+        let elected =
+            cluster.elected.filter(|at| self.mixes_up && at.elapsed() < WRONG_HOSTNAME_WINDOW);
         let mut running = cluster.nodes.iter().filter(|other| self.runs(other));
         let manager = running.clone().rfind(|other| other.is_member)?;
         elected.filter(|_| manager.id == node.id)?;
@@ -41,7 +47,7 @@ impl State {
 
     fn json(&self, place: usize, node: &Node) -> Value {
         let off = self.off_for(node);
-        let state = if off.is_some_and(|off| off >= HEARTBEAT) { "down" } else { "ready" };
+        let state = if self.is_down(node) { "down" } else { "ready" };
         let hostname = &self.taken_for(place, node).unwrap_or(node).hostname;
         let mut json = json!({
             "ID": node.id,
@@ -51,7 +57,7 @@ impl State {
             "Status": { "State": state, "Addr": node.address },
         });
         if node.is_member {
-            let is_heard = !node.never_votes && off.is_none_or(|off| off < UNREACHABLE);
+            let is_heard = !node.never_votes && off.is_none_or(|off| off < UNREACHABLE_DELAY);
             json["ManagerStatus"] = json!({
                 "Leader": self.swarms[place].leader.as_ref() == Some(&node.id),
                 "Reachability": if is_heard { "reachable" } else { "unreachable" },
@@ -64,7 +70,7 @@ impl State {
     pub(super) fn inspect(&self, place: usize, id: &str) -> Reply {
         match self.swarms[place].nodes.iter().find(|node| node.id == id) {
             Some(node) => (200, self.json(place, node)),
-            None => refuse(404, format!("node {id} not found")),
+            None => error_reply(404, format!("node {id} not found")),
         }
     }
 
@@ -73,28 +79,28 @@ impl State {
         let running: Vec<bool> = nodes.iter().map(|node| self.votes(node)).collect();
         let cluster = &mut self.swarms[place];
         let Some(at) = cluster.nodes.iter().position(|node| node.id == id) else {
-            return refuse(404, format!("node {id} not found"));
+            return error_reply(404, format!("node {id} not found"));
         };
         if !is_current(query, cluster.nodes[at].version) {
-            return refuse(500, "rpc error: code = Unknown desc = update out of sequence");
+            return error_reply(500, "rpc error: code = Unknown desc = update out of sequence");
         }
         let was = cluster.nodes[at].is_meant_to_manage();
         if was && body["Role"] == "worker" {
             let managers = cluster.nodes.iter().filter(|node| node.is_meant_to_manage());
             if managers.count() == 1 {
-                return refuse(
+                return error_reply(
                     400,
                     "rpc error: code = FailedPrecondition desc = attempting to demote the last manager of the swarm",
                 );
             }
             if !cluster.nodes[at].is_member {
-                return refuse(
+                return error_reply(
                     404,
                     "rpc error: code = NotFound desc = can't find manager in raft memberlist",
                 );
             }
-            if !cluster.spares(at, &running) {
-                return refuse(
+            if !cluster.has_quorum_without(at, &running) {
+                return error_reply(
                     400,
                     "rpc error: code = FailedPrecondition desc = can't remove member from the raft: this would result in a loss of quorum",
                 );
@@ -111,19 +117,19 @@ impl State {
 
     pub(super) fn remove(&mut self, place: usize, id: &str, is_forced: bool) -> Reply {
         let Some(at) = self.swarms[place].nodes.iter().position(|node| node.id == id) else {
-            return refuse(404, format!("node {id} not found"));
+            return error_reply(404, format!("node {id} not found"));
         };
         let node = &self.swarms[place].nodes[at];
         if node.is_member {
-            return refuse(
+            return error_reply(
                 400,
                 format!(
                     "rpc error: code = FailedPrecondition desc = node {id} is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal"
                 ),
             );
         }
-        if !is_forced && self.off_for(node).is_none_or(|off| off < HEARTBEAT) {
-            return refuse(
+        if !is_forced && self.off_for(node).is_none_or(|off| off < HEARTBEAT_TIMEOUT) {
+            return error_reply(
                 400,
                 format!(
                     "rpc error: code = FailedPrecondition desc = node {id} is not down and can't be removed"
@@ -137,7 +143,7 @@ impl State {
 
 impl Cluster {
     /// Whether the other managers keep their quorum without the one at a place.
-    pub(super) fn spares(&self, at: usize, running: &[bool]) -> bool {
+    pub(super) fn has_quorum_without(&self, at: usize, running: &[bool]) -> bool {
         let others = self.nodes.iter().zip(running).enumerate();
         let others = others.filter(|(place, (node, _))| *place != at && node.is_member);
         let (members, alive) =

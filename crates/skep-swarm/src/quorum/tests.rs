@@ -84,12 +84,12 @@ proptest! {
     fn a_majority_is_more_than_half_and_no_more(managers in 1usize..200) {
         prop_assert!(needed(managers) * 2 > managers);
         prop_assert!((needed(managers) - 1) * 2 <= managers);
-        prop_assert_eq!(needed(managers) + tolerated(managers), managers);
+        prop_assert_eq!(needed(managers) + fault_tolerance(managers), managers);
     }
 
     #[test]
     fn one_more_than_an_odd_number_tolerates_no_more(half in 0usize..50) {
-        prop_assert_eq!(tolerated(2 * half + 2), tolerated(2 * half + 1));
+        prop_assert_eq!(fault_tolerance(2 * half + 2), fault_tolerance(2 * half + 1));
         prop_assert!(advice(2 * half + 2).is_some());
     }
 

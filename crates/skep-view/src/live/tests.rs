@@ -84,8 +84,8 @@ fn nodes_keep_their_state_until_a_new_leader_has_heard_from_them() {
 
 #[test]
 fn settled_and_stuck_swarms_are_polled_rarely() {
-    assert_eq!(pause(Duration::ZERO, true), BUSY_INTERVAL);
-    assert_eq!(pause(SETTLE_TIME, true), IDLE_INTERVAL);
-    assert_eq!(pause(SETTLE_TIME, false), BUSY_INTERVAL);
-    assert_eq!(pause(STUCK_TIME, false), IDLE_INTERVAL);
+    assert_eq!(poll_delay(Duration::ZERO, true), BUSY_INTERVAL);
+    assert_eq!(poll_delay(SETTLE_PERIOD, true), IDLE_INTERVAL);
+    assert_eq!(poll_delay(SETTLE_PERIOD, false), BUSY_INTERVAL);
+    assert_eq!(poll_delay(STUCK_THRESHOLD, false), IDLE_INTERVAL);
 }

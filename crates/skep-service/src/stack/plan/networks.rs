@@ -6,7 +6,7 @@ use serde_json::Value;
 use skep_model::Advice;
 use tokio_util::sync::CancellationToken;
 
-use super::{Action, Desired, Found, Step, is_of, obstacle, step, text};
+use super::{Action, Desired, ExistingObjects, Step, is_of, new_obstacle, new_step, text_at};
 use crate::{
     Kind, ServiceError,
     stack::{Stacks, fault::Obstacle, fault::StackError, objects::Network, project::Project},
@@ -26,9 +26,9 @@ impl Stacks {
         cancel: &CancellationToken,
     ) -> Result<BTreeMap<String, String>, StackError> {
         let pair = |one: &Value| {
-            let id = text(one, "/Id");
+            let id = text_at(one, "/Id");
             let has_id = project.networks.iter().any(|network| is_external_id(network, id));
-            let name = if has_id { id } else { text(one, "/Name") };
+            let name = if has_id { id } else { text_at(one, "/Name") };
             (id.to_owned(), name.to_owned())
         };
         let mut names: BTreeMap<_, _> = networks.iter().map(pair).collect();
@@ -54,15 +54,16 @@ fn is_external_id(network: &Network, id: &str) -> bool {
 pub(super) fn step_of(
     stack: &str,
     network: &Network,
-    found: &Found,
+    found: &ExistingObjects,
     obstacles: &mut Vec<Obstacle>,
     notes: &mut Vec<String>,
 ) -> Option<Step> {
     let name = &network.name;
-    let is_named =
-        |one: &&Value| text(one, "/Name") == name || is_external_id(network, text(one, "/Id"));
+    let is_named = |one: &&Value| {
+        text_at(one, "/Name") == name || is_external_id(network, text_at(one, "/Id"))
+    };
     let named = || found.networks.iter().filter(is_named);
-    let swarm = named().find(|one| text(one, "/Scope") == "swarm");
+    let swarm = named().find(|one| text_at(one, "/Scope") == "swarm");
     let Some(create) = &network.create else {
         // Skip predefined networks, which exist on every node but are not in the swarm's list.
         if PREDEFINED.contains(&name.as_str()) {
@@ -73,20 +74,20 @@ pub(super) fn step_of(
                 let problem =
                     format!("services cannot be attached to the routing mesh network {name}");
                 let fix = "remove it from `networks`, and publish ports with `ports`";
-                obstacles.push(obstacle(problem, fix));
+                obstacles.push(new_obstacle(problem, fix));
             }
             return None;
         }
         let fix = format!("create it with `docker network create --driver overlay {name}`");
         obstacles.push(match named().next() {
-            Some(local) => obstacle(
+            Some(local) => new_obstacle(
                 format!(
                     "external network {name} is not a swarm network: its scope is {}",
-                    text(local, "/Scope")
+                    text_at(local, "/Scope")
                 ),
                 fix,
             ),
-            None => obstacle(format!("external network {name} not found"), fix),
+            None => new_obstacle(format!("external network {name} not found"), fix),
         });
         return None;
     };
@@ -94,19 +95,19 @@ pub(super) fn step_of(
     let Some(known) = swarm else {
         if named().next().is_some() {
             let problem = format!("the manager has a local network {name}");
-            obstacles.push(obstacle(problem, "remove it, or use another `name`"));
+            obstacles.push(new_obstacle(problem, "remove it, or use another `name`"));
             return None;
         }
-        return Some(step(Kind::Network, name, Action::Create, None, desired));
+        return Some(new_step(Kind::Network, name, Action::Create, None, desired));
     };
     if !is_of(stack, &known["Labels"]) {
         let problem = format!("network {name} already exists and does not belong to this stack");
-        obstacles.push(obstacle(problem, "declare it `external: true`, or use another `name`"));
+        obstacles.push(new_obstacle(problem, "declare it `external: true`, or use another `name`"));
         return None;
     }
-    let different = differences(known, create);
+    let different = differing_settings(known, create);
     if !different.is_empty() {
-        obstacles.push(obstacle(
+        obstacles.push(new_obstacle(
             format!(
                 "network {name} differs in {}, and networks cannot be changed",
                 different.join(", ")
@@ -120,15 +121,15 @@ pub(super) fn step_of(
             "network {name} keeps its old labels, because networks cannot be changed"
         ));
     }
-    Some(step(Kind::Network, name, Action::Keep, Some(known), desired))
+    Some(new_step(Kind::Network, name, Action::Keep, Some(known), desired))
 }
 
 /// The requested settings that differ from the existing network. An engine adds options and a
 /// subnet.
-fn differences(known: &Value, create: &Value) -> Vec<&'static str> {
+fn differing_settings(known: &Value, create: &Value) -> Vec<&'static str> {
     let flag = |value: &Value, key: &str| value[key].as_bool().unwrap_or_default();
     let mut different = Vec::new();
-    if text(known, "/Driver") != text(create, "/Driver") {
+    if text_at(known, "/Driver") != text_at(create, "/Driver") {
         different.push("its driver");
     }
     for (key, what) in [("Internal", "`internal`"), ("Attachable", "`attachable`")] {
@@ -149,7 +150,7 @@ fn differences(known: &Value, create: &Value) -> Vec<&'static str> {
     }
     let subnets = |value: &Value| -> BTreeSet<String> {
         let pools = value["IPAM"]["Config"].as_array().map(Vec::as_slice).unwrap_or_default();
-        pools.iter().map(|pool| text(pool, "/Subnet").to_owned()).collect()
+        pools.iter().map(|pool| text_at(pool, "/Subnet").to_owned()).collect()
     };
     if !subnets(create).is_subset(&subnets(known)) {
         different.push("its subnet");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Found, is_of, obstacle, text};
+use super::{ExistingObjects, is_of, new_obstacle, text_at};
 use crate::{
     api::PublishedPort,
     spec::port::Claims,
@@ -21,7 +21,11 @@ pub(super) struct Conflicts {
 }
 
 /// Finds the conflicts. `prunes`: obsolete services of the stack will be removed.
-pub(super) fn conflicts(project: &Project, found: &Found, prunes: bool) -> Conflicts {
+pub(super) fn find_conflicts(
+    project: &Project,
+    found: &ExistingObjects,
+    prunes: bool,
+) -> Conflicts {
     let ports = |value: &Value| -> Vec<PublishedPort> {
         serde_json::from_value(value.clone()).unwrap_or_default()
     };
@@ -33,7 +37,7 @@ pub(super) fn conflicts(project: &Project, found: &Found, prunes: bool) -> Confl
     let own = all.len();
     let mut obsolete = BTreeSet::new();
     for service in &found.services {
-        let name = text(service, "/Spec/Name");
+        let name = text_at(service, "/Spec/Name");
         if !all.iter().any(|(known, _)| *known == name) {
             all.push((name, ports(&service["Endpoint"]["Ports"])));
             if is_of(&project.stack, &service["Spec"]["Labels"]) {
@@ -61,7 +65,7 @@ pub(super) fn conflicts(project: &Project, found: &Found, prunes: bool) -> Confl
                     true => format!("remove {other} with --prune, or publish another port"),
                     false => "publish another port".to_owned(),
                 };
-                conflicts.obstacles.push(obstacle(problem, fix));
+                conflicts.obstacles.push(new_obstacle(problem, fix));
             }
         }
     }

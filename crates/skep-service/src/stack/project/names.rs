@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Content, Declared, Fault, Network, Node, Object, World};
-use crate::{Kind, spec::limits::name_problem, stack::scope};
+use super::{Content, Declared, Fault, LoadContext, Network, Node, Object};
+use crate::{Kind, spec::limits::name_problem, stack::scoped_name};
 
 /// Reports invalid names of the stack's services, secrets, configs and own `networks`.
 pub(super) fn check(
@@ -11,12 +11,12 @@ pub(super) fn check(
     whole: &Node,
     networks: &BTreeMap<String, Network>,
     declared: &Declared,
-    world: &World<'_>,
+    context: &LoadContext<'_>,
 ) {
-    let mut names = Names { whole, world, seen: BTreeSet::new() };
+    let mut names = NameChecker { whole, context, seen: BTreeSet::new() };
     if let Some(Content::Map(services)) = whole.get("services").map(|node| &node.content) {
         for service in services {
-            names.check(Kind::Service, &service.key, &scope(stack, &service.key));
+            names.check(Kind::Service, &service.key, &scoped_name(stack, &service.key));
         }
     }
     for (key, network) in networks.iter().filter(|(_, network)| network.create.is_some()) {
@@ -30,14 +30,14 @@ pub(super) fn check(
     }
 }
 
-struct Names<'n> {
+struct NameChecker<'n> {
     whole: &'n Node,
-    world: &'n World<'n>,
+    context: &'n LoadContext<'n>,
     /// Sections, and names in the swarm.
     seen: BTreeSet<(String, String)>,
 }
 
-impl Names<'_> {
+impl NameChecker<'_> {
     fn check(&mut self, kind: Kind, key: &str, name: &str) {
         let section = format!("{kind}s");
         let is_new = self.seen.insert((section.clone(), name.to_owned()));
@@ -51,6 +51,6 @@ impl Names<'_> {
             (None, None) => (&self.whole.place, section),
         };
         let fault = Fault::at(place, problem).of(path);
-        self.world.faults.add(fault.with_fix("use another name for it or the stack"));
+        self.context.faults.add(fault.with_fix("use another name for it or the stack"));
     }
 }

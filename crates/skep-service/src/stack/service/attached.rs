@@ -11,18 +11,18 @@ use crate::{
     stack::{
         DEFAULT_NETWORK,
         fault::Fault,
-        reader::{Spot, unknown},
-        scope,
+        reader::{Cursor, no_explanation},
+        scoped_name,
         unsupported::attachment_key,
     },
 };
 
 /// Parses `networks`, sorted by the networks' names.
-pub(super) fn networks(
+pub(super) fn parse_networks(
     stack: &str,
     key: &str,
-    spot: Option<Spot<'_>>,
-    service: &Spot<'_>,
+    cursor: Option<Cursor<'_>>,
+    service: &Cursor<'_>,
     declared: &Declared,
     used: &mut BTreeSet<String>,
 ) -> Vec<Attachment> {
@@ -30,7 +30,7 @@ pub(super) fn networks(
     let mut attach = |name: &str, aliases: Vec<String>, driver_options: Map<String, Value>| {
         used.insert(name.to_owned());
         let declared = declared.networks.get(name).map(|network| network.name.clone());
-        let target = declared.unwrap_or_else(|| scope(stack, name));
+        let target = declared.unwrap_or_else(|| scoped_name(stack, name));
         let mut aliases = aliases;
         // Predefined networks do not support aliases.
         if !matches!(target.as_str(), "default" | "bridge" | "host" | "none") {
@@ -38,16 +38,16 @@ pub(super) fn networks(
         }
         all.insert(target.clone(), Attachment { network: target, aliases, driver_options });
     };
-    let members = spot.and_then(|spot| spot.members()).unwrap_or_default();
+    let members = cursor.and_then(|cursor| cursor.members()).unwrap_or_default();
     if members.is_empty() {
         attach(DEFAULT_NETWORK, Vec::new(), Map::new());
     }
-    for (entry, spot) in members {
+    for (entry, cursor) in members {
         let (mut aliases, mut options) = (Vec::new(), Map::new());
-        let fields = if spot.node.is_null() { None } else { spot.fields() };
+        let fields = if cursor.node.is_null() { None } else { cursor.fields() };
         if let Some(mut fields) = fields {
-            aliases = fields.take("aliases").and_then(|spot| spot.texts()).unwrap_or_default();
-            let pairs = fields.take("driver_opts").and_then(|spot| spot.pairs());
+            aliases = fields.take("aliases").and_then(|cursor| cursor.texts()).unwrap_or_default();
+            let pairs = fields.take("driver_opts").and_then(|cursor| cursor.pairs());
             options.extend(pairs.into_iter().flatten().map(|(key, value)| (key, value.into())));
             fields.end(attachment_key);
         }
@@ -56,7 +56,7 @@ pub(super) fn networks(
             let fault = Fault::at(&entry.place, format!("undefined network `{name}`"));
             service.faults.add(
                 fault
-                    .of(spot.path)
+                    .of(cursor.path)
                     .with_fix(format!("declare it at the top level: `networks: {{{name}: {{}}}}`")),
             );
             continue;
@@ -67,14 +67,14 @@ pub(super) fn networks(
 }
 
 /// Parses `ports`, sorted by published port.
-pub(super) fn ports(spot: Option<Spot<'_>>) -> Vec<PublishedPort> {
+pub(super) fn parse_ports(cursor: Option<Cursor<'_>>) -> Vec<PublishedPort> {
     let mut ports: Vec<PublishedPort> = Vec::new();
     let mut claims = Claims::default();
-    for spot in spot.and_then(|spot| spot.items()).into_iter().flatten() {
-        let Some(found) = published(&spot) else { continue };
+    for cursor in cursor.and_then(|cursor| cursor.items()).into_iter().flatten() {
+        let Some(found) = parse_port(&cursor) else { continue };
         if claims.collides(&found) {
             let number = format!("{}/{}", found.published_port, found.protocol);
-            spot.wrong::<()>(format!("port {number} is published twice"), "use another port");
+            cursor.report::<()>(format!("port {number} is published twice"), "use another port");
             continue;
         }
         claims.add(&found);
@@ -84,33 +84,33 @@ pub(super) fn ports(spot: Option<Spot<'_>>) -> Vec<PublishedPort> {
     ports
 }
 
-fn published(spot: &Spot<'_>) -> Option<PublishedPort> {
-    let mut fields = spot.fields()?;
-    let target_spot = fields.take("target");
-    let target = target_spot.as_ref().and_then(Spot::whole::<u16>);
-    let published = fields.take("published").map(|spot| match spot.text()?.split_once('-') {
-        Some((from, _)) if !from.is_empty() => spot.wrong(
+fn parse_port(cursor: &Cursor<'_>) -> Option<PublishedPort> {
+    let mut fields = cursor.fields()?;
+    let target_cursor = fields.take("target");
+    let target = target_cursor.as_ref().and_then(Cursor::integer::<u16>);
+    let published = fields.take("published").map(|cursor| match cursor.text()?.split_once('-') {
+        Some((from, _)) if !from.is_empty() => cursor.report(
             "port ranges are only supported in the short form",
             "use `- \"8080-8081:80-81\"`",
         ),
-        _ => spot.whole::<u16>(),
+        _ => cursor.integer::<u16>(),
     });
     let protocol =
-        fields.take_word("protocol").map(|spot| spot.api_in_any_case(PortProtocol::WORDS));
-    let mode = fields.take_word("mode").map(|spot| spot.api_in_any_case(PublishMode::WORDS));
-    if let Some(spot) = fields.take_word("host_ip")
-        && !spot.text().is_some_and(|address| matches!(address.as_str(), "0.0.0.0" | "::"))
+        fields.take_word("protocol").map(|cursor| cursor.api_in_any_case(PortProtocol::WORDS));
+    let mode = fields.take_word("mode").map(|cursor| cursor.api_in_any_case(PublishMode::WORDS));
+    if let Some(cursor) = fields.take_word("host_ip")
+        && !cursor.text().is_some_and(|address| matches!(address.as_str(), "0.0.0.0" | "::"))
     {
-        spot.wrong::<()>(
+        cursor.report::<()>(
             "a service listens on every address of its nodes",
             "remove it, and restrict access with a firewall",
         );
     }
-    fields.end(unknown);
-    match (target, &target_spot) {
+    fields.end(no_explanation);
+    match (target, &target_cursor) {
         (Some(1..), _) => {}
-        (Some(0), Some(spot)) => return spot.wrong("ports are 1 to 65535", ""),
-        (_, None) => return spot.wrong("missing `target`, the container's port", ""),
+        (Some(0), Some(cursor)) => return cursor.report("ports are 1 to 65535", ""),
+        (_, None) => return cursor.report("missing `target`, the container's port", ""),
         (_, Some(_)) => return None,
     }
     Some(PublishedPort {

@@ -4,11 +4,11 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use skep_read::limit;
 
-use crate::stack::{normal::World, reader::Spot};
+use crate::stack::{normalize::LoadContext, reader::Cursor};
 
 /// Parses an option in the format of `docker run --security-opt`, and adds it to `privileges`.
-pub(super) fn option(spot: &Spot<'_>, world: &World<'_>, privileges: &mut Value) {
-    let Some(text) = spot.text() else { return };
+pub(super) fn parse_option(cursor: &Cursor<'_>, context: &LoadContext<'_>, privileges: &mut Value) {
+    let Some(text) = cursor.text() else { return };
     let (name, value) = text.split_once([':', '=']).unwrap_or((&text, ""));
     match (name, value) {
         ("no-new-privileges", "" | "true") => privileges["NoNewPrivileges"] = true.into(),
@@ -18,14 +18,14 @@ pub(super) fn option(spot: &Spot<'_>, world: &World<'_>, privileges: &mut Value)
         | ("apparmor", "docker-default") => {}
         ("seccomp", "unconfined") => privileges["Seccomp"] = json!({ "Mode": "unconfined" }),
         ("seccomp", file) if !file.is_empty() => {
-            let path = world.absolute(file);
+            let path = context.absolute(file);
             match skep_read::bytes(&path, limit::RECORD) {
                 Ok(profile) => {
                     let profile = STANDARD.encode(profile);
                     privileges["Seccomp"] = json!({ "Mode": "custom", "Profile": profile });
                 }
                 Err(error) => {
-                    spot.wrong::<()>(format!("cannot read {path}: {error}"), "");
+                    cursor.report::<()>(format!("cannot read {path}: {error}"), "");
                 }
             }
         }
@@ -38,16 +38,16 @@ pub(super) fn option(spot: &Spot<'_>, world: &World<'_>, privileges: &mut Value)
                 "role" => "Role",
                 "type" => "Type",
                 "level" => "Level",
-                _ => return refuse(spot, &text),
+                _ => return report_unsupported(cursor, &text),
             };
             privileges["SELinuxContext"][key] = value.into();
         }
-        _ => refuse(spot, &text),
+        _ => report_unsupported(cursor, &text),
     }
 }
 
-fn refuse(spot: &Spot<'_>, text: &str) {
+fn report_unsupported(cursor: &Cursor<'_>, text: &str) {
     let fix =
         "swarm services support no-new-privileges, seccomp=…, apparmor=unconfined and label=…";
-    spot.wrong::<()>(format!("unsupported option `{text}`"), fix);
+    cursor.report::<()>(format!("unsupported option `{text}`"), fix);
 }

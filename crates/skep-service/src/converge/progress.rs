@@ -8,19 +8,20 @@ use std::{
 use skep_model::{Events, Span};
 use tokio::time::Instant;
 
-use super::{Picture, Shortfall, Slot, is_small, judge::has_ended_well};
+use super::{Picture, Shortfall, Slot, is_small};
 use crate::{
     api::{Id, Mode, Node, Service, Task, TaskState, UpdateState},
     cause::task_name,
+    rollout::has_ended_well,
 };
 
 /// The running steps.
-pub(super) struct Show {
+pub(super) struct ServiceProgress {
     events: Events,
     name: String,
     whole: Span,
     said: String,
-    lines: HashMap<Slot, Line>,
+    lines: HashMap<Slot, SlotLine>,
     verify: Option<(Span, u64)>,
     old: BTreeMap<Slot, Task>,
     old_at: Option<Instant>,
@@ -29,13 +30,13 @@ pub(super) struct Show {
     is_small: bool,
 }
 
-struct Line {
+struct SlotLine {
     span: Option<Span>,
     task: Id,
     said: String,
 }
 
-impl Show {
+impl ServiceProgress {
     pub(super) fn new(events: &Events, service: &Service) -> Self {
         let name = service.spec.name.clone();
         Self {
@@ -52,7 +53,7 @@ impl Show {
         }
     }
 
-    pub(super) fn say(&self, text: &str) {
+    pub(super) fn set_detail(&self, text: &str) {
         self.whole.progress(text);
     }
 
@@ -85,7 +86,7 @@ impl Show {
 
     /// Shows the service's state.
     pub(super) fn picture(&mut self, service: &Service, picture: &Picture<'_>, nodes: &[Node]) {
-        let said = overall(service, picture);
+        let said = format_summary(service, picture);
         if said != self.said {
             self.whole.progress_of(said.clone(), picture.good, picture.wanted);
             self.said = said;
@@ -96,11 +97,11 @@ impl Show {
         }
         for (slot, task) in &picture.slots {
             let old = self.old.get(slot).filter(|old| old.id != task.id);
-            let detail = detail(task, old, nodes);
+            let detail = task_detail(task, old, nodes);
             let good =
                 if service.spec.mode.is_job() { TaskState::Complete } else { TaskState::Running };
-            let name = || label(service, task, nodes);
-            let line = self.lines.entry(slot.clone()).or_insert_with(|| Line {
+            let name = || task_label(service, task, nodes);
+            let line = self.lines.entry(slot.clone()).or_insert_with(|| SlotLine {
                 span: Some(self.events.step(name(), "starting")),
                 task: task.id.clone(),
                 said: String::new(),
@@ -164,7 +165,7 @@ impl Show {
 }
 
 /// `2 out of 3 tasks: 1 preparing`.
-fn overall(service: &Service, picture: &Picture<'_>) -> String {
+fn format_summary(service: &Service, picture: &Picture<'_>) -> String {
     let back =
         service.update_status.as_ref().is_some_and(|u| u.state == UpdateState::RollbackStarted);
     let mut states: BTreeMap<&TaskState, usize> = BTreeMap::new();
@@ -191,7 +192,7 @@ fn name_of<'a>(nodes: &'a [Node], id: &'a Id) -> &'a str {
 }
 
 /// `web.3`; for a service with a task on each node, `web@worker1`.
-fn label(service: &Service, task: &Task, nodes: &[Node]) -> String {
+fn task_label(service: &Service, task: &Task, nodes: &[Node]) -> String {
     match service.spec.mode {
         Mode::Global {} | Mode::GlobalJob {} => {
             format!("{}@{}", service.spec.name, name_of(nodes, &task.node_id))
@@ -201,7 +202,7 @@ fn label(service: &Service, task: &Task, nodes: &[Node]) -> String {
 }
 
 /// `preparing on worker2 (old task running on worker3)`.
-fn detail(task: &Task, old: Option<&Task>, nodes: &[Node]) -> String {
+fn task_detail(task: &Task, old: Option<&Task>, nodes: &[Node]) -> String {
     let mut text = task.status.state.as_str().to_owned();
     if !task.node_id.as_str().is_empty() {
         text += &format!(" on {}", name_of(nodes, &task.node_id));
@@ -209,7 +210,8 @@ fn detail(task: &Task, old: Option<&Task>, nodes: &[Node]) -> String {
     if !task.status.err.is_empty() {
         text += &format!(": {}", task.status.err);
     }
-    if let Some(old) = old {
+    // A task that never had a node is not in the way.
+    if let Some(old) = old.filter(|old| !old.node_id.as_str().is_empty()) {
         let does = match &old.status.state {
             TaskState::Running if old.desired_state > TaskState::Running => "stopping",
             TaskState::Shutdown => "shut down",

@@ -9,7 +9,7 @@ use hyper::{
 
 /// The request to send and the expected response.
 #[derive(Debug, Clone)]
-pub struct Ask {
+pub struct ProbeRequest {
     pub(super) method: Method,
     pub(super) path: Uri,
     /// The `Host` header; the address if not given.
@@ -32,7 +32,7 @@ pub struct AskError {
     pub what: &'static str,
 }
 
-impl Ask {
+impl ProbeRequest {
     /// Requests `path` (which begins with `/`) with `method`, and counts the values of `header`.
     /// `timeout` applies to connecting, waiting and reading, each.
     ///
@@ -89,12 +89,17 @@ impl Ask {
     }
 }
 
+/// Earlier name of [`ProbeRequest`].
+#[doc(hidden)]
+#[deprecated(note = "use `ProbeRequest`")]
+pub type Ask = ProbeRequest;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn ask(method: &str, path: &str, header: &str) -> Result<Ask, AskError> {
-        Ask::new(method, path, header, Duration::from_secs(1))
+    fn ask(method: &str, path: &str, header: &str) -> Result<ProbeRequest, AskError> {
+        ProbeRequest::new(method, path, header, Duration::from_secs(1))
     }
 
     #[test]
@@ -109,7 +114,7 @@ mod tests {
         ] {
             assert!(ask(method, path, header).is_err(), "{method} {path} {header}");
         }
-        assert!(Ask::new("GET", "/", "Server", Duration::ZERO).is_err());
+        assert!(ProbeRequest::new("GET", "/", "Server", Duration::ZERO).is_err());
         assert!(ask("GET", "/", "Server").unwrap().with_host("a\nb").is_err());
     }
 

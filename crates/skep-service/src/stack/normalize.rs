@@ -4,21 +4,22 @@
 pub(super) mod volume;
 
 use std::{
-    cell::Cell,
-    collections::{BTreeMap, HashSet},
+    cell::{Cell, RefCell},
+    collections::{BTreeMap, BTreeSet, HashSet},
     io::ErrorKind,
     path::{Path, PathBuf},
+    rc::Rc,
 };
 
 use skep_model::Advice;
 use skep_read::limit;
 
-use self::volume::{is_of_windows, volume};
+use self::volume::{expand_volume, is_of_windows};
 use super::{
     fault::{Fault, Place},
-    interpolate::{Environment, Unknown},
-    last::LastOfEach,
-    reader::{Faults, Spot, unknown},
+    interpolate::{Environment, VariableError},
+    last_wins::LastOfEach,
+    reader::{Cursor, Faults, no_explanation},
     yaml::{Content, Entry, Node},
 };
 use crate::spec::{Ports, Words, port::MAX_PORTS};
@@ -42,7 +43,7 @@ pub enum Unsupported {
 
 /// The context for normalizing.
 #[derive(Debug)]
-pub(super) struct World<'w> {
+pub(super) struct LoadContext<'w> {
     pub(super) directory: &'w Path,
     pub(super) environment: &'w BTreeMap<String, String>,
     pub(super) variables: Environment<'w>,
@@ -50,11 +51,17 @@ pub(super) struct World<'w> {
     pub(super) unsupported: Unsupported,
     /// Whether values keep their variables, and so cannot be taken apart.
     pub(super) keeps_variables: bool,
-    /// Remaining size for all referenced files, in bytes.
-    budget: Cell<usize>,
-    /// Remaining number of published ports.
+    /// As [`Workflow::paths`](super::Workflow::paths).
+    pub(super) paths: Rc<RefCell<BTreeSet<PathBuf>>>,
+    left: Rc<Budgets>,
+}
+
+/// What remains of the limits of a stack.
+#[derive(Debug)]
+struct Budgets {
+    /// Bytes of referenced files.
+    bytes: Cell<usize>,
     ports: Cell<usize>,
-    /// Remaining number of lines of env files.
     env_lines: Cell<usize>,
 }
 
@@ -66,22 +73,26 @@ pub(super) enum FileProblem {
     #[error("the env files of all services exceed the limit of {} lines", MAX_ENV_LINES)]
     TooManyLines,
     #[error(transparent)]
-    Variable(#[from] Unknown),
+    Variable(#[from] VariableError),
     #[error("cannot read {}: {source}", .path.display())]
     Unreadable { path: PathBuf, source: std::io::Error },
     #[error("{}:{line}: invalid variable name `{key}`", .path.display())]
     Name { path: PathBuf, line: usize, key: String },
 }
 
-impl<'w> World<'w> {
+impl<'w> LoadContext<'w> {
     pub(super) fn new(
         directory: &'w Path,
         environment: &'w BTreeMap<String, String>,
         faults: &'w Faults,
         unsupported: Unsupported,
     ) -> Self {
-        let (budget, ports) = (Cell::new(MAX_FILES), Cell::new(MAX_PORTS));
-        let (variables, env_lines) = (Environment::new(environment), Cell::new(MAX_ENV_LINES));
+        let left = Rc::new(Budgets {
+            bytes: MAX_FILES.into(),
+            ports: MAX_PORTS.into(),
+            env_lines: MAX_ENV_LINES.into(),
+        });
+        let variables = Environment::new(environment);
         Self {
             directory,
             environment,
@@ -89,16 +100,29 @@ impl<'w> World<'w> {
             faults,
             unsupported,
             keeps_variables: false,
-            budget,
-            ports,
-            env_lines,
+            paths: Rc::default(),
+            left,
         }
+    }
+
+    /// Returns the context of an extended or included file, which counts against the same limits.
+    pub(super) fn for_directory<'i>(
+        &'i self,
+        directory: &'i Path,
+        environment: &'i BTreeMap<String, String>,
+    ) -> LoadContext<'i> {
+        let (variables, left) = (self.variables.with_values(environment), self.left.clone());
+        LoadContext { directory, environment, variables, paths: self.paths.clone(), left, ..*self }
+    }
+
+    pub(super) fn cursor(&self, node: &'w Node, path: impl Into<String>) -> Cursor<'w> {
+        Cursor { node, path: path.into(), faults: self.faults }
     }
 
     /// Counts the bytes read.
     pub(super) fn spend(&self, bytes: usize) -> Result<(), FileProblem> {
-        let left = self.budget.get().checked_sub(bytes).ok_or(FileProblem::TooMuch)?;
-        self.budget.set(left);
+        let left = self.left.bytes.get().checked_sub(bytes).ok_or(FileProblem::TooMuch)?;
+        self.left.bytes.set(left);
         Ok(())
     }
 
@@ -107,7 +131,13 @@ impl<'w> World<'w> {
         self.keeps_variables && text.contains('$')
     }
 
-    fn wrong(&self, place: &Place, path: &str, problem: impl Into<String>, fix: impl Into<Advice>) {
+    fn report_error(
+        &self,
+        place: &Place,
+        path: &str,
+        problem: impl Into<String>,
+        fix: impl Into<Advice>,
+    ) {
         self.faults.add(Fault::at(place, problem).of(path).with_fix(fix));
     }
 
@@ -119,15 +149,23 @@ impl<'w> World<'w> {
             (Some(rest), Some(home)) => format!("{home}{rest}"),
             _ => path.to_owned(),
         };
-        if path.starts_with('/') || is_of_windows(&path) {
-            return path;
+        let is_relative = !path.starts_with('/') && !is_of_windows(&path);
+        let path = if is_relative {
+            clean_path(&self.directory.join(path).to_string_lossy())
+        } else {
+            path
+        };
+        if is_relative
+            || self.directory.parent().is_some() && Path::new(&path).starts_with(self.directory)
+        {
+            self.paths.borrow_mut().insert(path.clone().into());
         }
-        clean(&self.directory.join(path).to_string_lossy())
+        path
     }
 }
 
 /// Removes `.`, `..` and double slashes, as Go's `filepath.Join`.
-fn clean(path: &str) -> String {
+fn clean_path(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {
         match part {
@@ -142,75 +180,77 @@ fn clean(path: &str) -> String {
 }
 
 /// Normalizes a service of a file.
-pub(super) fn service(node: &mut Node, path: &str, world: &World<'_>) {
+pub(super) fn normalize_service(node: &mut Node, path: &str, context: &LoadContext<'_>) {
     let Content::Map(entries) = &mut node.content else { return };
-    variables(entries, path, world);
+    merge_env_files(entries, path, context);
     for entry in entries {
         let path = format!("{path}.{}", entry.key);
         let value = &mut entry.value;
         match entry.key.as_str() {
-            "command" | "entrypoint" => words(value, &path, world),
-            "labels" | "sysctls" => pairs(value, false),
+            "command" | "entrypoint" => expand_words(value, &path, context),
+            "labels" | "sysctls" => expand_pairs(value, false),
             "dns" | "dns_search" | "dns_opt" | "group_add" | "security_opt" => one_is_a_list(value),
-            "networks" => names(value),
-            "secrets" | "configs" => each(value, |_, item| sources(item)),
-            "ports" => ports(value, &path, world),
+            "networks" => expand_names(value),
+            "secrets" | "configs" => edit_items(value, |_, item| expand_source(item)),
+            "ports" => expand_ports(value, &path, context),
             "volumes" => {
-                each(value, |index, item| volume(item, &format!("{path}[{index}]"), world));
+                edit_items(value, |index, item| {
+                    expand_volume(item, &format!("{path}[{index}]"), context);
+                });
             }
-            "extra_hosts" => hosts(value),
-            "healthcheck" => within(value, "test", health_test),
-            "deploy" => within(value, "labels", |labels| pairs(labels, false)),
+            "extra_hosts" => normalize_hosts(value),
+            "healthcheck" => edit_entry(value, "test", health_test),
+            "deploy" => edit_entry(value, "labels", |labels| expand_pairs(labels, false)),
             _ => {}
         }
     }
 }
 
 /// Normalizes a network, volume, secret or config of a file.
-pub(super) fn object(node: &mut Node) {
-    within(node, "labels", |labels| pairs(labels, false));
+pub(super) fn normalize_object(node: &mut Node) {
+    edit_entry(node, "labels", |labels| expand_pairs(labels, false));
 }
 
-fn within(node: &mut Node, key: &str, change: impl FnOnce(&mut Node)) {
+pub(super) fn edit_entry(node: &mut Node, key: &str, change: impl FnOnce(&mut Node)) {
     let Content::Map(entries) = &mut node.content else { return };
     if let Some(entry) = entries.iter_mut().find(|entry| entry.key == key) {
         change(&mut entry.value);
     }
 }
 
-fn each(node: &mut Node, mut change: impl FnMut(usize, &mut Node)) {
+pub(super) fn edit_items(node: &mut Node, mut change: impl FnMut(usize, &mut Node)) {
     if let Content::List(items) = &mut node.content {
         items.iter_mut().enumerate().for_each(|(index, item)| change(index, item));
     }
 }
 
 /// The text of a scalar, unless it is null.
-fn scalar(node: &Node) -> Option<&str> {
+pub(super) fn scalar_text(node: &Node) -> Option<&str> {
     match &node.content {
         Content::Scalar { text, .. } if !node.is_null() => Some(text),
         _ => None,
     }
 }
 
-fn words(node: &mut Node, path: &str, world: &World<'_>) {
-    let Some(text) = scalar(node) else { return };
+fn expand_words(node: &mut Node, path: &str, context: &LoadContext<'_>) {
+    let Some(text) = scalar_text(node) else { return };
     match text.parse::<Words>() {
         Ok(Words(words)) => {
             let words = words.into_iter().map(|word| Node::text(&node.place, word)).collect();
             node.content = Content::List(words);
         }
-        Err(error) => world.wrong(&node.place, path, error.to_string(), ""),
+        Err(error) => context.report_error(&node.place, path, error.to_string(), ""),
     }
 }
 
 fn health_test(node: &mut Node) {
-    let Some(text) = scalar(node) else { return };
+    let Some(text) = scalar_text(node) else { return };
     let words = ["CMD-SHELL", text].map(|word| Node::text(&node.place, word));
     node.content = Content::List(words.into());
 }
 
 fn one_is_a_list(node: &mut Node) {
-    if scalar(node).is_some() {
+    if scalar_text(node).is_some() {
         let place = node.place.clone();
         let one = std::mem::replace(node, Node::null(&place));
         node.content = Content::List(vec![one]);
@@ -219,12 +259,12 @@ fn one_is_a_list(node: &mut Node) {
 
 /// Converts a list of `KEY=VALUE` to a mapping. `KEY` alone becomes null if `nothing` is set, else
 /// an empty string. As in docker, the last entry of a key counts.
-fn pairs(node: &mut Node, nothing: bool) {
+pub(super) fn expand_pairs(node: &mut Node, nothing: bool) {
     let Content::List(items) = &node.content else { return };
     let mut entries = LastOfEach::default();
     for item in items {
         // Other values stay a list, which the reader rejects.
-        let Some(text) = scalar(item) else { return };
+        let Some(text) = scalar_text(item) else { return };
         let (key, value) = match text.split_once('=') {
             Some((key, value)) => (key, Node::text(&item.place, value)),
             None if nothing => (text, Node::null(&item.place)),
@@ -236,12 +276,12 @@ fn pairs(node: &mut Node, nothing: bool) {
 }
 
 /// Converts `[front, back]` to `{front: null, back: null}`.
-fn names(node: &mut Node) {
+pub(super) fn expand_names(node: &mut Node) {
     let Content::List(items) = &node.content else { return };
     let mut known = HashSet::new();
     let mut entries: Vec<Entry> = Vec::new();
     for item in items {
-        let Some(text) = scalar(item) else { return };
+        let Some(text) = scalar_text(item) else { return };
         if known.insert(text) {
             let (key, place) = (text.to_owned(), item.place.clone());
             entries.push(Entry { key, value: Node::null(&place), place });
@@ -250,29 +290,29 @@ fn names(node: &mut Node) {
     node.content = Content::Map(entries);
 }
 
-fn sources(node: &mut Node) {
-    if let Some(source) = scalar(node) {
+fn expand_source(node: &mut Node) {
+    if let Some(source) = scalar_text(node) {
         *node = Node::map(&node.place, vec![("source", Node::text(&node.place, source))]);
     }
 }
 
-fn ports(node: &mut Node, path: &str, world: &World<'_>) {
+fn expand_ports(node: &mut Node, path: &str, context: &LoadContext<'_>) {
     let Content::List(items) = &mut node.content else { return };
     let mut long = Vec::new();
     for (index, item) in std::mem::take(items).into_iter().enumerate() {
-        let Some(text) = scalar(&item).filter(|text| !world.is_open(text)) else {
+        let Some(text) = scalar_text(&item).filter(|text| !context.is_open(text)) else {
             long.push(item);
             continue;
         };
         let place = &item.place;
-        let left = world.ports.get();
+        let left = context.left.ports.get();
         match every_address(text).parse::<Ports>() {
             Ok(ports) if ports.count() > left => {
                 let problem = format!("`{text}` exceeds the limit of {MAX_PORTS} published ports");
-                world.wrong(place, &format!("{path}[{index}]"), problem, "publish fewer");
+                context.report_error(place, &format!("{path}[{index}]"), problem, "publish fewer");
             }
             Ok(ports) => long.extend(ports.iter().map(|port| {
-                world.ports.set(world.ports.get().saturating_sub(1));
+                context.left.ports.set(context.left.ports.get().saturating_sub(1));
                 let text = |text: String| Node::text(place, text);
                 Node::map(
                     place,
@@ -285,7 +325,7 @@ fn ports(node: &mut Node, path: &str, world: &World<'_>) {
                 )
             })),
             Err(error) => {
-                world.wrong(place, &format!("{path}[{index}]"), error.to_string(), "");
+                context.report_error(place, &format!("{path}[{index}]"), error.to_string(), "");
             }
         }
     }
@@ -299,15 +339,15 @@ fn every_address(port: &str) -> &str {
 }
 
 /// Converts `host: address`, or a list of `host=address`, to a list of `host:address`.
-fn hosts(node: &mut Node) {
+fn normalize_hosts(node: &mut Node) {
     match &mut node.content {
         Content::Map(entries) => {
             // As docker, which sorts `host:address`: `web1` comes before `web`. Another order would
             // replace the tasks.
             entries.sort_by_cached_key(|entry| format!("{}:", entry.key));
             let host = |entry: &Entry| {
-                let address = scalar(&entry.value)?;
-                Some(Node::text(&entry.place, format!("{}:{}", entry.key, bare(address))))
+                let address = scalar_text(&entry.value)?;
+                Some(Node::text(&entry.place, format!("{}:{}", entry.key, strip_brackets(address))))
             };
             // Entries without an address stay a mapping, which the reader rejects.
             if let Some(hosts) = entries.iter().map(host).collect() {
@@ -316,10 +356,10 @@ fn hosts(node: &mut Node) {
         }
         Content::List(items) => {
             for item in items {
-                let Some(text) = scalar(item) else { continue };
+                let Some(text) = scalar_text(item) else { continue };
                 let both = text.split_once('=').or_else(|| text.split_once(':'));
                 if let Some((host, address)) = both {
-                    *item = Node::text(&item.place, format!("{host}:{}", bare(address)));
+                    *item = Node::text(&item.place, format!("{host}:{}", strip_brackets(address)));
                 }
             }
         }
@@ -328,35 +368,37 @@ fn hosts(node: &mut Node) {
 }
 
 /// Removes the brackets of an IPv6 address.
-fn bare(address: &str) -> &str {
+fn strip_brackets(address: &str) -> &str {
     let inner = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     inner.filter(|inner| !inner.is_empty()).unwrap_or(address)
 }
 
 /// Merges `env_file` and `environment` into `environment`; variables without a value take it from
 /// the environment, as docker's `resolveEnvironment` does.
-fn variables(entries: &mut Vec<Entry>, path: &str, world: &World<'_>) {
+fn merge_env_files(entries: &mut Vec<Entry>, path: &str, context: &LoadContext<'_>) {
     let mut all = LastOfEach::default();
     if let Some(index) = entries.iter().position(|entry| entry.key == "env_file") {
         let mut file = entries.remove(index).value;
         one_is_a_list(&mut file);
-        let spot = Spot { node: &file, path: format!("{path}.env_file"), faults: world.faults };
-        let files = if file.is_null() { None } else { spot.items() };
-        for spot in files.into_iter().flatten() {
-            let Some((name, required)) = env_file_name(&spot) else { continue };
-            match env_file(Path::new(&world.absolute(&name)), required, world) {
+        let cursor = context.cursor(&file, format!("{path}.env_file"));
+        let files = if file.is_null() { None } else { cursor.items() };
+        for cursor in files.into_iter().flatten() {
+            let Some((name, required)) = env_file_name(&cursor) else { continue };
+            match env_file(Path::new(&context.absolute(&name)), required, context) {
                 Ok(found) => found.into_iter().for_each(|(key, value)| {
-                    let place = spot.place().clone();
+                    let place = cursor.place().clone();
                     all.add(Entry { key, value: Node::text(&place, value), place });
                 }),
-                Err(problem) => world.wrong(spot.place(), &spot.path, problem.to_string(), ""),
+                Err(problem) => {
+                    context.report_error(cursor.place(), &cursor.path, problem.to_string(), "");
+                }
             }
         }
     }
     let place = match entries.iter().position(|entry| entry.key == "environment") {
         Some(index) => {
             let mut own = entries[index].value.clone();
-            pairs(&mut own, true);
+            expand_pairs(&mut own, true);
             let Content::Map(own_entries) = own.content else {
                 // The reader rejects other values.
                 let all = all.into_vec();
@@ -375,10 +417,10 @@ fn variables(entries: &mut Vec<Entry>, path: &str, world: &World<'_>) {
     for entry in &mut all {
         let empty = matches!(&entry.value.content, Content::Scalar { text, .. } if text.is_empty());
         if empty || entry.value.is_null() {
-            match world.variables.use_value(&entry.key) {
+            match context.variables.use_value(&entry.key) {
                 Ok(Some(value)) => entry.value = Node::text(&entry.place, value),
                 Ok(None) => {}
-                Err(error) => world.wrong(&entry.place, path, error.to_string(), ""),
+                Err(error) => context.report_error(&entry.place, path, error.to_string(), ""),
             }
         }
     }
@@ -388,20 +430,20 @@ fn variables(entries: &mut Vec<Entry>, path: &str, world: &World<'_>) {
 
 /// An env file and whether it is required: its name, or a mapping of the Compose specification. All
 /// files are read as with `format: raw`.
-fn env_file_name(spot: &Spot<'_>) -> Option<(String, bool)> {
-    if !matches!(spot.node.content, Content::Map(_)) {
-        return Some((spot.text()?, true));
+fn env_file_name(cursor: &Cursor<'_>) -> Option<(String, bool)> {
+    if !matches!(cursor.node.content, Content::Map(_)) {
+        return Some((cursor.text()?, true));
     }
-    let mut fields = spot.fields()?;
+    let mut fields = cursor.fields()?;
     let path = fields.take("path");
-    let required = fields.take("required").map(|spot| spot.truth());
+    let required = fields.take("required").map(|cursor| cursor.boolean());
     if let Some(format) = fields.take("format") {
         format.word(&["raw"]);
     }
-    fields.end(unknown);
+    fields.end(no_explanation);
     match path {
         Some(path) => Some((path.text()?, required.unwrap_or(Some(true))?)),
-        None => spot.wrong("missing `path`, the file", ""),
+        None => cursor.report("missing `path`, the file", ""),
     }
 }
 
@@ -410,10 +452,10 @@ fn env_file_name(spot: &Spot<'_>) -> Option<(String, bool)> {
 fn env_file(
     path: &Path,
     required: bool,
-    world: &World<'_>,
+    context: &LoadContext<'_>,
 ) -> Result<Vec<(String, String)>, FileProblem> {
     // The limit is reported once.
-    if world.env_lines.get() == 0 {
+    if context.left.env_lines.get() == 0 {
         return Ok(Vec::new());
     }
     let text = match skep_read::lines(path, limit::ENV_FILE, limit::ENV_LINE) {
@@ -421,9 +463,9 @@ fn env_file(
         Err(source) => return Err(FileProblem::Unreadable { path: path.to_owned(), source }),
         Ok(text) => text,
     };
-    world.spend(text.len())?;
-    world.env_lines.set(world.env_lines.get().saturating_sub(text.lines().count()));
-    if world.env_lines.get() == 0 {
+    context.spend(text.len())?;
+    context.left.env_lines.set(context.left.env_lines.get().saturating_sub(text.lines().count()));
+    if context.left.env_lines.get() == 0 {
         return Err(FileProblem::TooManyLines);
     }
     let mut found = Vec::new();
@@ -435,7 +477,7 @@ fn env_file(
         let (key, value) = match line.split_once('=') {
             Some((key, value)) => (key, Some(value.to_owned())),
             None => {
-                (line.trim_end(), world.variables.use_value(line.trim_end())?.map(str::to_owned))
+                (line.trim_end(), context.variables.use_value(line.trim_end())?.map(str::to_owned))
             }
         };
         if key.is_empty() || key.contains(char::is_whitespace) {

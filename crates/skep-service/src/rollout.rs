@@ -59,7 +59,7 @@ pub enum RolloutState {
 pub struct Picture<'a> {
     /// The relevant task of each slot.
     pub slots: BTreeMap<Slot, &'a Task>,
-    /// As in [`Shortfall`](super::Shortfall::good).
+    /// As in [`Shortfall`](crate::converge::Shortfall::good).
     pub good: u64,
     pub wanted: u64,
     pub verdict: RolloutState,
@@ -171,7 +171,7 @@ pub fn judge<'a>(service: &Service, tasks: &'a [Task], nodes: &[Node]) -> Pictur
     let good = |task: &&&Task| is_good(service, task) && is_heard(task);
     let good = slots.values().filter(good).count();
     let good = u64::try_from(good).unwrap_or(u64::MAX);
-    let wanted = wanted(service, &slots, nodes);
+    let wanted = desired_count(service, &slots, nodes);
     // A global service without tasks has converged if no node is eligible.
     let nowhere = wanted == 0 && is_for_no_node(service, nodes);
     let may_be_none = nowhere || matches!(service.spec.mode, Mode::Replicated { .. });
@@ -201,19 +201,19 @@ fn is_good(service: &Service, task: &Task) -> bool {
 }
 
 /// Whether a task has completed and is not replaced.
-pub(super) fn has_ended_well(service: &Service, task: &Task) -> bool {
+pub(crate) fn has_ended_well(service: &Service, task: &Task) -> bool {
     let condition = &service.spec.task_template.restart_policy.condition;
     let may_end = service.spec.mode.is_job() || *condition != RestartCondition::Any;
     may_end && task.status.state == TaskState::Complete
 }
 
 /// Whether a service is global, and no node is eligible.
-pub(super) fn is_for_no_node(service: &Service, nodes: &[Node]) -> bool {
+pub(crate) fn is_for_no_node(service: &Service, nodes: &[Node]) -> bool {
     let is_global = matches!(service.spec.mode, Mode::Global {} | Mode::GlobalJob {});
     is_global && !nodes.iter().any(|node| placement::is_eligible(service, node))
 }
 
-fn wanted(service: &Service, slots: &BTreeMap<Slot, &Task>, nodes: &[Node]) -> u64 {
+fn desired_count(service: &Service, slots: &BTreeMap<Slot, &Task>, nodes: &[Node]) -> u64 {
     match service.spec.mode {
         Mode::Replicated { replicas } => replicas.unwrap_or(1),
         Mode::ReplicatedJob { total_completions, max_concurrent } => {

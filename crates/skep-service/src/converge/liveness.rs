@@ -21,13 +21,13 @@ use crate::{
 };
 
 /// Timeout for a node's response.
-const ANSWER: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum number of parallel queries.
 const AT_ONCE: usize = 24;
 
 /// The default interval of heartbeats.
-const HEARTBEAT: Duration = Duration::from_secs(5);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Missed heartbeats until a node is down, plus one for delays. Source: SwarmKit,
 /// `manager/dispatcher/dispatcher.go`, `defaultGracePeriodMultiplier`.
@@ -35,7 +35,7 @@ const MISSED: u32 = 4;
 
 /// Unresponsive nodes, and since when.
 #[derive(Debug, Default)]
-pub(crate) struct Silent(HashMap<Id, Instant>);
+pub(crate) struct SilentNodes(HashMap<Id, Instant>);
 
 /// Whether a node did not respond, or its manager has lost the connection to it. Source: SwarmKit,
 /// `manager/logbroker/broker.go`.
@@ -52,7 +52,7 @@ impl Services {
     /// manager still considers ready long after the heartbeat timeout is only slow.
     pub(crate) async fn silent_node(
         &self,
-        silent: &mut Silent,
+        silent: &mut SilentNodes,
         tasks: impl Iterator<Item = &Task>,
         cancel: &CancellationToken,
     ) -> Result<Option<Id>, ServiceError> {
@@ -63,7 +63,8 @@ impl Services {
         let asked = one_of_each.into_iter().map(|(node, task)| {
             let (query, begun) = (&query, Instant::now());
             async move {
-                let (_, wrong) = self.task_log(task, query, scaled(ANSWER), cancel).await?;
+                let (_, wrong) =
+                    self.task_log(task, query, scaled(RESPONSE_TIMEOUT), cancel).await?;
                 Ok((node.clone(), begun, wrong.is_some_and(|wrong| is_away(&wrong))))
             }
         });
@@ -91,6 +92,6 @@ impl Services {
     async fn heartbeat(&self, cancel: &CancellationToken) -> Duration {
         let swarm = self.engine.get_json::<Value>("/swarm", &[], cancel).await.unwrap_or_default();
         let period = swarm.pointer("/Spec/Dispatcher/HeartbeatPeriod").and_then(Value::as_u64);
-        period.filter(|period| *period > 0).map_or(HEARTBEAT, Duration::from_nanos)
+        period.filter(|period| *period > 0).map_or(HEARTBEAT_INTERVAL, Duration::from_nanos)
     }
 }

@@ -1,6 +1,6 @@
 //! The short form of a volume: `[SOURCE:]TARGET[:MODE,…]`.
 
-use super::{Fault, Node, World, scalar};
+use super::{Fault, LoadContext, Node, scalar_text};
 
 /// The warning for `z`, `Z` and `selinux`.
 pub(in crate::stack) const NO_SELINUX: &str = "a swarm does not label files for SELinux";
@@ -8,19 +8,26 @@ pub(in crate::stack) const NO_SELINUX: &str = "a swarm does not label files for 
 const FIX: &str = "write TARGET, SOURCE:TARGET or SOURCE:TARGET:MODE";
 
 /// Converts it to a mapping. Source: docker's `cli/compose/loader/volume.go`.
-pub(super) fn volume(node: &mut Node, path: &str, world: &World<'_>) {
-    let Some(spec) = scalar(node).filter(|spec| !world.is_open(spec)) else { return };
+pub(super) fn expand_volume(node: &mut Node, path: &str, context: &LoadContext<'_>) {
+    let Some(spec) = scalar_text(node).filter(|spec| !context.is_open(spec)) else { return };
     let place = node.place.clone();
-    let parts = parts(spec);
+    let parts = split_parts(spec);
     let text = |text: &str| Node::text(&place, text);
     let (source, target, modes) = match parts.as_slice() {
         parts if parts.contains(&"") => {
-            return world.wrong(&place, path, format!("`{spec}` has an empty part"), FIX);
+            return context.report_error(&place, path, format!("`{spec}` has an empty part"), FIX);
         }
         [target] => ("", *target, ""),
         [source, target] => (*source, *target, ""),
         [source, target, modes] => (*source, *target, *modes),
-        _ => return world.wrong(&place, path, format!("`{spec}` has too many colons"), FIX),
+        _ => {
+            return context.report_error(
+                &place,
+                path,
+                format!("`{spec}` has too many colons"),
+                FIX,
+            );
+        }
     };
     let kind = match source {
         pipe if pipe.starts_with(r"\\.\pipe\") => "npipe",
@@ -40,13 +47,13 @@ pub(super) fn volume(node: &mut Node, path: &str, world: &World<'_>) {
             "private" | "rprivate" | "shared" | "rshared" | "slave" | "rslave" => {
                 long.push(("bind", inner("propagation", mode)));
             }
-            "z" | "Z" => world.faults.note(Fault::at(&place, NO_SELINUX).of(path)),
+            "z" | "Z" => context.faults.note(Fault::at(&place, NO_SELINUX).of(path)),
             // Of Docker Desktop.
             "rw" | "cached" | "delegated" | "consistent" => {}
             _ => {
                 let problem = format!("`{mode}` in `{spec}` is not supported in a swarm");
                 let fix = "use ro, rw, nocopy, or a propagation such as rshared";
-                return world.wrong(&place, path, problem, fix);
+                return context.report_error(&place, path, problem, fix);
             }
         }
     }
@@ -55,7 +62,7 @@ pub(super) fn volume(node: &mut Node, path: &str, world: &World<'_>) {
 
 /// Splits at colons, except after a drive letter: `C:\in:D:\out`. In `d:/x` and `d:/x:ro` the letter is a volume
 /// name.
-fn parts(spec: &str) -> Vec<&str> {
+fn split_parts(spec: &str) -> Vec<&str> {
     let (mut parts, mut start) = (Vec::new(), 0);
     for (at, _) in spec.match_indices(':') {
         if !is_of_windows(&spec[start..]) || at != start + 1 {
@@ -93,7 +100,7 @@ mod tests {
             (r"C:\data:/data", vec![r"C:\data", "/data"]),
             (r"\\.\pipe\a:\\.\pipe\b", vec![r"\\.\pipe\a", r"\\.\pipe\b"]),
         ] {
-            assert_eq!(parts(spec), expected, "{spec}");
+            assert_eq!(split_parts(spec), expected, "{spec}");
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{
     fault::{Fault, Place},
-    normal::{Unsupported, World},
+    normalize::{LoadContext, Unsupported},
     yaml::{Content, Node},
 };
 
@@ -20,7 +20,7 @@ const MOVED: [(&str, &[&str]); 5] = [
 const OF_NODES: [&str; 2] = ["host", "bridge"];
 
 /// Converts one service of one file.
-pub(super) fn service(node: &mut Node, path: &str, world: &World<'_>) {
+pub(super) fn convert_service(node: &mut Node, path: &str, context: &LoadContext<'_>) {
     for (key, to) in MOVED {
         let Some(entry) = node.take(key).filter(|entry| !entry.value.is_null()) else { continue };
         let slot = to.iter().try_fold(&mut *node, |node, key| node.slot(key, &entry.place));
@@ -28,7 +28,7 @@ pub(super) fn service(node: &mut Node, path: &str, world: &World<'_>) {
             Some(slot) if slot.is_null() => *slot = entry.value,
             Some(_) => {
                 let problem = format!("`{}` takes precedence", to.join("."));
-                world.faults.note(Fault::at(&entry.place, problem).of(format!("{path}.{key}")));
+                context.faults.note(Fault::at(&entry.place, problem).of(format!("{path}.{key}")));
             }
             // The reader rejects a `deploy` that is not a mapping.
             None => {}
@@ -41,12 +41,14 @@ pub(super) fn service(node: &mut Node, path: &str, world: &World<'_>) {
             _ if entry.value.is_null() => Vec::new(),
             _ => vec![entry.value],
         };
-        mounts.extend(items.iter().filter_map(|item| tmpfs(item, &format!("{path}.tmpfs"), world)));
+        mounts.extend(
+            items.iter().filter_map(|item| parse_tmpfs(item, &format!("{path}.tmpfs"), context)),
+        );
     }
     if let Some(entry) = node.take("shm_size").filter(|entry| !entry.value.is_null()) {
         let place = entry.place;
         let options = Node::map(&place, vec![("size", entry.value)]);
-        mounts.push(memory(&place, "/dev/shm", vec![("tmpfs", options)]));
+        mounts.push(tmpfs_mount(&place, "/dev/shm", vec![("tmpfs", options)]));
     }
     let Some(first) = mounts.first() else { return };
     let Some(volumes) = node.slot("volumes", &first.place.clone()) else { return };
@@ -59,7 +61,7 @@ pub(super) fn service(node: &mut Node, path: &str, world: &World<'_>) {
 }
 
 /// A tmpfs mount with more fields.
-fn memory(place: &Place, target: &str, more: Vec<(&str, Node)>) -> Node {
+fn tmpfs_mount(place: &Place, target: &str, more: Vec<(&str, Node)>) -> Node {
     let text = |text: &str| Node::text(place, text);
     let mut fields = vec![("type", text("tmpfs")), ("target", text(target))];
     fields.extend(more);
@@ -67,10 +69,10 @@ fn memory(place: &Place, target: &str, more: Vec<(&str, Node)>) -> Node {
 }
 
 /// Parses `PATH[:OPTION,…]`, the format of `docker run --tmpfs`.
-fn tmpfs(node: &Node, path: &str, world: &World<'_>) -> Option<Node> {
+fn parse_tmpfs(node: &Node, path: &str, context: &LoadContext<'_>) -> Option<Node> {
     let place = &node.place;
     let wrong = |problem: String, fix: &'static str| {
-        world.faults.add(Fault::at(place, problem).of(path).with_fix(fix));
+        context.faults.add(Fault::at(place, problem).of(path).with_fix(fix));
     };
     let Content::Scalar { text, .. } = &node.content else {
         wrong(format!("expected a path, not {}", node.kind()), "write /run:size=64m");
@@ -86,9 +88,9 @@ fn tmpfs(node: &Node, path: &str, world: &World<'_>) -> Option<Node> {
             // The engine's defaults.
             None if matches!(option, "" | "rw" | "noexec" | "nosuid" | "nodev") => {}
             None if option == "ro" => fields.push(("read_only", Node::text(place, "true"))),
-            _ if world.unsupported == Unsupported::Ignored => {
+            _ if context.unsupported == Unsupported::Ignored => {
                 let problem = format!("ignored: unsupported tmpfs option `{option}`");
-                world.faults.note(Fault::at(place, problem).of(path));
+                context.faults.note(Fault::at(place, problem).of(path));
             }
             _ => wrong(
                 format!("unsupported tmpfs option `{option}`"),
@@ -99,7 +101,7 @@ fn tmpfs(node: &Node, path: &str, world: &World<'_>) -> Option<Node> {
     if !options.is_empty() {
         fields.push(("tmpfs", Node::map(place, options)));
     }
-    Some(memory(place, target, fields))
+    Some(tmpfs_mount(place, target, fields))
 }
 
 /// Converts `network_mode: host` to a network, unless the files declare another network of that name.

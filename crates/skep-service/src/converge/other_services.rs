@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{Memory, judge::is_refused};
+use super::{WatchState, is_refused};
 use crate::{
     Services,
     api::{Id, Node, Service, Task, TaskState},
@@ -16,14 +16,14 @@ use crate::{
 };
 
 /// Maximum age of the data about other services.
-const STALE: Duration = Duration::from_secs(1);
+const MAX_CACHE_AGE: Duration = Duration::from_secs(1);
 
 /// How long after its start a task may still be initializing.
 const YOUNG: SignedDuration = SignedDuration::from_secs(60);
 
 /// The state of other services.
 #[derive(Debug, Default)]
-pub(super) struct Others {
+pub(super) struct OtherServices {
     at: Option<Instant>,
     /// Whether another service is starting, so that tasks which depend on it may succeed later.
     pub(super) are_starting: bool,
@@ -31,20 +31,20 @@ pub(super) struct Others {
 
 impl Services {
     /// Queries the tasks of all services if the wait depends on them.
-    pub(crate) async fn look_around(
+    pub(crate) async fn observe_others(
         &self,
-        memory: &mut Memory,
+        memory: &mut WatchState,
         service: &Service,
         nodes: &[Node],
         cancel: &CancellationToken,
     ) -> Result<(), ServiceError> {
-        let is_fresh = memory.others.at.is_some_and(|at| at.elapsed() < STALE);
+        let is_fresh = memory.others.at.is_some_and(|at| at.elapsed() < MAX_CACHE_AGE);
         if is_fresh || !memory.is_in_doubt() {
             return Ok(());
         }
         let tasks = self.tasks(&[], cancel).await?;
         let are_starting = are_starting(&service.id, &tasks);
-        memory.others = Others { at: Some(Instant::now()), are_starting };
+        memory.others = OtherServices { at: Some(Instant::now()), are_starting };
         if is_room_coming(service, nodes, &tasks) {
             memory.no_room = None;
         }
@@ -60,7 +60,7 @@ fn are_starting(own: &Id, tasks: &[Task]) -> bool {
     let times = tasks.iter().flat_map(|task| [task.created_at, task.status.timestamp]);
     let now = times.flatten().max().unwrap_or(Timestamp::MIN);
     let others = || tasks.iter().filter(|task| task.service_id != *own);
-    let slot = |task: &Task| (task.service_id.clone(), task.slot, place(task));
+    let slot = |task: &Task| (task.service_id.clone(), task.slot, global_task_node(task));
     let has_failed =
         |task: &&Task| matches!(task.status.state, TaskState::Failed | TaskState::Rejected);
     let failed: HashSet<_> = others().filter(has_failed).map(slot).collect();
@@ -79,7 +79,7 @@ fn are_starting(own: &Id, tasks: &[Task]) -> bool {
 }
 
 /// Tasks of global services have no number: use their node.
-fn place(task: &Task) -> Option<Id> {
+fn global_task_node(task: &Task) -> Option<Id> {
     (task.slot == 0).then(|| task.node_id.clone())
 }
 

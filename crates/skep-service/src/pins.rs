@@ -1,0 +1,239 @@
+//! Keeps services on the nodes that have their local volumes.
+//!
+//! The node with the data of the volume `db` has the label `skep.volume.db=here`, and the services have a constraint for
+//! it. A move changes only labels, so no rollback of a service leads to an old copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    ServiceError, Services,
+    api::{Id, Mode, Node, Service, ServiceSpec, Task, TaskState},
+    placement::{Obstacle, evaluate_nodes},
+};
+
+/// The beginning of the labels. The volume's name follows.
+pub const LABEL_PREFIX: &str = "skep.volume.";
+
+/// The label's value on the node with the data.
+pub const HERE: &str = "here";
+
+/// Its value while the data is copied to another node. No task runs then.
+pub const MOVING: &str = "moving";
+
+/// Returns the node label for a volume.
+pub fn format_label(volume: &str) -> String {
+    format!("{LABEL_PREFIX}{volume}")
+}
+
+fn format_constraint(volume: &str) -> String {
+    format!("node.labels.{LABEL_PREFIX}{volume}=={HERE}")
+}
+
+/// Whether a service only runs where a volume's data is.
+pub fn is_pinned(spec: &ServiceSpec, volume: &str) -> bool {
+    spec.task_template.placement.constraints.contains(&format_constraint(volume))
+}
+
+/// Adds the constraint for a volume to a `ServiceSpec`.
+pub fn add_constraint(spec: &mut Value, volume: &str) {
+    let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
+    let (mut all, new) =
+        (constraints.as_array().cloned().unwrap_or_default(), format_constraint(volume).into());
+    all.retain(|one| *one != new);
+    all.push(new);
+    *constraints = all.into();
+}
+
+fn list_volume_mounts(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &Value)> {
+    let mounts = spec.task_template.container_spec.rest.get("Mounts").and_then(Value::as_array);
+    let volumes = mounts.into_iter().flatten().filter(|mount| mount["Type"] == "volume");
+    volumes.filter_map(|mount| {
+        Some((mount["Source"].as_str().filter(|name| !name.is_empty())?, mount))
+    })
+}
+
+/// Whether a service mounts a volume. A template in a name, such as `data-{{.Task.Slot}}`, matches any text.
+pub fn uses_volume(spec: &ServiceSpec, volume: &str) -> bool {
+    list_volume_mounts(spec).any(|(name, _)| {
+        match (name.split_once("{{"), name.rsplit_once("}}")) {
+            (Some((begin, _)), Some((_, end))) => {
+                volume.starts_with(begin) && volume.ends_with(end)
+            }
+            _ => name == volume,
+        }
+    })
+}
+
+/// Returns the named volumes of a service whose data is on one node. With options, the driver `local` mounts other storage.
+pub fn list_local_volumes(spec: &ServiceSpec) -> BTreeSet<String> {
+    let is_local = |(name, mount): &(&str, &Value)| {
+        let driver = &mount["VolumeOptions"]["DriverConfig"];
+        matches!(driver["Name"].as_str(), None | Some("" | "local"))
+            && driver["Options"].as_object().is_none_or(|options| options.is_empty())
+            && !name.contains("{{")
+    };
+    list_volume_mounts(spec).filter(is_local).map(|(name, _)| name.to_owned()).collect()
+}
+
+/// Volumes that must be on one node, with the services that connect them.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct VolumeGroup {
+    pub volumes: BTreeSet<String>,
+    pub services: Vec<Service>,
+}
+
+/// Groups the local volumes of services that have at most one task, or are pinned. Volumes that are `remote` have another
+/// driver on the nodes.
+pub fn group_volumes(services: &[Service], remote: &BTreeSet<String>) -> Vec<VolumeGroup> {
+    let mut groups: Vec<VolumeGroup> = Vec::new();
+    for service in services {
+        let tasks = match service.spec.mode {
+            Mode::Replicated { replicas } => replicas.unwrap_or(1),
+            Mode::ReplicatedJob { max_concurrent, .. } => max_concurrent.unwrap_or(1),
+            Mode::Global {} | Mode::GlobalJob {} => continue,
+        };
+        let volumes = &list_local_volumes(&service.spec) - remote;
+        if volumes.is_empty()
+            || tasks > 1 && !volumes.iter().any(|one| is_pinned(&service.spec, one))
+        {
+            continue;
+        }
+        let mut group = VolumeGroup { volumes: volumes.clone(), services: vec![service.clone()] };
+        for other in groups.extract_if(.., |other| !other.volumes.is_disjoint(&volumes)) {
+            group.volumes.extend(other.volumes);
+            group.services.splice(..0, other.services);
+        }
+        groups.push(group);
+    }
+    groups
+}
+
+impl VolumeGroup {
+    /// Returns the nodes that have its data: for each volume, the one with its label, else those of the running tasks, else
+    /// that of the last task that has run, else all with a copy. `copies` are the nodes of each volume.
+    pub fn locate<'n>(
+        &self,
+        nodes: &'n [Node],
+        tasks: &[Task],
+        copies: &BTreeMap<String, BTreeSet<Id>>,
+    ) -> Vec<&'n Node> {
+        let mut found = BTreeSet::new();
+        for volume in &self.volumes {
+            let label = format_label(volume);
+            let labeled = |value| {
+                nodes
+                    .iter()
+                    .filter(|node| node.labels.get(&label).is_some_and(|own| own == value))
+                    .map(|node| &node.id)
+                    .collect()
+            };
+            let has_used = |task: &&Task| {
+                let spec =
+                    ServiceSpec { task_template: task.spec.clone(), ..ServiceSpec::default() };
+                task.status
+                    .container_status
+                    .as_ref()
+                    .is_some_and(|one| !one.container_id.is_empty())
+                    && uses_volume(&spec, volume)
+            };
+            let own = tasks
+                .iter()
+                .filter(|task| self.services.iter().any(|one| one.id == task.service_id))
+                .filter(has_used);
+            let running = own.clone().filter(|task| task.desired_state <= TaskState::Running);
+            let evidence: [Vec<&Id>; 5] = [
+                labeled(HERE),
+                labeled(MOVING),
+                running.map(|task| &task.node_id).collect(),
+                own.max_by_key(|task| task.created_at)
+                    .map(|task| &task.node_id)
+                    .into_iter()
+                    .collect(),
+                copies.get(volume).into_iter().flatten().collect(),
+            ];
+            found.extend(
+                evidence
+                    .into_iter()
+                    .find(|ids| nodes.iter().any(|node| ids.contains(&&node.id)))
+                    .into_iter()
+                    .flatten(),
+            );
+        }
+        nodes.iter().filter(|node| found.contains(&node.id)).collect()
+    }
+
+    /// Returns what keeps its services from a node, apart from the pins.
+    pub fn list_obstacles(&self, node: &Node, tasks: &[Task]) -> Vec<Obstacle> {
+        let is_other = |task: &&Task| {
+            task.node_id == node.id && self.services.iter().all(|own| own.id != task.service_id)
+        };
+        let tasks: Vec<_> = tasks.iter().filter(is_other).cloned().collect();
+        let obstacles = self.services.iter().cloned().flat_map(|mut service| {
+            service
+                .spec
+                .task_template
+                .placement
+                .constraints
+                .retain(|one| !one.contains(LABEL_PREFIX));
+            evaluate_nodes(&service, std::slice::from_ref(node), &tasks)
+                .into_iter()
+                .flat_map(|site| site.obstacles)
+        });
+        obstacles.collect()
+    }
+
+    /// Returns the node that can run all its services, and has the fewest pinned volumes and tasks. Prefers workers.
+    pub fn choose_node<'n>(
+        &self,
+        nodes: impl IntoIterator<Item = &'n Node>,
+        tasks: &[Task],
+    ) -> Option<&'n Node> {
+        nodes.into_iter().filter(|node| self.list_obstacles(node, tasks).is_empty()).min_by_key(
+            |node| {
+                let pins =
+                    node.labels.keys().filter(|label| label.starts_with(LABEL_PREFIX)).count();
+                let own = tasks.iter().filter(|task| {
+                    task.node_id == node.id && task.desired_state <= TaskState::Running
+                });
+                (pins, node.manager.is_some(), own.count(), &node.hostname)
+            },
+        )
+    }
+
+    /// `shop_db, shop_logs`
+    pub fn format_volumes(&self) -> String {
+        self.volumes.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+    }
+}
+
+impl Services {
+    /// Adds the missing constraints to the services of a group. Tasks on a node with the labels keep running. Skips jobs,
+    /// which would run again.
+    ///
+    /// # Errors
+    /// [`ServiceError::Engine`], [`ServiceError::OutOfSequence`].
+    pub async fn pin_volumes(
+        &self,
+        group: &VolumeGroup,
+        cancel: &CancellationToken,
+    ) -> Result<(), ServiceError> {
+        for Service { id, spec, .. } in &group.services {
+            let own = &list_local_volumes(spec) & &group.volumes;
+            if !spec.mode.is_job() && !own.iter().all(|volume| is_pinned(spec, volume)) {
+                let mut pin = |spec: &mut Value| {
+                    own.iter().for_each(|volume| add_constraint(spec, volume));
+                    Ok(())
+                };
+                self.change(id, &mut pin, cancel).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,238 @@
+//! Files with variables for Compose files, such as `.env`. Unlike a service's `env_file`, they have quotes, comments and
+//! references to other variables. Source: "Env_file format" in the Compose specification.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
+
+use skep_read::limit;
+
+use super::{
+    fault::{Fault, Place, StackError},
+    interpolate::{Environment, Unset, VariableError, substitute_text},
+    profiles::PROFILES_VARIABLE,
+};
+
+/// The name of the file that `docker compose` reads by default.
+pub(super) const DEFAULT_NAME: &str = ".env";
+
+/// Returns the variables for [`Project::load`](super::Project::load), and warnings. `environment` takes precedence
+/// over `env_files`, and a later file over an earlier one. Unless `profiles` is empty, it replaces `COMPOSE_PROFILES`.
+///
+/// # Errors
+/// [`StackError::Files`] if a file is unreadable or invalid. It does not quote values, which may be secrets.
+pub fn collect_variables(
+    environment: &BTreeMap<String, String>,
+    env_files: &[PathBuf],
+    profiles: &[String],
+) -> Result<(BTreeMap<String, String>, Vec<String>), StackError> {
+    let mut warnings = Vec::new();
+    let variables = read_variables(&Environment::new(environment), env_files, &mut warnings);
+    let mut variables = variables.map_err(|fault| StackError::Files { faults: vec![fault] })?;
+    if !profiles.is_empty() {
+        variables.insert(PROFILES_VARIABLE.to_owned(), profiles.join(","));
+    }
+    Ok((variables, warnings))
+}
+
+/// Returns the variables of `outer`, and those of `files` that it lacks. Messages omit the text after a `$`, which may
+/// be a part of a password.
+pub(super) fn read_variables(
+    outer: &Environment<'_>,
+    files: &[PathBuf],
+    warnings: &mut Vec<String>,
+) -> Result<BTreeMap<String, String>, Fault> {
+    let mut variables = outer.values.clone();
+    for file in files {
+        for Assignment { name, template, place } in read_assignments(file)? {
+            if outer.values.contains_key(&name) {
+                continue;
+            }
+            let mut missing = BTreeSet::new();
+            let value = substitute_text(&template, &outer.with_values(&variables), &mut missing);
+            let describe = |error| match error {
+                VariableError::Form(_) => "invalid expression after `${`".to_owned(),
+                error => error.to_string(),
+            };
+            let value = value.map_err(|error| Fault::at(&place, describe(error)).of(&name))?;
+            if !missing.is_empty() {
+                warnings.push(format!(
+                    "{place}: {name} refers to a variable that is not set; single quotes keep a `$`"
+                ));
+            }
+            variables.insert(name, value);
+        }
+    }
+    Ok(variables)
+}
+
+/// Returns a hint if the default file in `directory` has one of the unset variables.
+pub(super) fn suggest_default_file(directory: &Path, unset: &Unset) -> Option<String> {
+    unset.first()?;
+    let path = directory.join(DEFAULT_NAME);
+    let names: BTreeSet<_> =
+        read_assignments(&path).ok()?.into_iter().map(|one| one.name).collect();
+    let (name, _) = unset.iter().find(|(name, _)| names.contains(name))?;
+    Some(format!(
+        "{} sets {name}: to read this file, name it with the option `env-file`",
+        path.display()
+    ))
+}
+
+#[derive(Debug)]
+struct Assignment {
+    name: String,
+    /// The value as a Compose file would have it: with references, and with `$$` for a dollar sign.
+    template: String,
+    place: Place,
+}
+
+fn read_assignments(path: &Path) -> Result<Vec<Assignment>, Fault> {
+    let start = Place { file: path.to_string_lossy().into(), line: 1 };
+    match skep_read::text(path, limit::ENV_FILE) {
+        Ok(text) => parse_assignments(&text, start),
+        Err(error) => Err(Fault::at(&start, format!("cannot read the file: {error}"))),
+    }
+}
+
+fn parse_assignments(text: &str, start: Place) -> Result<Vec<Assignment>, Fault> {
+    let mut assignments = Vec::new();
+    let mut lines = text.lines().zip(start.line..);
+    while let Some((line, number)) = lines.next() {
+        let (line, place) = (line.trim_start(), Place { line: number, ..start.clone() });
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let exported =
+            line.strip_prefix("export").filter(|rest| rest.starts_with(char::is_whitespace));
+        let line = exported.unwrap_or(line);
+        let (name, value) = line.split_once(['=', ':']).unzip();
+        let name = name.unwrap_or(line).trim();
+        if name.is_empty()
+            || !name.chars().all(|one| one.is_alphanumeric() || "_.-[]".contains(one))
+        {
+            return Err(Fault::at(&place, "invalid variable name").with_fix("write NAME=VALUE"));
+        }
+        // A name alone keeps the value of the environment.
+        let Some(value) = value else { continue };
+        let template = match value.trim_start().chars().next() {
+            Some(quote @ ('"' | '\'')) => {
+                let following = lines.by_ref().map(|(line, _)| line);
+                parse_quoted(quote, std::iter::once(&value.trim_start()[1..]).chain(following))
+                    .map_err(|problem| Fault::at(&place, problem).of(name))?
+            }
+            _ => value.split_once(" #").map_or(value, |(value, _)| value).trim().to_owned(),
+        };
+        let template = escape_lone_dollars(&template);
+        assignments.push(Assignment { name: name.to_owned(), template, place });
+    }
+    Ok(assignments)
+}
+
+/// Takes the lines up to the closing quote. Only double quotes have references, and escapes other than for the quote.
+fn parse_quoted<'t>(
+    quote: char,
+    lines: impl Iterator<Item = &'t str>,
+) -> Result<String, &'static str> {
+    let mut template = String::new();
+    for line in lines {
+        let mut letters = line.chars();
+        while let Some(letter) = letters.next() {
+            let rest = letters.as_str();
+            if letter == quote {
+                let is_last = rest.trim_start().chars().next().is_none_or(|next| next == '#');
+                return if is_last { Ok(template) } else { Err("text follows the closing quote") };
+            }
+            let escaped = match (quote, rest.chars().next().filter(|_| letter == '\\')) {
+                ('\'', Some('\'')) => "'",
+                ('\'', Some('\\')) => r"\\",
+                ('"', Some('"')) => "\"",
+                ('"', Some('\\')) => r"\",
+                ('"', Some('$')) => "$$",
+                ('"', Some('n')) => "\n",
+                ('"', Some('r')) => "\r",
+                ('"', Some('t')) => "\t",
+                _ => {
+                    template.push(letter);
+                    template.extend((quote == '\'' && letter == '$').then_some('$'));
+                    continue;
+                }
+            };
+            template.push_str(escaped);
+            letters.next();
+        }
+        template.push('\n');
+    }
+    Err("the quote is not closed")
+}
+
+/// Doubles each `$` that begins no reference, as in a password.
+fn escape_lone_dollars(text: &str) -> String {
+    let (mut escaped, mut letters) = (String::new(), text.chars().peekable());
+    let begins_name = |next: &char| next.is_ascii_alphabetic() || matches!(next, '_' | '{');
+    while let Some(letter) = letters.next() {
+        escaped.push(letter);
+        if letter == '$' && !letters.peek().is_some_and(begins_name) {
+            letters.next_if_eq(&'$');
+            escaped.push('$');
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn parse_value(text: &str) -> Result<String, String> {
+        let parsed = parse_assignments(text, Place { file: ".env".into(), line: 1 });
+        let last = parsed.map_err(|fault| fault.to_string())?.pop().ok_or("nothing")?;
+        let variables = BTreeMap::from([("B".to_owned(), "b".to_owned())]);
+        substitute_text(&last.template, &Environment::new(&variables), &mut BTreeSet::new())
+            .map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn values_have_quotes_comments_and_references() {
+        for (text, expected) in [
+            ("# note\n\n export A = one two # note", "one two"),
+            ("A: one#two", "one#two"),
+            ("exported=$B-${NO:-c}\nB", "b-c"),
+            ("A=1$2$$B$", "1$2$B$"),
+            (r#"A="$B\$B\t\"\\ # text" # note"#, "b$B\t\"\\ # text"),
+            (r"A='$B\t\''", r"$B\t'"),
+            ("A=\"one\n# two\"", "one\n# two"),
+        ] {
+            assert_eq!(parse_value(text).unwrap(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn errors_name_the_line_but_no_value() {
+        for (text, expected) in [
+            ("A='1\n2'\nmy secret", ".env:3: invalid variable name"),
+            ("\nA=\"secret\nB=1", ".env:2: A: the quote is not closed"),
+            ("A='sec'ret", ".env:1: A: text follows the closing quote"),
+        ] {
+            assert_eq!(parse_value(text).unwrap_err(), expected);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_escaped_value_is_read_back(value in r#"[a-cü \n#='"$\\{}]{0,20}"#) {
+            let escaped = value.replace('\\', r"\\").replace('"', "\\\"").replace('$', r"\$");
+            prop_assert_eq!(parse_value(&format!("A=\"{escaped}\"")).unwrap(), value);
+        }
+
+        #[test]
+        fn any_text_is_parsed_or_refused_at_one_of_its_lines(text in r#"[Aü \n#=:'"$\\]{0,30}"#) {
+            if let Err(fault) = parse_assignments(&text, Place { file: "".into(), line: 1 }) {
+                prop_assert!((1..=text.lines().count()).contains(&fault.place.line));
+            }
+        }
+    }
+}

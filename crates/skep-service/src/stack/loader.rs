@@ -1,0 +1,242 @@
+//! Turns Compose files, with those that they extend and include, into one tree without variables and short forms.
+
+mod extends;
+mod include;
+mod paths;
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    path::PathBuf,
+    rc::Rc,
+};
+
+use skep_read::limit;
+
+pub(super) use self::paths::is_url;
+use super::{
+    container_keys,
+    dotenv::suggest_default_file,
+    fault::{Fault, StackError},
+    hints::add_hint,
+    interpolate::{Unset, describe_unset, interpolate_node},
+    merge::{MergeRules, merge_nodes},
+    normalize::{self, LoadContext, Unsupported},
+    profiles::select_services,
+    reader::Cursor,
+    unsupported::leave_out,
+    yaml::{self, Content, Entry, Node},
+};
+
+/// The sections of a Compose file whose members have names.
+const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
+
+/// Maximum length of a chain of `extends` or `include`.
+const MAX_DEPTH: usize = 32;
+
+/// Maximum size of the values that `extends` and `include` copy, in bytes. A few short files can double it at each level.
+const MAX_COPIED: usize = 128 << 20;
+
+/// A Compose file.
+#[derive(Debug, Clone)]
+pub struct ComposeFile {
+    /// The name in messages.
+    pub name: String,
+    pub text: String,
+}
+
+/// Loads the files of one stack. Errors go to the context's faults.
+#[derive(Debug, Default)]
+pub(super) struct Loader {
+    pub(super) warnings: Vec<String>,
+    unset: Unset,
+    env_file_hint: Option<String>,
+    /// The files that others name, as they are written, by their canonical paths.
+    files: HashMap<PathBuf, Rc<Node>>,
+    /// The files that include the current one.
+    including: Vec<Rc<Node>>,
+    /// Bytes.
+    copied: usize,
+}
+
+impl Loader {
+    /// Merges the files. `stack` is compared with their `name`.
+    pub(super) fn merge_files(
+        &mut self,
+        stack: Option<&str>,
+        sources: &[ComposeFile],
+        context: &LoadContext<'_>,
+    ) -> Option<Node> {
+        let load = |source: &ComposeFile| {
+            let file = yaml::parse(&source.name, &source.text);
+            self.load_file(
+                stack,
+                &Rc::new(file.map_err(|fault| context.faults.add(fault)).ok()?),
+                context,
+            )
+        };
+        let mut whole = merge_in_order(sources.iter().filter_map(load));
+        if let Some(whole) = &mut whole {
+            container_keys::networks_of_nodes(whole);
+            if !context.keeps_variables || context.unsupported == Unsupported::Ignored {
+                select_services(whole, context);
+            }
+            leave_out(whole, context);
+        }
+        self.env_file_hint = suggest_default_file(context.directory, &self.unset);
+        self.warnings.extend(describe_unset(&self.unset).chain(self.env_file_hint.clone()));
+        whole
+    }
+
+    /// Sorts errors by line. Keeps only the first one of each value, because others are consequences.
+    pub(super) fn into_error(self, mut faults: Vec<Fault>, sources: &[ComposeFile]) -> StackError {
+        let mut seen = BTreeSet::new();
+        faults.retain(|fault| {
+            let subject = if fault.path.is_empty() { &fault.problem } else { &fault.path };
+            seen.insert((fault.place.clone(), subject.clone()))
+        });
+        for fault in &mut faults {
+            for (name, _) in self.unset.iter().filter(|(_, place)| *place == fault.place) {
+                let cause = format!("the variable {name} is not set");
+                if !fault.problem.starts_with(&cause) {
+                    fault.problem.push_str(&format!("; {cause}"));
+                }
+                if let Some(hint) = &self.env_file_hint {
+                    fault.fix = hint.clone().into();
+                }
+            }
+        }
+        for source in sources {
+            let lines: Vec<_> = source.text.lines().collect();
+            let own = faults.iter_mut().filter(|fault| *fault.place.file == source.name);
+            own.for_each(|fault| add_hint(fault, &lines));
+        }
+        faults.sort_by(|one, other| one.place.cmp(&other.place));
+        StackError::Files { faults }
+    }
+
+    /// With its variables, a file keeps `extends` and `include`, because their paths may depend on them.
+    fn load_file(
+        &mut self,
+        stack: Option<&str>,
+        file: &Rc<Node>,
+        context: &LoadContext<'_>,
+    ) -> Option<Node> {
+        let mut node = Node::clone(file);
+        let Content::Map(entries) = &mut node.content else {
+            let problem = format!("a Compose file must be a mapping, not {}", file.kind());
+            return context.cursor(file, "").report(problem, "start with `services:`");
+        };
+        entries.retain(|entry| self.check_section(stack, entry, context));
+        for Entry { key, value, .. } in entries {
+            self.interpolate(value, key, context);
+            let Content::Map(members) = &mut value.content else { continue };
+            for member in members {
+                if key != "services" {
+                    normalize::normalize_object(&mut member.value);
+                } else if context.keeps_variables || member.value.get("extends").is_none() {
+                    expand_service(&mut member.value, &member.key, context);
+                } else {
+                    self.extend_service(member, file, context);
+                }
+            }
+        }
+        if !context.keeps_variables {
+            self.include_projects(&mut node, context);
+        }
+        Some(node)
+    }
+
+    /// Returns whether a key at the top level has content for the stack.
+    fn check_section(
+        &mut self,
+        stack: Option<&str>,
+        entry: &Entry,
+        context: &LoadContext<'_>,
+    ) -> bool {
+        let Entry { key, place, value } = entry;
+        match key.as_str() {
+            key if key == "include" || SECTIONS.contains(&key) => return !value.is_null(),
+            "version" => self.warnings.push(format!("{place}: `version` is obsolete; remove it")),
+            "name" => {
+                if let Some(stack) = stack
+                    && !matches!(&value.content, Content::Scalar { text, .. } if text == stack)
+                {
+                    self.warnings
+                        .push(format!("{place}: `name` has no effect: the stack is {stack}"));
+                }
+            }
+            key if key.starts_with("x-") => {}
+            key => {
+                let fault = Fault::at(place, format!("unknown section `{key}`")).of(key);
+                context
+                    .faults
+                    .add(fault.with_fix("use services, networks, volumes, secrets or configs"));
+            }
+        }
+        false
+    }
+
+    fn interpolate(&mut self, node: &mut Node, path: &str, context: &LoadContext<'_>) {
+        if !context.keeps_variables {
+            let mut faults = Vec::new();
+            interpolate_node(node, path, &context.variables, &mut self.unset, &mut faults);
+            faults.into_iter().for_each(|fault| context.faults.add(fault));
+        }
+    }
+
+    /// Returns the file whose path is at `cursor`, and its directory. Each file is read once.
+    fn read_file(
+        &mut self,
+        cursor: &Cursor<'_>,
+        context: &LoadContext<'_>,
+    ) -> Option<(Rc<Node>, PathBuf)> {
+        let written = cursor.text()?;
+        if paths::is_url(&written) {
+            return cursor.report("only local files are supported", "download the file");
+        }
+        let name = context.absolute(&written);
+        let unreadable = |error| cursor.report::<()>(format!("cannot read {name}: {error}"), "");
+        let path = PathBuf::from(&name);
+        let canonical = path.canonicalize().map_err(unreadable).ok()?;
+        if !self.files.contains_key(&canonical) {
+            let text = skep_read::text(&path, limit::COMPOSE_FILE).map_err(unreadable).ok()?;
+            self.count_copy(text.len(), cursor)?;
+            let file = yaml::parse(&name, &text).map_err(|fault| context.faults.add(fault)).ok()?;
+            self.count_copy(file.estimate_size(), cursor)?;
+            self.files.insert(canonical.clone(), Rc::new(file));
+        }
+        Some((self.files[&canonical].clone(), path.parent()?.to_owned()))
+    }
+
+    /// Counts copied bytes. Fails above the limit, which is reported once.
+    fn count_copy(&mut self, bytes: usize, cursor: &Cursor<'_>) -> Option<()> {
+        if self.is_exhausted() {
+            return None;
+        }
+        self.copied += bytes;
+        if self.is_exhausted() {
+            let problem =
+                format!("`extends` and `include` exceed the limit of {} MiB", MAX_COPIED >> 20);
+            return cursor.report(problem, "");
+        }
+        Some(())
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.copied > MAX_COPIED
+    }
+}
+
+fn merge_in_order(files: impl Iterator<Item = Node>) -> Option<Node> {
+    files.reduce(|mut whole, file| {
+        merge_nodes(&mut whole, file, &mut Vec::new(), MergeRules::Files);
+        whole
+    })
+}
+
+/// Converts a service's keys of single containers, and its short forms.
+fn expand_service(service: &mut Node, name: &str, context: &LoadContext<'_>) {
+    let path = format!("services.{name}");
+    container_keys::convert_service(service, &path, context);
+    normalize::normalize_service(service, &path, context);
+}

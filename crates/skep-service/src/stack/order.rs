@@ -1,0 +1,231 @@
+//! Applies a plan in the order of `depends_on`, and knows what remains to wait for.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, SystemTime},
+};
+
+use futures_util::future::try_join_all;
+use serde_json::Value;
+use skep_context::{Context, pause, scaled};
+use skep_model::Events;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    Stacks,
+    apply::Deployed,
+    fault::StackError,
+    plan::{Action, Plan, Step},
+    workflow::{Condition, Workflow, sort_into_waves},
+};
+use crate::{
+    Kind, ServiceError,
+    api::{Id, Task, TaskState, UpdateState},
+    change::force_update,
+    converge::{Convergence, PRESENT, Reason, Shortfall, judge, may_pass},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How far a service is from a condition.
+#[derive(Debug, Default)]
+struct Readiness {
+    good: u64,
+    wanted: u64,
+    is_met: bool,
+    /// Whether all its tasks have ended.
+    is_over: bool,
+}
+
+impl Stacks {
+    /// As [`Stacks::apply`], but a service only changes once its dependencies meet their conditions. An unchanged
+    /// dependency that should have completed, and has failed, runs again.
+    ///
+    /// # Errors
+    /// As [`Stacks::apply`]; [`StackError::Dependency`], which leaves the remaining services unchanged.
+    pub async fn apply_in_order(
+        &self,
+        plan: &Plan,
+        workflow: &Workflow,
+        mut tell: impl FnMut(&Step) + Send,
+        context: Context<'_>,
+    ) -> Result<Vec<Deployed>, StackError> {
+        let is_service = |step: &Step| step.kind == Kind::Service && step.action != Action::Prune;
+        let services = plan.steps.iter().filter(|step| is_service(step));
+        let changing = services.clone().filter(|step| step.action != Action::Keep);
+        let changing: BTreeSet<_> = changing.map(|step| step.name.as_str()).collect();
+        let waves = sort_into_waves(
+            services.map(|step| step.name.as_str()).collect(),
+            &workflow.dependencies,
+        );
+        let mut deployed: Vec<Deployed> = Vec::new();
+        for (number, wave) in waves.iter().enumerate() {
+            let mut awaited = BTreeMap::new();
+            for name in wave.intersection(&changing) {
+                for (other, condition) in workflow.dependencies.get(*name).into_iter().flatten() {
+                    let strongest = awaited.entry(other).or_insert(*condition);
+                    *strongest = *condition.max(strongest);
+                }
+            }
+            let waits = deployed.iter().filter_map(|one| {
+                Some(self.await_condition(
+                    one,
+                    *awaited.get(&one.name)?,
+                    changing.contains(one.name.as_str()),
+                    context,
+                ))
+            });
+            let waits: Vec<_> = waits.collect();
+            if let Some(short) = try_join_all(waits).await?.into_iter().flatten().next() {
+                let waiting = waves[number..].iter().flat_map(|wave| wave.intersection(&changing));
+                return Err(StackError::Dependency {
+                    short,
+                    waiting: waiting.map(ToString::to_string).collect(),
+                });
+            }
+            let is_due = |step: &&Step| {
+                if is_service(step) { wave.contains(step.name.as_str()) } else { number == 0 }
+            };
+            let steps = plan.steps.iter().filter(is_due).cloned().collect();
+            let part = Plan { stack: plan.stack.clone(), steps, warnings: Vec::new() };
+            let warn = |text: String| context.events.warn("", text);
+            deployed.extend(self.apply(&part, &mut tell, warn, context.cancel).await?);
+        }
+        Ok(deployed)
+    }
+
+    /// Returns the services of an applied plan to wait for: all but the unchanged ones that run.
+    ///
+    /// # Errors
+    /// [`ServiceError::Engine`].
+    pub async fn list_unsettled(
+        &self,
+        plan: &Plan,
+        deployed: &[Deployed],
+        now: SystemTime,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<Id>, ServiceError> {
+        let kept = plan.steps.iter().filter(|step| step.action == Action::Keep);
+        let mut settled: BTreeSet<&Id> = kept.filter_map(|step| step.id.as_ref()).collect();
+        for one in
+            self.services().unhealthy(|service| settled.contains(&service.id), now, cancel).await?
+        {
+            settled.remove(&one.service.id);
+        }
+        Ok(deployed
+            .iter()
+            .map(|service| service.id.clone())
+            .filter(|id| !settled.contains(id))
+            .collect())
+    }
+
+    /// Waits for a condition. Returns the reason if it cannot be met.
+    async fn await_condition(
+        &self,
+        Deployed { id, name }: &Deployed,
+        condition: Condition,
+        has_changed: bool,
+        context: Context<'_>,
+    ) -> Result<Option<Box<Shortfall>>, ServiceError> {
+        let (cancel, deadline) = (context.cancel, context.deadline());
+        let first = self.check_condition(id, condition, cancel).await?;
+        if first.is_met {
+            return Ok(None);
+        }
+        if first.is_over && !has_changed && condition == Condition::Completed {
+            let mut again = |spec: &mut Value| {
+                force_update(spec);
+                Ok(())
+            };
+            self.services().change(id, &mut again, cancel).await?;
+        }
+        let step = context.events.step(
+            name,
+            match condition {
+                Condition::Started => "waiting until it has started",
+                Condition::Healthy => "waiting until it is healthy",
+                Condition::Completed => "waiting until it has completed",
+            },
+        );
+        let met = async {
+            loop {
+                pause(cancel, scaled(POLL_INTERVAL)).await;
+                let Readiness { good, wanted, is_met, .. } =
+                    self.check_condition(id, condition, cancel).await?;
+                if is_met {
+                    return Ok::<_, ServiceError>(None);
+                }
+                if Instant::now() >= deadline {
+                    let (service, reason) = (name.clone(), Reason::Late(context.timeout));
+                    return Ok(Some(Box::new(Shortfall {
+                        service,
+                        reason,
+                        good,
+                        wanted,
+                        cause: None,
+                    })));
+                }
+            }
+        };
+        // Convergence takes longer than the condition, but finds and explains failures.
+        let silent = Events::none();
+        let failed = async {
+            loop {
+                match self.services().converge(id, Context { events: &silent, ..context }).await? {
+                    Convergence::NotConverged(short) => return Ok::<_, ServiceError>(Some(short)),
+                    Convergence::Converged if condition != Condition::Completed => return Ok(None),
+                    Convergence::Converged => pause(cancel, scaled(POLL_INTERVAL)).await,
+                }
+            }
+        };
+        let short = tokio::select! { short = met => short?, short = failed => short? };
+        match &short {
+            Some(short) => step.failed(short.to_string()),
+            None => step.done(),
+        }
+        Ok(short)
+    }
+
+    async fn check_condition(
+        &self,
+        id: &Id,
+        condition: Condition,
+        cancel: &CancellationToken,
+    ) -> Result<Readiness, ServiceError> {
+        let (services, filters) = (self.services(), [("service", id.as_str()), PRESENT]);
+        // The service last: after a rollback, the tasks of the old version are the current ones.
+        let found = async {
+            let (tasks, nodes) =
+                tokio::try_join!(services.tasks(&filters, cancel), services.nodes(cancel))?;
+            Ok(services.existing(id, cancel).await?.map(|service| (service, tasks, nodes)))
+        };
+        let (service, tasks, nodes) = match found.await {
+            Ok(Some(found)) => found,
+            Err(error) if !may_pass(&error) => return Err(error),
+            _ => return Ok(Readiness::default()),
+        };
+        let meets = |task: &Task| match task.status.state {
+            TaskState::Complete => condition != Condition::Healthy,
+            TaskState::Running => condition != Condition::Completed,
+            TaskState::Starting => condition == Condition::Started,
+            _ => false,
+        };
+        let picture = judge(&service, &tasks, &nodes);
+        let good = picture.slots.values().filter(|task| meets(task)).count() as u64;
+        let is_rolled_back = service.update_status.is_some_and(|status| {
+            matches!(
+                status.state,
+                UpdateState::RollbackStarted
+                    | UpdateState::RollbackPaused
+                    | UpdateState::RollbackCompleted
+            )
+        });
+        Ok(Readiness {
+            good,
+            wanted: picture.wanted,
+            is_met: good >= picture.wanted && !is_rolled_back,
+            is_over: tasks.iter().all(|task| task.status.state.is_over()),
+        })
+    }
+}

@@ -1,0 +1,98 @@
+//! The keys of Compose files that no object of a swarm stores: `build`, `depends_on` and `develop`.
+
+mod build;
+mod dependencies;
+mod watch;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
+
+pub(super) use self::dependencies::{resolve_dependencies, sort_into_waves};
+pub use self::{
+    build::Build,
+    dependencies::Condition,
+    watch::{WatchAction, WatchRule},
+};
+use super::{
+    normalize::{LoadContext, Unsupported},
+    reader::Fields,
+};
+
+/// The registry in the names of images that skep sends to nodes. Nodes ask an image's registry before each task, and
+/// port 0 refuses at once.
+pub const NO_REGISTRY: &str = "localhost:0";
+
+/// How a stack gets from its files into a swarm. Services have their names in the swarm.
+#[derive(Debug, Clone, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Workflow {
+    pub builds: BTreeMap<String, Build>,
+    /// For each service, those that it waits for. There are no circles.
+    pub dependencies: BTreeMap<String, BTreeMap<String, Condition>>,
+    pub watches: BTreeMap<String, Vec<WatchRule>>,
+    /// The directory at which relative paths start.
+    pub directory: PathBuf,
+    /// The paths in the files that are relative or below `directory`, and so belong to this host. All are absolute.
+    pub paths: BTreeSet<PathBuf>,
+}
+
+/// Options of [`Project::load_with_workflow`](super::Project::load_with_workflow).
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct LoadOptions {
+    pub unsupported: Unsupported,
+    /// Whether services that have an `image` are built, too.
+    pub builds_all: bool,
+    /// Whether `develop.watch` is read.
+    pub watches: bool,
+}
+
+/// Collects a workflow while the services are parsed.
+#[derive(Debug)]
+pub(super) struct WorkflowReader {
+    pub(super) workflow: Workflow,
+    pub(super) options: LoadOptions,
+}
+
+impl WorkflowReader {
+    /// Takes the keys of the service `name`. One without an `image` gets that of its build.
+    pub(super) fn read_service(
+        &mut self,
+        name: &str,
+        image: &mut String,
+        fields: &mut Fields<'_>,
+        secrets: &BTreeMap<String, super::Object>,
+        context: &LoadContext<'_>,
+    ) {
+        let (build, develop) = (fields.take("build"), fields.take("develop"));
+        let rules = develop.filter(|_| self.options.watches);
+        let rules = rules.and_then(|cursor| watch::parse_rules(&cursor, build.is_some(), context));
+        let rules = rules.unwrap_or_default();
+        let is_built = image.is_empty()
+            || self.options.builds_all
+            || rules.iter().any(|rule| rule.action == WatchAction::Rebuild);
+        self.workflow.watches.extend((!rules.is_empty()).then(|| (name.to_owned(), rules)));
+        let Some(cursor) = build else { return };
+        if !is_built {
+            return cursor.note("a service with an `image` is only built on request");
+        }
+        let build = build::parse_build(&cursor, image, secrets, context);
+        self.workflow.builds.extend(build.map(|build| (name.to_owned(), build)));
+        if image.is_empty() {
+            *image = local_repository(name);
+        }
+    }
+}
+
+/// Returns the repository for the images of a service that no registry has: `localhost:0/shop_web`.
+pub fn local_repository(service: &str) -> String {
+    let lower = service.to_ascii_lowercase();
+    let name = format!("{NO_REGISTRY}/{lower}");
+    if crate::spec::image::is_name(&name) {
+        return name;
+    }
+    let words = lower.split(|one: char| !one.is_ascii_alphanumeric());
+    format!("{NO_REGISTRY}/{}", words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-"))
+}

@@ -1,0 +1,125 @@
+//! Parses `depends_on`. Mistakes are only warnings, because `docker stack deploy` accepts such files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use crate::stack::{
+    normalize::scalar_text,
+    reader::Cursor,
+    scoped_name,
+    yaml::{Content, Node},
+};
+
+/// The state of a service that others wait for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Condition {
+    /// Its containers are starting or running.
+    Started,
+    /// Its tasks run, which they only do after their health check has passed.
+    Healthy,
+    /// Its tasks have ended with status 0.
+    Completed,
+}
+
+type Dependencies = BTreeMap<String, BTreeMap<String, Condition>>;
+
+/// Returns the dependencies among `services`, which are given with their keys in the file and their specs.
+pub(in crate::stack) fn resolve_dependencies(
+    stack: &str,
+    services: Vec<(&str, &Cursor<'_>, &mut Value)>,
+) -> Dependencies {
+    let keys: BTreeSet<_> = services.iter().map(|(key, ..)| *key).collect();
+    let mut all = Dependencies::new();
+    for (key, service, _) in
+        services.iter().filter(|(_, one, _)| one.node.get("depends_on").is_some())
+    {
+        let (cursor, name) = (service.below("depends_on"), scoped_name(stack, key));
+        for (other, options) in list_entries(cursor.node) {
+            let option = |key| options.get(key).and_then(scalar_text);
+            let condition = match option("condition").unwrap_or("service_started") {
+                "service_started" => Condition::Started,
+                "service_healthy" => Condition::Healthy,
+                "service_completed_successfully" => Condition::Completed,
+                unknown => {
+                    cursor.note(format!("unknown condition `{unknown}`: not waiting for {other}"));
+                    continue;
+                }
+            };
+            let dependency = scoped_name(stack, other);
+            if !keys.contains(other) {
+                if option("required") != Some("false") {
+                    cursor.note(format!("service {other} not found: not waiting for it"));
+                }
+            } else if depends_on(&all, &dependency, &name) {
+                cursor.note(format!("circular dependency: {key} does not wait for {other}"));
+            } else {
+                all.entry(name.clone()).or_default().insert(dependency, condition);
+            }
+        }
+    }
+    let awaited = all.values().flatten().filter(|(_, one)| **one == Condition::Completed);
+    let awaited: BTreeSet<_> = awaited.map(|(name, _)| name).collect();
+    for (key, _, spec) in services {
+        if awaited.contains(&scoped_name(stack, key)) {
+            allow_completion(spec);
+        }
+    }
+    all
+}
+
+/// Returns the names of either form, each with its options.
+fn list_entries(node: &Node) -> Vec<(&str, &Node)> {
+    match &node.content {
+        Content::List(items) => {
+            items.iter().filter_map(|one| Some((scalar_text(one)?, one))).collect()
+        }
+        Content::Map(entries) => entries.iter().map(|one| (one.key.as_str(), &one.value)).collect(),
+        Content::Scalar { .. } => scalar_text(node).map(|name| (name, node)).into_iter().collect(),
+    }
+}
+
+/// Whether a service is `other`, or waits for it through any others.
+fn depends_on(all: &Dependencies, service: &str, other: &str) -> bool {
+    let (mut open, mut seen) = (vec![service], BTreeSet::new());
+    while let Some(name) = open.pop() {
+        if seen.insert(name) {
+            open.extend(all.get(name).into_iter().flatten().map(|(name, _)| name.as_str()));
+        }
+    }
+    seen.contains(other)
+}
+
+/// Unless a service is a job, Swarm restarts a task that has completed, and pauses an update at one.
+fn allow_completion(spec: &mut Value) {
+    if ["ReplicatedJob", "GlobalJob"].iter().any(|job| spec["Mode"].get(job).is_some()) {
+        return;
+    }
+    if spec.pointer("/TaskTemplate/RestartPolicy").is_none_or(Value::is_null) {
+        spec["TaskTemplate"]["RestartPolicy"] = json!({"Condition": "none"});
+    }
+    if spec.get("UpdateConfig").is_none_or(Value::is_null) {
+        spec["UpdateConfig"] = json!({"Parallelism": 1, "FailureAction": "continue"});
+    }
+}
+
+/// Groups services so that each comes after those that it depends on.
+pub(in crate::stack) fn sort_into_waves<'n>(
+    mut left: BTreeSet<&'n str>,
+    all: &Dependencies,
+) -> Vec<BTreeSet<&'n str>> {
+    let mut waves = Vec::new();
+    loop {
+        let waits = |name: &&str| {
+            all.get(*name).into_iter().flatten().any(|(other, _)| left.contains(other.as_str()))
+        };
+        let (later, wave): (BTreeSet<_>, BTreeSet<_>) = left.iter().copied().partition(waits);
+        if later.is_empty() || wave.is_empty() {
+            waves.push(left);
+            return waves;
+        }
+        waves.push(wave);
+        left = later;
+    }
+}

@@ -1,0 +1,71 @@
+//! `build`, `depends_on` and `develop`.
+
+use std::{collections::BTreeMap, fs};
+
+use skep_service::stack::{
+    ComposeFile, Condition, LoadOptions, Project, StackError, Workflow, local_repository,
+};
+
+fn load(
+    texts: &[&str],
+    builds_all: bool,
+    watches: bool,
+) -> Result<(Project, Workflow), StackError> {
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir(directory.path().join("app")).unwrap();
+    fs::write(directory.path().join("app/Dockerfile"), "FROM scratch").unwrap();
+    let files: Vec<_> = texts
+        .iter()
+        .map(|text| ComposeFile { name: "c.yaml".into(), text: (*text).into() })
+        .collect();
+    let mut options = LoadOptions::default();
+    (options.builds_all, options.watches) = (builds_all, watches);
+    Project::load_with_workflow(
+        "s",
+        &files,
+        directory.path(),
+        &BTreeMap::from([("KEY".into(), "hush".into())]),
+        options,
+    )
+}
+
+#[test]
+fn short_and_long_builds_are_merged() {
+    let over = "services: {a: {build: {target: dev, args: [KEY, UNSET, B=1], secrets: [k]}}}\nsecrets: {k: {environment: KEY}}";
+    let (project, workflow) = load(&["services: {a: {build: app}}", over], false, false).unwrap();
+    let build = &workflow.builds["s_a"];
+    assert!(build.context.ends_with("/app") && !format!("{build:?}").contains("hush"));
+    assert_eq!(build.options, [("target", "dev".into())]);
+    assert_eq!(Vec::from_iter(build.arguments.values()), ["1", "hush"]);
+    assert_eq!(build.secrets["k"].expose(), b"hush");
+    assert_eq!(project.services[0].image, "localhost:0/s_a");
+    assert_eq!(local_repository("My-_Web"), "localhost:0/my-web");
+}
+
+#[test]
+fn mistakes_only_count_in_what_is_built_or_watched() {
+    let text =
+        ["services: {a: {image: a, build: gone, develop: {watch: [{action: sync, path: app}]}}}"];
+    assert!(load(&text, false, false).unwrap().1.builds.is_empty());
+    assert!(format!("{:?}", load(&text, true, false).unwrap_err()).contains("gone not found"));
+    assert!(format!("{:?}", load(&text, false, true).unwrap_err()).contains("missing `target`"));
+}
+
+#[test]
+fn circles_and_unknown_dependencies_are_left_out_with_a_warning() {
+    let text = "services:
+      a: {image: a, depends_on: [b, gone]}
+      b: {image: a, depends_on: {c: {condition: service_completed_successfully}}}
+      c: {image: a, depends_on: [a]}";
+    let (project, workflow) = load(&[text], false, false).unwrap();
+    let edges: Vec<_> =
+        workflow.dependencies.values().flatten().map(|(name, one)| (name.as_str(), *one)).collect();
+    assert_eq!(edges, [("s_b", Condition::Started), ("s_c", Condition::Completed)]);
+    assert!(
+        project.warnings[0].contains("gone not found")
+            && project.warnings[1].contains("c does not wait for a")
+    );
+    let restart =
+        |place: usize| &project.services[place].spec["TaskTemplate"]["RestartPolicy"]["Condition"];
+    assert!(restart(1).is_null() && restart(2) == "none");
+}
