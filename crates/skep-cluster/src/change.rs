@@ -2,9 +2,9 @@
 //! [`ClusterSpec`](crate::ClusterSpec).
 //!
 //! ```no_run
-//! # use skep_cluster::{Cluster, ClusterError, change, machines::standby::Rest};
+//! # use skep_cluster::{Cluster, ClusterError, change, machines::standby::StandbyMode};
 //! # async fn stop(cluster: &Cluster, context: skep_context::Context<'_>) -> Result<(), ClusterError> {
-//! let stop = change::stop(cluster, Rest::Stopped, context);
+//! let stop = change::stop(cluster, StandbyMode::Stopped, context);
 //! for (step, consequence) in stop.plan().await?.steps {
 //!     println!("{step}: {consequence}");
 //! }
@@ -12,68 +12,35 @@
 //! # }
 //! ```
 
+pub(crate) mod action;
 mod certificates;
+pub(crate) mod direct;
+mod images;
 mod machines;
 mod nodes;
+mod planned;
+mod recovery;
 mod registry;
+mod snapshots;
+mod stacks;
+mod swarm;
+mod volumes;
 
-use std::{fmt, future::ready};
-
-use futures_util::future::BoxFuture;
-
+pub(crate) use self::machines::import_machine;
 pub use self::{
     certificates::{install_certificates, remove_certificates},
+    images::{load_images, prune_images, pull_image, remove_image},
     machines::{create_machine, dissolve, down, machines, remove_machines, start, stop},
     nodes::SelectedNodes,
+    planned::Change,
+    recovery::{back_up_swarm, recover_swarm, restore_swarm, verify_backup},
     registry::{create_registry, remove_registry},
+    snapshots::{clone_cluster, remove_snapshots, restore_snapshot, save_snapshot},
+    stacks::{build_images, prepare_stack},
+    swarm::{
+        init_swarm, join_swarm, leave_swarm, remove_services, rotate_ca, rotate_join_token,
+        rotate_unlock_key, unlock_nodes, update_swarm,
+    },
+    volumes::{copy_volume, import_volume, move_volume, move_volumes_from, remove_volumes},
 };
-pub use crate::guard::enforce;
-use crate::{ClusterError, planner::ActionPlan};
-
-type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
-
-/// A change that has not begun, with the result `T`. Its plan refuses what its execution would refuse.
-#[must_use = "nothing changes before `execute`"]
-pub struct Change<'a, T> {
-    /// Lazy, because most executions query the machines again once they hold their locks.
-    plan: Box<dyn Fn() -> Pending<'a, ActionPlan> + Send + 'a>,
-    work: Pending<'a, T>,
-}
-
-impl<'a, T> Change<'a, T> {
-    fn new<P: Future<Output = Result<ActionPlan, ClusterError>> + Send + 'a>(
-        plan: impl Fn() -> P + Send + 'a,
-        work: impl Future<Output = Result<T, ClusterError>> + Send + 'a,
-    ) -> Self {
-        Self { plan: Box::new(move || Box::pin(plan())), work: Box::pin(work) }
-    }
-
-    pub(crate) fn planned(
-        plan: ActionPlan,
-        work: impl Future<Output = Result<T, ClusterError>> + Send + 'a,
-    ) -> Self {
-        Self::new(move || ready(Ok(plan.clone())), work)
-    }
-
-    /// Returns the steps, or why the change is refused. Changes nothing.
-    pub fn plan(
-        &self,
-    ) -> impl Future<Output = Result<ActionPlan, ClusterError>> + Send + use<'a, T> {
-        (self.plan)()
-    }
-
-    /// Changes the cluster.
-    ///
-    /// # Errors
-    /// Those of [`plan`](Self::plan), before anything changes, and those of the steps. Completed steps stay, and the same
-    /// change continues with the others.
-    pub async fn execute(self) -> Result<T, ClusterError> {
-        self.work.await
-    }
-}
-
-impl<T> fmt::Debug for Change<'_, T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Change").finish_non_exhaustive()
-    }
-}
+pub use crate::{executor::swarm::Initialized, guard::enforce, operation::JoinRequest};

@@ -163,13 +163,19 @@ pub mod desired {
 
 /// Formerly the module of `up`.
 pub mod up {
-    pub use crate::execute::{Doubt, Report, up};
+    #[doc(hidden)]
+    #[deprecated]
+    pub use crate::execute::Doubt;
+    pub use crate::execute::{Report, SwarmConflict, up};
 }
 
 /// Formerly in `plan`.
 pub(crate) mod plan {
+    #[doc(hidden)]
+    #[deprecated]
+    pub use crate::execute::look_at_hosts;
     pub use crate::{
-        execute::{apply, look_at_hosts},
+        execute::{apply, check_hosts},
         state::{Health, Machine, Script},
     };
 

@@ -9,5 +9,7 @@ pub mod find;
 pub mod forward;
 mod hostnames;
 pub(crate) mod identity;
+pub mod nodes;
 pub mod published;
 pub mod reach;
+mod urls;

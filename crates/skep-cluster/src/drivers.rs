@@ -31,7 +31,7 @@ pub struct Choice {
 /// one driver; the others use their defaults.
 pub async fn choose(home: &Home, request: &Request, cancel: &CancellationToken) -> Choice {
     let kinds = [DriverKind::Container, DriverKind::Qemu, DriverKind::Virtualbox];
-    decide(check_drivers(home, &kinds, request, cancel).await)
+    pick_driver(check_drivers(home, &kinds, request, cancel).await)
 }
 
 async fn check_drivers(
@@ -57,13 +57,15 @@ pub(crate) async fn choose_as_step(
     context: Context<'_>,
 ) -> Result<(DriverKind, Vec<Check>), ClusterError> {
     let step = context.events.step("", "choosing a driver");
-    let mut checks = check_drivers(home, &DRIVERS, request, context.cancel).await;
-    // VirtualBox's checks start its service, so they only run if they can change the choice.
-    if !has_ipvs_containers(&checks) && !works(&checks, DriverKind::Qemu) {
-        let fallback = check_drivers(home, &[DriverKind::Virtualbox], request, context.cancel);
-        checks.extend(fallback.await);
+    // A check only runs if it can change the choice: QEMU's may download a kernel, and VirtualBox's starts its service.
+    let mut checks = Vec::new();
+    for kind in [DriverKind::Container, DriverKind::Qemu, DriverKind::Virtualbox] {
+        checks.extend(check_drivers(home, &[kind], request, context.cancel).await);
+        if has_ipvs_containers(&checks) || is_usable(&checks, DriverKind::Qemu) {
+            break;
+        }
     }
-    let choice = decide(checks);
+    let choice = pick_driver(checks);
     let reason = choice.reason;
     let (kind, checks) = step.end_with(choice.taken())?;
     context.events.step("", format!("driver {kind}: {reason}")).done();
@@ -74,7 +76,7 @@ pub(crate) async fn choose_as_step(
 ///
 /// # Errors
 /// [`ClusterError::Preflight`] if one has failed; [`ClusterError::Cancelled`].
-pub(crate) fn passed(
+pub(crate) fn require_passed(
     driver: DriverKind,
     checks: Vec<Check>,
     cancel: &CancellationToken,
@@ -89,7 +91,7 @@ pub(crate) fn passed(
 }
 
 /// Returns the warnings among a driver's checks.
-pub(crate) fn warnings(checks: &[Check]) -> impl Iterator<Item = Reason> {
+pub(crate) fn check_warnings(checks: &[Check]) -> impl Iterator<Item = Reason> {
     // A deployment warns of ESP if it needs it.
     checks
         .iter()
@@ -98,8 +100,8 @@ pub(crate) fn warnings(checks: &[Check]) -> impl Iterator<Item = Reason> {
 }
 
 /// Emits a driver's warnings.
-pub(crate) fn warn(checks: &[Check], events: &Events) {
-    warnings(checks).for_each(|reason| events.warn("", reason));
+pub(crate) fn emit_warnings(checks: &[Check], events: &Events) {
+    check_warnings(checks).for_each(|reason| events.warn("", reason));
 }
 
 impl Choice {
@@ -130,21 +132,21 @@ fn checks_of(checks: &[(DriverKind, Vec<Check>)], kind: DriverKind) -> &[Check] 
     found.map(|(_, checks)| checks.as_slice()).unwrap_or_default()
 }
 
-fn works(checks: &[(DriverKind, Vec<Check>)], kind: DriverKind) -> bool {
+fn is_usable(checks: &[(DriverKind, Vec<Check>)], kind: DriverKind) -> bool {
     let checks = checks_of(checks, kind);
     !checks.is_empty() && checks.iter().all(|check| check.verdict != Verdict::Fail)
 }
 
 fn has_ipvs_containers(checks: &[(DriverKind, Vec<Check>)]) -> bool {
     let is_ipvs = |check: &Check| check.what == IPVS && check.verdict == Verdict::Pass;
-    works(checks, DriverKind::Container)
+    is_usable(checks, DriverKind::Container)
         && checks_of(checks, DriverKind::Container).iter().any(is_ipvs)
 }
 
-fn decide(checks: Vec<(DriverKind, Vec<Check>)>) -> Choice {
+fn pick_driver(checks: Vec<(DriverKind, Vec<Check>)>) -> Choice {
     let hypervisors = [DriverKind::Qemu, DriverKind::Virtualbox];
-    let hypervisor = hypervisors.into_iter().find(|kind| works(&checks, *kind));
-    let (driver, reason) = match (works(&checks, DriverKind::Container), hypervisor) {
+    let hypervisor = hypervisors.into_iter().find(|kind| is_usable(&checks, *kind));
+    let (driver, reason) = match (is_usable(&checks, DriverKind::Container), hypervisor) {
         _ if has_ipvs_containers(&checks) => {
             (Some(DriverKind::Container), "the Docker Engine responds and its kernel has IPVS")
         }
@@ -168,7 +170,7 @@ mod tests {
     use super::*;
 
     fn choice(container: Check, qemu: Check) -> Choice {
-        decide(vec![(DriverKind::Container, vec![container]), (DriverKind::Qemu, vec![qemu])])
+        pick_driver(vec![(DriverKind::Container, vec![container]), (DriverKind::Qemu, vec![qemu])])
     }
 
     fn fine() -> Check {
@@ -206,7 +208,7 @@ mod tests {
         ] {
             let checks =
                 vec![(Container, vec![container]), (Qemu, vec![qemu]), (Virtualbox, vec![fine()])];
-            assert_eq!(decide(checks).driver, Some(expected));
+            assert_eq!(pick_driver(checks).driver, Some(expected));
         }
     }
 

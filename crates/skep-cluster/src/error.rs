@@ -1,9 +1,14 @@
 //! Errors from cluster operations.
 
+pub(crate) mod image;
+pub(crate) mod import;
+mod recovery;
+pub(crate) mod snapshot;
+
 use std::{
     error::Error,
     fmt::{self, Formatter},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -21,12 +26,11 @@ use skep_service::{ServiceError, converge::Shortfall, stack::StackError};
 use skep_store::StoreError;
 use skep_swarm::{LocalNodeState, LocalState, SwarmError};
 
+pub use self::recovery::RecoveryError;
+use self::{image::ImageError, import::ImportError, snapshot::SnapshotError};
 use crate::{
-    images::ImageError,
-    import::ImportError,
-    snapshots::SnapshotError,
     spec::{Conflict, engine_options::OptionError},
-    state::swarms::{Doubt, Found, is_are, list},
+    state::swarms::{ObservedSwarm, SwarmConflict, format_names, is_are},
 };
 
 /// What to do if a lost record cannot be rebuilt.
@@ -76,11 +80,11 @@ pub enum ClusterError {
     LeftAsItIs { manager: MachineName },
     #[error("cluster {name} not found")]
     NoCluster { name: ClusterName },
-    #[error("cluster {cluster} has no machine {machine}: it has {}", list(.known))]
+    #[error("cluster {cluster} has no machine {machine}: it has {}", format_names(.known))]
     NoMachine { cluster: ClusterName, machine: String, known: Vec<MachineName> },
     #[error("machine {machine} not found")]
     NoSuchMachine { machine: String },
-    #[error("machine {machine} is ambiguous: it exists in {}", several(.clusters))]
+    #[error("machine {machine} is ambiguous: it exists in {}", format_clusters(.clusters))]
     Ambiguous { machine: String, clusters: Vec<ClusterName> },
     #[error("machine {machine} already exists in cluster {cluster}")]
     MachineExists { machine: MachineName, cluster: ClusterName },
@@ -91,16 +95,16 @@ pub enum ClusterError {
     #[error("cannot rebuild the lost record of cluster {cluster}: {lost}")]
     Unrecovered { cluster: ClusterName, lost: String, source: MachineError },
     /// A check of the host failed, and nothing was changed.
-    #[error(fmt = preflight)]
+    #[error(fmt = format_preflight)]
     Preflight {
         driver: String,
         /// All checks, including passed ones.
         checks: Vec<Check>,
     },
     /// Some machines are not ready; the others are.
-    #[error(fmt = partly)]
+    #[error(fmt = format_partial_failure)]
     Partly { failures: Vec<MachineFailure>, of: usize },
-    #[error(fmt = leftovers)]
+    #[error(fmt = format_leftovers)]
     Leftovers {
         name: ClusterName,
         /// The remaining resources, each with its reason.
@@ -124,7 +128,7 @@ pub enum ClusterError {
     SeveralSwarms {
         cluster: ClusterName,
         /// The swarms, with the machines in each.
-        swarms: Vec<Found>,
+        swarms: Vec<ObservedSwarm>,
     },
     /// A new swarm is requested, but the cluster has one.
     #[error("cluster {cluster} has a swarm: {} in it", is_are(.members))]
@@ -133,19 +137,22 @@ pub enum ClusterError {
     #[error(fmt = no_swarm)]
     NoSwarm {
         cluster: ClusterName,
-        doubt: Doubt,
+        doubt: SwarmConflict,
         /// Whether this was detected before any change.
         untouched: bool,
         /// The machines that are not ready for other reasons.
         failures: Vec<MachineFailure>,
     },
-    /// The swarm would lose its quorum or its last manager, and nothing was changed.
+    /// The change would do harm, such as the loss of the swarm's quorum, and nothing was changed.
     #[error("{}", .reason.text)]
     Guarded {
         reason: Reason,
         /// An alternative, or what to do first.
         fix: Advice,
     },
+    /// The cluster has changed since the plan was shown, so that it would lose more.
+    #[error("the plan has changed, and these steps were not confirmed:{}", lines_text(.unconfirmed))]
+    PlanChanged { unconfirmed: Vec<String> },
     #[error("interrupted")]
     Cancelled,
     /// The lifecycle of machines.
@@ -158,7 +165,7 @@ pub enum ClusterError {
     #[error(transparent)]
     Seed(#[from] skep_os::SeedError),
     /// Invalid CA certificates, with all their errors.
-    #[error(fmt = certificates)]
+    #[error(fmt = format_certificates)]
     Certificates(Vec<CertificateError>),
     #[error(
         "\"{}\" in cluster {cluster} is ambiguous; use more of the fingerprint{}",
@@ -184,6 +191,12 @@ pub enum ClusterError {
     /// Several services have not converged.
     #[error(fmt = not_converged)]
     SeveralNotConverged(Vec<Shortfall>),
+    /// The image of a service was not built.
+    #[error("cannot build the image of {service}{}", lines_text(.output))]
+    Build { service: String, output: Vec<String> },
+    /// A file or port of this host is unusable.
+    #[error("cannot {action}")]
+    Local { action: String, source: std::io::Error },
     #[error("cannot create a docker context")]
     Docker(#[from] ProcessError),
     /// The CA that the machines trust is no longer in the store.
@@ -198,6 +211,8 @@ pub enum ClusterError {
     Os(#[from] OsError),
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error(transparent)]
+    Recovery(#[from] RecoveryError),
 }
 
 impl From<MachineError> for ClusterError {
@@ -256,8 +271,24 @@ impl Advise for ClusterError {
 }
 
 impl ClusterError {
+    /// Returns an impossible request.
+    pub(crate) fn request(text: impl Into<String>) -> Self {
+        Self::Request { reason: text.into().into() }
+    }
+
+    /// Returns a refusal before any change.
+    pub(crate) fn refusal(text: impl Into<String>, fix: impl Into<Advice>) -> Self {
+        Self::Guarded { reason: text.into().into(), fix: fix.into() }
+    }
+
+    /// Converts an error with a file of this host, for [`Result::map_err`].
+    pub(crate) fn of_file(verb: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Self + use<> {
+        let action = format!("{verb} {}", path.display());
+        |source| Self::Local { action, source }
+    }
+
     /// Returns [`ClusterError::NoSwarm`] for a doubt that was detected before any change.
-    pub(crate) fn no_swarm(cluster: &ClusterName, doubt: Doubt) -> Self {
+    pub(crate) fn no_swarm(cluster: &ClusterName, doubt: SwarmConflict) -> Self {
         Self::NoSwarm { cluster: cluster.clone(), doubt, untouched: true, failures: Vec::new() }
     }
 
@@ -301,11 +332,11 @@ fn part_text(machine: &MachineName, local: &LocalState) -> String {
     }
 }
 
-fn several(names: &[ClusterName]) -> String {
+fn format_clusters(names: &[ClusterName]) -> String {
     names.iter().map(ClusterName::as_str).collect::<Vec<_>>().join(" and in ")
 }
 
-fn count(number: usize, one: &str, many: &str) -> String {
+fn format_count(number: usize, one: &str, many: &str) -> String {
     format!("{number} {}", if number == 1 { one } else { many })
 }
 
@@ -313,37 +344,41 @@ fn lines_text(lines: &[String]) -> String {
     lines.iter().map(|line| format!("\n  {line}")).collect()
 }
 
-fn preflight(driver: &str, checks: &[Check], f: &mut Formatter<'_>) -> fmt::Result {
+fn format_preflight(driver: &str, checks: &[Check], f: &mut Formatter<'_>) -> fmt::Result {
     let failed = checks.iter().filter(|check| check.verdict == Verdict::Fail);
     let text = format_args!("checks of driver {driver} failed; nothing was changed");
     with_reasons(f, text, failed.map(|check| check.reason().text))
 }
 
-fn leftovers(name: &ClusterName, left: &[Leftover], f: &mut Formatter<'_>) -> fmt::Result {
-    let number = count(left.len(), "resource is", "resources are");
+fn format_leftovers(name: &ClusterName, left: &[Leftover], f: &mut Formatter<'_>) -> fmt::Result {
+    let number = format_count(left.len(), "resource is", "resources are");
     with_reasons(f, format_args!("cluster {name} was not fully removed: {number} left"), left)
 }
 
 fn no_manager(name: &ClusterName, tried: &[MachineFailure], f: &mut Formatter<'_>) -> fmt::Result {
-    with_reasons(f, format_args!("no manager of cluster {name} responds"), tried.iter().map(line))
+    with_reasons(
+        f,
+        format_args!("no manager of cluster {name} responds"),
+        tried.iter().map(failure_line),
+    )
 }
 
 fn no_swarm(
     cluster: &ClusterName,
-    doubt: &Doubt,
+    doubt: &SwarmConflict,
     untouched: &bool,
     _: &[MachineFailure],
     f: &mut Formatter<'_>,
 ) -> fmt::Result {
     let problem = match (doubt, untouched) {
-        (Doubt::NoQuorum { .. }, true) => "cannot be managed",
+        (SwarmConflict::NoQuorum { .. }, true) => "cannot be managed",
         _ => "has no swarm to join, and none was created",
     };
     let unchanged = if *untouched { "; nothing was changed" } else { "" };
     write!(f, "cluster {cluster} {problem}{unchanged}: {doubt}")
 }
 
-fn certificates(wrong: &[CertificateError], f: &mut Formatter<'_>) -> fmt::Result {
+fn format_certificates(wrong: &[CertificateError], f: &mut Formatter<'_>) -> fmt::Result {
     with_reasons(f, "invalid CA certificates; nothing was changed", wrong)
 }
 
@@ -353,28 +388,36 @@ fn not_converged(services: &[Shortfall], f: &mut Formatter<'_>) -> fmt::Result {
 
 fn not_removed(failures: &[MachineFailure], _: &usize, f: &mut Formatter<'_>) -> fmt::Result {
     let names: Vec<_> = failures.iter().map(|failure| failure.machine.as_str()).collect();
-    with_reasons(f, format_args!("{} could not be removed", names.join(" and ")), reasons(failures))
+    with_reasons(
+        f,
+        format_args!("{} could not be removed", names.join(" and ")),
+        failure_lines(failures),
+    )
 }
 
-fn partly(failures: &[MachineFailure], _: &usize, f: &mut Formatter<'_>) -> fmt::Result {
+fn format_partial_failure(
+    failures: &[MachineFailure],
+    _: &usize,
+    f: &mut Formatter<'_>,
+) -> fmt::Result {
     let names: Vec<_> = failures.iter().map(|failure| failure.machine.as_str()).collect();
     let text = match names.as_slice() {
         [one] => format!("{one} is not ready"),
         many => format!("{} machines are not ready: {}", many.len(), many.join(", ")),
     };
-    with_reasons(f, text, reasons(failures))
+    with_reasons(f, text, failure_lines(failures))
 }
 
 /// Returns a line for each failure. That of a single machine omits the name, which the text has.
-fn reasons(failures: &[MachineFailure]) -> impl Iterator<Item = String> {
-    failures.iter().map(if failures.len() == 1 { causes } else { line })
+fn failure_lines(failures: &[MachineFailure]) -> impl Iterator<Item = String> {
+    failures.iter().map(if failures.len() == 1 { failure_causes } else { failure_line })
 }
 
-fn line(failure: &MachineFailure) -> String {
-    format!("{}: {}", failure.machine, causes(failure))
+fn failure_line(failure: &MachineFailure) -> String {
+    format!("{}: {}", failure.machine, failure_causes(failure))
 }
 
-fn causes(failure: &MachineFailure) -> String {
+fn failure_causes(failure: &MachineFailure) -> String {
     with_causes(&failure.error)
 }
 

@@ -1,4 +1,4 @@
-//! The executor: changes a cluster to the state of its plan.
+//! Changes a cluster to its desired state: observes it, plans, and gives the phases to the executor.
 //!
 //! ```text
 //!            guest system, network
@@ -17,35 +17,25 @@
 //!
 //! Each step checks the current state first, so an interrupted run is continued by the next one.
 
-mod bring;
-mod broken;
-mod failed;
-mod guests;
-mod hosts;
-mod membership;
-mod services;
-mod steps;
-mod template;
-
-use std::collections::BTreeSet;
-
 use skep_context::Context;
-use skep_machine::DriverKind;
-use skep_model::ClusterName;
-use skep_store::{Lock, StoreError};
+use skep_model::{ClusterName, MachineName};
+use skep_store::Lock;
 
-pub use self::bring::Report;
-use self::bring::bring;
-pub use crate::observe::hosts::look_at_hosts;
-pub use crate::state::swarms::Doubt;
 use crate::{
-    Cluster, ClusterError, ClusterSpec, Home, certificates, drivers, images,
-    observe::{Observed, observe},
-    planner::{Cost, Plan, Step, preview_of},
+    Cluster, ClusterError, ClusterSpec, Home, drivers,
+    executor::{Executor, services::list_healthy},
+    images::plan_copies_for_services,
+    observe::{Observed, observe_cluster},
+    operation::{Operation, Phase, Step},
+    planner::{Plan, phases::Phases, plan_additional, preview_of},
     recovery::unfinished,
-    spec,
-    store::edit::amend,
+    spec::Nodes,
+    store::{edit::update_record, locks, marks},
 };
+pub use crate::{executor::Report, observe::hosts::check_hosts, state::swarms::SwarmConflict};
+#[doc(hidden)]
+#[deprecated]
+pub use crate::{observe::hosts::look_at_hosts, state::swarms::Doubt};
 
 /// Changes the cluster `name` to match `spec`, or completes an interrupted command.
 ///
@@ -61,15 +51,15 @@ pub async fn up(
     spec: impl Into<ClusterSpec>,
     context: Context<'_>,
 ) -> Result<Report, ClusterError> {
-    let (spec, observed) = begin(home, name, spec.into(), context).await?;
+    let (spec, observed) = recover_and_observe(home, name, spec.into(), context).await?;
     let plan = preview_of(home, name, &spec, &observed, context).await?.plan;
-    execute(home, name, &spec, &plan, &observed, context).await
+    execute_plan(home, name, &spec, &plan, &observed, context).await
 }
 
-/// Executes a confirmed plan. Changes since then only cause an error if they matter.
+/// Executes a confirmed plan. If the cluster needs further steps by now, they are announced in a warning.
 ///
 /// # Errors
-/// As [`up`], and those of each step. Completed steps stay; the same call continues.
+/// As [`up`]; [`ClusterError::PlanChanged`] if a further step would delete something; and those of each step. Completed steps stay; the same call continues.
 pub async fn apply(
     home: &Home,
     name: &ClusterName,
@@ -77,25 +67,25 @@ pub async fn apply(
     plan: &Plan,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (spec, observed) = begin(home, name, spec.into(), context).await?;
-    execute(home, name, &spec, plan, &observed, context).await.map(drop)
+    let (spec, observed) = recover_and_observe(home, name, spec.into(), context).await?;
+    execute_plan(home, name, &spec, plan, &observed, context).await.map(drop)
 }
 
 /// Completes an interrupted removal, and then observes the cluster: a machine that is being removed must
 /// not be counted.
-async fn begin(
+async fn recover_and_observe(
     home: &Home,
     name: &ClusterName,
     mut spec: ClusterSpec,
     context: Context<'_>,
 ) -> Result<(ClusterSpec, Observed), ClusterError> {
     spec.replace_swarm |= unfinished::resume(home, name, context).await?;
-    let observed = observe(home, name, &mut spec, context).await?;
-    drivers::warn(&observed.checks, context.events);
+    let observed = observe_cluster(home, name, &mut spec, context).await?;
+    drivers::emit_warnings(&observed.checks, context.events);
     Ok((spec, observed))
 }
 
-async fn execute(
+async fn execute_plan(
     home: &Home,
     name: &ClusterName,
     spec: &ClusterSpec,
@@ -105,127 +95,73 @@ async fn execute(
 ) -> Result<Report, ClusterError> {
     // The first command to create a cluster has it to itself.
     let is_new = !home.layout().cluster(name).record().exists();
-    let mut one = if is_new { None } else { Some(only(home, name)?) };
+    let lock: Option<Lock> = (!is_new).then(|| locks::plan(home, name)).transpose()?;
+    if spec.replace_swarm {
+        marks::recovery(home, name).clear_with_attachment()?;
+    }
     // A spec that lists all nodes may remove some, so the services are waited for.
-    let is_complete = matches!(spec.nodes, spec::Nodes::Exactly(_));
-    let before = match is_complete && !is_new {
-        true => services::healthy(home, name, context).await,
-        false => BTreeSet::new(),
+    let healthy = match matches!(spec.nodes, Nodes::Exactly(_)) && !is_new {
+        true => list_healthy(home, name, context).await,
+        false => Vec::new(),
     };
-    let unwanted = plan.steps.iter().filter_map(|step| match step {
-        Step::Distrust { fingerprint, .. } => Some(fingerprint.clone()),
-        _ => None,
-    });
-    let unwanted: Vec<_> = unwanted.collect();
-    if !unwanted.is_empty() {
-        // Machines get all changes of certificates at once, because they restart the engines.
-        certificates::give_up(home, name, unwanted, context).await?;
+    let executor = Executor::new(home, name, context);
+    executor.note_shown(plan.steps.iter().map(Step::to_line));
+    let additional = Box::pin(plan_additional(plan, spec, observed, context)).await;
+    executor.note_shown(additional.iter().flat_map(Operation::steps));
+
+    let phases = Phases::new(&plan.steps, spec, observed);
+    let assembles = phases.needs_assembly();
+    if !assembles && !plan.steps.is_empty() {
+        // Operations find nodes by their recorded IDs, and a machine may have joined again since.
+        update_record(home, name, context, |record| observed.survey.update(record)).await?;
     }
-    let silent = plan.machines(|step| match step {
-        Step::Revive { machine } => Some(machine),
-        _ => None,
-    });
-    if !silent.is_empty() {
-        let silent: Vec<_> = silent.into_iter().collect();
-        Box::pin(guests::revive(&Cluster::open(home, name)?, &silent, context)).await?;
-    }
-    let brings = !is_complete
-        || observed.state.lacks_leader
-        || observed.target.shares_secrets
-        || observed.drops_machines()
-        || plan.steps.iter().any(Step::is_about_machines);
-    let mut report = None;
-    if brings {
-        let missing = plan.machines(|step| match step {
-            Step::Make { machine, .. } => Some(machine),
-            _ => None,
-        });
-        guests::reshape(home, name, spec, &missing, context).await?;
-        let made = async {
-            if spec.driver == Some(DriverKind::Ssh) {
-                Box::pin(hosts::adopt(home, name, spec, context)).await?;
-            }
-            Box::pin(bring(home, name, spec, &observed.survey, context)).await
-        };
-        let made = made.await;
-        // The next command must find the cluster, even if this one failed.
-        if spec.of_file.is_some() && home.layout().cluster(name).record().exists() {
-            amend(home, name, context, |record| record.of_file.clone_from(&spec.of_file)).await?;
-        }
-        report = Some(made?);
-    } else if !plan.steps.is_empty() {
-        // Steps find nodes by their recorded IDs, and a machine may have joined again since.
-        amend(home, name, context, |record| observed.survey.update(record)).await?;
-    }
-    if one.is_none() {
-        one = Some(only(home, name)?);
-    }
-    // Machines that start or are recreated get roles, labels and availability from their former nodes.
-    let has_changed = brings && observed.cluster.is_some() && !spec.named().is_empty();
-    let rest = match has_changed || observed.state.lacks_leader {
-        true => Some(replan(home, name, spec, plan, context).await?),
-        false => None,
-    };
-    let plan = rest.as_ref().unwrap_or(plan);
+    run_each(&executor, phases.for_machines(home, name, assembles)?).await?;
+    let _lock = lock.map_or_else(|| locks::plan(home, name), Ok)?;
     let cluster = Cluster::open(home, name)?;
-    let report = report.unwrap_or_else(|| Report::unchanged(cluster.record().clone()));
-    let nodes = cluster.record().machines.iter().filter(|machine| machine.role.is_some());
+    let report = executor
+        .take_outputs()
+        .pop()
+        .unwrap_or_else(|| Report::unchanged(cluster.record().clone()));
+
+    let copies = plan_copies_for_services(&cluster, &list_newcomers(&report), &[], context).await?;
+    let mut rest: Vec<_> =
+        copies.into_iter().map(|copy| Operation::copy_image(copy, false).into()).collect();
+    // Only a manager knows the swarm, and machines that return get roles, labels and availability from former nodes.
+    if observed.state.lacks_leader
+        || assembles && observed.cluster.is_some() && !spec.named().is_empty()
+    {
+        let observed = observe_cluster(home, name, &mut spec.clone(), context).await?;
+        let steps = preview_of(home, name, spec, &observed, context).await?.plan.steps;
+        let phases = Phases::new(&steps, spec, &observed);
+        rest.extend(phases.for_machines(home, name, phases.changes_machines())?);
+        rest.extend(phases.for_swarm(cluster.record(), &healthy));
+    } else {
+        rest.extend(phases.for_swarm(cluster.record(), &healthy));
+    }
+    run_each(&executor, rest).await?;
+    Ok(Report { record: Cluster::open(home, name)?.record().clone(), ..report })
+}
+
+/// Runs phases, each with its own locks and its own decision of the guard, which depends on those before it.
+async fn run_each(executor: &Executor<'_>, phases: Vec<Phase>) -> Result<(), ClusterError> {
+    executor.compare_with_shown(&phases)?;
+    for phase in phases {
+        executor.run(&[phase], &|_, _| {}).await?;
+    }
+    Ok(())
+}
+
+/// Returns the nodes that may lack the images of services.
+fn list_newcomers(report: &Report) -> Vec<MachineName> {
+    let nodes = report.record.machines.iter().filter(|machine| machine.role.is_some());
     let nodes: Vec<_> = nodes.map(|machine| machine.name.clone()).collect();
-    let new = match report.resumed {
+    match report.resumed {
         // The interrupted run may not have copied them to the machines that it had created.
-        true => &nodes[..],
+        true => nodes,
         // A new swarm has no services.
-        false if report.joined.len() == nodes.len() => &[],
-        false => &report.joined,
-    };
-    images::copy_for_services(&cluster, new, context).await?;
-    Box::pin(steps::inside(&cluster, spec, plan, brings, context)).await?;
-    // The record has the new engine settings now.
-    let cluster = Cluster::open(home, name)?;
-    let mut broken = Box::pin(steps::outside(&cluster, spec, plan, context)).await?;
-    let cluster = Cluster::open(home, name)?;
-    if is_complete || spec.stacks.is_some() {
-        let others = services::settle_others(&cluster, spec, &before, &broken, context);
-        broken.extend(others.await?);
+        false if report.joined.len() == nodes.len() => Vec::new(),
+        false => report.joined.clone(),
     }
-    drop(one);
-    match (broken.pop(), broken.is_empty()) {
-        (None, _) => Ok(Report { record: cluster.record().clone(), ..report }),
-        (Some(short), true) => Err(ClusterError::NotConverged(Box::new(short))),
-        (Some(short), false) => {
-            broken.push(short);
-            Err(ClusterError::SeveralNotConverged(broken))
-        }
-    }
-}
-
-/// Returns the rest of a plan, once the swarm and all its nodes can be compared.
-/// Omits steps that lose machines or data unless the plan had them.
-async fn replan(
-    home: &Home,
-    name: &ClusterName,
-    spec: &ClusterSpec,
-    plan: &Plan,
-    context: Context<'_>,
-) -> Result<Plan, ClusterError> {
-    let observed = observe(home, name, &mut spec.clone(), context).await?;
-    let mut rest = preview_of(home, name, spec, &observed, context).await?.plan;
-    let removed = plan.machines(|step| match step {
-        Step::Remove { machine, .. } => Some(machine),
-        _ => None,
-    });
-    rest.steps.retain(|step| match step {
-        // Its role may have changed since.
-        Step::Remove { machine, .. } => removed.contains(machine),
-        step => step.cost() != Cost::Loss || plan.steps.contains(step),
-    });
-    Ok(rest)
-}
-
-/// Excludes other plans: two files applied in turns would create a cluster that neither describes.
-fn only(home: &Home, name: &ClusterName) -> Result<Lock, StoreError> {
-    let path = home.layout().cluster(name).plan_lock();
-    Lock::try_acquire(&path, &format!("cluster {name}"), &home.settings().holder)
 }
 
 #[cfg(test)]

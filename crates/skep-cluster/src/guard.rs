@@ -15,12 +15,12 @@
 //!
 //! With `--force`, [`guard`] only warns of what it would refuse.
 
-mod one_by_one;
+mod decision;
+pub(crate) mod membership;
+mod node_lookup;
 mod roles;
-mod standing;
 mod tasks;
-mod unasked;
-mod verdict;
+mod unreachable;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,18 +32,17 @@ use skep_swarm::{
     quorum::{judge as judge_change, needed},
 };
 
-pub use self::verdict::{GuardDecision, Loss};
+pub use self::decision::{GuardDecision, Loss};
+use self::{decision::SWARM_GONE, node_lookup::worst_case};
 pub(crate) use self::{
-    one_by_one::one_by_one,
+    node_lookup::{MachineMembership, corrected_nodes, membership_of},
     roles::survey_after_role_changes,
-    standing::{Standing, corrected, standing},
 };
-use self::{standing::worst_case, verdict::SWARM_GONE};
 use crate::{
     Cluster, ClusterError, ClusterRecord, MachineRecord,
     state::{
         survey::{self, Part, Survey},
-        swarms::list,
+        swarms::format_names,
     },
 };
 
@@ -53,14 +52,15 @@ pub type Verdict = GuardDecision;
 
 /// Machines that the guard has cleared, and the answers of the engines.
 #[derive(Debug, Default)]
-pub struct Cleared {
+pub struct GuardApproval {
     pub(crate) survey: Survey,
     pub(crate) machines: Vec<MachineName>,
     /// Whether the caller knows the effects on services.
     pub(crate) effects_are_known: bool,
+    pub(crate) is_forced: bool,
 }
 
-impl Cleared {
+impl GuardApproval {
     /// The nodes of the machines that a manager lists.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         self.machines
@@ -71,14 +71,15 @@ impl Cleared {
 
     /// Whether a manager is among the machines.
     pub(crate) fn takes_managers(&self, record: &ClusterRecord) -> bool {
-        let is_manager = |machine: &MachineRecord| match standing(record, &self.survey, machine) {
-            Standing::Free => false,
-            Standing::Unasked => true,
-            Standing::Listed(place, ids) => {
-                let nodes = self.survey.swarms[place].nodes.iter().flatten();
-                nodes.filter(|node| ids.contains(&node.id)).any(|node| node.manager.is_some())
-            }
-        };
+        let is_manager =
+            |machine: &MachineRecord| match membership_of(record, &self.survey, machine) {
+                MachineMembership::Free => false,
+                MachineMembership::Unasked => true,
+                MachineMembership::Listed(place, ids) => {
+                    let nodes = self.survey.swarms[place].nodes.iter().flatten();
+                    nodes.filter(|node| ids.contains(&node.id)).any(|node| node.manager.is_some())
+                }
+            };
         self.machines.iter().filter_map(|name| record.machine(name.as_str())).any(is_manager)
     }
 }
@@ -97,7 +98,7 @@ pub async fn guard(
     loss: Loss,
     force: bool,
     context: Context<'_>,
-) -> Result<Cleared, ClusterError> {
+) -> Result<GuardApproval, ClusterError> {
     let Context { events, cancel, .. } = context;
     let machines = cluster.machine_names(names)?;
     if loss == Loss::Remove && !force {
@@ -108,9 +109,9 @@ pub async fn guard(
         Err(error) if force && !error.is_cancelled() => Default::default(),
         Err(error) => return Err(error),
     };
-    let decision = judge(cluster.record(), &survey, loss, &machines);
+    let decision = assess_loss(cluster.record(), &survey, loss, &machines);
     refuse_role_changes(&changing).and(decision).enforce(force, events)?;
-    Ok(Cleared { survey, machines, effects_are_known: false })
+    Ok(GuardApproval { survey, machines, effects_are_known: false, is_forced: force })
 }
 
 /// As [`guard`], for machines that leave their swarm without being demoted. Without a quorum there is no list to judge
@@ -125,10 +126,22 @@ pub async fn guard_leaving(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let (survey, changing) = survey_after_role_changes(cluster, names, context.cancel).await?;
-    refuse_role_changes(&changing).enforce(force, context.events)?;
+    guard_leaving_with(cluster, &survey, &changing, names, force, context.events)
+}
+
+/// As [`guard_leaving`], with a survey and the machines whose roles are still changing.
+fn guard_leaving_with(
+    cluster: &Cluster,
+    survey: &Survey,
+    changing: &[MachineName],
+    names: &[MachineName],
+    force: bool,
+    events: &Events,
+) -> Result<(), ClusterError> {
+    refuse_role_changes(changing).enforce(force, events)?;
     let nodes = names.iter().filter_map(|name| survey.local(name)?.node.clone());
-    let judgements = judge_nodes(cluster.record(), &survey, Change::Leave, &Vec::from_iter(nodes));
-    judgements.into_iter().try_for_each(|one| enforce(one, force, context.events))
+    let judgements = judge_nodes(cluster.record(), survey, Change::Leave, &Vec::from_iter(nodes));
+    judgements.into_iter().try_for_each(|one| enforce(one, force, events))
 }
 
 /// Refuses demotions that leave no quorum of managers whose machines respond. A manager lists a frozen one as reachable
@@ -173,7 +186,10 @@ fn refuse_role_changes(changing: &[MachineName]) -> GuardDecision {
         return GuardDecision::Fine;
     }
     GuardDecision::refuse(
-        format!("the role of {} is still changing, so the quorum may depend on it", list(changing)),
+        format!(
+            "the role of {} is still changing, so the quorum may depend on it",
+            format_names(changing)
+        ),
         Advice::First(vec!["wait for the change to complete".into()]),
     )
 }
@@ -194,7 +210,7 @@ pub(crate) fn keep_registry(
 }
 
 /// Decides whether machines may be removed, stopped or restarted, from the answers of the engines.
-pub(crate) fn judge(
+pub(crate) fn assess_loss(
     record: &ClusterRecord,
     survey: &Survey,
     loss: Loss,
@@ -211,10 +227,10 @@ pub(crate) fn judge(
         if loss == Loss::Remove && machine.system() == System::Found {
             continue;
         }
-        match standing(record, survey, machine) {
-            Standing::Free => {}
-            Standing::Listed(place, ids) => listed.entry(place).or_default().extend(ids),
-            Standing::Unasked => unasked.push(machine.name.clone()),
+        match membership_of(record, survey, machine) {
+            MachineMembership::Free => {}
+            MachineMembership::Listed(place, ids) => listed.entry(place).or_default().extend(ids),
+            MachineMembership::Unasked => unasked.push(machine.name.clone()),
         }
     }
     let is_everything = record.machines.iter().all(|machine| targets.contains(&machine.name));
@@ -231,7 +247,7 @@ pub(crate) fn judge(
     }
     // Without a quorum, a restart does no harm, and may help.
     if !unasked.is_empty() && loss != Loss::Restart {
-        verdict = verdict.and(unasked::refuse(record, survey, loss, &unasked, targets));
+        verdict = verdict.and(unreachable::refuse(record, survey, loss, &unasked, targets));
     }
     verdict
 }
@@ -306,7 +322,7 @@ fn judge_removal(
                     "removing {who} {}: running tasks continue, but the swarm {then} be changed",
                     managers.leaves(left)
                 ),
-                match (missing(nodes).as_str(), had) {
+                match (format_unreachable(nodes).as_str(), had) {
                     ("", _) => "promote others first, or use --force".to_owned(),
                     (missing, true) => {
                         format!("start {missing} or promote others first, or use --force")
@@ -385,12 +401,15 @@ fn judge_restart(nodes: &[Node], targets: &[NodeId], locks: bool) -> GuardDecisi
                 "restarting {who} {}: if it does not return, the swarm can no longer be changed",
                 managers.leaves(left)
             ),
-            format!("start or remove the missing {} first, or use --force", missing(nodes)),
+            format!(
+                "start or remove the missing {} first, or use --force",
+                format_unreachable(nodes)
+            ),
         ),
     }
 }
 
-fn missing(nodes: &[Node]) -> String {
+fn format_unreachable(nodes: &[Node]) -> String {
     let missing = nodes
         .iter()
         .filter(|node| node.manager.is_some() && !node.is_reachable_manager())
@@ -403,6 +422,11 @@ pub(crate) fn has_quorum(nodes: &[Node]) -> bool {
     let managers = Managers::of(nodes, &[]);
     managers.reachable >= needed(managers.members)
 }
+
+/// Earlier name of [`GuardApproval`].
+#[doc(hidden)]
+#[deprecated(note = "use `GuardApproval`")]
+pub type Cleared = GuardApproval;
 
 #[cfg(test)]
 mod tests;

@@ -5,8 +5,7 @@
 //! data for a minute, is skipped, and the others continue.
 
 pub mod archive;
-mod error;
-mod fan;
+mod distribute;
 mod input;
 mod layers;
 mod names;
@@ -14,28 +13,34 @@ mod program;
 mod prune;
 pub mod registry;
 mod services;
-mod sieve;
 mod source;
+mod tar_filter;
+mod transfer;
 
 use std::collections::{HashMap, HashSet};
 
 use futures_util::future::join_all;
+use secrecy::SecretString;
 use skep_engine::{Engine, EngineError, image::ImageSummary};
 use skep_model::MachineName;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::{
+    names::is_same as is_same_architecture,
+    prune::list_needed_images,
+    services::{ImageCopy, copy_image, plan_copies_for_drain, plan_copies_for_services},
+    source::{find_host_image, host_engine},
+    transfer::{FoundImage, connect_to_host, prefer_later_builds, short_digest},
+};
+use self::{names::is_same, source::DesiredImage};
 pub use self::{
-    error::ImageError,
     program::of_program,
     prune::prune,
     services::copy_for_services,
     source::{HostImage, ImageSource, open},
+    transfer::ImageTransfer,
 };
-use self::{names::is_same, source::Wanted};
-pub(crate) use self::{
-    services::{copy_for_drain, plan_for_drain},
-    source::{find, host_engine},
-};
+pub use crate::error::image::ImageError;
 use crate::{
     ClusterError,
     connect::answers::{Answer, Scope},
@@ -73,7 +78,7 @@ pub type Source = ImageSource;
 
 /// An image on a machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Put {
+pub struct LoadedImage {
     /// Its first name, or its ID if it has none.
     pub image: String,
     pub id: String,
@@ -91,6 +96,19 @@ struct Node {
 }
 
 impl Node {
+    async fn inspect(
+        engine: Engine,
+        sources: &[ImageSource],
+        cancel: &CancellationToken,
+    ) -> Result<Self, ClusterError> {
+        let (images, info) = tokio::try_join!(engine.images(cancel), engine.info(cancel))?;
+        let spares_layers = info.storage_driver == "overlay2";
+        let (architecture, ids) = (info.architecture, HashMap::new());
+        let mut node = Node { engine, images, architecture, spares_layers, ids };
+        node.recognize(sources, cancel).await?;
+        Ok(node)
+    }
+
     /// Finds the images of `sources` that the engine has. IDs are only equal in stores of the same kind. In other
     /// stores, an image is recognized by its name and its content.
     async fn recognize(
@@ -110,7 +128,7 @@ impl Node {
 
     async fn same_content(
         &self,
-        wanted: &Wanted<'_>,
+        wanted: &DesiredImage<'_>,
         cancel: &CancellationToken,
     ) -> Result<Option<String>, EngineError> {
         let is_named = |image: &&ImageSummary| {
@@ -125,12 +143,21 @@ impl Node {
         Ok(None)
     }
 
-    fn has(&self, wanted: &Wanted<'_>) -> bool {
+    fn has(&self, wanted: &DesiredImage<'_>) -> bool {
         self.ids.contains_key(wanted.id)
     }
 
+    /// Returns the images of `sources` that are missing here, or lack a name.
+    fn list_lacking(&self, sources: &[ImageSource]) -> Vec<String> {
+        let wanted = sources.iter().flat_map(ImageSource::wanted);
+        wanted
+            .filter(|one| !self.has(one) || !self.unnamed(one).is_empty())
+            .map(|one| one.label())
+            .collect()
+    }
+
     /// Returns the names that the image lacks here.
-    fn unnamed<'w>(&self, wanted: &Wanted<'w>) -> Vec<&'w str> {
+    fn unnamed<'w>(&self, wanted: &DesiredImage<'w>) -> Vec<&'w str> {
         let id = self.ids.get(wanted.id);
         let own = self.images.iter().filter(|image| Some(&image.id) == id);
         let names: Vec<_> = own.flat_map(|image| &image.repo_tags).collect();
@@ -147,16 +174,53 @@ pub async fn lacking(
     sources: &[ImageSource],
 ) -> Result<Vec<(MachineName, Vec<String>)>, ClusterError> {
     let lacks = |(name, node): (MachineName, Result<Node, ClusterError>)| {
-        let node = node.ok()?;
-        let wanted = sources.iter().flat_map(ImageSource::wanted);
-        let lacking = wanted.filter(|one| !node.has(one) || !node.unnamed(one).is_empty());
-        Some((name, lacking.map(|one| one.label()).collect()))
+        Some((name, node.ok()?.list_lacking(sources)))
     };
-    Ok(nodes(scope, sources).await?.into_iter().filter_map(lacks).collect())
+    Ok(inspect_engines(scope, sources).await?.into_iter().filter_map(lacks).collect())
+}
+
+/// Returns the images that [`load`] would send or name on each machine, or its refusal.
+pub(crate) async fn check_load(
+    scope: Scope<'_>,
+    sources: &[ImageSource],
+) -> Result<Vec<Answer<Vec<String>>>, ClusterError> {
+    let (sources, mut answers) =
+        (&Box::pin(prefer_later_builds(scope, sources)).await?.0, Vec::new());
+    for (machine, node) in inspect_engines(scope, sources).await? {
+        if let Ok(node) = &node {
+            check_architecture(sources, &machine, node)?;
+        }
+        answers.push(Answer { machine, result: node.map(|node| node.list_lacking(sources)) });
+    }
+    Ok(answers)
+}
+
+pub(crate) async fn pull(
+    scope: Scope<'_>,
+    image: &str,
+    credentials: &SecretString,
+) -> Result<Vec<Answer<()>>, ClusterError> {
+    let cancel = scope.context.cancel;
+    let pull = |engine: Engine| async move {
+        engine.with_registry_auth(credentials).pull_image(image, cancel).await
+    };
+    scope.on_engines(&format!("pulling {image}"), pull).await
+}
+
+/// Removes an image, and answers whether each machine had it.
+pub(crate) async fn remove(
+    scope: Scope<'_>,
+    image: &str,
+    force: bool,
+) -> Result<Vec<Answer<bool>>, ClusterError> {
+    let remove = |engine: Engine| async move {
+        engine.remove_image(image, force, scope.context.cancel).await
+    };
+    scope.on_engines(&format!("removing {image}"), remove).await
 }
 
 /// Loads the images of `sources` onto the selected machines that lack them. Meanwhile, no other command can stop
-/// or remove these machines.
+/// or remove these machines. A machine's later build of the same name is loaded instead of this host's image.
 ///
 /// # Errors
 /// [`ClusterError::NoMachine`]; [`ClusterError::Image`] if an image is for another processor architecture, before
@@ -164,13 +228,28 @@ pub async fn lacking(
 pub async fn load(
     scope: Scope<'_>,
     sources: &[ImageSource],
-) -> Result<Vec<Answer<Vec<Put>>>, ClusterError> {
+) -> Result<Vec<Answer<Vec<LoadedImage>>>, ClusterError> {
+    let (sources, warnings) = Box::pin(prefer_later_builds(scope, sources)).await?;
+    for text in warnings {
+        scope.context.events.warn("", text);
+    }
+    send_images(scope, &sources, true).await
+}
+
+/// As [`load`]. Only with `keeps_machines`, other commands cannot stop them: the caller itself may hold their locks.
+async fn send_images(
+    scope: Scope<'_>,
+    sources: &[ImageSource],
+    keeps_machines: bool,
+) -> Result<Vec<Answer<Vec<LoadedImage>>>, ClusterError> {
     let (mut machines, mut locks) = (Vec::new(), Vec::new());
     let (home, cluster) = (scope.cluster.home(), &scope.cluster.record().name);
-    for (name, node) in nodes(scope, sources).await? {
+    for (name, node) in inspect_engines(scope, sources).await? {
         // After the response, because the lock of a deleted machine would leave its file behind.
         let node = node.and_then(|node| {
-            locks.push(locks::keep_machine(home, cluster, &name)?);
+            locks.extend(
+                keeps_machines.then(|| locks::keep_machine(home, cluster, &name)).transpose()?,
+            );
             Ok(node)
         });
         if let Ok(node) = &node {
@@ -187,10 +266,11 @@ pub async fn load(
             lacks.then_some((name, node))
         });
         let lacking: Vec<_> = lacking.collect();
-        let without = spared(source, &lacking, scope.context.cancel).await;
+        let without = unneeded_files(source, &lacking, scope.context.cancel).await;
         let engine = |(name, node): (&MachineName, &Node)| (name.clone(), node.engine.clone());
         let lacking: Vec<_> = lacking.into_iter().map(engine).collect();
-        let mut brought = fan::send(source, without, &lacking, scope.context).await.into_iter();
+        let mut brought =
+            distribute::send_to_engines(source, without, &lacking, scope.context).await.into_iter();
         for (name, node, puts) in &mut machines {
             let Ok(there) = node else { continue };
             let loaded = lacking.iter().any(|(lacking, _)| lacking == name);
@@ -199,7 +279,7 @@ pub async fn load(
                 false => Ok(()),
             };
             let named = match done {
-                Ok(()) => finish(scope, name, there, source, loaded).await,
+                Ok(()) => tag_and_report(scope, name, there, source, loaded).await,
                 Err(error) => Err(error),
             };
             match named {
@@ -228,7 +308,7 @@ async fn explain_full_disk(
     Scope { cluster, context, .. }: Scope<'_>,
     machine: &MachineName,
     sources: &[&ImageSource],
-    puts: &[Put],
+    puts: &[LoadedImage],
 ) -> ImageError {
     let vitals = async {
         let guest = cluster.guest(cluster.machine(machine.as_str()).ok()?, context.cancel).await;
@@ -242,9 +322,9 @@ async fn explain_full_disk(
 }
 
 /// Returns the files of a source that no machine needs. A machine whose layers are unknown needs all.
-async fn spared(
+async fn unneeded_files(
     source: &ImageSource,
-    machines: &[(&MachineName, &Node)],
+    machines: &[(impl Sync, &Node)],
     cancel: &CancellationToken,
 ) -> HashSet<String> {
     let each = machines.iter().map(|(_, node)| async {
@@ -254,19 +334,19 @@ async fn spared(
         layers::of_engine(&node.engine, &node.images, cancel).await.unwrap_or_default()
     });
     let there = join_all(each).await;
-    let spared = layers::spared(&source.images(), &there);
+    let spared = layers::unneeded_layers(&source.images(), &there);
     let layers = source.layers().into_iter().filter(|layer| spared.contains(&layer.id));
     layers.map(|layer| layer.path).collect()
 }
 
 /// Adds missing names to existing images, and returns the result for each image.
-async fn finish(
+async fn tag_and_report(
     scope: Scope<'_>,
     machine: &MachineName,
     node: &Node,
     source: &ImageSource,
     loaded: bool,
-) -> Result<Vec<Put>, ClusterError> {
+) -> Result<Vec<LoadedImage>, ClusterError> {
     let mut puts = Vec::new();
     for wanted in source.wanted() {
         let unnamed = node.unnamed(&wanted);
@@ -283,7 +363,7 @@ async fn finish(
             }
             step.done();
         }
-        puts.push(Put { image: wanted.label(), id: wanted.id.to_owned(), outcome });
+        puts.push(LoadedImage { image: wanted.label(), id: wanted.id.to_owned(), outcome });
     }
     Ok(puts)
 }
@@ -307,22 +387,14 @@ fn check_architecture(
 }
 
 /// Returns the selected machines with their engines, and which images of `sources` each has.
-async fn nodes(
+async fn inspect_engines(
     scope: Scope<'_>,
     sources: &[ImageSource],
 ) -> Result<Vec<(MachineName, Result<Node, ClusterError>)>, ClusterError> {
     let each = scope.meant()?.into_iter().map(|machine| async move {
         let node = async {
             let engine = scope.cluster.engine(machine, scope.context.cancel).await?;
-            let (images, info) = tokio::try_join!(
-                engine.images(scope.context.cancel),
-                engine.info(scope.context.cancel)
-            )?;
-            let spares_layers = info.storage_driver == "overlay2";
-            let (architecture, ids) = (info.architecture, HashMap::new());
-            let mut node = Node { engine, images, architecture, spares_layers, ids };
-            node.recognize(sources, scope.context.cancel).await?;
-            Ok(node)
+            Node::inspect(engine, sources, scope.context.cancel).await
         };
         (machine.name.clone(), node.await)
     });
@@ -338,8 +410,13 @@ pub async fn list(scope: Scope<'_>) -> Result<Vec<Answer<Vec<ImageSummary>>>, Cl
         machine,
         result: node.map(|node| node.images),
     };
-    Ok(nodes(scope, &[]).await?.into_iter().map(answer).collect())
+    Ok(inspect_engines(scope, &[]).await?.into_iter().map(answer).collect())
 }
+
+/// Earlier name of [`LoadedImage`].
+#[doc(hidden)]
+#[deprecated(note = "use `LoadedImage`")]
+pub type Put = LoadedImage;
 
 #[cfg(test)]
 mod tests;

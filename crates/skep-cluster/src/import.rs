@@ -8,38 +8,36 @@
 //! docker CLI needs docker-machine's certificates for a machine until `provision` issues some from
 //! this store.
 
-mod error;
+pub(crate) mod machine;
 pub mod store;
 
 use std::{
-    fmt, io,
+    io,
     path::{Path, PathBuf},
 };
 
-use secrecy::SecretString;
 use skep_context::Context;
 use skep_machine::{
-    DriverKind, DriverOptions, MachineId, Request, Work,
+    DriverKind, DriverOptions, Request,
     none::EngineUrl,
     ssh::Host,
-    subnet::{MAX_MACHINES, machine_address},
     virtualbox::{self, Iso},
 };
 use skep_model::{Check, ClusterName, MachineName, Reason, Size, Verdict};
 use skep_store::Journal;
-use tokio_util::sync::CancellationToken;
 
-pub use self::error::ImportError;
+pub use self::machine::ImportedMachine;
+use self::machine::{ImportCandidate, Keys, add_to_record};
 use self::store::{Driver, Entry, Login};
+pub use crate::error::import::ImportError;
 use crate::{
-    Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
-    change::Change,
+    ClusterError, Home, MachineRecord,
+    change::{self, Change},
     connect::find::everything,
-    drivers::passed,
+    drivers::require_passed,
     error::with_causes,
-    machines::{self, place_for, provision::plan},
-    planner::ActionPlan,
-    store::locks,
+    executor::ActionPlan,
+    machines::{place_for, record_for},
 };
 
 /// A megabyte, as docker-machine counts, in bytes.
@@ -76,27 +74,6 @@ pub struct Imported {
     pub outcome: Result<MachineName, Reason>,
 }
 
-/// A machine that can be imported.
-#[derive(Debug)]
-struct Taken {
-    name: MachineName,
-    record: MachineRecord,
-    keys: Option<Keys>,
-}
-
-/// The login key of a machine, read once: the key that was checked is the key that is copied.
-struct Keys {
-    private: SecretString,
-    /// The public key, if there is one.
-    public: Option<String>,
-}
-
-impl fmt::Debug for Keys {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Keys").field("public", &self.public).finish_non_exhaustive()
-    }
-}
-
 /// Imports the machines of docker-machine's store. Machines that were imported before are success.
 ///
 /// # Errors
@@ -120,17 +97,18 @@ pub async fn import_and_report(
     context: Context<'_>,
 ) -> Result<(Vec<Imported>, ActionPlan), ClusterError> {
     let (mut imported, mut plan) = (Vec::new(), ActionPlan::default());
-    for entry in entries(source)? {
+    for entry in list_entries(source)? {
         let directory = source.from.join("machines").join(&entry);
         let outcome = async {
-            let taken = read(source, &directory, &entry)?;
-            if let Some(change) = change(home, source, &entry, &taken, context).await? {
+            let taken = read_candidate(source, &directory, &entry)?;
+            let name = taken.name.clone();
+            if let Some(change) = plan_import(home, source, &entry, taken, context).await? {
                 plan.steps.extend(change.plan().await?.steps);
                 if !source.dry_run {
                     change.execute().await?;
                 }
             }
-            Ok::<_, ClusterError>(taken.name)
+            Ok::<_, ClusterError>(name)
         };
         let outcome = match outcome.await {
             Err(error) if error.is_cancelled() => return Err(ClusterError::Cancelled),
@@ -147,7 +125,7 @@ pub async fn import_and_report(
 }
 
 /// Returns the names of the machines to import, sorted.
-fn entries(source: &MachineStore<'_>) -> Result<Vec<String>, ImportError> {
+fn list_entries(source: &MachineStore<'_>) -> Result<Vec<String>, ImportError> {
     let from = source.from.to_owned();
     let found = match fs_err::read_dir(from.join("machines")) {
         Ok(found) => found,
@@ -183,11 +161,11 @@ fn reason_of(error: &ClusterError) -> Reason {
 }
 
 /// Returns the change that imports a machine, unless it was imported before.
-async fn change<'a>(
+async fn plan_import<'a>(
     home: &'a Home,
     source: &MachineStore<'_>,
     entry: &str,
-    taken: &'a Taken,
+    taken: ImportCandidate,
     context: Context<'a>,
 ) -> Result<Option<Change<'a, ()>>, ClusterError> {
     let (all, kind) = (everything(home)?, taken.record.options.kind());
@@ -211,18 +189,17 @@ async fn change<'a>(
         Some(name) => name.clone(),
         None => place_for(home, kind, &source.default_cluster)?,
     };
-    look(home, &cluster, taken, context).await?;
-    let step = format!("+ import {}, with driver {kind}", taken.name);
-    Ok(Some(Change::planned(ActionPlan::of(&cluster, [(step, "")]), async move {
-        if let Some(id) = interrupted {
-            undo(home, &id, kind, context).await?;
-        }
-        write(home, &cluster, taken, context).await
-    })))
+    check_importable(home, &cluster, &taken, context).await?;
+    let machine = ImportedMachine { cluster, taken, interrupted };
+    Ok(Some(change::import_machine(home, machine, context)))
 }
 
 /// Reads one entry with its key, and checks both.
-fn read(source: &MachineStore<'_>, directory: &Path, entry: &str) -> Result<Taken, ImportError> {
+fn read_candidate(
+    source: &MachineStore<'_>,
+    directory: &Path,
+    entry: &str,
+) -> Result<ImportCandidate, ImportError> {
     let config = directory.join("config.json");
     // A link to itself cannot be read, but is not missing either.
     match fs_err::metadata(directory) {
@@ -291,14 +268,18 @@ fn read(source: &MachineStore<'_>, directory: &Path, entry: &str) -> Result<Take
             Some(found.login)
         }
     };
-    let keys = login.map(|login| keys(source, directory, &login)).transpose()?;
-    Ok(Taken { name, record, keys })
+    let keys = login.map(|login| read_keys(source, directory, &login)).transpose()?;
+    Ok(ImportCandidate { name, record, keys })
 }
 
 /// Reads a machine's key: next to its configuration, because the store may have been moved, or else
 /// at the configured path. Keys outside the store are refused: a link or a configuration in another
 /// user's store could otherwise make skep copy any file.
-fn keys(source: &MachineStore<'_>, directory: &Path, login: &Login) -> Result<Keys, ImportError> {
+fn read_keys(
+    source: &MachineStore<'_>,
+    directory: &Path,
+    login: &Login,
+) -> Result<Keys, ImportError> {
     let written = Path::new(&login.key);
     let beside = written.file_name().map(|name| directory.join(name));
     let mut places: Vec<PathBuf> = beside.into_iter().collect();
@@ -328,14 +309,14 @@ fn read_within(store: &Path, path: &Path) -> io::Result<String> {
 }
 
 /// Checks whether the driver and the cluster can take the machine.
-async fn look(
+async fn check_importable(
     home: &Home,
     cluster: &ClusterName,
-    taken: &Taken,
+    taken: &ImportCandidate,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let mut record = machines::record_for(home, cluster, taken.record.options.kind())?;
-    add(&mut record, taken)?;
+    let mut record = record_for(home, cluster, taken.record.options.kind())?;
+    add_to_record(&mut record, taken)?;
     if !taken.record.options.features().makes_machines {
         // A host is imported even if it does not respond now.
         return Ok(());
@@ -352,88 +333,5 @@ async fn look(
     };
     let kind = taken.record.options.kind();
     let checks = home.provider(kind).preflight(&request, context).await;
-    passed(kind, checks, context.cancel).map(drop)
-}
-
-/// Adds a machine to its cluster's record, if possible at the place of its address.
-fn add(record: &mut ClusterRecord, taken: &Taken) -> Result<MachineRecord, ImportError> {
-    if record.machines.len() >= MAX_MACHINES {
-        return Err(ImportError::Full { cluster: record.name.clone() });
-    }
-    if let DriverOptions::Virtualbox(Some(options)) = &taken.record.options {
-        // Its network exists, and machines that are created later use it, too.
-        record.subnet = record.subnet.or(Some(options.host_only.trunc()));
-    }
-    let free = |place: &usize| record.machines.iter().all(|machine| machine.place != *place);
-    let own = |place: &usize| {
-        let subnet = record.subnet;
-        subnet.and_then(|subnet| machine_address(subnet, *place)) == taken.record.address
-    };
-    let place = match (0..MAX_MACHINES).find(own).filter(free) {
-        // So that no other machine gets this address.
-        Some(place) if taken.record.address.is_some() => place,
-        _ => record.free_place(),
-    };
-    let own = MachineRecord { place, ..taken.record.clone() };
-    record.machines.push(own.clone());
-    Ok(own)
-}
-
-/// Records a machine, copies its key, and lets its driver adopt it.
-async fn write(
-    home: &Home,
-    name: &ClusterName,
-    taken: &Taken,
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    let lock = locks::cluster(home, name, context).await?;
-    let mut record = machines::record_for(home, name, taken.record.options.kind())?;
-    if record.machine(taken.name.as_str()).is_some() {
-        let cluster = name.clone();
-        return Err(ClusterError::MachineExists { machine: taken.name.clone(), cluster });
-    }
-    let own = add(&mut record, taken)?;
-    let authority = home.authority()?;
-    let machine_lock = locks::machine(home, name, &own.name)?;
-    record.save(home)?;
-    drop(lock);
-    let cluster = Cluster::new(home, record);
-    let step = context.events.step(&own.name, "importing");
-    let (driver, id) = (home.provider(taken.record.options.kind()), cluster.id(&own));
-    let work = async {
-        let journal = Journal::open(&home.layout().cluster(name).journal())?;
-        if let Some(Keys { private, public }) = &taken.keys {
-            cluster.login(&own).bring(private, public.as_deref())?;
-        }
-        let plan = plan(&cluster, &own, &authority)?;
-        let work = Work { journal: &journal, context };
-        Ok::<_, ClusterError>(driver.create(&plan, work).await?)
-    };
-    let written = step.end_with(work.await);
-    drop(machine_lock);
-    if let Err(error) = written {
-        // Also after an interrupt.
-        let uncancelled = CancellationToken::new();
-        undo(home, &id, taken.record.options.kind(), context.ended_by(&uncancelled)).await?;
-        return Err(error);
-    }
-    Ok(())
-}
-
-/// Deletes a machine from the store whose import has failed. The machine belongs to its user: as a leftover it only
-/// loses its record, as the last machine of a cluster it would be deleted.
-async fn undo(
-    home: &Home,
-    id: &MachineId,
-    kind: DriverKind,
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    let driver = home.provider(kind);
-    {
-        let journal = Journal::open(&home.layout().cluster(&id.cluster).journal())?;
-        let work = Work { journal: &journal, context };
-        driver.remove_resource(&id.cluster, &driver.resource(id), work).await?;
-    }
-    machines::forget(home, &id.cluster, std::slice::from_ref(&id.machine), context).await?;
-    machines::clear(home, &id.cluster, context).await
+    require_passed(kind, checks, context.cancel).map(drop)
 }

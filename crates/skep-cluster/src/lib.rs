@@ -23,12 +23,12 @@
 //! |---|---|
 //! | desired state: from flags, or a [`file`](mod@file) | [`spec`] |
 //! | observed state: from the store, the driver, the engines and the swarm | [`state`] |
-//! | plan: the steps from one to the other, with their costs; a pure function | [`plan`] |
-//! | execution: locks, journal, order, cancellation | [`execute`] |
+//! | plan: the steps from one to the other, and their [operations](plan::Operation) | [`plan`] |
+//! | execution: locks, guard, order, cancellation | [`execute`] |
 //!
-//! A single [`change`], such as a restart, needs no spec. It has a plan and an execution, too.
+//! A single [`change`], such as a restart, needs no spec. Its operations go through the same executor.
 //!
-//! The others, from the lowest layer up; a module only uses those above it:
+//! The other modules have the code of the operations, and functions that execute a change at once:
 //!
 //! | module | purpose |
 //! |---|---|
@@ -37,31 +37,43 @@
 //! | [`restarts`] | restarts engines in an order that services survive |
 //! | [`certificates`] | CA certificates on all machines, and the TLS certificates of engines |
 //! | [`guard`] | protects the quorum when managers are stopped or removed |
-//! | [`recovery`] | interrupted commands and lost records |
+//! | [`recovery`] | interrupted commands, lost records and lost swarms |
+//! | [`backup`] | a swarm's state and volumes in one file |
 //! | [`images`] | images on all machines, with or without a registry |
+//! | [`deployment`] | what a stack needs on the nodes: builds, images, pinned volumes, directories of this host |
+//! | [`watch`] | follows the files of stacks |
+//! | [`tasks`] | files and ports of running containers |
+//! | [`volumes`] | the volumes of all nodes |
 //! | [`drivers`] | the driver that `auto` selects |
 //! | [`machines`] | creates, starts, stops, provisions and removes machines |
 //! | [`import`] | machines of docker-machine |
 //! | [`snapshots`] | saved swarms and their clones |
+//! | [`support`] | an archive for a bug report, without secrets |
 //!
 //! `tests/simulation` plays random histories of clusters in memory, with faults.
 //!
 //! **Never here:** terminals, exit codes, and text for users other than errors and events.
 //!
-//! **Start reading** at [`execute`].
+//! **Start reading** at [`plan::Operation`], and then `executor.rs`.
 
+pub mod backup;
 pub mod certificates;
 pub mod change;
 mod compat;
 pub mod connect;
+pub mod deployment;
 pub mod drivers;
 pub mod error;
 pub mod execute;
+mod executor;
+mod from_snapshot;
 pub mod guard;
 pub mod images;
 pub mod import;
 pub mod machines;
+mod manager_state;
 mod observe;
+mod operation;
 mod planner;
 pub mod recovery;
 pub mod restarts;
@@ -69,10 +81,16 @@ pub mod snapshots;
 pub mod spec;
 pub mod state;
 pub mod store;
+pub mod support;
+pub mod tasks;
+mod tree;
+pub mod volumes;
+pub mod watch;
 
 pub use connect::reach::Cluster;
 pub use drivers::{Choice, choose};
 pub use error::{ClusterError, MachineFailure};
+pub use from_snapshot::create_from_snapshot;
 pub use skep_machine::HostEngine;
 pub use spec::{ClusterSpec, engine_options::EngineOptions};
 pub use store::{
@@ -92,9 +110,11 @@ pub mod plan {
     #[doc(hidden)]
     #[deprecated]
     pub use crate::compat::plan::*;
-    pub use crate::planner::{
-        ActionPlan, ClusterAction, Cost, MachineAction, Plan, Preview, Step, UnhealthyService,
-        plan, preview,
+    pub use crate::{
+        change::action::{ClusterAction, MachineAction},
+        executor::ActionPlan,
+        operation::{Assembly, Cost, Operation, Step},
+        planner::{Plan, Preview, UnhealthyService, plan, preview},
     };
 }
 

@@ -6,36 +6,54 @@
 
 pub mod adopt;
 pub(crate) mod clone_secrets;
-mod create;
-pub mod dissolve;
+pub(crate) mod create;
+pub(crate) mod dissolution;
 pub mod down;
 mod incomplete;
-mod keep;
 mod leave;
-mod new;
-mod place;
-pub mod power;
+pub(crate) mod maintenance;
+mod placement;
 pub(crate) mod provision;
-mod remove;
-pub mod standby;
+pub(crate) mod remove;
+mod request;
+pub(crate) mod switch;
+pub(crate) mod switch_all;
 
+pub(crate) use self::placement::record_for;
 pub use self::{
     create::{can_take, create},
     down::down,
     incomplete::check_name,
-    keep::{configure, provision, regenerate_certificates, upgrade},
-    new::{NewMachine, Stage},
-    place::place_for,
-    power::power,
-    remove::{remove, remove_and_report},
+    placement::place_for,
+    request::{NewMachine, Stage},
 };
-pub(crate) use self::{
-    place::record_for,
-    remove::{clear, forget},
+pub use crate::change::direct::{
+    configure, power, provision, regenerate_certificates, remove, remove_and_report, upgrade,
 };
 #[doc(hidden)]
 #[deprecated(note = "use `connect::engines`")]
 pub use crate::connect::engines::{engine_release, swarm_part};
+
+/// Dissolves a cluster's swarm with all its services. The machines remain, with their images and volumes.
+pub mod dissolve {
+    pub use crate::change::direct::dissolve;
+}
+
+/// Starts, stops and restarts machines.
+pub mod power {
+    pub use crate::{change::direct::power, machines::switch::Power};
+}
+
+/// Stops or suspends a whole cluster, and resumes it.
+pub mod standby {
+    #[doc(hidden)]
+    #[deprecated]
+    pub use crate::{change::direct::rest, change::direct::wake, machines::switch_all::Rest};
+    pub use crate::{
+        change::direct::{enter_standby, leave_standby},
+        machines::switch_all::{StandbyMode, can_rest},
+    };
+}
 
 #[cfg(test)]
 mod tests;

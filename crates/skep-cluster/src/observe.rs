@@ -1,32 +1,37 @@
 //! Observes a cluster before anything is changed: its record, driver, engines and swarm.
 
 pub(crate) mod hosts;
+mod logins;
 pub(crate) mod quorum;
 pub(crate) mod refusal;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures_util::future::join_all;
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_machine::{DriverKind, Request, subnet::overlay_pools};
 use skep_model::{Check, ClusterName, MachineName, MachineState, Role};
+use skep_service::pins;
 use skep_swarm::{LocalNodeState, Node, Swarm};
 use tokio_util::sync::CancellationToken;
 
-use self::hosts::look_at_hosts;
+use self::{hosts::check_hosts, logins::Logins};
 use crate::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, MachineRecord,
     certificates::{tls, trust},
-    drivers::{choose_as_step, passed},
-    recovery::unfinished,
+    drivers::{choose_as_step, require_passed},
+    recovery::{diagnosis::check_recovered, unfinished},
     spec::{
         Nodes,
         file::{Availability, Settings},
     },
     state::{
         ClusterState, Health, Machine, Script,
-        stale_nodes::{former, leftovers},
+        stale_nodes::{former_nodes, orphaned_nodes},
         survey::{Part, Survey},
     },
     store::{existing, marks},
@@ -37,14 +42,15 @@ use crate::{
 pub(crate) struct Observed {
     /// `None` for a new cluster.
     pub(crate) cluster: Option<Cluster>,
-    pub(crate) survey: Survey,
+    pub(crate) survey: Arc<Survey>,
     /// The desired record.
     pub(crate) target: ClusterRecord,
     pub(crate) state: ClusterState,
     /// A manager that responds.
     pub(crate) manager: Option<Engine>,
-    /// The driver's warnings, if machines are added.
+    /// The driver's warnings, if machines are added, and what lost machines return with.
     pub(crate) checks: Vec<Check>,
+    pub(crate) logins: Logins,
 }
 
 impl Observed {
@@ -61,7 +67,7 @@ impl Observed {
 /// # Errors
 /// [`ClusterError::Conflict`], [`ClusterError::Preflight`], [`ClusterError::SeveralSwarms`] and
 /// [`ClusterError::NoSwarm`] if it cannot.
-pub(crate) async fn observe(
+pub(crate) async fn observe_cluster(
     home: &Home,
     name: &ClusterName,
     spec: &mut ClusterSpec,
@@ -90,39 +96,72 @@ pub(crate) async fn observe(
         None => Survey::default(),
     };
     if let Some(cluster) = &cluster {
+        if !spec.replace_swarm {
+            Box::pin(check_recovered(cluster, &survey, cancel)).await?;
+        }
         survey.only_one_swarm(cluster.record())?;
     }
-    let (before, mut target) = target(home, name, spec, &survey).await?;
+    let (before, mut target) = current_and_desired(home, name, spec, &survey).await?;
     let is_running =
         |machine: &MachineRecord| known.get(&machine.name) == Some(&MachineState::Running);
     let checks = match spec.driver {
         Some(DriverKind::Ssh) => {
-            look_at_hosts(home, name, &*spec, context).await?;
+            check_hosts(home, name, &*spec, context).await?;
             Vec::new()
         }
-        _ if !silent && target.machines.iter().all(is_running) => Vec::new(),
+        _ if !silent
+            && target.machines.iter().all(|one| {
+                is_running(one) && spec.mounts_of(&target, one) == target.mounts_of(one)
+            }) =>
+        {
+            Vec::new()
+        }
         _ => {
-            let (kind, mut checks) = preflight(home, &target, spec, is_new, known, context).await?;
-            checks.extend(Box::pin(check_lost_machines(home, &target, known)).await);
+            let (kind, checks) = run_preflight(home, &target, spec, is_new, known, context).await?;
             spec.driver = Some(kind);
-            target = self::target(home, name, spec, &survey).await?.1;
+            target = self::current_and_desired(home, name, spec, &survey).await?.1;
             checks
         }
     };
     let states = states?;
     let grows = target.machines.len() > before.machines.len();
-    let checks = if grows { checks } else { Vec::new() };
+    let mut checks = if grows { checks } else { Vec::new() };
+    checks.extend(Box::pin(check_lost_machines(home, &target, &states)).await?);
     let Some(cluster) = cluster else {
-        let state = ClusterState::default();
-        return Ok(Observed { cluster: None, survey, target, state, manager: None, checks });
+        let (survey, state, logins) = Default::default();
+        return Ok(Observed {
+            cluster: None,
+            survey,
+            target,
+            state,
+            manager: None,
+            checks,
+            logins,
+        });
     };
-    let (state, manager) = look(&cluster, &target, spec, &states, &survey, cancel).await?;
+    let (looked, logins) = tokio::join!(
+        Box::pin(observe_state(&cluster, &target, spec, &states, &survey, cancel)),
+        Box::pin(Logins::check(&cluster, &target, spec, &survey, cancel))
+    );
+    let (logins, (mut state, manager)) = (logins?, looked?);
+    for (_, machine) in state.machines.iter_mut().filter(|(name, _)| logins.failing.contains(name))
+    {
+        machine.health = Health::Node;
+    }
     refusal::another_shape(cluster.record(), spec, &state)?;
-    Ok(Observed { cluster: Some(cluster), survey, target, state, manager, checks })
+    Ok(Observed {
+        cluster: Some(cluster),
+        survey: Arc::new(survey),
+        target,
+        state,
+        manager,
+        checks,
+        logins,
+    })
 }
 
 /// Returns a cluster's record, updated from its engines or empty if it is new, and the desired record.
-pub(crate) async fn target(
+pub(crate) async fn current_and_desired(
     home: &Home,
     name: &ClusterName,
     spec: &ClusterSpec,
@@ -135,7 +174,10 @@ pub(crate) async fn target(
     found.update(&mut before);
     let mut made = match before.machines[..] {
         [] => BTreeSet::new(),
-        _ => existing::made(home, home.provider(before.driver).as_ref(), &before).await?,
+        _ => {
+            existing::existing_machines(home, home.provider(before.driver).as_ref(), &before)
+                .await?
+        }
     };
     if let Nodes::Exactly(nodes) = &spec.nodes {
         // A machine that was deleted outside of skep is not created again only to be removed.
@@ -156,7 +198,7 @@ pub(crate) async fn target(
 
 /// Checks whether the driver can create and start the machines. Chooses a driver for a new cluster
 /// without one.
-async fn preflight(
+async fn run_preflight(
     home: &Home,
     target: &ClusterRecord,
     spec: &ClusterSpec,
@@ -172,7 +214,7 @@ async fn preflight(
         new_network: target.subnet.is_none(),
         size: target.size,
         publish: target.publish.clone(),
-        mounts: target.machines.iter().flat_map(|one| target.mounts_of(one)).cloned().collect(),
+        mounts: target.machines.iter().flat_map(|one| spec.mounts_of(target, one)).collect(),
         options: spec.driver_options(target.driver),
     };
     let (kind, mut checks) = if is_new && spec.driver.is_none() {
@@ -186,30 +228,40 @@ async fn preflight(
         let root = &home.settings().host_root;
         checks.extend(overlay_pools(root, &spec.swarm.address_pool).1);
     }
-    Ok((kind, passed(kind, checks, context.cancel)?))
+    Ok((kind, require_passed(kind, checks, context.cancel)?))
 }
 
-/// Returns a warning for each machine of which only the disk is left, for example after `docker system prune`.
+/// Returns a warning for each machine that was deleted outside of skep, for example by `docker system prune`.
 async fn check_lost_machines(
     home: &Home,
     target: &ClusterRecord,
     states: &BTreeMap<MachineName, MachineState>,
-) -> Vec<Check> {
+) -> Result<Vec<Check>, ClusterError> {
     let is_lost = |one: &&MachineRecord| one.node.is_some() && !states.contains_key(&one.name);
     let lost: Vec<_> = target.machines.iter().filter(is_lost).collect();
-    if lost.is_empty() {
-        return Vec::new();
+    // An existing host keeps its data without its record.
+    if lost.is_empty() || target.driver == DriverKind::Ssh {
+        return Ok(Vec::new());
     }
-    let disks = home.provider(target.driver).disks(&target.name).await.unwrap_or_default();
+    let disks = home.provider(target.driver).disks(&target.name).await?;
     let warn = |machine: &MachineRecord| {
-        let found = "it is recreated with its images, volumes and swarm state, but files outside /var/lib/docker are lost";
-        Check::warn(machine.name.to_string(), found, "keep data in volumes")
+        let (found, fix) = match disks.contains(&machine.name) {
+            true => (
+                "it is recreated with its images, volumes and swarm state, but files outside /var/lib/docker are lost",
+                "keep data in volumes",
+            ),
+            false => (
+                "its disk was deleted, so it is recreated empty",
+                "restore the data of its volumes afterwards",
+            ),
+        };
+        Check::warn(machine.name.to_string(), found, fix)
     };
-    lost.into_iter().filter(|machine| disks.contains(&machine.name)).map(warn).collect()
+    Ok(lost.into_iter().map(warn).collect())
 }
 
 /// Returns the state of an existing cluster, and a manager that responds.
-async fn look(
+async fn observe_state(
     cluster: &Cluster,
     target: &ClusterRecord,
     spec: &ClusterSpec,
@@ -229,7 +281,7 @@ async fn look(
         };
         let swarm = Swarm::new(engine);
         refusal::another_swarm(record, spec, &swarm, cancel).await?;
-        Ok::<_, ClusterError>((settings(&swarm, cancel).await?, false))
+        Ok::<_, ClusterError>((swarm_settings(&swarm, cancel).await?, false))
     };
     let answers = |one: &&MachineRecord| survey.local(&one.name).is_some();
     let due = join_all(record.machines.iter().filter(answers).map(async |one| {
@@ -239,7 +291,7 @@ async fn look(
     let (settings, due) = tokio::join!(settings, due);
     let due: BTreeSet<MachineName> = due.into_iter().flatten().collect();
     let machine = |own: &MachineRecord| {
-        let machine = machine(record, own, survey, nodes.as_deref());
+        let machine = machine_state(record, own, survey, nodes.as_deref());
         (own.name.clone(), Machine { is_due: due.contains(&own.name), ..machine })
     };
     // An individually created machine outside the swarm is never removed by a plan.
@@ -253,7 +305,7 @@ async fn look(
     };
     let dropped = record.machines.iter().filter(|own| target.machine(own.name.as_str()).is_none());
     let dropped = dropped.map(|own| own.name.clone());
-    let listed = nodes.iter().flat_map(|nodes| leftovers(target, nodes));
+    let listed = nodes.iter().flat_map(|nodes| orphaned_nodes(target, nodes));
     let listed = listed.filter_map(|node| node.hostname.parse().ok());
     let (settings, is_given_up) = settings?;
     let directory = cluster.home().layout().cluster(&record.name).directory().to_owned();
@@ -266,7 +318,7 @@ async fn look(
         machines: record.machines.iter().filter(is_ours).map(machine).collect(),
         leftovers: dropped.chain(listed).collect(),
         publish: record.publish.iter().copied().collect(),
-        certificates: Some(trust::held(cluster.home(), record)),
+        certificates: Some(trust::system_certificates(cluster.home(), record)),
         settings,
         registry: Some(record.registry.is_some() && !is_unfinished),
     };
@@ -274,7 +326,7 @@ async fn look(
 }
 
 /// Returns the state of a machine. `nodes` are the swarm's, if a manager lists them.
-fn machine(
+fn machine_state(
     record: &ClusterRecord,
     own: &MachineRecord,
     survey: &Survey,
@@ -304,7 +356,7 @@ fn machine(
         Some(Part::Known(_)) => Health::Node,
     };
     let now = survey.local(&own.name).and_then(|local| local.node.as_ref());
-    let former = now.zip(nodes).map(|(now, nodes)| former(record, own, nodes, now));
+    let former = now.zip(nodes).map(|(now, nodes)| former_nodes(record, own, nodes, now));
     let script = own.script.clone().map(|digest| Script { name: String::new(), digest });
     // For a machine that is off, the list is newer than the record.
     let role = survey.role_of(&own.name).or_else(|| node?.role.known()).or(own.role);
@@ -314,14 +366,24 @@ fn machine(
         has_former: former.is_some_and(|former| !former.is_empty()),
         role: role.unwrap_or(Role::Worker),
         availability,
-        labels: node.map(|node| node.labels.clone()),
+        // Pins belong to the stacks.
+        labels: node.map(|node| {
+            node.labels
+                .clone()
+                .into_iter()
+                .filter(|(key, _)| !key.starts_with(pins::LABEL_PREFIX))
+                .collect()
+        }),
         size: own.size.or(record.size),
         engine: Some(own.engine.settings.clone()),
         script,
     }
 }
 
-async fn settings(swarm: &Swarm, cancel: &CancellationToken) -> Result<Settings, ClusterError> {
+async fn swarm_settings(
+    swarm: &Swarm,
+    cancel: &CancellationToken,
+) -> Result<Settings, ClusterError> {
     let there = swarm.settings(cancel).await?;
     Ok(Settings {
         autolock: there.autolock,

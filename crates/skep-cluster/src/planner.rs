@@ -2,33 +2,26 @@
 //!
 //! ```text
 //!  ClusterSpec ──────────────────┐
-//!                                ├─► steps() ─► Plan: shown, confirmed ─► execute
+//!                                ├─► steps() ─► Plan: shown, confirmed ─► phases ─► executor
 //!  store, driver, engines, swarm ┘
 //!             (ClusterState)
 //! ```
 //!
-//! [`steps`] is a pure function of two [`ClusterState`]s. [`preview`] observes a cluster and returns its
+//! [`plan_steps`] is a pure function of two [`ClusterState`]s. [`preview`] observes a cluster and returns its
 //! plan; nothing is changed.
 
-mod action;
+pub(crate) mod phases;
 mod preview;
-mod step;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use skep_model::{ClusterName, MachineName, Reason, Role, natural};
 
-pub use self::{
-    action::{ActionPlan, ClusterAction, MachineAction},
-    preview::{plan, preview},
-    step::{Cost, Step},
-};
-pub(crate) use self::{
-    preview::preview_of,
-    step::{MOVES_CONSTRAINED, MOVES_TASKS, RESTARTS_ENGINES},
-};
+pub use self::preview::{plan, preview};
+pub(crate) use self::preview::{plan_additional, preview_of};
 use crate::{
+    operation::{Cost, Operation, Step},
     spec::file::Availability,
     state::{ClusterState, Health, Machine},
 };
@@ -53,12 +46,16 @@ pub struct Preview {
     pub unhealthy: Vec<UnhealthyService>,
     /// The driver's warnings about new machines.
     pub warnings: Vec<Reason>,
+    /// The operations that have no [`Step`]: clocks that are set, machines that are waited for, and copies of images.
+    pub additional: Vec<Operation>,
+    /// The operations for the steps, in their order.
+    pub operations: Vec<Operation>,
 }
 
 impl Preview {
     /// Returns whether nothing must be changed, and every service is healthy.
     pub fn is_empty(&self) -> bool {
-        self.plan.steps.is_empty() && self.unhealthy.is_empty()
+        self.plan.steps.is_empty() && self.additional.is_empty() && self.unhealthy.is_empty()
     }
 }
 
@@ -80,14 +77,6 @@ impl Plan {
         self.steps.iter()
     }
 
-    /// Returns the machines that `of` selects from the steps.
-    pub(crate) fn machines<'a>(
-        &'a self,
-        of: impl Fn(&'a Step) -> Option<&'a MachineName>,
-    ) -> BTreeSet<&'a MachineName> {
-        self.steps.iter().filter_map(of).collect()
-    }
-
     /// Returns the names of the services that the plan updates.
     pub fn updated_services(&self) -> Vec<&str> {
         let changes = self.steps.iter().flat_map(|step| match step {
@@ -106,7 +95,7 @@ impl Plan {
 }
 
 /// Returns the steps from one state to another.
-pub(crate) fn steps(found: &ClusterState, wanted: &ClusterState) -> Vec<Step> {
+pub(crate) fn plan_steps(found: &ClusterState, wanted: &ClusterState) -> Vec<Step> {
     let mut steps = Vec::new();
     let leftovers = found.leftovers.iter().cloned();
     steps.extend(leftovers.map(|machine| Step::ForgetFormer { machine }));
@@ -154,7 +143,7 @@ pub(crate) fn steps(found: &ClusterState, wanted: &ClusterState) -> Vec<Step> {
         wanted
             .machines
             .iter()
-            .flat_map(|(name, machine)| inside(name, found.machines.get(name), machine)),
+            .flat_map(|(name, machine)| guest_steps(name, found.machines.get(name), machine)),
     );
     // New managers are promoted before others are demoted or removed.
     let roles = |role: Role| {
@@ -204,7 +193,7 @@ pub(crate) fn steps(found: &ClusterState, wanted: &ClusterState) -> Vec<Step> {
 }
 
 /// Returns the changes inside a machine: its script, and its engine's settings, which a new machine has from the start.
-fn inside(name: &MachineName, there: Option<&Machine>, wanted: &Machine) -> Vec<Step> {
+fn guest_steps(name: &MachineName, there: Option<&Machine>, wanted: &Machine) -> Vec<Step> {
     let mut steps = Vec::new();
     let before = there.and_then(|there| there.script.as_ref()).map(|script| &script.digest);
     if let Some(script) = wanted.script.as_ref().filter(|script| Some(&script.digest) != before) {

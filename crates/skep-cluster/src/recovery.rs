@@ -1,4 +1,11 @@
-//! Interrupted commands, and lost records.
+//! Interrupted commands, lost records and lost swarms.
 
+pub(crate) mod diagnosis;
 pub mod rebuild;
+pub(crate) mod swarm;
 pub mod unfinished;
+
+pub use self::{
+    diagnosis::{RecoveryOptions, check_recovered},
+    swarm::Recovery,
+};

@@ -15,35 +15,43 @@
 //! restored afterwards in any case.
 
 mod drained;
-mod ended;
-mod picture;
 mod plan;
+mod stopped_tasks;
+mod workload;
 
 use std::{ops::ControlFlow, time::Duration};
 
 use futures_util::future::join_all;
-use skep_context::{Context, Polled, after, poll_until, scaled};
+use skep_context::{Context, Polled, break_if, deadline_after, poll_until, scaled};
 use skep_guest::certificate::restart_engine;
 use skep_model::{MachineName, Reason};
-use skep_swarm::Expected;
+use skep_swarm::{Expected, LocalNodeState, Swarm, SwarmError};
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs for earlier versions use it")]
+#[deprecated]
 pub use self::drained::put_back;
+pub use self::drained::restore_availability;
 pub(crate) use self::drained::try_to_restore;
-pub(crate) use self::ended::Ended;
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs for earlier versions use it")]
+#[deprecated]
 pub use self::plan::How;
+pub use self::plan::RestartOptions;
+pub use self::stopped_tasks::StoppedTasks;
 use self::{
-    picture::{Load, World},
-    plan::{announcement, next_wave},
+    plan::{describe_restarts, next_wave},
+    workload::{NodeLoad, SwarmLoad},
 };
 use crate::{Cluster, ClusterError, MachineRecord, connect::answers::Answer};
 
 /// Timeout for nodes to be ready after their engines have restarted.
-const READY_AGAIN: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 const READY_STEP: &str = "waiting for all nodes to be ready";
 
 /// Interval between queries for nodes and tasks.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Restarts the engines of machines, in order.
 ///
@@ -58,7 +66,7 @@ pub async fn engines(
     context: Context<'_>,
 ) -> Result<Vec<Answer<()>>, ClusterError> {
     let machines = cluster.machines(names)?;
-    let how = How { drain, certain: true };
+    let how = RestartOptions { drain, certain: true };
     in_order(cluster, &machines, how, context, async |machine| {
         let guest = cluster.guest(machine, context.cancel).await?;
         let step = context.events.step(&machine.name, "restarting the engine");
@@ -76,7 +84,7 @@ pub async fn engines(
 pub(crate) async fn in_order<'m, T, F: Future<Output = Result<T, ClusterError>>>(
     cluster: &Cluster,
     machines: &[&'m MachineRecord],
-    how: How,
+    how: RestartOptions,
     context: Context<'_>,
     work: impl Fn(&'m MachineRecord) -> F,
 ) -> Result<Vec<Answer<T>>, ClusterError> {
@@ -85,9 +93,9 @@ pub(crate) async fn in_order<'m, T, F: Future<Output = Result<T, ClusterError>>>
         return Ok(Vec::new());
     }
     try_to_restore(cluster, context).await;
-    let first = picture::look(cluster, machines, cancel).await?;
+    let first = workload::observe_load(cluster, machines, cancel).await?;
     let names: Vec<_> = machines.iter().map(|machine| &machine.name).collect();
-    if let Some(text) = announcement(&first, &names, how) {
+    if let Some(text) = describe_restarts(&first, &names, how) {
         events.warn("", text);
     }
     let restart = Restart { cluster, how, context };
@@ -142,12 +150,12 @@ pub(crate) async fn in_order<'m, T, F: Future<Output = Result<T, ClusterError>>>
 #[derive(Clone, Copy)]
 struct Restart<'a> {
     cluster: &'a Cluster,
-    how: How,
+    how: RestartOptions,
     context: Context<'a>,
 }
 
 /// Returns the expected state of a machine's node after a restart, if it was ready before.
-fn expected(world: &World, name: &str) -> Option<Expected> {
+fn expected_node(world: &SwarmLoad, name: &str) -> Option<Expected> {
     let load = world.load(name).filter(|load| load.was_ready)?;
     let expected = Expected::id(&load.node);
     Some(if load.is_manager { expected.as_manager() } else { expected })
@@ -158,7 +166,7 @@ impl Restart<'_> {
     async fn together<'m, T, F: Future<Output = Result<T, ClusterError>>>(
         &self,
         wave: &[&'m MachineRecord],
-        world: &World,
+        world: &SwarmLoad,
         work: &impl Fn(&'m MachineRecord) -> F,
     ) -> Vec<Answer<T>> {
         let each = wave.iter().map(|machine| self.one(machine, world.load(&machine.name), work));
@@ -166,7 +174,7 @@ impl Restart<'_> {
         self.see_each_ready(wave, world, &mut done).await;
         // If a node is missing, its tasks are missing, too: there is nothing to wait for.
         if done.iter().all(Result::is_ok) {
-            let mut ended = Ended::default();
+            let mut ended = StoppedTasks::default();
             for load in done.iter().flatten().filter_map(|(_, interrupted)| *interrupted) {
                 ended.services.extend(load.services.clone());
                 ended.ids.extend(load.ids.iter().cloned());
@@ -192,18 +200,19 @@ impl Restart<'_> {
     async fn one<'m, 'l, T, F: Future<Output = Result<T, ClusterError>>>(
         &self,
         machine: &'m MachineRecord,
-        load: Option<&'l Load>,
+        load: Option<&'l NodeLoad>,
         work: &impl Fn(&'m MachineRecord) -> F,
-    ) -> Result<(T, Option<&'l Load>), ClusterError> {
+    ) -> Result<(T, Option<&'l NodeLoad>), ClusterError> {
         let Some(load) = load.filter(|load| !load.tasks.is_empty()) else {
             return Ok((work(machine).await?, None));
         };
         if self.how.drain {
-            drained::drain(self.cluster, machine, load, self.context).await?;
+            drained::drain_node(self.cluster, machine, load, self.context).await?;
             // Its tasks run elsewhere by now, and nothing moves them back.
             return Ok((work(machine).await?, None));
         }
-        let before = self.engine_process(machine).await;
+        // After a reboot, the engine may have the same process ID.
+        let before = if self.how.certain { None } else { self.engine_process(machine).await };
         let done = work(machine).await?;
         // If `work` has not restarted the engine, its tasks still run: there is nothing to wait for.
         let restarted = before.is_none() || self.engine_process(machine).await != before;
@@ -228,25 +237,26 @@ impl Restart<'_> {
     /// Returns `None` if the first query did not find a swarm that responds.
     async fn look_again(
         &self,
-        first: &World,
+        first: &SwarmLoad,
         machines: &[&MachineRecord],
-    ) -> Result<Option<World>, ClusterError> {
-        if !matches!(first, World::Swarm { .. }) {
+    ) -> Result<Option<SwarmLoad>, ClusterError> {
+        if !matches!(first, SwarmLoad::Swarm { .. }) {
             return Ok(None);
         }
         self.see_ready(first, first.ready()).await?;
         let cancel = self.context.cancel;
-        let looked = poll_until(cancel, LOOK, after(scaled(READY_AGAIN)), async || {
-            let world = picture::look(self.cluster, machines, cancel).await?;
-            Ok::<_, ClusterError>(match world {
-                World::Swarm { .. } => ControlFlow::Break(world),
-                World::Silent { .. } | World::None => ControlFlow::Continue(world),
-            })
-        });
+        let looked =
+            poll_until(cancel, POLL_INTERVAL, deadline_after(scaled(READY_TIMEOUT)), async || {
+                let world = workload::observe_load(self.cluster, machines, cancel).await?;
+                Ok::<_, ClusterError>(match world {
+                    SwarmLoad::Swarm { .. } => ControlFlow::Break(world),
+                    SwarmLoad::Silent { .. } | SwarmLoad::None => ControlFlow::Continue(world),
+                })
+            });
         let reason = match looked.await? {
             Polled::Met(world) => return Ok(Some(world)),
             Polled::Cancelled(_) => return Err(ClusterError::Cancelled),
-            Polled::Late(World::Silent { reason }) => {
+            Polled::Late(SwarmLoad::Silent { reason }) => {
                 format!("cannot query the managers for its tasks: {reason}")
             }
             Polled::Late(_) => "it is no longer in a swarm".to_owned(),
@@ -257,10 +267,11 @@ impl Restart<'_> {
     /// Waits until these nodes are ready again, except those that were not ready before.
     async fn see_ready<'n>(
         &self,
-        world: &World,
+        world: &SwarmLoad,
         names: impl IntoIterator<Item = &'n str>,
     ) -> Result<(), ClusterError> {
-        let expected: Vec<_> = names.into_iter().filter_map(|name| expected(world, name)).collect();
+        let expected: Vec<_> =
+            names.into_iter().filter_map(|name| expected_node(world, name)).collect();
         if expected.is_empty() {
             return Ok(());
         }
@@ -272,20 +283,25 @@ impl Restart<'_> {
     async fn see_each_ready<T>(
         &self,
         wave: &[&MachineRecord],
-        world: &World,
+        world: &SwarmLoad,
         done: &mut [Result<T, ClusterError>],
     ) {
         let each: Vec<_> = wave
             .iter()
             .zip(done)
             .filter(|(_, done)| done.is_ok())
-            .filter_map(|(machine, done)| Some((expected(world, machine.name.as_str())?, done)))
+            .filter_map(|(machine, done)| {
+                Some((*machine, expected_node(world, machine.name.as_str())?, done))
+            })
             .collect();
         if each.is_empty() {
             return;
         }
         let step = self.context.events.step("", READY_STEP);
-        let each = each.into_iter().map(|(expected, done)| async move {
+        let each = each.into_iter().map(|(machine, expected, done)| async move {
+            if world.load(&machine.name).is_some_and(|load| load.is_manager) {
+                self.until_manager_rejoins(machine).await;
+            }
             let error = self.until_ready(&[expected]).await.err()?;
             let reason = Reason::of(&error);
             *done = Err(error);
@@ -297,9 +313,24 @@ impl Restart<'_> {
         }
     }
 
+    /// Waits until a manager itself lists the nodes. The others notice its absence only after some seconds, and list it
+    /// as reachable until then. If it does not in time, their list decides.
+    async fn until_manager_rejoins(&self, machine: &MachineRecord) {
+        let cancel = self.context.cancel;
+        let Ok(engine) = self.cluster.engine(machine, cancel).await else { return };
+        let swarm = Swarm::new(&engine);
+        let rejoined =
+            poll_until(cancel, POLL_INTERVAL, deadline_after(scaled(READY_TIMEOUT)), async || {
+                let local = swarm.local(cancel).await?;
+                let is_stuck = local.state == LocalNodeState::Locked || local.is_broken();
+                Ok::<_, SwarmError>(break_if(is_stuck || swarm.nodes(cancel).await.is_ok()))
+            });
+        let _ = rejoined.await;
+    }
+
     async fn until_ready(&self, expected: &[Expected]) -> Result<(), ClusterError> {
-        let (end, cancel) = (after(scaled(READY_AGAIN)), self.context.cancel);
+        let (end, cancel) = (deadline_after(scaled(READY_TIMEOUT)), self.context.cancel);
         // Managers whose engines have just been started elect a leader first.
-        self.cluster.wait_until_ready(expected, LOOK, end, cancel).await
+        self.cluster.wait_until_ready(expected, POLL_INTERVAL, end, cancel).await
     }
 }

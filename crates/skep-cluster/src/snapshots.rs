@@ -12,7 +12,6 @@
 //! state then becomes the snapshot [`BEFORE`].
 
 pub mod clones;
-mod error;
 pub mod guest_systems;
 
 use std::{
@@ -33,11 +32,11 @@ use skep_store::{Journal, Lock, StoreError, layout::ClusterLayout};
 use tokio::fs::File;
 use tokio_util::sync::CancellationToken;
 
-use self::error::failed;
-pub use self::error::{BEFORE, SnapshotError};
+use crate::error::snapshot::failed;
+pub use crate::error::snapshot::{BEFORE, SnapshotError};
 use crate::{
     Cluster, ClusterError, ClusterRecord, Home,
-    machines::standby::{self, Rest, put_to_rest},
+    machines::switch_all::{StandbyMode, lock_and_start_all, put_to_rest},
     state::status::states,
     store::{
         locks,
@@ -98,10 +97,10 @@ pub fn list(home: &Home, cluster: &ClusterName) -> Result<Vec<Snapshot>, Cluster
     let directory = home.layout().snapshots(cluster);
     let mut found = Vec::new();
     // Unless the restore still runs.
-    if part(&directory).exists()
-        && let Ok(_lock) = hold(home, cluster)
+    if staging_directory(&directory).exists()
+        && let Ok(_lock) = lock_snapshots(home, cluster)
     {
-        finish(&directory)?;
+        finish_restore(&directory)?;
     }
     let names = skep_store::file::names(&directory)?.into_iter();
     for name in names.filter(|name| !name.starts_with('.')) {
@@ -111,17 +110,17 @@ pub fn list(home: &Home, cluster: &ClusterName) -> Result<Vec<Snapshot>, Cluster
         else {
             continue;
         };
-        found.push(Snapshot { name, made, machines, running, size: room(&path) });
+        found.push(Snapshot { name, made, machines, running, size: disk_usage(&path) });
     }
     found.sort_by_key(|snapshot| snapshot.made);
     Ok(found)
 }
 
 /// Returns the disk space that the files below a directory use, in bytes.
-fn room(directory: &Path) -> u64 {
+fn disk_usage(directory: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(directory) else { return 0 };
     let sizes = entries.filter_map(Result::ok).map(|entry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => room(&entry.path()),
+        Ok(metadata) if metadata.is_dir() => disk_usage(&entry.path()),
         Ok(metadata) => metadata.blocks() * 512,
         Err(_) => 0,
     });
@@ -129,13 +128,13 @@ fn room(directory: &Path) -> u64 {
 }
 
 /// Locks the snapshots of a cluster, so that no other command removes or restores them.
-pub(crate) fn hold(home: &Home, cluster: &ClusterName) -> Result<Lock, StoreError> {
+pub(crate) fn lock_snapshots(home: &Home, cluster: &ClusterName) -> Result<Lock, StoreError> {
     let path = home.layout().snapshots(cluster).join(".lock");
     Lock::try_acquire(&path, &format!("snapshots of {cluster}"), &home.settings().holder)
 }
 
 /// Returns the layout of the cluster's directory in a snapshot.
-pub(crate) fn files(
+pub(crate) fn snapshot_layout(
     home: &Home,
     cluster: &ClusterName,
     name: &str,
@@ -168,7 +167,7 @@ pub fn record(
     cluster: &ClusterName,
     name: &str,
 ) -> Result<ClusterRecord, ClusterError> {
-    Ok(read_record(&files(home, cluster, name)?)?)
+    Ok(read_record(&snapshot_layout(home, cluster, name)?)?)
 }
 
 /// Reads the record in a cluster's directory, which may be part of a snapshot.
@@ -188,11 +187,35 @@ pub async fn save(
     made: u64,
     context: Context<'_>,
 ) -> Result<Snapshot, ClusterError> {
+    check_save(cluster, name)?;
+    save_as(cluster, name, made, context).await
+}
+
+/// Returns the refusals of [`save`].
+pub(crate) fn check_save(cluster: &Cluster, name: &str) -> Result<(), ClusterError> {
     // Valid cluster names are also valid file names.
     if name.parse::<ClusterName>().is_err() || [BEFORE, COPIED].contains(&name) {
         return Err(SnapshotError::Name(name.to_owned()).into());
     }
-    save_as(cluster, name, made, context).await
+    check_driver(cluster.record())?;
+    check_unused(cluster, name)
+}
+
+fn check_driver(record: &ClusterRecord) -> Result<(), ClusterError> {
+    match record.driver.features().suspends {
+        true => Ok(()),
+        false => Err(SnapshotError::Driver { driver: record.driver.to_string() }.into()),
+    }
+}
+
+fn check_unused(cluster: &Cluster, name: &str) -> Result<(), ClusterError> {
+    let (home, cluster) = (cluster.home(), &cluster.record().name);
+    match record_in(&home.layout().snapshots(cluster).join(name)).exists() {
+        true => {
+            Err(SnapshotError::Exists { cluster: cluster.clone(), name: name.to_owned() }.into())
+        }
+        false => Ok(()),
+    }
 }
 
 /// As [`save`], but accepts reserved names.
@@ -203,23 +226,19 @@ pub(crate) async fn save_as(
     context: Context<'_>,
 ) -> Result<Snapshot, ClusterError> {
     let (record, home) = (cluster.record(), cluster.home());
-    if !record.driver.features().suspends {
-        return Err(SnapshotError::Driver { driver: record.driver.to_string() }.into());
-    }
+    check_driver(record)?;
     let to = home.layout().snapshots(&record.name).join(name);
-    let _lock = locks::cluster(home, &record.name, context).await?;
-    if record_in(&to).exists() {
-        let (cluster, name) = (record.name.clone(), name.to_owned());
-        return Err(SnapshotError::Exists { cluster, name }.into());
-    }
-    let _locks = locks::machines(home, &record.name, record.machines.iter().map(|one| &one.name))?;
-    let running = running(cluster).await?;
+    let _lock = locks::lock_cluster(home, &record.name, context).await?;
+    check_unused(cluster, name)?;
+    let _locks =
+        locks::lock_machines(home, &record.name, record.machines.iter().map(|one| &one.name))?;
+    let running = running_machines(cluster).await?;
     let step = context.events.step("", "saving");
-    step.end_with(write(cluster, &to, made, running, context).await)?;
+    step.end_with(write_snapshot(cluster, &to, made, running, context).await)?;
     find(home, &record.name, name)
 }
 
-async fn running(cluster: &Cluster) -> Result<Vec<MachineName>, ClusterError> {
+async fn running_machines(cluster: &Cluster) -> Result<Vec<MachineName>, ClusterError> {
     let states = states(cluster).await?;
     let on = states.into_iter().filter(|(_, state)| *state == MachineState::Running);
     Ok(on.map(|(machine, _)| machine.name).collect())
@@ -227,7 +246,7 @@ async fn running(cluster: &Cluster) -> Result<Vec<MachineName>, ClusterError> {
 
 /// Copies a cluster's directory while its machines are suspended. They resume before the copy is
 /// flushed to disk, and also if it fails.
-async fn write(
+async fn write_snapshot(
     cluster: &Cluster,
     to: &Path,
     made: u64,
@@ -251,7 +270,7 @@ async fn write(
     let written = async {
         driver.hold(&on, context).await?;
         let from = home.layout().cluster(&cluster_record.name).directory().to_owned();
-        let copied = copy(&from, &part.join(CLUSTER), context.cancel).await;
+        let copied = copy_directory(&from, &part.join(CLUSTER), context.cancel).await;
         if copied.is_err() {
             // On a full disk, the machines need the space to resume. They resume even if this fails.
             let _ = skep_store::file::remove_dir(&part);
@@ -260,7 +279,7 @@ async fn write(
         let uncancelled = CancellationToken::new();
         let context = Context { cancel: &uncancelled, ..context };
         let resumed = try_join_all(on.iter().map(|id| driver.start(id, context)));
-        let (resumed, synced) = tokio::join!(resumed, async { sync(copied?).await });
+        let (resumed, synced) = tokio::join!(resumed, async { sync_files(copied?).await });
         resumed?;
         synced?;
         let machines = machines.map(|machine| machine.name.clone()).collect();
@@ -281,7 +300,7 @@ async fn write(
 /// # Errors
 /// [`ClusterError::Snapshot`] before anything changes, if the snapshot does not exist, or if
 /// machines run and `running_too` is not set; [`ClusterError::Machine`], [`ClusterError::Store`] as
-/// [`save`]; as [`wake`](standby::wake) when the restored machines start.
+/// [`save`]; as [`wake`](crate::machines::standby::wake) when the restored machines start.
 pub async fn restore(
     home: &Home,
     cluster: &ClusterName,
@@ -291,41 +310,29 @@ pub async fn restore(
     context: Context<'_>,
 ) -> Result<Cluster, ClusterError> {
     let snapshot = find(home, cluster, name)?;
-    let _lock = hold(home, cluster)?;
+    let _lock = lock_snapshots(home, cluster)?;
     let directory = home.layout().snapshots(cluster);
     let current = home.layout().cluster(cluster).directory().to_owned();
-    let before = match current.exists() {
-        true => Some(Cluster::open(home, cluster)?),
-        false => None,
-    };
-    let mut was_running = Vec::new();
+    let (before, was_running) = check_restore(home, cluster, name, running_too, context).await?;
     let mut held = Vec::new();
     if let Some(before) = &before {
-        if !before.record().driver.features().suspends {
-            // Its machines would keep running, and no cluster would list them.
-            return Err(SnapshotError::Taken { cluster: cluster.clone() }.into());
-        }
-        was_running = running(before).await?;
-        if !was_running.is_empty() && !running_too {
-            return Err(SnapshotError::Runs { cluster: cluster.clone() }.into());
-        }
-        let driver = home.provider(before.record().driver);
-        let from = files(home, cluster, name)?;
-        driver.can_resume(cluster, from.directory(), context).await?;
-        held.push(locks::cluster(home, cluster, context).await?);
+        held.push(locks::lock_cluster(home, cluster, context).await?);
         let machines = before.record().machines.iter().map(|one| &one.name);
-        held.extend(locks::machines(home, cluster, machines)?);
+        held.extend(locks::lock_machines(home, cluster, machines)?);
         // Left by a restore that was killed after it had replaced the cluster's directory.
         skep_store::file::remove(&current.join(COMING))?;
-        put_to_rest(before, Rest::Suspended, context).await?;
+        put_to_rest(before, StandbyMode::Suspended, context).await?;
     }
     let ran = !was_running.is_empty();
     let step = context.events.step("", format!("restoring {name}"));
     let put = async {
-        let part = part(&directory);
+        let part = staging_directory(&directory);
         skep_store::file::remove_dir_at_once(&part)?;
         let coming = part.join(CLUSTER);
-        sync(copy(&directory.join(name).join(CLUSTER), &coming, context.cancel).await?).await?;
+        sync_files(
+            copy_directory(&directory.join(name).join(CLUSTER), &coming, context.cancel).await?,
+        )
+        .await?;
         let machines = before.iter().flat_map(|before| &before.record().machines);
         let machines = machines.map(|machine| machine.name.clone()).collect();
         let record = Record { schema: SCHEMA, made: now, machines, running: was_running };
@@ -337,10 +344,10 @@ pub async fn restore(
         let lock = Lock::try_acquire(&coming.join("lock"), "the cluster", "a restore")?;
         skep_store::file::create_private_dir(&home.layout().clusters())?;
         match &before {
-            Some(_) => exchange(&coming, &current)?,
+            Some(_) => exchange_directories(&coming, &current)?,
             None => fs::rename(&coming, &current).map_err(failed("put back", &current))?,
         }
-        finish(&directory)?;
+        finish_restore(&directory)?;
         skep_store::file::remove(&current.join(COMING))?;
         Ok::<_, ClusterError>(lock)
     };
@@ -351,9 +358,10 @@ pub async fn restore(
     {
         // The cluster was not replaced, so its machines resume, also after an interrupt. On a full disk they need the
         // space of the copy.
-        let _ = skep_store::file::remove_dir_at_once(&part(&directory));
+        let _ = skep_store::file::remove_dir_at_once(&staging_directory(&directory));
         let uncancelled = CancellationToken::new();
-        if let Err(error) = standby::wake(before, Context { cancel: &uncancelled, ..context }).await
+        if let Err(error) =
+            lock_and_start_all(before, Context { cancel: &uncancelled, ..context }).await
         {
             context.events.warn("", format!("the cluster did not resume: {error}"));
         }
@@ -362,19 +370,44 @@ pub async fn restore(
     let back = Cluster::open(home, cluster)?;
     note_machines(home, &back, before.as_ref(), &snapshot)?;
     drop(lock);
-    standby::wake(&back, context).await?;
+    lock_and_start_all(&back, context).await?;
     Ok(back)
 }
 
+/// Returns the refusals of [`restore`], or the cluster that it replaces with its running machines.
+pub(crate) async fn check_restore(
+    home: &Home,
+    cluster: &ClusterName,
+    name: &str,
+    running_too: bool,
+    context: Context<'_>,
+) -> Result<(Option<Cluster>, Vec<MachineName>), ClusterError> {
+    let from = snapshot_layout(home, cluster, name)?;
+    if !home.layout().cluster(cluster).directory().exists() {
+        return Ok((None, Vec::new()));
+    }
+    let before = Cluster::open(home, cluster)?;
+    if !before.record().driver.features().suspends {
+        // Its machines would keep running, and no cluster would list them.
+        return Err(SnapshotError::Taken { cluster: cluster.clone() }.into());
+    }
+    let running = running_machines(&before).await?;
+    if !running.is_empty() && !running_too {
+        return Err(SnapshotError::Runs { cluster: cluster.clone() }.into());
+    }
+    home.provider(before.record().driver).can_resume(cluster, from.directory(), context).await?;
+    Ok((Some(before), running))
+}
+
 /// Returns the directory in which a restore prepares the new state, and which then has the old one.
-fn part(directory: &Path) -> PathBuf {
+fn staging_directory(directory: &Path) -> PathBuf {
     directory.join(format!(".{BEFORE}"))
 }
 
 /// Turns the state that a restore has replaced into the snapshot [`BEFORE`], which replaces an
 /// earlier one. Before the exchange there is none: the next restore removes the incomplete copy.
-fn finish(directory: &Path) -> Result<(), ClusterError> {
-    let part = part(directory);
+fn finish_restore(directory: &Path) -> Result<(), ClusterError> {
+    let part = staging_directory(directory);
     let left = part.join(CLUSTER);
     if !left.exists() || left.join(COMING).exists() || !record_in(&part).exists() {
         return Ok(());
@@ -426,13 +459,13 @@ fn note_machines(
 /// [`ClusterError::Snapshot`] if it does not exist; [`ClusterError::Store`].
 pub fn remove(home: &Home, cluster: &ClusterName, name: &str) -> Result<(), ClusterError> {
     find(home, cluster, name)?;
-    let _lock = hold(home, cluster)?;
+    let _lock = lock_snapshots(home, cluster)?;
     Ok(skep_store::file::remove_dir_at_once(&home.layout().snapshots(cluster).join(name))?)
 }
 
 /// Copies a cluster's directory without its locks. Returns the large files, which may not be
 /// flushed to disk yet. Disks remain sparse; saved memory is linked, because it is never modified.
-async fn copy(
+async fn copy_directory(
     from: &Path,
     to: &Path,
     cancel: &CancellationToken,
@@ -466,7 +499,7 @@ async fn copy(
 }
 
 /// Flushes files to disk.
-async fn sync(files: Vec<PathBuf>) -> Result<(), ClusterError> {
+async fn sync_files(files: Vec<PathBuf>) -> Result<(), ClusterError> {
     for path in files {
         let synced = async { File::from_std(skep_read::open(&path)?).sync_all().await };
         synced.await.map_err(failed("write", &path))?;
@@ -483,7 +516,7 @@ pub(crate) fn copy_small(from: &Path, to: &Path) -> Result<(), ClusterError> {
 }
 
 /// Exchanges two directories in one step.
-fn exchange(one: &Path, other: &Path) -> Result<(), ClusterError> {
+fn exchange_directories(one: &Path, other: &Path) -> Result<(), ClusterError> {
     let changed = renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE);
     Ok(changed.map_err(io::Error::from).map_err(failed("put back", other))?)
 }

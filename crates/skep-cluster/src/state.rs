@@ -2,8 +2,9 @@
 //! [`ClusterSpec`] gives in the same form.
 
 pub(crate) mod first_manager;
-pub(crate) mod part;
+pub(crate) mod participation;
 pub mod problems;
+pub mod readings;
 pub(crate) mod stale_nodes;
 pub mod status;
 pub mod survey;

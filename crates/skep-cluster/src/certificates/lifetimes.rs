@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The time limit for one machine.
-const ANSWER: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A certificate on a machine, and its end of validity.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,12 +30,13 @@ pub struct Lifetime {
 /// `up` renews the engine's.
 pub async fn lifetimes(cluster: &Cluster, cancel: &CancellationToken) -> Vec<Lifetime> {
     let each = cluster.record().machines.iter();
-    let each =
-        each.map(|machine| tokio::time::timeout(scaled(ANSWER), of(cluster, machine, cancel)));
+    let each = each.map(|machine| {
+        tokio::time::timeout(scaled(QUERY_TIMEOUT), machine_lifetimes(cluster, machine, cancel))
+    });
     join_all(each).await.into_iter().filter_map(|one| one.ok()?.ok()).flatten().collect()
 }
 
-async fn of(
+async fn machine_lifetimes(
     cluster: &Cluster,
     machine: &MachineRecord,
     cancel: &CancellationToken,

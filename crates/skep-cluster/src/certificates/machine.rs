@@ -10,11 +10,13 @@ use skep_guest::{
 use skep_pki::{Anchor, AnchorName};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cluster, ClusterError, ClusterRecord, MachineRecord, certificates::trust::Given};
+use crate::{
+    Cluster, ClusterError, ClusterRecord, MachineRecord, certificates::trust::TrustRecord,
+};
 
 /// Installs missing certificates, and removes those that are not desired if skep has installed them
 /// or `besides` names them. The caller restarts the engine if necessary.
-pub(crate) async fn bring_up_to_date(
+pub(crate) async fn sync_certificates(
     cluster: &Cluster,
     machine: &MachineRecord,
     guest: &Guest,
@@ -28,7 +30,7 @@ pub(crate) async fn bring_up_to_date(
     let machine = record.machine(machine.name.as_str()).unwrap_or(machine);
     let desired = record.anchors_of(machine);
     let names: BTreeSet<AnchorName> = desired.iter().map(Anchor::name).collect();
-    let mut given = Given::load(home, &record, &machine.name).unwrap_or_default();
+    let mut given = TrustRecord::load(home, &record, &machine.name).unwrap_or_default();
     let mut unwanted: Vec<AnchorName> = given.may_have.difference(&names).cloned().collect();
     for name in besides {
         if !unwanted.contains(name) && !names.contains(name) {
@@ -41,14 +43,14 @@ pub(crate) async fn bring_up_to_date(
         given.save(home, &record, &machine.name)?;
     }
     let changed = certificate::bring_up_to_date(guest, &desired, &unwanted, cancel).await?;
-    let now = Given::just(names);
+    let now = TrustRecord::just(names);
     if now != given {
         now.save(home, &record, &machine.name)?;
     }
     Ok(changed)
 }
 
-/// Runs [`bring_up_to_date`] as a step if there may be something to change. Returns whether the
+/// Runs [`sync_certificates`] as a step if there may be something to change. Returns whether the
 /// engine must be restarted.
 pub(crate) async fn install(
     cluster: &Cluster,
@@ -60,7 +62,7 @@ pub(crate) async fn install(
         return Ok(false);
     }
     let step = context.events.step(&machine.name, "installing CA certificates");
-    let changed = bring_up_to_date(cluster, machine, guest, &[], context.cancel).await;
+    let changed = sync_certificates(cluster, machine, guest, &[], context.cancel).await;
     Ok(step.end_with(changed)?.restart_due)
 }
 
@@ -70,7 +72,7 @@ fn has_any(cluster: &Cluster, machine: &MachineRecord) -> Result<bool, ClusterEr
     let record = ClusterRecord::load(home, &cluster.record().name)?;
     let record = record.as_ref().unwrap_or(cluster.record());
     let machine = record.machine(machine.name.as_str()).unwrap_or(machine);
-    let given = Given::load(home, record, &machine.name).unwrap_or_default();
+    let given = TrustRecord::load(home, record, &machine.name).unwrap_or_default();
     Ok(!given.may_have.is_empty() || !record.anchors_of(machine).is_empty())
 }
 
@@ -93,7 +95,7 @@ pub(crate) async fn catch_up(
     }
     let step = events.step(&machine.name, "checking the CA certificates");
     let done = async {
-        let changed = bring_up_to_date(cluster, machine, guest, &[], cancel).await?;
+        let changed = sync_certificates(cluster, machine, guest, &[], cancel).await?;
         let nothing = changed.new.is_empty() && changed.gone.is_empty() && !changed.repaired;
         if changed.restart_due && !nothing {
             step.progress("restarting the engine");

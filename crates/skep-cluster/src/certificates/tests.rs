@@ -12,10 +12,19 @@ use std::{
 use skep_machine::{MachineId, roles::PowerControl as _};
 use skep_model::{Events, MachineName, MachineState};
 
+use skep_context::Context;
+use skep_store::StoreError;
+
 use super::*;
 use crate::{
+    ClusterError, Home,
+    connect::answers::{Answer, Answers, Scope},
+    restarts,
+    store::locks,
+};
+use crate::{
     ClusterSpec,
-    certificates::trust::{behind, tests::roots},
+    certificates::trust::{outdated_machines, tests::roots},
     spec::Certificates,
     tests::{Bench, pair},
 };
@@ -46,8 +55,8 @@ impl Bench {
 
     /// Returns the outdated machines, with what they lack (`-`) and should no longer have (`+`).
     fn behind(&self) -> Vec<String> {
-        let behind = behind(&self.home, self.cluster().record());
-        let line = |one: trust::Behind| {
+        let behind = outdated_machines(&self.home, self.cluster().record());
+        let line = |one: trust::OutdatedMachine| {
             let has = one.still_has.iter().map(|digits| digits[..4].to_owned());
             let has = has.collect::<Vec<_>>();
             format!("{} -{} +{}", one.machine, one.lacks.join(","), has.join(","))
@@ -70,8 +79,9 @@ fn names(off: &[(MachineName, MachineState)]) -> Vec<String> {
 #[tokio::test]
 async fn no_other_command_works_on_the_machines_meanwhile() {
     let bench = with_roots().await;
-    let lock =
-        |home: &Home| locks::machine(home, &"demo".parse().unwrap(), &"worker1".parse().unwrap());
+    let lock = |home: &Home| {
+        locks::lock_machine(home, &"demo".parse().unwrap(), &"worker1".parse().unwrap())
+    };
     let (home, refused) = (bench.home.clone(), Arc::new(AtomicBool::new(false)));
     let seen = refused.clone();
     let events = Events::new(move |_| {
@@ -103,8 +113,11 @@ async fn machines_that_are_off_are_not_waited_for_and_known_to_be_outdated() {
     assert_eq!(names(&installed.off), ["manager1 Stopped", "worker1 Stopped"]);
     assert_eq!(bench.desired("worker1"), 3);
     assert_eq!(bench.behind(), ["manager1 -CN=RootC +", "worker1 -CN=RootC +"]);
-    let held =
-        || trust::held(&bench.home, bench.cluster().record()).into_keys().collect::<Vec<_>>();
+    let held = || {
+        trust::system_certificates(&bench.home, bench.cluster().record())
+            .into_keys()
+            .collect::<Vec<_>>()
+    };
     let of = |which: &[usize]| {
         let mut all: Vec<_> =
             which.iter().map(|one| roots()[*one].fingerprint().to_owned()).collect();
@@ -165,7 +178,7 @@ async fn without_a_swarm_no_engine_waits_for_another() {
     let cluster = bench.cluster();
     let machines: Vec<_> = cluster.record().machines.iter().collect();
     let both = tokio::sync::Barrier::new(2);
-    let how = restarts::How { drain: false, certain: true };
+    let how = restarts::RestartOptions { drain: false, certain: true };
     let done = restarts::in_order(&cluster, &machines, how, bench.context(), async |machine| {
         // In sequence, the first one would wait forever.
         both.wait().await;

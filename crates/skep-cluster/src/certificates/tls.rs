@@ -9,7 +9,10 @@ use skep_machine::System;
 use skep_pki::{Authority, Issued, needs_renewal};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cluster, ClusterError, MachineRecord, certificates::machine as ca_certificates};
+use crate::{
+    Cluster, ClusterError, MachineRecord,
+    certificates::{machine as ca_certificates, trust},
+};
 
 /// Where a machine's engine reads its TLS files; see `docs/guest-os.md`.
 pub(crate) const TLS_FILES: &str = "/var/lib/skep/seed/tls";
@@ -28,8 +31,8 @@ async fn check(
     Ok((needs_renewal(&held, &names, now), restart))
 }
 
-/// Returns whether an engine that has just responded needs a new certificate, or a restart to read new CA certificates.
-/// False if the machine does not respond, or keeps its files elsewhere.
+/// Returns whether an engine that has just responded needs a new certificate, or a restart to read new CA certificates,
+/// including those that it has missed. False if the machine does not respond, or keeps its files elsewhere.
 pub(crate) async fn is_due(
     cluster: &Cluster,
     machine: &MachineRecord,
@@ -37,6 +40,12 @@ pub(crate) async fn is_due(
 ) -> bool {
     if machine.system() != System::Skep {
         return false;
+    }
+    if trust::outdated_machines(cluster.home(), cluster.record())
+        .iter()
+        .any(|one| one.machine == machine.name)
+    {
+        return true;
     }
     // Its SSH master runs, which needs no keys.
     let guest = Guest::over(&cluster.login(machine).access(None));
@@ -107,11 +116,14 @@ pub(crate) async fn update(
     context: Context<'_>,
 ) -> Result<bool, ClusterError> {
     let Context { events, cancel, .. } = context;
-    let mut due = ca_certificates::install(cluster, machine, guest, context).await?;
-    if renew || check(cluster, machine, guest, cancel).await?.0 {
+    let has_new_roots = ca_certificates::install(cluster, machine, guest, context).await?;
+    let (renew, is_restart_due) = match renew {
+        true => (true, true),
+        false => check(cluster, machine, guest, cancel).await?,
+    };
+    if renew {
         let step = events.step(&machine.name, "renewing the engine's certificate");
         step.end_with(renew_server(cluster, machine, authority, guest, cancel).await)?;
-        due = true;
     }
-    Ok(due)
+    Ok(has_new_roots || renew || is_restart_due)
 }

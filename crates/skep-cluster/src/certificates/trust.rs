@@ -19,7 +19,7 @@ const SCHEMA: u64 = 1;
 
 /// The certificates of one machine: `trust.json` in its directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Given {
+pub(crate) struct TrustRecord {
     schema: u64,
     /// All that the machine may have, including those of interrupted installations.
     pub(crate) may_have: BTreeSet<AnchorName>,
@@ -27,7 +27,7 @@ pub(crate) struct Given {
     pub(crate) confirmed: BTreeSet<AnchorName>,
 }
 
-impl Given {
+impl TrustRecord {
     pub(crate) fn just(names: BTreeSet<AnchorName>) -> Self {
         Self { schema: SCHEMA, may_have: names.clone(), confirmed: names }
     }
@@ -53,7 +53,7 @@ impl Given {
 
 /// A machine whose CA certificates differ from the desired ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Behind {
+pub struct OutdatedMachine {
     pub machine: MachineName,
     /// The subjects of missing certificates.
     pub lacks: Vec<String>,
@@ -61,7 +61,7 @@ pub struct Behind {
     pub still_has: Vec<String>,
 }
 
-impl std::fmt::Display for Behind {
+impl std::fmt::Display for OutdatedMachine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let parts = [("lacks", &self.lacks), ("still trusts", &self.still_has)];
         let parts = parts.into_iter().filter(|(_, list)| !list.is_empty());
@@ -73,10 +73,10 @@ impl std::fmt::Display for Behind {
 
 /// Returns the machines whose certificates differ from the desired ones. Reads only the store. Outdated machines are
 /// updated when they are started, and by `up`.
-pub fn behind(home: &Home, record: &ClusterRecord) -> Vec<Behind> {
+pub fn outdated_machines(home: &Home, record: &ClusterRecord) -> Vec<OutdatedMachine> {
     let mut behind = Vec::new();
     for machine in &record.machines {
-        let Some(given) = Given::load(home, record, &machine.name) else { continue };
+        let Some(given) = TrustRecord::load(home, record, &machine.name) else { continue };
         let desired = record.anchors_of(machine);
         let lacks = desired.iter().filter(|anchor| !given.confirmed.contains(&anchor.name()));
         let lacks: Vec<_> = lacks.map(|anchor| anchor.certificate.subject().to_owned()).collect();
@@ -84,7 +84,7 @@ pub fn behind(home: &Home, record: &ClusterRecord) -> Vec<Behind> {
         let still_has = given.may_have.difference(&names).map(ToString::to_string);
         let still_has: Vec<_> = still_has.collect();
         if !lacks.is_empty() || !still_has.is_empty() {
-            behind.push(Behind { machine: machine.name.clone(), lacks, still_has });
+            behind.push(OutdatedMachine { machine: machine.name.clone(), lacks, still_has });
         }
     }
     behind
@@ -92,13 +92,13 @@ pub fn behind(home: &Home, record: &ClusterRecord) -> Vec<Behind> {
 
 /// Returns the system-wide CA certificates by fingerprint: the desired ones that all machines have, and the removed
 /// ones that some machine may still have. Additional certificates of single machines are not included.
-pub(crate) fn held(home: &Home, record: &ClusterRecord) -> BTreeMap<String, String> {
+pub(crate) fn system_certificates(home: &Home, record: &ClusterRecord) -> BTreeMap<String, String> {
     let (mut held, mut left) = (BTreeMap::new(), BTreeMap::new());
     for one in &record.ca_certificates {
         held.insert(one.fingerprint().to_owned(), one.subject().to_owned());
     }
     for machine in &record.machines {
-        let Some(given) = Given::load(home, record, &machine.name) else { continue };
+        let Some(given) = TrustRecord::load(home, record, &machine.name) else { continue };
         let desired: BTreeSet<_> = record.anchors_of(machine).iter().map(Anchor::name).collect();
         for name in given.may_have.difference(&desired).filter(|name| name.registry.is_none()) {
             left.insert(name.fingerprint.clone(), name.to_string());
@@ -121,9 +121,9 @@ pub(crate) fn note_before(home: &Home, record: &ClusterRecord) -> Result<(), Sto
     for machine in &record.machines {
         let files = home.layout().cluster(&record.name).machine(&machine.name);
         // A machine that does not exist yet is created with the desired ones.
-        if files.directory().exists() && Given::load(home, record, &machine.name).is_none() {
+        if files.directory().exists() && TrustRecord::load(home, record, &machine.name).is_none() {
             let names = record.anchors_of(machine).iter().map(Anchor::name).collect();
-            Given::just(names).save(home, record, &machine.name)?;
+            TrustRecord::just(names).save(home, record, &machine.name)?;
         }
     }
     Ok(())
@@ -131,7 +131,7 @@ pub(crate) fn note_before(home: &Home, record: &ClusterRecord) -> Result<(), Sto
 
 /// The machines for which the desired certificates change.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Which<'a> {
+pub(crate) enum MachineSelection<'a> {
     All,
     These(&'a [MachineName]),
 }
@@ -153,21 +153,21 @@ impl ClusterRecord {
         &mut self,
         certificates: &[CaCertificate],
         registry: Option<&Registry>,
-        which: Which<'_>,
+        which: MachineSelection<'_>,
     ) {
         for anchor in Anchor::all_for(certificates, registry) {
             let name = anchor.name();
             match which {
-                Which::All => {
+                MachineSelection::All => {
                     self.add_for_all(&anchor);
                     for machine in &mut self.machines {
                         machine.certificates.retain(|own| *own != anchor);
                         machine.without.retain(|other| *other != name);
                     }
                 }
-                Which::These(names) => {
+                MachineSelection::These(names) => {
                     let for_all = self.is_for_all(&name);
-                    for machine in meant(&mut self.machines, names) {
+                    for machine in selected_machines(&mut self.machines, names) {
                         machine.without.retain(|other| *other != name);
                         if !for_all {
                             add_once(&mut machine.certificates, &anchor);
@@ -179,10 +179,10 @@ impl ClusterRecord {
     }
 
     /// Removes certificates from the desired ones.
-    pub(crate) fn remove_anchors(&mut self, anchors: &[AnchorName], which: Which<'_>) {
+    pub(crate) fn remove_anchors(&mut self, anchors: &[AnchorName], which: MachineSelection<'_>) {
         for name in anchors {
             match which {
-                Which::All => {
+                MachineSelection::All => {
                     if name.registry.is_none() {
                         self.ca_certificates.retain(|own| own.fingerprint() != name.fingerprint);
                     }
@@ -192,9 +192,9 @@ impl ClusterRecord {
                         machine.without.retain(|other| other != name);
                     }
                 }
-                Which::These(names) => {
+                MachineSelection::These(names) => {
                     let for_all = self.is_for_all(name);
-                    for machine in meant(&mut self.machines, names) {
+                    for machine in selected_machines(&mut self.machines, names) {
                         machine.certificates.retain(|own| !own.is_named(name));
                         if for_all {
                             add_once(&mut machine.without, name);
@@ -227,12 +227,22 @@ fn add_once<T: Clone + PartialEq>(list: &mut Vec<T>, one: &T) {
     }
 }
 
-fn meant<'a>(
+fn selected_machines<'a>(
     machines: &'a mut [MachineRecord],
     names: &[MachineName],
 ) -> impl Iterator<Item = &'a mut MachineRecord> {
     machines.iter_mut().filter(|machine| names.contains(&machine.name))
 }
+
+/// Earlier name of [`OutdatedMachine`].
+#[doc(hidden)]
+#[deprecated(note = "use `OutdatedMachine`")]
+pub type Behind = OutdatedMachine;
+
+/// Earlier name of [`outdated_machines`].
+#[doc(hidden)]
+#[deprecated(note = "use `outdated_machines`")]
+pub use self::outdated_machines as behind;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -3,17 +3,11 @@
 use skep_context::Context;
 use skep_model::Role;
 use skep_swarm::{
-    Availability, Change as Membership, Node, NodeId, NodeRole, NodeUpdate, Swarm, quorum::judge,
-    select::find,
+    Change as Membership, Node, NodeId, NodeUpdate, Swarm, quorum::judge, select::find,
 };
 
-use super::Change;
-use crate::{
-    Cluster, ClusterError,
-    guard::{enforce, guard_demotion},
-    images::{copy_for_drain, plan_for_drain},
-    planner::{ActionPlan, MOVES_CONSTRAINED, MOVES_TASKS},
-};
+use super::planned::Change;
+use crate::{Cluster, ClusterError, executor::Executor, guard::enforce, operation::Operation};
 
 /// Nodes of a swarm to change, one after the other.
 #[derive(Debug)]
@@ -35,7 +29,10 @@ impl SelectedNodes {
         names: &[String],
         context: Context<'_>,
     ) -> Result<Self, ClusterError> {
-        Self::none(cluster, context).await?.select(names, context).await
+        let (swarm, all) = cluster.settled_nodes(context.cancel).await?;
+        Self { swarm, cluster: Some(cluster.clone()), all, selected: Vec::new() }
+            .select(names, context)
+            .await
     }
 
     /// As [`of_cluster`](Self::of_cluster), through any manager.
@@ -49,28 +46,6 @@ impl SelectedNodes {
     ) -> Result<Self, ClusterError> {
         let all = swarm.settled_nodes(context.cancel).await?;
         Self { swarm, cluster: None, all, selected: Vec::new() }.select(names, context).await
-    }
-
-    /// Selects the node of a machine: the recorded one, because stale nodes may have the same name.
-    pub(crate) async fn of_machine(
-        cluster: &Cluster,
-        machine: &str,
-        context: Context<'_>,
-    ) -> Result<(Self, NodeId), ClusterError> {
-        let nodes = Self::none(cluster, context).await?;
-        let own = cluster.machine(machine)?.node.as_ref();
-        let node = nodes.all.iter().find(|node| Some(&node.id) == own);
-        let node = node.or_else(|| nodes.all.iter().find(|node| node.hostname == machine));
-        let node = node.cloned().ok_or_else(|| ClusterError::Request {
-            reason: format!("{machine} is no longer a node of the swarm").into(),
-        })?;
-        let id = node.id.clone();
-        Ok((Self { selected: vec![(machine.to_owned(), node)], ..nodes }, id))
-    }
-
-    async fn none(cluster: &Cluster, context: Context<'_>) -> Result<Self, ClusterError> {
-        let (swarm, all) = cluster.settled_nodes(context.cancel).await?;
-        Ok(Self { swarm, cluster: Some(cluster.clone()), all, selected: Vec::new() })
     }
 
     async fn select(
@@ -117,63 +92,28 @@ impl SelectedNodes {
             Some(Role::Worker) => self.guard(Membership::Demote, force, context)?,
             None => {}
         }
-        let change = |(place, (_, node)): (usize, &'a (String, Node))| {
+        let change = |(place, (_, node)): (usize, &(String, Node))| {
             // The first change checks and prepares all of them.
-            let cluster = self.cluster.as_ref().filter(|_| place == 0);
-            let drained = cluster.filter(|_| update.availability == Some(Availability::Drain));
-            let check = move || async move {
-                match cluster.filter(|_| self.demotes(update)) {
-                    Some(cluster) => guard_demotion(cluster, &self.targets(), context).await,
-                    None => Ok(()),
-                }
-            };
-            let plan = move || async move {
-                check().await?;
-                let mut plan = ActionPlan::default();
-                if let Some(cluster) = drained {
-                    plan.steps = plan_for_drain(cluster, &self.targets(), context).await?;
-                }
-                plan.steps.extend(steps(node, update));
-                Ok(plan)
-            };
-            Change::new(plan, async move {
-                check().await?;
-                if let Some(cluster) = drained {
-                    copy_for_drain(cluster, &self.targets(), force, context).await?;
-                }
-                self.update_node(node, update, context).await
-            })
+            let batch = if place == 0 { self.targets() } else { vec![node.id.clone()] };
+            let machine = self
+                .cluster
+                .as_ref()
+                .and_then(|cluster| Some(cluster.machine_of(node)?.name.clone()));
+            let (node, update) = (Box::new(node.clone()), update.clone());
+            Change::of_phase(
+                self.create_executor(force, context),
+                Operation::UpdateNode { node, update, batch, machine },
+            )
         };
         Ok(self.selected.iter().enumerate().map(change).collect())
     }
 
-    /// Updates a node. A change of its role is waited for, because the quorum was judged for one at a time, and a node
-    /// must not stop in between.
-    async fn update_node(
-        &self,
-        node: &Node,
-        update: &NodeUpdate,
-        Context { cancel, .. }: Context<'_>,
-    ) -> Result<bool, ClusterError> {
-        if let (Some(cluster), Some(Role::Manager)) = (&self.cluster, update.role) {
-            cluster.until_demoted(std::slice::from_ref(node), cancel).await;
-        }
-        let has_changed = self.swarm.update(&node.id, update, cancel).await?;
-        if update.role.is_some() {
-            self.swarm.until_role_settled(&node.id, cancel).await?;
-        }
-        if let (Some(cluster), Some(Role::Worker)) = (&self.cluster, update.role)
-            && node.is_reachable_manager()
-        {
-            let demoted = Node { role: NodeRole::Worker, ..node.clone() };
-            cluster.until_demoted(&[demoted], cancel).await;
-        }
-        Ok(has_changed)
-    }
-
-    fn demotes(&self, update: &NodeUpdate) -> bool {
-        update.role == Some(Role::Worker)
-            && self.selected.iter().any(|(_, node)| node.manager.is_some())
+    fn create_executor<'a>(&self, force: bool, context: Context<'a>) -> Executor<'a> {
+        let executor = match &self.cluster {
+            Some(cluster) => Executor::of_cluster(cluster, context),
+            None => Executor::without_cluster(context),
+        };
+        executor.with_swarm(&self.swarm).with_force(force)
     }
 
     fn targets(&self) -> Vec<NodeId> {
@@ -190,12 +130,11 @@ impl SelectedNodes {
         context: Context<'a>,
     ) -> Result<Vec<Change<'a, ()>>, ClusterError> {
         self.guard(Membership::Remove, force, context)?;
-        let change = |(_, node): &'a (String, Node)| {
-            let steps = vec![(format!("- remove node {}", node.called()), "")];
-            Change::planned(ActionPlan { steps, ..ActionPlan::default() }, async move {
-                self.swarm.remove(&node.id, force, context.cancel).await?;
-                Ok(())
-            })
+        let change = |(_, node): &(String, Node)| {
+            Change::of_phase(
+                self.create_executor(force, context),
+                Operation::RemoveNode(Box::new(node.clone())),
+            )
         };
         Ok(self.selected.iter().map(change).collect())
     }
@@ -208,31 +147,4 @@ impl SelectedNodes {
     ) -> Result<(), ClusterError> {
         enforce(judge(&self.all, change, &self.targets()), force, context.events)
     }
-}
-
-/// The steps of an update of one node; none for what it has already.
-fn steps(node: &Node, update: &NodeUpdate) -> Vec<(String, &'static str)> {
-    let name = node.called();
-    let mut steps = Vec::new();
-    let is_manager = node.manager.is_some();
-    match update.role {
-        Some(Role::Manager) if !is_manager => {
-            steps.push((format!("~ promote {name} to manager"), ""));
-        }
-        Some(Role::Worker) if is_manager => {
-            steps.push((format!("~ demote {name} to worker"), ""));
-        }
-        _ => {}
-    }
-    if let Some(to) = update.availability.as_ref().filter(|to| **to != node.availability) {
-        let moves = if *to == Availability::Drain { MOVES_TASKS } else { "" };
-        steps.push((format!("~ set {name} to {to}"), moves));
-    }
-    let set = update.label_add.iter().filter(|(key, value)| node.labels.get(*key) != Some(value));
-    let set = set.map(|(key, value)| format!(" {key}={value}"));
-    let labels: String = set.chain(update.label_rm.iter().map(|key| format!(" -{key}"))).collect();
-    if !labels.is_empty() {
-        steps.push((format!("~ label {name}{labels}"), MOVES_CONSTRAINED));
-    }
-    steps
 }

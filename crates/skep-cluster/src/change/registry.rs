@@ -6,30 +6,24 @@ use skep_context::Context;
 use skep_guest::registry::Pushed;
 use skep_service::Services;
 
-use super::Change;
+use super::planned::Change;
 use crate::{
     Cluster, ClusterError,
-    images::registry::{self, Registry, RegistryRequest},
-    planner::{ActionPlan, Step},
+    executor::Executor,
+    images::registry::{Registry, RegistryRequest, list},
+    operation::{Operation, Order, Phase},
 };
 
-/// Creates the cluster's registry, or changes which one it mirrors: see [`registry::create`].
+/// Creates the cluster's registry, or changes which one it mirrors: see [`create`](crate::images::registry::create).
 pub fn create_registry<'a>(
     cluster: &'a Cluster,
     wanted: &'a RegistryRequest,
     context: Context<'a>,
 ) -> Change<'a, Registry> {
-    let plan = move || async move {
-        let record = cluster.record();
-        let Registry { machine, upstream, .. } = registry::choose(record, wanted)?;
-        let step = match &record.registry {
-            None => Some(format!("+ {} on {machine}", Step::MakeRegistry)),
-            Some(own) if own.upstream == upstream => None,
-            Some(_) => Some(format!("~ change what the registry on {machine} mirrors")),
-        };
-        Ok(ActionPlan::of(&record.name, step.map(|step| (step, ""))))
-    };
-    Change::new(plan, registry::create(cluster, wanted, context))
+    Change::of_phase(
+        Executor::of_cluster(cluster, context),
+        Operation::CreateRegistry(wanted.clone()),
+    )
 }
 
 /// Removes the cluster's registry with its images. Results in whether there was one.
@@ -45,10 +39,8 @@ pub async fn remove_registry<'a>(
     if let Some(own) = own.filter(|_| !force) {
         refuse_if_used(cluster, own, context).await?;
     }
-    let step =
-        own.map(|_| Step::RemoveRegistry).map(|step| (format!("- {step}"), step.consequence()));
-    let plan = ActionPlan::of(&cluster.record().name, step);
-    Ok(Change::planned(plan, registry::remove(cluster, context)))
+    let removal = Phase::new(Order::Sequence, own.map(|_| Operation::RemoveRegistry));
+    Ok(Change::of_phase(Executor::of_cluster(cluster, context), removal).or_default())
 }
 
 async fn refuse_if_used(
@@ -59,7 +51,7 @@ async fn refuse_if_used(
     let (manager, _) = cluster.manager(context.cancel).await?;
     let mut services = Services::new(&manager).list(context.cancel).await?;
     if !services.is_empty() {
-        let pushed = registry::list(cluster, context.cancel).await?;
+        let pushed = list(cluster, context.cancel).await?;
         services
             .retain(|one| comes_from(&one.spec.task_template.container_spec.image, own, &pushed));
     }

@@ -91,11 +91,22 @@ impl<'a> Scope<'a> {
         step: &str,
         work: impl AsyncFn(&Engine) -> Result<T, EngineError>,
     ) -> Result<Vec<Answer<T>>, ClusterError> {
-        let each = self.meant()?.into_iter().map(async |machine| {
+        let work = &work;
+        self.on_engines(step, |engine| async move { work(&engine).await }).await
+    }
+
+    /// As [`engines`](Self::engines), in a future that is `Send` if that of `work` is.
+    pub(crate) async fn on_engines<T, F: Future<Output = Result<T, EngineError>>>(
+        &self,
+        step: &str,
+        work: impl Fn(Engine) -> F,
+    ) -> Result<Vec<Answer<T>>, ClusterError> {
+        let work = &work;
+        let each = self.meant()?.into_iter().map(|machine| async move {
             let span = self.context.events.step(&machine.name, step);
             let worked = async {
                 let engine = self.cluster.engine(machine, self.context.cancel).await?;
-                Ok::<_, ClusterError>(work(&engine).await?)
+                Ok::<_, ClusterError>(work(engine).await?)
             };
             Answer { machine: machine.name.clone(), result: span.end_with(worked.await) }
         });

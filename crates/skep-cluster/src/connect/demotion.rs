@@ -9,7 +9,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use futures_util::future::join_all;
-use skep_context::{after, poll_until, scaled, when};
+use skep_context::{break_if, deadline_after, poll_until, scaled};
 use skep_model::Role;
 use skep_swarm::{Cause, Node, NodeState, Swarm};
 use tokio_util::sync::CancellationToken;
@@ -48,11 +48,17 @@ impl Cluster {
             nodes.iter().filter(|node| node.role == Role::Worker && node.state != NodeState::Down);
         let machines = workers.filter_map(|node| self.machine_of(node));
         join_all(machines.map(|machine| async move {
-            let Ok(_) =
-                poll_until(cancel, POLL_INTERVAL, after(scaled(ROLE_CHANGE_TIMEOUT)), async || {
-                    Ok::<_, Infallible>(when(!self.has_manager_certificate(machine, cancel).await))
-                })
-                .await;
+            let Ok(_) = poll_until(
+                cancel,
+                POLL_INTERVAL,
+                deadline_after(scaled(ROLE_CHANGE_TIMEOUT)),
+                async || {
+                    Ok::<_, Infallible>(break_if(
+                        !self.has_manager_certificate(machine, cancel).await,
+                    ))
+                },
+            )
+            .await;
         }))
         .await;
     }

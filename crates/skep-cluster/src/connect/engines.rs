@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{Cluster, ClusterError, MachineRecord};
 
 /// The time limit for an engine that may not be running.
-const RELEASE: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns a machine's membership in a swarm, as its engine reports it.
 ///
@@ -73,10 +73,14 @@ impl<'a> EngineQuery<'a> {
                 return Ok(engine.release().to_owned());
             }
             let endpoint = super::environment::engine_endpoint(self.cluster, self.machine)?;
-            Ok(skep_engine::tcp::release(&endpoint, skep_context::scaled(RELEASE), cancel).await?)
+            Ok(skep_engine::tcp::release(&endpoint, skep_context::scaled(RELEASE_TIMEOUT), cancel)
+                .await?)
         };
-        let silent = |_| Err(ClusterError::Silent { within: skep_context::scaled(RELEASE) });
-        tokio::time::timeout(skep_context::scaled(RELEASE), asked).await.unwrap_or_else(silent)
+        let silent =
+            |_| Err(ClusterError::Silent { within: skep_context::scaled(RELEASE_TIMEOUT) });
+        tokio::time::timeout(skep_context::scaled(RELEASE_TIMEOUT), asked)
+            .await
+            .unwrap_or_else(silent)
     }
 
     /// Returns the machine's role, or `None` outside a swarm. A node that is reconnecting has its recorded role.

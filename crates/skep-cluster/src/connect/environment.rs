@@ -37,7 +37,7 @@ pub fn engine_access(
 }
 
 /// The time limit for the docker CLI's first request to an engine.
-const GREETING: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the error of this host's docker CLI if it rejects a machine's engine as too old. Docker 29.0 to 29.2 require
 /// API 1.44, which is that of Docker 25. skep's own guests have newer engines and are not queried.
@@ -55,7 +55,7 @@ pub async fn refused_by_cli(
         .env("DOCKER_TLS_VERIFY", "1")
         .env("DOCKER_CERT_PATH", &access.certificates)
         .env_remove("DOCKER_CONTEXT")
-        .deadline(GREETING);
+        .deadline(CONNECT_TIMEOUT);
     let (_, output) = version.run_any(cancel).await.ok()?;
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     // The text is in `client.go` of moby's client.
@@ -148,11 +148,12 @@ pub async fn make_context(
         file(CLIENT),
         file(CLIENT_KEY)
     );
-    let exists = context().arg("inspect").arg(&name).run_any(cancel).await?.0.success();
+    let exists =
+        docker_context_program().arg("inspect").arg(&name).run_any(cancel).await?.0.success();
     let verb = if exists { "update" } else { "create" };
     let description = format!("machine {} of skep's cluster {}", machine.name, record.name);
     let arguments = [verb, "--description", &description, "--docker", &endpoint, &name];
-    context().args(arguments).run(cancel).await?;
+    docker_context_program().args(arguments).run(cancel).await?;
     Ok(name)
 }
 
@@ -161,10 +162,10 @@ pub(crate) async fn remove_context(
     name: &str,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    context().args(["rm", "--force", name]).run(cancel).await?;
+    docker_context_program().args(["rm", "--force", name]).run(cancel).await?;
     Ok(())
 }
 
-fn context() -> Program {
+fn docker_context_program() -> Program {
     Program::new("docker").arg("context")
 }

@@ -29,7 +29,7 @@ impl Cluster {
     ) -> Result<(), ClusterError> {
         let name = &self.record().name;
         let forwards = self.forwards_ports();
-        if !forwards || missing(&self.record().publish, ports).is_empty() {
+        if !forwards || missing_forwards(&self.record().publish, ports).is_empty() {
             return Ok(());
         }
         let lock = self.home().opening_ports().lock(name)?;
@@ -56,9 +56,9 @@ impl Cluster {
         let services = ports_of(&services);
 
         let home = self.home().opening_ports();
-        let lock = locks::cluster(&home, &self.record().name, context).await?;
+        let lock = locks::lock_cluster(&home, &self.record().name, context).await?;
         let driver = self.home().provider(self.record().driver);
-        for port in &missing(&self.record().publish, &containers) {
+        for port in &missing_forwards(&self.record().publish, &containers) {
             driver.publish(&self.id(machine), &[*port], context).await?;
         }
         self.open_ports(&services, context, lock).await
@@ -71,7 +71,7 @@ impl Cluster {
         _lock: Lock,
     ) -> Result<(), ClusterError> {
         let mut record = Cluster::open(self.home(), &self.record().name)?.record().clone();
-        let missing = missing(&record.publish, ports);
+        let missing = missing_forwards(&record.publish, ports);
         if missing.is_empty() {
             return Ok(());
         }
@@ -168,17 +168,17 @@ impl ContainerPort {
     /// Returns the port, unless only the machine itself can reach it.
     fn open(&self) -> Option<Port> {
         let own = self.address.is_some_and(|address| address.is_loopback());
-        port(self.number, &self.protocol).filter(|_| !own)
+        to_port(self.number, &self.protocol).filter(|_| !own)
     }
 }
 
 /// Returns the ports that services publish.
 fn ports_of<'s>(services: impl IntoIterator<Item = &'s Service>) -> Vec<Port> {
     let ports = services.into_iter().flat_map(Service::ports);
-    ports.filter_map(|one| port(one.published_port, &one.protocol)).collect()
+    ports.filter_map(|one| to_port(one.published_port, &one.protocol)).collect()
 }
 
-fn port(number: u16, protocol: &PortProtocol) -> Option<Port> {
+fn to_port(number: u16, protocol: &PortProtocol) -> Option<Port> {
     let protocol = match protocol {
         PortProtocol::Tcp => Protocol::Tcp,
         PortProtocol::Udp => Protocol::Udp,
@@ -188,7 +188,7 @@ fn port(number: u16, protocol: &PortProtocol) -> Option<Port> {
 }
 
 /// Returns those of `ports` that are not forwarded yet.
-fn missing(forwards: &[Port], ports: &[Port]) -> Vec<Port> {
+fn missing_forwards(forwards: &[Port], ports: &[Port]) -> Vec<Port> {
     let mut missing: Vec<Port> = Vec::new();
     for port in ports {
         let leads = |other: &Port| other.machine == port.machine && other.protocol == port.protocol;
@@ -209,17 +209,17 @@ mod tests {
 
     #[test]
     fn a_port_on_the_host_is_the_one_that_the_swarm_chose() {
-        assert_eq!(port(30000, &PortProtocol::Tcp), Some(ports(&["30000"])[0]));
-        assert_eq!(port(53, &PortProtocol::Udp), Some(ports(&["53/udp"])[0]));
-        assert_eq!(port(53, &PortProtocol::Sctp), None);
-        assert_eq!(port(0, &PortProtocol::Tcp), None);
+        assert_eq!(to_port(30000, &PortProtocol::Tcp), Some(ports(&["30000"])[0]));
+        assert_eq!(to_port(53, &PortProtocol::Udp), Some(ports(&["53/udp"])[0]));
+        assert_eq!(to_port(53, &PortProtocol::Sctp), None);
+        assert_eq!(to_port(0, &PortProtocol::Tcp), None);
     }
 
     #[test]
     fn only_what_no_forward_leads_to_is_missing() {
         let there = ports(&["1080:80", "53/udp"]);
         let wanted = ports(&["80", "53", "53/udp", "8080", "8080"]);
-        assert_eq!(missing(&there, &wanted), ports(&["53", "8080"]));
-        assert_eq!(missing(&there, &[]), []);
+        assert_eq!(missing_forwards(&there, &wanted), ports(&["53", "8080"]));
+        assert_eq!(missing_forwards(&there, &[]), []);
     }
 }

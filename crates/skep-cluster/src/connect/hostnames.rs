@@ -15,36 +15,36 @@ use crate::ClusterRecord;
 type Names = BTreeMap<String, String>;
 
 /// Returns the engine with responses that name the nodes of recorded machines correctly.
-pub(super) fn corrected(engine: &Engine, record: &ClusterRecord) -> Engine {
+pub(super) fn with_corrected_hostnames(engine: &Engine, record: &ClusterRecord) -> Engine {
     let machines = record.machines.iter();
     let names =
         machines.filter_map(|own| Some((own.node.as_ref()?.to_string(), own.name.to_string())));
     let names: Names = names.collect();
-    engine.correcting("/nodes", move |body| correct(body, &names))
+    engine.correcting("/nodes", move |body| correct_hostnames(body, &names))
 }
 
 /// Corrects nodes that are listed with the hostname of another node. A hostname that no other node has is that of a
 /// renamed host, and stays.
-fn correct(body: &mut Value, names: &Names) {
+fn correct_hostnames(body: &mut Value, names: &Names) {
     let nodes = match body {
         Value::Array(nodes) => nodes.as_mut_slice(),
         node => std::slice::from_mut(node),
     };
-    let listed: Vec<String> = nodes.iter().map(|node| hostname(node).to_owned()).collect();
+    let listed: Vec<String> = nodes.iter().map(|node| hostname_of(node).to_owned()).collect();
     let is_taken = |name: &str| {
         listed.iter().filter(|other| *other == name).count() > 1
             || names.values().any(|other| other == name)
     };
     for node in nodes {
         let Some(own) = node["ID"].as_str().and_then(|id| names.get(id)) else { continue };
-        if hostname(node) == own || !is_taken(hostname(node)) {
+        if hostname_of(node) == own || !is_taken(hostname_of(node)) {
             continue;
         }
         node["Description"]["Hostname"] = own.as_str().into();
     }
 }
 
-fn hostname(node: &Value) -> &str {
+fn hostname_of(node: &Value) -> &str {
     node["Description"]["Hostname"].as_str().unwrap_or_default()
 }
 
@@ -67,11 +67,11 @@ mod tests {
         let (guest, renamed) = (node("g", "laptop"), node("r", "build-7"));
         for taken in ["worker1", "laptop"] {
             let mut list = json!([node("m", taken), worker, guest, renamed]);
-            correct(&mut list, &names);
+            correct_hostnames(&mut list, &names);
             assert_eq!(list, json!([manager, worker, guest, renamed]));
         }
         let mut inspected = node("m", "worker1");
-        correct(&mut inspected, &names);
+        correct_hostnames(&mut inspected, &names);
         assert_eq!(inspected, manager);
     }
 
@@ -79,7 +79,7 @@ mod tests {
     fn text_without_nodes_stays() {
         for mut body in [json!(null), json!([]), json!({ "message": "no" }), json!([1, "x"])] {
             let before = body.clone();
-            correct(&mut body, &Names::new());
+            correct_hostnames(&mut body, &Names::new());
             assert_eq!(body, before);
         }
     }

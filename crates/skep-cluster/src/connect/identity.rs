@@ -13,7 +13,7 @@ use crate::{Cluster, ClusterError, MachineRecord};
 /// that starts without it forgets its swarm (`loadPersistentState` of moby).
 const CERTIFICATE: &str = "swarm/certificates/swarm-node.crt";
 
-const LOOK: Duration = Duration::from_secs(15);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the path of a node's certificate in its machine.
 pub(crate) async fn node_certificate(
@@ -36,7 +36,7 @@ impl Cluster {
         let guest = self.guest(machine, cancel).await?;
         // The output decides, because a `sudo` that fails has an exit status of its own.
         let script = r#"if [ -e "$0" ]; then echo there; else echo absent; fi"#;
-        let look = Command::new("sh").args(["-c", script, &path]).as_root().deadline(LOOK);
+        let look = Command::new("sh").args(["-c", script, &path]).as_root().deadline(QUERY_TIMEOUT);
         Ok(guest.run(&look, cancel).await?.text().trim() != "absent")
     }
 
@@ -51,7 +51,7 @@ impl Cluster {
             node_certificate(&self.engine(machine, cancel).await.ok()?, cancel).await.ok()?;
         let read = Command::new("openssl").args(["x509", "-noout", "-subject", "-in", &file]);
         let guest = self.guest(machine, cancel).await.ok()?;
-        Some(guest.run(&read.as_root().deadline(LOOK), cancel).await.ok()?.text())
+        Some(guest.run(&read.as_root().deadline(QUERY_TIMEOUT), cancel).await.ok()?.text())
     }
 
     /// Returns whether a machine's node is known to have the certificate of a manager.
@@ -64,16 +64,26 @@ impl Cluster {
         subject.is_some_and(|subject| subject.contains("swarm-manager"))
     }
 
-    /// Saves the swarm's directory of a machine beside it, for root only. Returns the archive's path in the machine.
-    pub(crate) async fn save_swarm_state(
+    /// Returns the data directory of a machine's engine.
+    pub(crate) async fn data_root(
         &self,
         machine: &MachineRecord,
         cancel: &CancellationToken,
     ) -> Result<String, ClusterError> {
-        let root = self.engine(machine, cancel).await?.info(cancel).await?.data_root;
-        let archive = format!("{root}/swarm-replaced.tar.gz");
+        Ok(self.engine(machine, cancel).await?.info(cancel).await?.data_root)
+    }
+
+    /// Saves the swarm's directory of a machine beside it, for root only. Returns the archive's path in the machine.
+    pub(crate) async fn save_swarm_state(
+        &self,
+        machine: &MachineRecord,
+        name: &str,
+        cancel: &CancellationToken,
+    ) -> Result<String, ClusterError> {
+        let root = self.data_root(machine, cancel).await?;
+        let archive = format!("{root}/{name}.tar.gz");
         // The engine keeps restarting the node, so tar may see files change, and exits with 1 then.
-        let script = r#"umask 077; tar -C "$1" -czf "$2" swarm || [ $? = 1 ]"#;
+        let script = r#"umask 077; TAR_OPTIONS=--sparse tar -C "$1" -czf "$2" --exclude='*.tmp' swarm || [ $? = 1 ]; sync "$2""#;
         let save = Command::script("saving the swarm's state", script).args([&root, &archive]);
         self.guest(machine, cancel).await?.run(&save.as_root(), cancel).await?;
         Ok(archive)

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Cluster, ClusterError, MachineRecord};
 
-const LOOK: Duration = Duration::from_secs(15);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Cluster {
     /// Returns whether this host reaches only forwarded ports of the machines, at other addresses than the nodes do.
@@ -66,7 +66,7 @@ impl Cluster {
         cancel: &CancellationToken,
     ) -> Result<bool, ClusterError> {
         let guest = self.guest(machine, cancel).await?;
-        let look = Command::new("test").args(["-e", "/proc/net/ip_vs"]).deadline(LOOK);
+        let look = Command::new("test").args(["-e", "/proc/net/ip_vs"]).deadline(QUERY_TIMEOUT);
         Ok(guest.run_any(&look, cancel).await?.code == 0)
     }
 }

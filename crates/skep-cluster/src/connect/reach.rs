@@ -26,12 +26,12 @@ use super::hostnames;
 use crate::{ClusterError, ClusterRecord, Home, MachineFailure, MachineRecord};
 
 /// The delay before the next manager is queried as well.
-const HEAD_START: Duration = Duration::from_secs(1);
+const NEXT_MANAGER_DELAY: Duration = Duration::from_secs(1);
 /// The delay before machines are queried that are not managers on record. They only help if roles were changed since,
 /// and each login to an emulated machine costs a second, in which the others are slower.
-const MANAGERS: Duration = Duration::from_secs(3);
+const WORKER_QUERY_DELAY: Duration = Duration::from_secs(3);
 /// The time limit for an engine's first response.
-const GREETING: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A cluster of a store, with the record that it was opened with.
 #[derive(Debug, Clone)]
@@ -225,7 +225,7 @@ impl Cluster {
             // There is no master, or its machine no longer exists.
             None => self.engine_after_login(machine, cancel).await?,
         };
-        Ok(hostnames::corrected(&engine, &self.record))
+        Ok(hostnames::with_corrected_hostnames(&engine, &self.record))
     }
 
     pub(super) async fn engine_after_login(
@@ -236,7 +236,7 @@ impl Cluster {
         let guest = self.guest(machine, cancel).await?;
         Ok(Engine::connect(
             guest.engine_socket(cancel).await?,
-            skep_context::scaled(GREETING),
+            skep_context::scaled(CONNECT_TIMEOUT),
             cancel,
         )
         .await?)
@@ -250,7 +250,7 @@ impl Cluster {
     ) -> Option<Engine> {
         let socket =
             machine.system().has_login().then(|| self.login(machine).access(None).engine)?;
-        Engine::connect(&socket, skep_context::scaled(GREETING), cancel).await.ok()
+        Engine::connect(&socket, skep_context::scaled(CONNECT_TIMEOUT), cancel).await.ok()
     }
 
     /// Returns the engine of a manager that can be queried about the swarm, and its machine. Tries the managers on
@@ -273,9 +273,9 @@ impl Cluster {
             let answer = if let Some(machine) = next.next() {
                 asked.push(async move { (machine, self.manager_engine(machine, cancel).await) });
                 let time = if next.peek().is_some_and(is_manager) {
-                    HEAD_START
+                    NEXT_MANAGER_DELAY
                 } else {
-                    skep_context::scaled(MANAGERS)
+                    skep_context::scaled(WORKER_QUERY_DELAY)
                 };
                 // A machine that does not respond, such as one that is off, only delays the others by this time.
                 match tokio::time::timeout(time, asked.next()).await {

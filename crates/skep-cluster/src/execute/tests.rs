@@ -18,7 +18,7 @@ use crate::{
     execute::{Report, up},
     file::Node,
     machines::down::{Removed, down},
-    planner::{Step, plan},
+    plan::{Step, plan},
     recovery::unfinished::{self, Removal, removal},
     spec::Nodes,
     store::{

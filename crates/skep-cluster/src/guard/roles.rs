@@ -7,12 +7,12 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use futures_util::future::join_all;
-use skep_context::{after, poll_until, scaled};
+use skep_context::{deadline_after, poll_until, scaled};
 use skep_model::{MachineName, Role};
 use skep_swarm::NodeState;
 use tokio_util::sync::CancellationToken;
 
-use super::standing::{Standing, standing};
+use super::node_lookup::{MachineMembership, membership_of};
 use crate::{
     Cluster, ClusterError, MachineRecord,
     connect::demotion::ROLE_CHANGE_TIMEOUT,
@@ -28,8 +28,11 @@ pub(crate) async fn survey_after_role_changes(
     cancel: &CancellationToken,
 ) -> Result<(Survey, Vec<MachineName>), ClusterError> {
     let machines = cluster.machines(targets)?;
-    let polled =
-        poll_until(cancel, POLL_INTERVAL, after(scaled(ROLE_CHANGE_TIMEOUT)), async || {
+    let polled = poll_until(
+        cancel,
+        POLL_INTERVAL,
+        deadline_after(scaled(ROLE_CHANGE_TIMEOUT)),
+        async || {
             let found = survey::survey_once_led(cluster, cancel).await?;
             let changing = machines.iter().map(async |machine| {
                 is_changing_role(cluster, &found, machine, cancel)
@@ -41,7 +44,8 @@ pub(crate) async fn survey_after_role_changes(
                 true => ControlFlow::Break((found, changing)),
                 false => ControlFlow::Continue((found, changing)),
             })
-        });
+        },
+    );
     let ended = polled.await?.met().unwrap_or_else(|late| late);
     if cancel.is_cancelled() { Err(ClusterError::Cancelled) } else { Ok(ended) }
 }
@@ -52,7 +56,8 @@ async fn is_changing_role(
     machine: &MachineRecord,
     cancel: &CancellationToken,
 ) -> bool {
-    let Standing::Listed(place, ids) = standing(cluster.record(), survey, machine) else {
+    let MachineMembership::Listed(place, ids) = membership_of(cluster.record(), survey, machine)
+    else {
         return false;
     };
     let mut nodes = survey.swarms[place].nodes.iter().flatten();

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use skep_service::{Services, api::Id, drain::DrainPlan};
 use tokio_util::sync::CancellationToken;
 
-use super::{Cleared, Standing, standing};
+use super::{GuardApproval, MachineMembership, membership_of};
 use crate::{ClusterError, ClusterRecord};
 
-impl Cleared {
+impl GuardApproval {
     /// Returns the effects on services of removing the machines: services that this interrupts, and
     /// those with tasks that no other node can take. Omits swarms that are removed as a whole, or
     /// whose managers do not respond. The removal does not report these effects again.
@@ -22,7 +22,9 @@ impl Cleared {
     ) -> Result<DrainPlan, ClusterError> {
         let mut leaving: BTreeMap<usize, Vec<Id>> = BTreeMap::new();
         for machine in self.machines.iter().filter_map(|name| record.machine(name.as_str())) {
-            if let Standing::Listed(place, nodes) = standing(record, &self.survey, machine) {
+            if let MachineMembership::Listed(place, nodes) =
+                membership_of(record, &self.survey, machine)
+            {
                 let nodes = nodes.iter().map(|node| Id::new(node.as_str()));
                 leaving.entry(place).or_default().extend(nodes);
             }

@@ -7,7 +7,7 @@ use skep_model::{MachineState, Role};
 use skep_swarm::LocalState;
 
 use super::*;
-use crate::state::survey::Found;
+use crate::state::survey::ObservedSwarm;
 
 /// The condition of one manager.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,7 +65,7 @@ fn world(managers: &[Is], workers: usize, locks: bool) -> World {
     let really = managers.iter().filter(|is| **is == Is::Up).count();
     // A list is available as long as the managers that are asked have not noticed a loss.
     let has_list = really > 0 && heard >= needed(managers.len());
-    let mut found = Found { known_managers: managers.len(), ..Found::default() };
+    let mut found = ObservedSwarm { known_managers: managers.len(), ..ObservedSwarm::default() };
     let mut parts = Vec::new();
     let mut nodes = Vec::new();
     for place in 0..managers.len() + workers {
@@ -120,7 +120,7 @@ fn world(managers: &[Is], workers: usize, locks: bool) -> World {
 
 impl World {
     fn judge(&self, loss: Loss, targets: &[&str]) -> GuardDecision {
-        judge(&self.record, &self.survey, loss, &names(targets))
+        assess_loss(&self.record, &self.survey, loss, &names(targets))
     }
 
     /// Returns a refusal with its advice.

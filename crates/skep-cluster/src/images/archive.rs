@@ -15,7 +15,7 @@ use std::{
 use serde::{Deserialize, de::DeserializeOwned};
 use skep_engine::image::Content;
 
-use super::layers::{Layer, blob, digest};
+use super::layers::{Layer, blob_path, content_digest};
 
 /// The maximum size of a JSON file in an archive, in bytes.
 const LONGEST: u64 = 8 << 20;
@@ -66,13 +66,13 @@ pub struct ArchiveError {
     pub path: PathBuf,
     /// The problem, as a text that follows the path.
     #[source]
-    pub what: What,
+    pub what: ArchiveProblem,
 }
 
 /// The problem of an archive.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum What {
+pub enum ArchiveProblem {
     #[error("does not exist")]
     Absent,
     #[error("cannot be read: {0}")]
@@ -194,7 +194,7 @@ impl Archive {
     /// [`ArchiveError`] if it is not a complete archive of images for Linux.
     pub(super) fn read(path: &Path, file: File) -> Result<Self, ArchiveError> {
         let wrong = |what| ArchiveError { path: path.to_owned(), what };
-        let mut look = Look::new(path, file)?;
+        let mut look = TarIndex::new(path, file)?;
         if look.entries.contains_key("manifest.json") {
             let manifests: Vec<Manifest> = look.json("manifest.json")?;
             let images = look.images(&manifests)?;
@@ -202,11 +202,12 @@ impl Archive {
             return Ok(look.archive(length, Vec::new(), images));
         }
         if !look.entries.contains_key("index.json") {
-            return Err(wrong(What::NoManifest));
+            return Err(wrong(ArchiveProblem::NoManifest));
         }
         let manifests = look.oci()?;
         let images = look.images(&manifests)?;
-        let tail = tail(&manifests).map_err(|error| wrong(What::Unsendable(error)))?;
+        let tail =
+            archive_tail(&manifests).map_err(|error| wrong(ArchiveProblem::Unsendable(error)))?;
         let end = look.end;
         Ok(look.archive(end, tail, images))
     }
@@ -223,7 +224,7 @@ impl Archive {
 }
 
 /// A tar archive with the known positions of its entries.
-struct Look {
+struct TarIndex {
     path: PathBuf,
     file: File,
     /// The position and the size of each entry's content.
@@ -235,17 +236,17 @@ struct Look {
     left: u64,
 }
 
-impl Look {
+impl TarIndex {
     fn new(path: &Path, mut file: File) -> Result<Self, ArchiveError> {
         let wrong = |what| ArchiveError { path: path.to_owned(), what };
-        let unread = |error| wrong(What::Unreadable(error));
+        let unread = |error| wrong(ArchiveProblem::Unreadable(error));
         let length = file.metadata().map_err(unread)?.len();
         if length == 0 {
-            return Err(wrong(What::Empty));
+            return Err(wrong(ArchiveProblem::Empty));
         }
         file.seek(SeekFrom::Start(0)).map_err(unread)?;
-        let no_tar = |_| wrong(What::NoTar);
-        headers(&mut file, wrong)?;
+        let no_tar = |_| wrong(ArchiveProblem::NoTar);
+        check_headers(&mut file, wrong)?;
         file.seek(SeekFrom::Start(0)).map_err(unread)?;
         let mut entries = HashMap::new();
         let mut end = 0;
@@ -258,7 +259,7 @@ impl Look {
                 .and_then(|size| position.checked_add(size))
                 .unwrap_or(u64::MAX);
             if end > length {
-                return Err(wrong(What::Truncated { length, end }));
+                return Err(wrong(ArchiveProblem::Truncated { length, end }));
             }
             let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
             entries.insert(name.trim_start_matches("./").to_owned(), (position, size));
@@ -272,22 +273,22 @@ impl Look {
         Archive { path: self.path, file: Arc::new(self.file), length, tail, images, contents }
     }
 
-    fn wrong(&self, what: What) -> ArchiveError {
+    fn wrong(&self, what: ArchiveProblem) -> ArchiveError {
         ArchiveError { path: self.path.clone(), what }
     }
 
     fn bytes(&mut self, name: &str) -> Result<Vec<u8>, ArchiveError> {
         let Some(&(position, size)) = self.entries.get(name) else {
-            return Err(self.wrong(What::Missing { part: name.into() }));
+            return Err(self.wrong(ArchiveProblem::Missing { part: name.into() }));
         };
         if size > LONGEST {
-            return Err(self.wrong(What::LongPart { part: name.into(), size }));
+            return Err(self.wrong(ArchiveProblem::LongPart { part: name.into(), size }));
         }
         let left = self.left.checked_sub(size);
-        self.left = left.ok_or_else(|| self.wrong(What::LongInAll))?;
+        self.left = left.ok_or_else(|| self.wrong(ArchiveProblem::LongInAll))?;
         let read = self.file.seek(SeekFrom::Start(position));
         let read = read.and_then(|_| skep_read::to_end((&mut self.file).take(size), LONGEST));
-        read.map_err(|error| self.wrong(What::UnreadablePart(error.kind())))
+        read.map_err(|error| self.wrong(ArchiveProblem::UnreadablePart(error.kind())))
     }
 
     fn json<T: DeserializeOwned>(&mut self, name: &str) -> Result<T, ArchiveError> {
@@ -297,7 +298,7 @@ impl Look {
 
     fn parse<T: DeserializeOwned>(&self, name: &str, bytes: &[u8]) -> Result<T, ArchiveError> {
         let read = serde_json::from_slice(bytes);
-        read.map_err(|_| self.wrong(What::NoJson { part: name.into() }))
+        read.map_err(|_| self.wrong(ArchiveProblem::NoJson { part: name.into() }))
     }
 
     /// Returns the images of manifests, after checking that all their parts exist.
@@ -306,35 +307,37 @@ impl Look {
         manifests: &[Manifest],
     ) -> Result<Vec<(ArchivedImage, Content)>, ArchiveError> {
         if manifests.len() > MOST_IMAGES {
-            return Err(self.wrong(What::ManyImages));
+            return Err(self.wrong(ArchiveProblem::ManyImages));
         }
         let mut images = Vec::new();
         for manifest in manifests {
             if let Some(layer) =
                 manifest.layers.iter().find(|layer| !self.entries.contains_key(*layer))
             {
-                return Err(self.wrong(What::Missing { part: format!("the layer {layer}") }));
+                return Err(
+                    self.wrong(ArchiveProblem::Missing { part: format!("the layer {layer}") })
+                );
             }
             let bytes = self.bytes(&manifest.config)?;
             let configuration: Configuration = self.parse(&manifest.config, &bytes)?;
             if !configuration.os.is_empty() && configuration.os != "linux" {
-                return Err(self.wrong(What::System { os: configuration.os }));
+                return Err(self.wrong(ArchiveProblem::System { os: configuration.os }));
             }
             let Configuration { architecture, rootfs, config, .. } = configuration;
             let content = Content::new(&architecture, rootfs.diff_ids.clone(), &config);
             let layers = rootfs.diff_ids.into_iter().zip(&manifest.layers);
             let names = manifest.repo_tags.iter().flatten();
             let image = ArchivedImage {
-                id: digest(&bytes),
+                id: content_digest(&bytes),
                 // podman writes `docker.io/library/nginx:1.26`.
-                names: names.map(|name| super::names::familiar(name)).collect(),
+                names: names.map(|name| super::names::familiar_name(name)).collect(),
                 architecture,
                 layers: layers.map(|(id, path)| Layer { id, path: path.clone() }).collect(),
             };
             images.push((image, content));
         }
         if images.is_empty() {
-            return Err(self.wrong(What::NoImage));
+            return Err(self.wrong(ArchiveProblem::NoImage));
         }
         Ok(images)
     }
@@ -343,20 +346,21 @@ impl Look {
     fn oci(&mut self) -> Result<Vec<Manifest>, ArchiveError> {
         let index: Index = self.json("index.json")?;
         if index.manifests.len() > MOST_IMAGES {
-            return Err(self.wrong(What::ManyImages));
+            return Err(self.wrong(ArchiveProblem::ManyImages));
         }
         let mut manifests = Vec::new();
         for mut entry in index.manifests {
-            let names = names(&entry.annotations);
+            let names = annotated_names(&entry.annotations);
             if entry.media_type.contains("index") || entry.media_type.contains("manifest.list") {
-                let nested: Index = self.json(&blob(&entry.digest))?;
-                entry = choose(nested.manifests).ok_or_else(|| self.wrong(What::NoneForLinux))?;
+                let nested: Index = self.json(&blob_path(&entry.digest))?;
+                entry = choose_platform(nested.manifests)
+                    .ok_or_else(|| self.wrong(ArchiveProblem::NoneForLinux))?;
             }
-            let manifest: OciManifest = self.json(&blob(&entry.digest))?;
+            let manifest: OciManifest = self.json(&blob_path(&entry.digest))?;
             manifests.push(Manifest {
-                config: blob(&manifest.config.digest),
+                config: blob_path(&manifest.config.digest),
                 repo_tags: Some(names),
-                layers: manifest.layers.iter().map(|layer| blob(&layer.digest)).collect(),
+                layers: manifest.layers.iter().map(|layer| blob_path(&layer.digest)).collect(),
             });
         }
         Ok(manifests)
@@ -365,12 +369,15 @@ impl Look {
 
 /// Checks the size of additional headers before the entries are read, because their whole
 /// content is then kept in memory.
-fn headers(file: &mut File, wrong: impl Fn(What) -> ArchiveError) -> Result<(), ArchiveError> {
-    let no_tar = |_| wrong(What::NoTar);
+fn check_headers(
+    file: &mut File,
+    wrong: impl Fn(ArchiveProblem) -> ArchiveError,
+) -> Result<(), ArchiveError> {
+    let no_tar = |_| wrong(ArchiveProblem::NoTar);
     let mut tar = tar::Archive::new(file);
     for (count, entry) in tar.entries_with_seek().map_err(no_tar)?.raw(true).enumerate() {
         if count >= MOST_ENTRIES {
-            return Err(wrong(What::ManyFiles));
+            return Err(wrong(ArchiveProblem::ManyFiles));
         }
         let entry = entry.map_err(no_tar)?;
         let (kind, size) = (entry.header().entry_type(), entry.size());
@@ -379,14 +386,14 @@ fn headers(file: &mut File, wrong: impl Fn(What) -> ArchiveError) -> Result<(), 
             || kind.is_pax_local_extensions()
             || kind.is_pax_global_extensions();
         if is_header && size > LONGEST_HEADER {
-            return Err(wrong(What::LongHeader { size }));
+            return Err(wrong(ArchiveProblem::LongHeader { size }));
         }
     }
     Ok(())
 }
 
 /// Selects the platform of this host from an image's platforms, or else the first one for Linux.
-fn choose(manifests: Vec<Descriptor>) -> Option<Descriptor> {
+fn choose_platform(manifests: Vec<Descriptor>) -> Option<Descriptor> {
     let platform = |one: &Descriptor| one.platform.as_ref().is_none_or(|of| of.os == "linux");
     let mut linux: Vec<_> = manifests.into_iter().filter(platform).collect();
     let own = linux.iter().position(|one| {
@@ -401,16 +408,16 @@ fn choose(manifests: Vec<Descriptor>) -> Option<Descriptor> {
 
 /// Returns an image's name from an index: the complete name that containerd writes, or else the
 /// OCI's own annotation, unless that is only a tag.
-fn names(annotations: &HashMap<String, String>) -> Vec<String> {
+fn annotated_names(annotations: &HashMap<String, String>) -> Vec<String> {
     let name = annotations
         .get("io.containerd.image.name")
         .or_else(|| annotations.get("org.opencontainers.image.ref.name"))
         .filter(|name| name.contains(':'));
-    name.map(|name| super::names::familiar(name)).into_iter().collect()
+    name.map(|name| super::names::familiar_name(name)).into_iter().collect()
 }
 
 /// Returns a `manifest.json` with the end of a tar archive.
-fn tail(manifests: &[Manifest]) -> io::Result<Vec<u8>> {
+fn archive_tail(manifests: &[Manifest]) -> io::Result<Vec<u8>> {
     let manifest = |one: &Manifest| serde_json::json!({"Config": one.config, "RepoTags": one.repo_tags, "Layers": one.layers});
     let text = serde_json::Value::from_iter(manifests.iter().map(manifest)).to_string();
     let mut header = tar::Header::new_gnu();
@@ -420,6 +427,11 @@ fn tail(manifests: &[Manifest]) -> io::Result<Vec<u8>> {
     tar.append_data(&mut header, "manifest.json", text.as_bytes())?;
     tar.into_inner()
 }
+
+/// Earlier name of [`ArchiveProblem`].
+#[doc(hidden)]
+#[deprecated(note = "use `ArchiveProblem`")]
+pub use self::ArchiveProblem as What;
 
 #[cfg(test)]
 mod tests {
@@ -471,7 +483,7 @@ mod tests {
         let archive = open(file.path()).unwrap();
         let image = &archive.images()[0];
         assert_eq!(image.names, ["a:1", "b:2"]);
-        assert_eq!(image.id, digest(&docker()[0].1));
+        assert_eq!(image.id, content_digest(&docker()[0].1));
         assert_eq!(
             (archive.sent(), image.architecture.as_str()),
             (file.path().metadata().unwrap().len(), "amd64")

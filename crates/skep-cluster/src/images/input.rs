@@ -18,7 +18,7 @@ use ruzstd::decoding::{
     errors::{FrameDecoderError, ReadFrameHeaderError},
 };
 
-use super::archive::{Archive, ArchiveError, What};
+use super::archive::{Archive, ArchiveError, ArchiveProblem};
 
 /// Represents standard input.
 pub(super) const STDIN: &str = "-";
@@ -31,7 +31,7 @@ const MOST_MEMORY: u32 = 512 << 10;
 
 /// How an archive is compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Packing {
+enum ArchiveCompression {
     None,
     Gzip,
     Bzip2,
@@ -39,7 +39,7 @@ enum Packing {
     Zstd,
 }
 
-impl Packing {
+impl ArchiveCompression {
     /// Detects the compression from the first bytes.
     fn of(start: &[u8]) -> Self {
         let known: [(&[u8], Self); 5] = [
@@ -70,14 +70,14 @@ impl Input {
             return Ok(Self::Flowing(Box::new(BufReader::new(io::stdin()))));
         }
         let unread = |error: io::Error| match error.kind() {
-            io::ErrorKind::NotFound => wrong(path, What::Absent),
-            _ => wrong(path, What::Unreadable(error)),
+            io::ErrorKind::NotFound => archive_error(path, ArchiveProblem::Absent),
+            _ => archive_error(path, ArchiveProblem::Unreadable(error)),
         };
         let mut file = skep_read::open(path).map_err(unread)?;
         let start = skep_read::to_end((&file).take(START), START).map_err(unread)?;
         file.rewind().map_err(unread)?;
-        Ok(match Packing::of(&start) {
-            Packing::None => Self::Plain(file),
+        Ok(match ArchiveCompression::of(&start) {
+            ArchiveCompression::None => Self::Plain(file),
             _ => Self::Flowing(Box::new(BufReader::new(file))),
         })
     }
@@ -93,41 +93,43 @@ impl Input {
     /// # Errors
     /// As [`Archive::read`]; also if there is no space, or the compression is damaged or unknown.
     pub(super) fn read(self, path: &Path, directory: &Path) -> Result<Archive, ArchiveError> {
-        let name = name(path);
+        let name = display_name(path);
         let mut input = match self {
             Self::Plain(file) => return Archive::read(name, file),
             Self::Flowing(input) => input,
         };
         let directory = if directory.is_dir() { directory.to_owned() } else { env::temp_dir() };
-        let unwritten = |error| wrong(name, What::Unpacked(error));
-        let mut room = Room::new(&directory).map_err(unwritten)?;
-        match unpack(&mut input, &mut room) {
-            _ if room.is_full => Err(wrong(name, What::NoRoom { limit: room.limit, directory })),
+        let unwritten = |error| archive_error(name, ArchiveProblem::Unpacked(error));
+        let mut room = SpoolFile::new(&directory).map_err(unwritten)?;
+        match decompress_all(&mut input, &mut room) {
+            _ if room.is_full => {
+                Err(archive_error(name, ArchiveProblem::NoRoom { limit: room.limit, directory }))
+            }
             Ok(true) => Archive::read(name, room.file),
-            Ok(false) => Err(wrong(name, What::Compressed)),
+            Ok(false) => Err(archive_error(name, ArchiveProblem::Compressed)),
             Err(error) => Err(unwritten(error)),
         }
     }
 }
 
 /// Returns the name of an archive in messages.
-pub(super) fn name(path: &Path) -> &Path {
+pub(super) fn display_name(path: &Path) -> &Path {
     if path.as_os_str() == STDIN { Path::new("standard input") } else { path }
 }
 
-fn wrong(path: &Path, what: What) -> ArchiveError {
+fn archive_error(path: &Path, what: ArchiveProblem) -> ArchiveError {
     ArchiveError { path: PathBuf::from(path), what }
 }
 
 /// A file without a name, which accepts at most half of the free space on its disk.
-struct Room {
+struct SpoolFile {
     file: File,
     limit: u64,
     left: u64,
     is_full: bool,
 }
 
-impl Room {
+impl SpoolFile {
     fn new(directory: &Path) -> io::Result<Self> {
         let status = rustix::fs::statvfs(directory)?;
         let limit = status.f_bavail.saturating_mul(status.f_frsize) / 2;
@@ -135,7 +137,7 @@ impl Room {
     }
 }
 
-impl Write for Room {
+impl Write for SpoolFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Some(left) = self.left.checked_sub(bytes.len() as u64) else {
             self.is_full = true;
@@ -152,23 +154,25 @@ impl Write for Room {
 }
 
 /// Writes all of `input`, unpacked. Returns `false` if the compression is not supported.
-fn unpack(input: &mut dyn BufRead, output: &mut impl Write) -> io::Result<bool> {
+fn decompress_all(input: &mut dyn BufRead, output: &mut impl Write) -> io::Result<bool> {
     // A pipe may return fewer bytes at a time than the detection needs.
     let start = skep_read::to_end((&mut *input).take(START), START)?;
-    let packing = Packing::of(&start);
+    let packing = ArchiveCompression::of(&start);
     let mut input = io::Cursor::new(start).chain(input);
     match packing {
-        Packing::None => io::copy(&mut input, output)?,
-        Packing::Gzip => io::copy(&mut MultiGzDecoder::new(input), output)?,
-        Packing::Xz => io::copy(&mut XzReader::new_mem_limit(input, true, MOST_MEMORY), output)?,
-        Packing::Zstd => zstd(&mut input, output)?,
-        Packing::Bzip2 => return Ok(false),
+        ArchiveCompression::None => io::copy(&mut input, output)?,
+        ArchiveCompression::Gzip => io::copy(&mut MultiGzDecoder::new(input), output)?,
+        ArchiveCompression::Xz => {
+            io::copy(&mut XzReader::new_mem_limit(input, true, MOST_MEMORY), output)?
+        }
+        ArchiveCompression::Zstd => decompress_zstd(&mut input, output)?,
+        ArchiveCompression::Bzip2 => return Ok(false),
     };
     Ok(true)
 }
 
 /// Unpacks one frame after another, because `pzstd` and `cat` write several.
-fn zstd(input: &mut dyn BufRead, output: &mut impl Write) -> io::Result<u64> {
+fn decompress_zstd(input: &mut dyn BufRead, output: &mut impl Write) -> io::Result<u64> {
     let mut written = 0;
     while !input.fill_buf()?.is_empty() {
         let mut frame = match StreamingDecoder::new(&mut *input) {
@@ -287,8 +291,8 @@ mod tests {
     #[test]
     fn a_disk_is_not_filled() {
         let directory = tempfile::tempdir().unwrap();
-        let mut room = Room::new(directory.path()).unwrap();
+        let mut room = SpoolFile::new(directory.path()).unwrap();
         room.left = 1000;
-        assert!(unpack(&mut &*gzip(&archive()), &mut room).is_err() && room.is_full);
+        assert!(decompress_all(&mut &*gzip(&archive()), &mut room).is_err() && room.is_full);
     }
 }

@@ -23,7 +23,7 @@ pub struct Layer {
 }
 
 /// Returns the path of a blob in an archive: `blobs/sha256/abc` for `sha256:abc`.
-pub(super) fn blob(digest: &str) -> String {
+pub(super) fn blob_path(digest: &str) -> String {
     format!("blobs/{}", digest.replacen(':', "/", 1))
 }
 
@@ -43,11 +43,11 @@ pub(super) async fn of_engine(
 /// top layer, which depends on the whole image: either the layer is new, or nothing must be sent.
 pub(super) fn as_saved(ids: &[String]) -> Vec<Layer> {
     let mut layers: Vec<Layer> =
-        ids.iter().map(|id| Layer { id: id.clone(), path: blob(id) }).collect();
+        ids.iter().map(|id| Layer { id: id.clone(), path: blob_path(id) }).collect();
     let (mut chain, mut above) = (String::new(), String::new());
     for id in ids.iter().take(ids.len().saturating_sub(1)) {
-        chain = if chain.is_empty() { id.clone() } else { digest(format!("{chain} {id}")) };
-        above = digest(format!(
+        chain = if chain.is_empty() { id.clone() } else { content_digest(format!("{chain} {id}")) };
+        above = content_digest(format!(
             r#"{{"container_config":{NO_CONFIG},"created":"1970-01-01T00:00:00Z","layer_id":"{chain}"{above}}}"#
         ));
         let name = above.trim_start_matches("sha256:");
@@ -61,7 +61,7 @@ pub(super) fn as_saved(ids: &[String]) -> Vec<Layer> {
 const NO_CONFIG: &str = r#"{"Hostname":"","Domainname":"","User":"","AttachStdin":false,"AttachStdout":false,"AttachStderr":false,"Tty":false,"OpenStdin":false,"StdinOnce":false,"Env":null,"Cmd":null,"Image":"","Volumes":null,"WorkingDir":"","Entrypoint":null,"OnBuild":null,"Labels":null}"#;
 
 /// Returns the digest of some content: `sha256:abc`.
-pub(super) fn digest(content: impl AsRef<[u8]>) -> String {
+pub(super) fn content_digest(content: impl AsRef<[u8]>) -> String {
     let digest = Sha256::digest(content);
     let hex: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
     format!("sha256:{hex}")
@@ -69,7 +69,10 @@ pub(super) fn digest(content: impl AsRef<[u8]>) -> String {
 
 /// Returns the IDs of the layers that no engine needs. `images` has the layers of each image from the bottom up,
 /// `engines` those of the existing images of each engine.
-pub(super) fn spared(images: &[Vec<&str>], engines: &[Vec<Vec<String>>]) -> HashSet<String> {
+pub(super) fn unneeded_layers(
+    images: &[Vec<&str>],
+    engines: &[Vec<Vec<String>>],
+) -> HashSet<String> {
     let (mut spared, mut needed) = (HashSet::<String>::new(), HashSet::<&str>::new());
     for layers in images {
         let common = |own: &Vec<String>| {
@@ -96,7 +99,7 @@ mod tests {
     fn left_out(images: &[&str], engines: &[Vec<Vec<String>>]) -> String {
         let letters = images.iter().map(|ids| ids.split("").filter(|id| !id.is_empty()));
         let images: Vec<_> = letters.map(Iterator::collect).collect();
-        let mut ids: Vec<_> = spared(&images, engines).into_iter().collect();
+        let mut ids: Vec<_> = unneeded_layers(&images, engines).into_iter().collect();
         ids.sort_unstable();
         ids.concat()
     }

@@ -1,7 +1,7 @@
 //! Names of images and architectures in engines.
 
 /// Returns a name as engines list it: without the prefix of Docker Hub.
-pub(super) fn familiar(name: &str) -> String {
+pub(super) fn familiar_name(name: &str) -> String {
     let short = name.strip_prefix("docker.io/").unwrap_or(name);
     let short = short.strip_prefix("library/").unwrap_or(short);
     short.to_owned()
@@ -19,7 +19,7 @@ pub(super) fn in_go(architecture: &str) -> &str {
 }
 
 /// Returns whether an image's architecture (in Go's notation) is an engine's (in the kernel's).
-pub(super) fn is_same(image: &str, engine: &str) -> bool {
+pub(crate) fn is_same(image: &str, engine: &str) -> bool {
     image.is_empty() || in_go(image) == in_go(engine)
 }
 
@@ -35,8 +35,8 @@ mod tests {
 
     #[test]
     fn names_are_as_engines_list_them() {
-        assert_eq!(familiar("docker.io/library/nginx:1.26"), "nginx:1.26");
-        assert_eq!(familiar("docker.io/bees/hive:2"), "bees/hive:2");
-        assert_eq!(familiar("registry.example:5000/a:1"), "registry.example:5000/a:1");
+        assert_eq!(familiar_name("docker.io/library/nginx:1.26"), "nginx:1.26");
+        assert_eq!(familiar_name("docker.io/bees/hive:2"), "bees/hive:2");
+        assert_eq!(familiar_name("registry.example:5000/a:1"), "registry.example:5000/a:1");
     }
 }

@@ -14,11 +14,11 @@ use skep_process::{Program, platform};
 use tar::{Builder, EntryType, Header};
 
 use super::{
-    archive::{Archive, ArchiveError, What},
-    error::ImageError,
+    archive::{Archive, ArchiveError, ArchiveProblem},
     names::in_go,
     source::ImageSource,
 };
+use crate::error::image::ImageError;
 use crate::{ClusterError, Home};
 
 /// The directory of the libraries in the image.
@@ -42,13 +42,14 @@ pub async fn of_program(
     // `ldd` does the same, but BusyBox does not have it.
     if let Some(loader) = find_loader(program) {
         let listed = Program::new(loader).arg("--list").arg(program).run(context.cancel).await?;
-        files.extend(libraries(&listed.text()));
+        files.extend(parse_libraries(&listed.text()));
     }
     let (directory, called) = (home.layout().root().to_owned(), name.to_owned());
     let (path, shown) = (program.to_owned(), PathBuf::from(name));
     let made = tokio::task::spawn_blocking(move || {
-        let file = write(&called, &files, &directory);
-        let file = file.map_err(|error| ArchiveError { path, what: What::Unreadable(error) })?;
+        let file = write_archive(&called, &files, &directory);
+        let file =
+            file.map_err(|error| ArchiveError { path, what: ArchiveProblem::Unreadable(error) })?;
         Archive::read(&shown, file)
     });
     let archive = made.await.map_err(ImageError::from)?.map_err(ImageError::from)?;
@@ -82,7 +83,7 @@ fn find_loader(program: &Path) -> Option<PathBuf> {
 
 /// Returns the files that the loader lists, with their paths in the image: `libc.so.6 => /lib/…/libc.so.6 (0x…)`, and the
 /// loader, which programs find by its path.
-fn libraries(said: &str) -> Vec<(String, PathBuf)> {
+fn parse_libraries(said: &str) -> Vec<(String, PathBuf)> {
     let file = |line: &str| {
         let line = line.trim().rsplit_once(" (").map_or(line.trim(), |(line, _)| line);
         match line.split_once(" => ") {
@@ -94,16 +95,16 @@ fn libraries(said: &str) -> Vec<(String, PathBuf)> {
 }
 
 /// Writes the archive of the image as `docker save` does, to a file without a name. The same files give the same image.
-fn write(name: &str, files: &[(String, PathBuf)], directory: &Path) -> io::Result<File> {
+fn write_archive(name: &str, files: &[(String, PathBuf)], directory: &Path) -> io::Result<File> {
     let mut layer = Builder::new(BufWriter::new(tempfile::tempfile_in(directory)?));
-    layer.append_data(&mut header(EntryType::Directory, 0o1777, 0), "tmp/", io::empty())?;
+    layer.append_data(&mut tar_header(EntryType::Directory, 0o1777, 0), "tmp/", io::empty())?;
     for (inside, path) in files {
         let file = skep_read::open(path)?;
         let size = file.metadata()?.len();
-        layer.append_data(&mut header(EntryType::Regular, 0o755, size), inside, file)?;
+        layer.append_data(&mut tar_header(EntryType::Regular, 0o755, size), inside, file)?;
     }
     let mut layer = layer.into_inner()?.into_inner()?;
-    let (digest, size) = digest(&mut layer)?;
+    let (digest, size) = hash_file(&mut layer)?;
 
     let configuration = json!({
         "architecture": in_go(std::env::consts::ARCH),
@@ -116,10 +117,10 @@ fn write(name: &str, files: &[(String, PathBuf)], directory: &Path) -> io::Resul
     });
     let manifest = json!([{"Config": "config.json", "RepoTags": [name], "Layers": ["layer.tar"]}]);
     let mut archive = Builder::new(BufWriter::new(tempfile::tempfile_in(directory)?));
-    archive.append_data(&mut header(EntryType::Regular, 0o644, size), "layer.tar", layer)?;
+    archive.append_data(&mut tar_header(EntryType::Regular, 0o644, size), "layer.tar", layer)?;
     for (name, content) in [("config.json", configuration), ("manifest.json", manifest)] {
         let content = content.to_string();
-        let mut header = header(EntryType::Regular, 0o644, content.len() as u64);
+        let mut header = tar_header(EntryType::Regular, 0o644, content.len() as u64);
         archive.append_data(&mut header, name, content.as_bytes())?;
     }
     let mut archive = archive.into_inner()?;
@@ -129,7 +130,7 @@ fn write(name: &str, files: &[(String, PathBuf)], directory: &Path) -> io::Resul
     Ok(file)
 }
 
-fn header(kind: EntryType, mode: u32, size: u64) -> Header {
+fn tar_header(kind: EntryType, mode: u32, size: u64) -> Header {
     let mut header = Header::new_gnu();
     header.set_entry_type(kind);
     header.set_mode(mode);
@@ -138,7 +139,7 @@ fn header(kind: EntryType, mode: u32, size: u64) -> Header {
 }
 
 /// Returns the SHA-256 of a file in hexadecimal digits, and its size. Leaves the file at its start.
-fn digest(file: &mut File) -> io::Result<(String, u64)> {
+fn hash_file(file: &mut File) -> io::Result<(String, u64)> {
     file.rewind()?;
     let (mut digest, mut size, mut piece) = (Sha256::new(), 0, vec![0; 1 << 20]);
     loop {
@@ -167,15 +168,15 @@ mod tests {
             ("lib64/ld-linux-x86-64.so.2", "/lib64/ld-linux-x86-64.so.2"),
         ];
         let expected = expected.map(|(inside, path)| (inside.to_owned(), PathBuf::from(path)));
-        assert_eq!(libraries(said), expected);
-        assert_eq!(libraries("\tstatically linked\n"), []);
+        assert_eq!(parse_libraries(said), expected);
+        assert_eq!(parse_libraries("\tstatically linked\n"), []);
     }
 
     #[tokio::test]
     async fn the_loader_lists_what_ldd_lists() {
         let (program, cancel) = (Path::new("/bin/sh"), tokio_util::sync::CancellationToken::new());
         let list = async |lister: Program| {
-            libraries(&lister.arg(program).run(&cancel).await.unwrap().text())
+            parse_libraries(&lister.arg(program).run(&cancel).await.unwrap().text())
         };
         let listed = list(Program::new(find_loader(program).unwrap()).arg("--list")).await;
         assert_eq!(listed, list(Program::new("ldd")).await);
@@ -189,7 +190,7 @@ mod tests {
         std::fs::write(&program, "a program").unwrap();
         let image = || {
             let files = [("program".to_owned(), program.clone())];
-            let file = write("it:1", &files, directory.path()).unwrap();
+            let file = write_archive("it:1", &files, directory.path()).unwrap();
             Archive::read(Path::new("it"), file).unwrap().images()[0].clone()
         };
         let first = image();

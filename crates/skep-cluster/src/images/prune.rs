@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skep_engine::{Engine, EngineError};
+use skep_service::stack::PREVIOUS_IMAGE_LABEL;
 use skep_swarm::LocalNodeState;
 use tokio_util::sync::CancellationToken;
 
@@ -20,10 +21,9 @@ use crate::{
 /// [`ClusterError::NoMachine`]. The errors of single machines are in their answers.
 pub async fn prune(scope: Scope<'_>, all: bool) -> Result<Vec<Answer<u64>>, ClusterError> {
     let cancel = scope.context.cancel;
-    let named = list_service_images(scope.cluster, cancel).await?;
-    scope
-        .engines("removing images", async |engine| prune_engine(engine, all, &named, cancel).await)
-        .await
+    let named = &list_service_images(scope.cluster, cancel).await?;
+    let prune = |engine: Engine| async move { prune_engine(&engine, all, named, cancel).await };
+    scope.on_engines("removing images", prune).await
 }
 
 /// Returns the images of all services, and those that their rollbacks need.
@@ -41,10 +41,21 @@ async fn list_service_images(
         }
         found => found?.0,
     };
+    list_needed_images(&manager, cancel).await
+}
+
+/// The same for a manager's swarm.
+pub(crate) async fn list_needed_images(
+    manager: &Engine,
+    cancel: &CancellationToken,
+) -> Result<BTreeSet<String>, ClusterError> {
     let services: Vec<Value> = manager.get_json("/services", &[], cancel).await?;
     let specs = services.iter().flat_map(|service| [&service["Spec"], &service["PreviousSpec"]]);
     let images = specs.filter_map(|spec| spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str());
-    Ok(images.map(str::to_owned).collect())
+    let earlier = services
+        .iter()
+        .filter_map(|service| service["Spec"]["Labels"][PREVIOUS_IMAGE_LABEL].as_str());
+    Ok(images.chain(earlier).map(str::to_owned).collect())
 }
 
 async fn prune_engine(

@@ -3,16 +3,17 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
 use skep_context::Context;
 use skep_engine::image::ImageSummary;
-use skep_model::{MachineName, Reason};
-use skep_service::Services;
+use skep_model::{MachineName, Reason, natural};
+use skep_service::{Services, stack::NO_REGISTRY};
 use skep_swarm::{Availability, NodeId, NodeState, Swarm};
 
 use super::{
-    ImageSource, find, load,
-    names::{familiar, is_same},
-    nodes,
+    ImageSource, find_host_image, inspect_engines,
+    names::{familiar_name, is_same},
+    send_images,
 };
 use crate::{
     Cluster, ClusterError,
@@ -20,10 +21,11 @@ use crate::{
 };
 
 /// An image of one machine, and the machines that lack it.
-struct Transfer {
-    image: String,
-    source: ImageSource,
-    to: Vec<String>,
+#[derive(Debug)]
+pub(crate) struct ImageCopy {
+    pub(crate) image: String,
+    pub(crate) from: MachineName,
+    pub(crate) to: Vec<MachineName>,
 }
 
 /// Copies to `machines` the images that services use and only other machines have. Skips machines that cannot run them.
@@ -37,52 +39,51 @@ pub async fn copy_for_services(
     machines: &[MachineName],
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    if machines.is_empty() {
-        return Ok(());
+    for ImageCopy { image, from, to } in
+        plan_copies_for_services(cluster, machines, &[], context).await?
+    {
+        copy_image(cluster, &image, &from, &to, false, context).await?;
+    }
+    Ok(())
+}
+
+/// Returns the copies of [`copy_for_services`], for existing `machines` and for `new` ones, which have no images.
+pub(crate) async fn plan_copies_for_services(
+    cluster: &Cluster,
+    machines: &[MachineName],
+    new: &[MachineName],
+    context: Context<'_>,
+) -> Result<Vec<ImageCopy>, ClusterError> {
+    let has_swarm =
+        cluster.record().machines.iter().any(|one| one.role.is_some() || one.node.is_some());
+    if !has_swarm || machines.is_empty() && new.is_empty() {
+        return Ok(Vec::new());
     }
     let (manager, _) = cluster.manager(context.cancel).await?;
-    let services = Services::new(&manager).list(context.cancel).await?;
-    let images = services.into_iter().map(|one| one.spec.task_template.container_spec.image);
-    let everywhere = Scope { cluster, machines: &[], context };
-    send_all(cluster, find_transfers(everywhere, images.collect(), machines).await?, context).await
-}
-
-/// Copies the images of the tasks on the nodes `leaving` to the active nodes that lack them. With `force`, a failure is only
-/// a warning.
-pub(crate) async fn copy_for_drain(
-    cluster: &Cluster,
-    leaving: &[NodeId],
-    force: bool,
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    let copy = async {
-        send_all(cluster, find_drain_transfers(cluster, leaving, context).await?, context).await
-    };
-    match copy.await {
-        Err(error) if force && !error.is_cancelled() => {
-            let text = format!("tasks may not find their images on other nodes: {error}");
-            context.events.warn("", Reason::about(text, &error));
-            Ok(())
-        }
-        copied => copied,
+    let services: Vec<Value> = manager.get_json("/services", &[], context.cancel).await?;
+    let image =
+        |spec: &Value| Some(spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str()?.to_owned());
+    // A rollback needs the earlier build.
+    let earlier = services
+        .iter()
+        .filter_map(|one| image(&one["PreviousSpec"]))
+        .filter(|name| name.starts_with(NO_REGISTRY));
+    let images: BTreeSet<_> =
+        services.iter().filter_map(|one| image(&one["Spec"])).chain(earlier).collect();
+    if images.is_empty() {
+        return Ok(Vec::new());
     }
+    let (running, _) = Scope { cluster, machines: &[], context }.running().await?;
+    let running: Vec<_> = running.iter().map(|machine| machine.name.to_string()).collect();
+    find_copies(Scope { cluster, machines: &running, context }, images, machines, new).await
 }
 
-/// Returns the steps of [`copy_for_drain`].
-pub(crate) async fn plan_for_drain(
+/// Returns the copies of the images of the tasks on the nodes `leaving`, to the active nodes that lack them.
+pub(crate) async fn plan_copies_for_drain(
     cluster: &Cluster,
     leaving: &[NodeId],
     context: Context<'_>,
-) -> Result<Vec<(String, &'static str)>, ClusterError> {
-    let step = |one: Transfer| (format!("+ copy {} to {}", one.image, one.to.join(", ")), "");
-    Ok(find_drain_transfers(cluster, leaving, context).await?.into_iter().map(step).collect())
-}
-
-async fn find_drain_transfers(
-    cluster: &Cluster,
-    leaving: &[NodeId],
-    context: Context<'_>,
-) -> Result<Vec<Transfer>, ClusterError> {
+) -> Result<Vec<ImageCopy>, ClusterError> {
     if leaving.is_empty() {
         return Ok(Vec::new());
     }
@@ -106,59 +107,78 @@ async fn find_drain_transfers(
             takers.push(machine.name.clone());
         }
     }
-    find_transfers(Scope { cluster, machines: &ready, context }, images, &takers).await
+    find_copies(Scope { cluster, machines: &ready, context }, images, &takers, &[]).await
 }
 
-/// Returns the `images` that machines of `scope` have, and `takers` lack.
-async fn find_transfers(
+/// Returns the `images` that machines of `scope` have, and that `takers` or `new` machines lack.
+async fn find_copies(
     scope: Scope<'_>,
     mut images: BTreeSet<String>,
     takers: &[MachineName],
-) -> Result<Vec<Transfer>, ClusterError> {
+    new: &[MachineName],
+) -> Result<Vec<ImageCopy>, ClusterError> {
     images.retain(|image| !image.contains('@'));
-    if images.is_empty() || takers.is_empty() {
+    if images.is_empty() || takers.is_empty() && new.is_empty() {
         return Ok(Vec::new());
     }
-    let found = nodes(scope, &[]).await?;
+    let found = inspect_engines(scope, &[]).await?;
     let found: Vec<_> =
         found.into_iter().filter_map(|(name, node)| Some((name, node.ok()?))).collect();
-    let mut transfers = Vec::new();
+    let mut copies = Vec::new();
     for image in images {
         let has = |images: &[ImageSummary]| is_there(images, &image);
-        let Some((_, source)) = found.iter().find(|(_, node)| has(&node.images)) else { continue };
+        let Some((from, source)) = found.iter().find(|(_, node)| has(&node.images)) else {
+            continue;
+        };
         let lacking =
             found.iter().filter(|(name, node)| takers.contains(name) && !has(&node.images));
         let mut lacking: Vec<_> = lacking.collect();
-        if lacking.is_empty() {
-            continue;
+        if !lacking.is_empty() {
+            let source = ImageSource::Host(Box::new(
+                find_host_image(&source.engine, &image, scope.context.cancel).await?,
+            ));
+            // A swarm may have nodes with different processors.
+            lacking.retain(|(_, node)| {
+                source.wanted().iter().all(|one| is_same(one.architecture, &node.architecture))
+            });
         }
-        let source = find(&source.engine, &image, scope.context.cancel).await?;
-        let source = ImageSource::Host(Box::new(source));
-        // A swarm may have nodes with different processors.
-        lacking.retain(|(_, node)| {
-            source.wanted().iter().all(|one| is_same(one.architecture, &node.architecture))
-        });
-        let to: Vec<_> = lacking.iter().map(|(name, _)| name.to_string()).collect();
-        // Without names, all machines would get it.
-        transfers.extend((!to.is_empty()).then_some(Transfer { image, source, to }));
+        let mut to: Vec<_> = lacking.iter().map(|(name, _)| name).chain(new).cloned().collect();
+        to.sort_by(|one, other| natural(one.as_str(), other.as_str()));
+        copies.extend((!to.is_empty()).then(|| ImageCopy { image, from: from.clone(), to }));
     }
-    Ok(transfers)
+    Ok(copies)
 }
 
-async fn send_all(
+/// Copies an image from one machine to others. If that `is_optional`, a failure is only a warning.
+pub(crate) async fn copy_image(
     cluster: &Cluster,
-    transfers: Vec<Transfer>,
+    image: &str,
+    from: &MachineName,
+    to: &[MachineName],
+    is_optional: bool,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    for Transfer { source, to, .. } in transfers {
-        all(load(Scope { cluster, machines: &to, context }, &[source]).await?)?;
+    let machines: Vec<_> = to.iter().map(ToString::to_string).collect();
+    let copied = async {
+        let engine = cluster.engine(cluster.machine(from.as_str())?, context.cancel).await?;
+        let source =
+            ImageSource::Host(Box::new(find_host_image(&engine, image, context.cancel).await?));
+        all(send_images(Scope { cluster, machines: &machines, context }, &[source], false).await?)
+            .map(drop)
+    };
+    match copied.await {
+        Err(error) if is_optional && !error.is_cancelled() => {
+            let text = format!("tasks may not find {image} on {}: {error}", machines.join(", "));
+            context.events.warn("", Reason::about(text, &error));
+            Ok(())
+        }
+        copied => copied,
     }
-    Ok(())
 }
 
 /// Returns whether an engine lists an image by the name or ID that a service uses.
 fn is_there(images: &[ImageSummary], name: &str) -> bool {
     let has_tag = name.rsplit('/').next().is_some_and(|last| last.contains(':'));
-    let name = familiar(&if has_tag { name.to_owned() } else { format!("{name}:latest") });
+    let name = familiar_name(&if has_tag { name.to_owned() } else { format!("{name}:latest") });
     images.iter().any(|image| image.repo_tags.contains(&name) || image.id == name)
 }

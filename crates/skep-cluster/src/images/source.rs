@@ -11,11 +11,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     archive::Archive,
-    error::ImageError,
     input::{self, Input, STDIN},
     layers::{Layer, as_saved},
-    names::familiar,
+    names::familiar_name,
 };
+use crate::error::image::ImageError;
 use crate::{ClusterError, Home};
 
 /// The extensions of archives.
@@ -39,31 +39,36 @@ pub struct HostImage {
 }
 
 /// An image of a source, as a machine should have it.
-pub(super) struct Wanted<'a> {
+pub(super) struct DesiredImage<'a> {
     pub(super) id: &'a str,
     pub(super) names: Vec<&'a str>,
     pub(super) architecture: &'a str,
     pub(super) content: &'a Content,
 }
 
-impl Wanted<'_> {
+impl DesiredImage<'_> {
     pub(super) fn label(&self) -> String {
         self.names.first().map_or_else(|| self.id.to_owned(), |name| (*name).to_owned())
     }
 }
 
 impl ImageSource {
-    pub(super) fn wanted(&self) -> Vec<Wanted<'_>> {
+    pub(super) fn wanted(&self) -> Vec<DesiredImage<'_>> {
         match self {
             ImageSource::Host(host) => {
                 let HostImage { name, image, content, .. } = host.as_ref();
                 let named = image.repo_tags.iter().any(|tag| tag == name);
                 let names = if named { vec![name.as_str()] } else { Vec::new() };
-                vec![Wanted { id: &image.id, names, architecture: &image.architecture, content }]
+                vec![DesiredImage {
+                    id: &image.id,
+                    names,
+                    architecture: &image.architecture,
+                    content,
+                }]
             }
             ImageSource::File(archive) => {
                 let images = archive.images().iter().zip(&archive.contents);
-                let wanted = images.map(|(image, content)| Wanted {
+                let wanted = images.map(|(image, content)| DesiredImage {
                     id: &image.id,
                     names: image.names.iter().map(String::as_str).collect(),
                     architecture: &image.architecture,
@@ -76,11 +81,11 @@ impl ImageSource {
 
     /// Returns the names of its images.
     pub fn names(&self) -> Vec<String> {
-        self.wanted().iter().map(Wanted::label).collect()
+        self.wanted().iter().map(DesiredImage::label).collect()
     }
 
     pub(super) fn label(&self) -> String {
-        self.wanted().iter().map(Wanted::label).collect::<Vec<_>>().join(", ")
+        self.wanted().iter().map(DesiredImage::label).collect::<Vec<_>>().join(", ")
     }
 
     /// Returns the IDs of each image's layers, from the bottom up.
@@ -141,7 +146,7 @@ pub async fn open(
             Some(engine) => engine,
             None => host.insert(host_engine(home, cancel).await?),
         };
-        sources.push(ImageSource::Host(Box::new(find(engine, text, cancel).await?)));
+        sources.push(ImageSource::Host(Box::new(find_host_image(engine, text, cancel).await?)));
     }
     Ok(sources)
 }
@@ -152,7 +157,8 @@ async fn open_file(
     context: Context<'_>,
 ) -> Result<Archive, ClusterError> {
     let input = Input::open(&path).map_err(ImageError::from)?;
-    let shown = input.flows().then(|| context.events.step(input::name(&path).display(), "reading"));
+    let shown =
+        input.flows().then(|| context.events.step(input::display_name(&path).display(), "reading"));
     let directory = home.layout().root().to_owned();
     let reading = tokio::task::spawn_blocking(move || input.read(&path, &directory));
     let read = tokio::select! {
@@ -179,7 +185,7 @@ pub(crate) async fn host_engine(
 }
 
 /// Returns the engine's image that `text` names.
-pub(crate) async fn find(
+pub(crate) async fn find_host_image(
     engine: &Engine,
     text: &str,
     cancel: &CancellationToken,
@@ -196,7 +202,7 @@ pub(crate) async fn find(
     }
     // Without a tag, an engine would return all images of that name.
     let tagged = text.rsplit('/').next().is_some_and(|last| last.contains(':'));
-    let named = familiar(&if tagged { text.to_owned() } else { format!("{text}:latest") });
+    let named = familiar_name(&if tagged { text.to_owned() } else { format!("{text}:latest") });
     let name = if image.repo_tags.contains(&named) { named } else { image.id.clone() };
     Ok(HostImage { engine: engine.clone(), name, image, content })
 }

@@ -28,7 +28,7 @@ async fn seen(host: &Value, machine: &Value) -> (bool, Vec<String>) {
     let cancel = CancellationToken::new();
     let script = [("GET /images/nginx:1/json", vec![(200, host.clone())])];
     let host = FakeEngine::start(script).await;
-    let found = find(&host.engine, "nginx:1", &cancel).await.unwrap();
+    let found = find_host_image(&host.engine, "nginx:1", &cancel).await.unwrap();
     let source = ImageSource::Host(Box::new(found));
     let path = format!("GET /images/{}/json", machine["Id"].as_str().unwrap());
     let fake = FakeEngine::start([(path, vec![(200, machine.clone())])]).await;
@@ -70,11 +70,11 @@ async fn a_machine_that_is_being_stopped_gets_no_image() {
     .await;
     let socket = cluster.access(own).unwrap().engine;
     std::os::unix::fs::symlink(fake.engine.socket(), socket).unwrap();
-    let found = find(&fake.engine, "nginx:1", &bench.cancel).await.unwrap();
+    let found = find_host_image(&fake.engine, "nginx:1", &bench.cancel).await.unwrap();
     let sources = [ImageSource::Host(Box::new(found))];
     let scope = Scope { cluster: &cluster, machines: &[], context: bench.context() };
 
-    let stopping = locks::machine(&bench.home, &bench.name, &own.name).unwrap();
+    let stopping = locks::lock_machine(&bench.home, &bench.name, &own.name).unwrap();
     let busy = load(scope, &sources).await.unwrap().remove(0).result.unwrap_err();
     assert!(matches!(busy, ClusterError::Store(StoreError::Locked { .. })), "{busy}");
     drop(stopping);

@@ -180,7 +180,7 @@ impl From<serde_json::Error> for ReadError {
         let (line, column) = (error.line(), error.column());
         match error.classify() {
             serde_json::error::Category::Data => {
-                ReadError::Unexpected { line, column, found: wrong(&error) }
+                ReadError::Unexpected { line, column, found: describe_json_error(&error) }
             }
             _ => ReadError::Damaged { line, column },
         }
@@ -228,7 +228,7 @@ pub fn read(text: &str) -> Result<Entry, ReadError> {
 }
 
 /// Describes an error by the type that was found, without the value, which may be secret.
-fn wrong(error: &serde_json::Error) -> String {
+fn describe_json_error(error: &serde_json::Error) -> String {
     let text = error.to_string();
     if text.starts_with("missing field") {
         return text.split(" at line").next().unwrap_or_default().to_owned();

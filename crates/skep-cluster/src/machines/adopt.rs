@@ -8,7 +8,7 @@ use skep_context::{Context, scaled};
 use skep_engine::Engine;
 use skep_guest::{
     Guest, Requirement,
-    adopt::{self, AdoptError, Found, Owner, Settings, Tls},
+    adopt::{self, AdoptError, HostFacts, Owner, Settings, Tls},
     wait_until_ready,
 };
 use skep_machine::{System, first_sight};
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Timeout for releasing a host, which restarts its engine.
-const RELEASE: Duration = Duration::from_secs(90);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What the user allows skep to do to a host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub struct Allowed {
 /// # Errors
 /// [`ClusterError::Host`] for a host that cannot be adopted; [`ClusterError::Option`] for invalid
 /// engine options; [`ClusterError::Guest`].
-pub(crate) async fn adopt(
+pub(crate) async fn adopt_host(
     cluster: &Cluster,
     machine: &MachineRecord,
     authority: &Authority,
@@ -61,8 +61,8 @@ pub(crate) async fn adopt(
     let guest = first_sight::log_in(&access, context).await?;
     let step = events.step(&machine.name, "inspecting the host");
     let found = async {
-        let found = adopt::look(&guest, cancel).await?;
-        refuse(cluster, machine, &found, allowed, cancel).await?;
+        let found = adopt::collect_facts(&guest, cancel).await?;
+        check_adoptable(cluster, machine, &found, allowed, cancel).await?;
         if found.engine.is_none() && !allowed.install_engine {
             let (machine, system) = (machine.name.to_string(), found.name.clone());
             return Err(AdoptError::NoEngine { machine, system }.into());
@@ -81,12 +81,15 @@ pub(crate) async fn adopt(
         // Also after Ctrl-C: a host must not remain partly configured.
         let cancel = CancellationToken::new();
         let step = events.step(&machine.name, "releasing the host");
-        match tokio::time::timeout(scaled(RELEASE), Box::pin(release(cluster, machine, &cancel)))
-            .await
+        match tokio::time::timeout(
+            scaled(RELEASE_TIMEOUT),
+            Box::pin(release_host(cluster, machine, &cancel)),
+        )
+        .await
         {
             Ok(released) => drop(step.end_with(released)),
             Err(_elapsed) => {
-                step.failed(format!("it took more than {} s", scaled(RELEASE).as_secs()));
+                step.failed(format!("it took more than {} s", scaled(RELEASE_TIMEOUT).as_secs()));
             }
         }
     }
@@ -96,29 +99,29 @@ pub(crate) async fn adopt(
 /// Releases a host. A failure is only a warning.
 pub(crate) async fn give_back(cluster: &Cluster, machine: &MachineRecord, context: Context<'_>) {
     let Context { events, cancel, .. } = context;
-    let released = Box::pin(release(cluster, machine, cancel));
-    if !matches!(tokio::time::timeout(scaled(RELEASE), released).await, Ok(Ok(()))) {
+    let released = Box::pin(release_host(cluster, machine, cancel));
+    if !matches!(tokio::time::timeout(scaled(RELEASE_TIMEOUT), released).await, Ok(Ok(()))) {
         let text = "the host did not respond and keeps its certificates";
         events.warn(&machine.name, text);
     }
 }
 
-/// Releases a host: removes what [`adopt`] has written, and keeps the engine. If the host has
+/// Releases a host: removes what [`adopt_host`] has written, and keeps the engine. If the host has
 /// another owner by now, only skep's login key is removed.
-pub(crate) async fn release(
+pub(crate) async fn release_host(
     cluster: &Cluster,
     machine: &MachineRecord,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     let guest = cluster.guest(machine, cancel).await?;
-    let found = adopt::look(&guest, cancel).await?;
-    if found.owner.as_ref() == Some(&owner(cluster, machine)) {
+    let found = adopt::collect_facts(&guest, cancel).await?;
+    if found.owner.as_ref() == Some(&owner_of(cluster, machine)) {
         adopt::release(&guest, &found, cancel).await?;
     }
     // Last, because skep logs in with this key. A key that the user has provided remains.
     match cluster.login(machine).own_public_key() {
         Some(own) if machine.system() == System::Found => {
-            Ok(adopt::introduce::forget(&guest, &own, cancel).await?)
+            Ok(adopt::introduce::revoke_key(&guest, &own, cancel).await?)
         }
         _ => Ok(()),
     }
@@ -138,7 +141,7 @@ impl Adoption<'_> {
     async fn take(
         &self,
         guest: Guest,
-        found: Found,
+        found: HostFacts,
         (env, daemon): (Vec<String>, Map<String, Value>),
     ) -> Result<Engine, ClusterError> {
         let Context { events, cancel, .. } = self.context;
@@ -147,11 +150,11 @@ impl Adoption<'_> {
             found
         } else {
             adopt::install(&guest, &found, self.context).await?;
-            adopt::look(&guest, cancel).await?
+            adopt::collect_facts(&guest, cancel).await?
         };
         let step = events.step(name, "writing the engine's settings");
         let settings = Settings {
-            owner: owner(self.cluster, self.machine),
+            owner: owner_of(self.cluster, self.machine),
             port: self.cluster.reach(self.machine)?.engine,
             tls: self.tls(&found)?,
             env,
@@ -176,7 +179,7 @@ impl Adoption<'_> {
     }
 
     /// Returns new TLS files, if the current ones are due for renewal or from another authority.
-    fn tls(&self, found: &Found) -> Result<Option<Tls>, ClusterError> {
+    fn tls(&self, found: &HostFacts) -> Result<Option<Tls>, ClusterError> {
         let names = tls::server_names(self.cluster, self.machine)?;
         let now = self.cluster.home().settings().now;
         let ours = self.authority.certificate_pem();
@@ -192,7 +195,7 @@ impl Adoption<'_> {
 
     /// Adds the user to the engine's group, which may use its socket. A login keeps the groups it
     /// began with, so this logs in again.
-    async fn let_user_in(&self, guest: Guest, found: &Found) -> Result<Guest, ClusterError> {
+    async fn let_user_in(&self, guest: Guest, found: &HostFacts) -> Result<Guest, ClusterError> {
         let cancel = self.context.cancel;
         if found.is_member || guest.access().user == "root" {
             return Ok(guest);
@@ -207,7 +210,7 @@ impl Adoption<'_> {
 
 /// Authorizes the machine's key on a host, with the user's own `ssh`: with a key of its agent, or
 /// the private key in the file `key`.
-pub(crate) async fn introduce(
+pub(crate) async fn authorize_key(
     cluster: &Cluster,
     machine: &MachineRecord,
     key: Option<&Path>,
@@ -217,7 +220,7 @@ pub(crate) async fn introduce(
     let public = cluster.login(machine).public_key()?;
     first_sight::pin(&access, machine.system(), context).await?;
     let step = context.events.step(&machine.name, "authorizing skep's key through your SSH agent");
-    let given = adopt::introduce::introduce(&access, key, &public, context.cancel).await;
+    let given = adopt::introduce::authorize_key(&access, key, &public, context.cancel).await;
     Ok(step.end_with(given)?)
 }
 
@@ -240,14 +243,14 @@ pub(crate) fn without_force(error: ClusterError) -> ClusterError {
 
 /// Refuses a host that is another machine of this or another store, or a node of another swarm, and
 /// one whose engine settings exclude swarm mode.
-async fn refuse(
+async fn check_adoptable(
     cluster: &Cluster,
     machine: &MachineRecord,
-    found: &Found,
+    found: &HostFacts,
     allowed: Allowed,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    let ours = owner(cluster, machine);
+    let ours = owner_of(cluster, machine);
     if allowed.take_over || found.owner.as_ref() == Some(&ours) {
         return Ok(());
     }
@@ -323,7 +326,7 @@ fn is_recorded(cluster: &Cluster, owner: &Owner) -> bool {
     })
 }
 
-fn owner(cluster: &Cluster, machine: &MachineRecord) -> Owner {
+fn owner_of(cluster: &Cluster, machine: &MachineRecord) -> Owner {
     Owner {
         store: cluster.home().id().to_owned(),
         cluster: cluster.record().name.to_string(),

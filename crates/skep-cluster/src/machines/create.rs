@@ -18,15 +18,15 @@ use self::first_login::{FirstLogin, first_login};
 use super::{
     adopt::{self, Allowed},
     incomplete::{Incomplete, check_name},
-    new::{NewMachine, Stage},
-    place::{place_for, record_for},
+    placement::{place_for, record_for},
     provision::MachineProvisioner,
     remove,
+    request::{NewMachine, Stage},
 };
 use crate::{
     Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
     certificates::trust,
-    drivers::{self, choose_as_step, passed},
+    drivers::{self, choose_as_step, require_passed},
     recovery::unfinished,
     spec::{Conflict, engine_options},
     store::{
@@ -36,7 +36,7 @@ use crate::{
 };
 
 /// Timeout for removing an incomplete machine: a user who has interrupted a command is waiting.
-const UNDO: Duration = Duration::from_secs(60);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates a machine, and waits until its engine responds. `on_stage` receives each stage as it begins.
 ///
@@ -54,25 +54,26 @@ pub async fn create(
 ) -> Result<Cluster, ClusterError> {
     let Context { events, cancel, .. } = context;
     // Read once, before anything changes: the key that was checked is the key that is stored.
-    let (replaced, entry) = validate(home, &machine, cancel).await?;
+    let (replaced, entry) = validate_request(home, &machine, cancel).await?;
     on_stage(Stage::Looking);
-    let (name, asked) = Box::pin(look(home, &machine, context)).await?;
+    let (name, asked) = Box::pin(choose_driver_and_cluster(home, &machine, context)).await?;
     on_stage(Stage::Making);
 
     for incomplete in replaced {
         Box::pin(incomplete.remove(context)).await?;
     }
-    let (lock, record, own) = Box::pin(enter(home, &machine, name, &asked, context)).await?;
+    let (lock, record, own) =
+        Box::pin(lock_and_record(home, &machine, name, &asked, context)).await?;
     let id = MachineId { cluster: record.name.clone(), machine: own.name.clone() };
     let driver = home.provider(asked);
-    let prepared = Box::pin(prepare(home, record, &own, driver.as_ref(), context)).await;
+    let prepared = Box::pin(prepare_shared(home, record, &own, driver.as_ref(), context)).await;
     // From here on, other commands may change the cluster and create machines in it.
     drop(lock);
 
-    let bring = async |cluster: &Cluster| {
+    let provision = async |cluster: &Cluster| {
         let journal = Journal::open(&home.layout().cluster(&id.cluster).journal())?;
         if let FirstLogin::Key(key) = &entry {
-            cluster.login(&own).bring(key, None)?;
+            cluster.login(&own).store_key(key, None)?;
         }
         let authority = home.authority()?;
         let allowed = Allowed {
@@ -94,16 +95,19 @@ pub async fn create(
         provisioner.make(&own, MachineState::Absent).await?;
         on_stage(Stage::Waiting);
         if let FirstLogin::Agent(key) = &entry {
-            adopt::introduce(cluster, &own, key.as_deref(), context).await?;
+            adopt::authorize_key(cluster, &own, key.as_deref(), context).await?;
         }
         provisioner.finish(&own, MachineState::Absent).await?;
+        if !machine.publish.is_empty() {
+            driver.publish_at_localhost(&id, &machine.publish, context).await?;
+        }
         on_stage(Stage::Ready);
         Ok(())
     };
     let made = async {
         // Held until the mark is cleared: another command could take the machine for incomplete.
         let (cluster, _lock) = prepared?;
-        Box::pin(bring(&cluster)).await?;
+        Box::pin(provision(&cluster)).await?;
         marks::creation(home, &id.cluster, &id.machine).clear()?;
         Ok(cluster)
     };
@@ -111,12 +115,12 @@ pub async fn create(
         Err(error) => error,
         made => return made,
     };
-    Box::pin(undo(home, &id, driver.as_ref(), events)).await;
+    Box::pin(undo_creation(home, &id, driver.as_ref(), events)).await;
     Err(if cancel.is_cancelled() { ClusterError::Cancelled } else { error })
 }
 
 /// Takes the cluster's lock, and records the machine before it is created, so that `rm` and `down` know it.
-async fn enter(
+async fn lock_and_record(
     home: &Home,
     machine: &NewMachine,
     mut name: ClusterName,
@@ -125,7 +129,7 @@ async fn enter(
 ) -> Result<(Lock, ClusterRecord, MachineRecord), ClusterError> {
     let kind = asked.kind();
     loop {
-        let lock = locks::cluster(home, &name, context).await?;
+        let lock = locks::lock_cluster(home, &name, context).await?;
         let of_another =
             |record: ClusterRecord| record.driver != kind && !record.machines.is_empty();
         if machine.cluster.is_none() && ClusterRecord::load(home, &name)?.is_some_and(of_another) {
@@ -139,7 +143,7 @@ async fn enter(
             check_name(home, &machine.name)?;
             let mut record = record_for(home, &name, kind)?;
             trust::note_before(home, &record)?;
-            let own = add(&mut record, machine, asked)?;
+            let own = add_to_record(&mut record, machine, asked)?;
             if let Some(begun) = unfinished::load(home, &name)
                 && begun.verb == Verb::Down
             {
@@ -171,13 +175,13 @@ pub async fn can_take(
     machine: &NewMachine,
     context: Context<'_>,
 ) -> Result<(ClusterName, DriverKind), ClusterError> {
-    validate(home, machine, context.cancel).await?;
-    let (cluster, options) = Box::pin(look(home, machine, context)).await?;
+    validate_request(home, machine, context.cancel).await?;
+    let (cluster, options) = Box::pin(choose_driver_and_cluster(home, machine, context)).await?;
     Ok((cluster, options.kind()))
 }
 
 /// Checks a machine's name, engine options and key. Returns the machines that it replaces.
-async fn validate(
+async fn validate_request(
     home: &Home,
     machine: &NewMachine,
     cancel: &CancellationToken,
@@ -198,7 +202,7 @@ async fn validate(
 }
 
 /// Chooses the driver and the cluster, and checks whether the machine can be created there.
-async fn look(
+async fn choose_driver_and_cluster(
     home: &Home,
     machine: &NewMachine,
     context: Context<'_>,
@@ -244,7 +248,7 @@ async fn look(
     let mut record = record_for(home, &name, kind)?;
     let fresh = record.machines.is_empty();
     // Only checks that the record can take the machine: the result is not saved.
-    add(&mut record, machine, &asked)?;
+    add_to_record(&mut record, machine, &asked)?;
     let checks = match checked {
         Some(checks) => checks,
         None => {
@@ -252,14 +256,14 @@ async fn look(
             home.provider(kind).preflight(&request, context).await
         }
     };
-    let checks = passed(kind, checks, context.cancel)?;
+    let checks = require_passed(kind, checks, context.cancel)?;
     if fresh {
-        drivers::warn(&checks, context.events);
+        drivers::emit_warnings(&checks, context.events);
     }
     Ok((name, asked))
 }
 
-fn add(
+fn add_to_record(
     record: &mut ClusterRecord,
     machine: &NewMachine,
     asked: &DriverOptions,
@@ -299,7 +303,7 @@ fn host_only(options: &DriverOptions) -> Option<ipnet::Ipv4Net> {
 }
 
 /// Creates what the cluster's machines share, and takes the new machine's lock. The caller holds the cluster's.
-async fn prepare(
+async fn prepare_shared(
     home: &Home,
     mut record: ClusterRecord,
     own: &MachineRecord,
@@ -311,28 +315,31 @@ async fn prepare(
     let work = Work { journal: &journal, context };
     let others = record.machines.iter().map(|machine| &machine.name);
     // Resources whose creation is uncertain are leftovers, unless another command is creating them.
-    if let Ok(_all) = locks::machines(home, &name, others) {
+    if let Ok(_all) = locks::lock_machines(home, &name, others) {
         journal::complete(driver, &name, work).await?;
     }
     record.subnet = driver.prepare(&name, record.subnet.or(host_only(&own.options)), work).await?;
     record.save(home)?;
     home.authority()?;
     // While the cluster's lock is held, so that no `up` or `down` can start in between.
-    let machine_lock = locks::machine(home, &name, &own.name)?;
+    let machine_lock = locks::lock_machine(home, &name, &own.name)?;
     Ok((Cluster::new(home, record), machine_lock))
 }
 
 /// Removes an incomplete machine. This is not interrupted together with `create`, but has a timeout.
-async fn undo(home: &Home, id: &MachineId, driver: &dyn Provider, events: &Events) {
+async fn undo_creation(home: &Home, id: &MachineId, driver: &dyn Provider, events: &Events) {
     let machine = &id.machine;
     let cancel = CancellationToken::new();
-    let context = Context::new(events, &cancel).within(scaled(UNDO));
+    let context = Context::new(events, &cancel).within(scaled(CLEANUP_TIMEOUT));
     let step = events.step(machine, "removing its remains");
-    let undone = tokio::time::timeout(scaled(UNDO), remove::take_out(home, id, driver, context));
+    let undone =
+        tokio::time::timeout(scaled(CLEANUP_TIMEOUT), remove::take_out(home, id, driver, context));
     let reason = match undone.await {
         Ok(Ok(())) => return step.done(),
         Ok(Err(error)) => error.to_string(),
-        Err(_elapsed) => format!("it was not removed within {} s", scaled(UNDO).as_secs()),
+        Err(_elapsed) => {
+            format!("it was not removed within {} s", scaled(CLEANUP_TIMEOUT).as_secs())
+        }
     };
     step.failed(reason.as_str());
     events.warn(

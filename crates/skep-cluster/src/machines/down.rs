@@ -85,7 +85,7 @@ pub(crate) async fn remove_cluster(
     };
     let recorded = record.iter().flat_map(|record| &record.machines).map(|machine| &machine.name);
     // A machine must not be removed while another command creates it.
-    let _machines = locks::machines(home, name, recorded)?;
+    let _machines = locks::lock_machines(home, name, recorded)?;
     let kinds = match &record {
         Some(record) => vec![record.driver],
         None => {
@@ -139,8 +139,12 @@ pub(crate) async fn remove_cluster(
         let stray: Vec<_> = stray.collect();
         machines.extend(stray);
         give_hosts_back(home, record.as_ref(), &machines, context).await;
-        join_all(machines.iter().map(|machine| remove(home, name, machine, driver.as_ref(), work)))
-            .await;
+        join_all(
+            machines
+                .iter()
+                .map(|machine| remove_machine(home, name, machine, driver.as_ref(), work)),
+        )
+        .await;
     }
 
     for docker_context in record.iter().flat_map(|record| &record.contexts) {
@@ -185,7 +189,7 @@ async fn give_hosts_back(
 }
 
 /// Removes one machine. [`remove_rest`] repeats what fails, and reports it.
-async fn remove(
+async fn remove_machine(
     home: &Home,
     cluster: &ClusterName,
     machine: &MachineName,

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Timeout for an engine to report its containers and images.
-const ANSWER: Duration = Duration::from_secs(15);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// An incomplete machine that no command is creating.
 pub(super) struct Incomplete {
@@ -56,14 +56,14 @@ impl Incomplete {
             let engine = self.cluster.engine(&self.machine, cancel).await.ok()?;
             engine.get_json::<serde_json::Value>("/info", &[], cancel).await.ok()
         };
-        let Ok(Some(info)) = tokio::time::timeout(scaled(ANSWER), info).await else {
+        let Ok(Some(info)) = tokio::time::timeout(scaled(QUERY_TIMEOUT), info).await else {
             return Ok(());
         };
         let has = |key: &str| info[key].as_u64().is_some_and(|count| count > 0);
         if !has("Containers") && !has("Images") && info["Swarm"]["LocalNodeState"] == "inactive" {
             return Ok(());
         }
-        keep(&self.cluster, [&self.machine])?;
+        clear_marks(&self.cluster, [&self.machine])?;
         Err(self.exists())
     }
 
@@ -83,7 +83,7 @@ impl Incomplete {
         let mark = marks::creation(home, cluster, &self.machine.name);
         // Locks only if necessary, because other commands fail while they are held.
         let _cluster = mark.is_set().then(|| home.lock(cluster))?.ok()?;
-        locks::machine(home, cluster, &self.machine.name).ok().filter(|_| mark.is_set())
+        locks::lock_machine(home, cluster, &self.machine.name).ok().filter(|_| mark.is_set())
     }
 
     fn exists(&self) -> ClusterError {
@@ -93,7 +93,7 @@ impl Incomplete {
 }
 
 /// Clears the marks of machines that are in use, for example because the user has switched them on or off.
-pub(super) fn keep<'a>(
+pub(super) fn clear_marks<'a>(
     cluster: &Cluster,
     machines: impl IntoIterator<Item = &'a MachineRecord>,
 ) -> Result<(), ClusterError> {

@@ -19,26 +19,24 @@ use skep_swarm::{
 
 use crate::{
     Cluster, ClusterError, MachineFailure, MachineRecord,
-    guard::{Cleared, Standing, corrected, has_quorum, standing},
-    images::copy_for_drain,
+    guard::{GuardApproval, MachineMembership, corrected_nodes, has_quorum, membership_of},
     state::stale_nodes,
-    store::locks,
 };
 
 /// Timeout for moving tasks to other nodes. The swarm replaces the remaining ones when it loses their node.
-const DRAIN: Duration = Duration::from_secs(60);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for the other steps of leaving: the user wants the machine gone.
-const LEAVE: Duration = Duration::from_secs(60);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A machine that leaves, with its current and stale nodes in the swarm's list.
-struct Leaving<'a> {
+struct LeavingMachine<'a> {
     machine: &'a MachineRecord,
     entries: Vec<NodeId>,
 }
 
 /// The result of leaving swarms.
 #[derive(Debug, Default)]
-pub(super) struct Left {
+pub(super) struct LeaveOutcome {
     /// Managers that must not be removed, because their loss would endanger the swarm's quorum.
     pub(super) kept: Vec<MachineFailure>,
     /// Machines whose nodes remain in the list of a swarm that machines of the cluster manage.
@@ -47,13 +45,13 @@ pub(super) struct Left {
 
 pub(super) async fn leave_swarms(
     cluster: &Cluster,
-    cleared: &Cleared,
+    cleared: &GuardApproval,
     states: &BTreeMap<MachineName, MachineState>,
     force: bool,
     context: Context<'_>,
-) -> Result<Left, ClusterError> {
+) -> LeaveOutcome {
     let record = cluster.record();
-    let mut listed: BTreeMap<usize, Vec<Leaving<'_>>> = BTreeMap::new();
+    let mut listed: BTreeMap<usize, Vec<LeavingMachine<'_>>> = BTreeMap::new();
     let mut alone = Vec::new();
     let is_everything = cleared.machines.len() == record.machines.len();
     let is_own = |machine: &MachineRecord| {
@@ -62,17 +60,17 @@ pub(super) async fn leave_swarms(
     };
     let goes_too = |machine: &MachineRecord| is_everything && is_own(machine);
     for machine in cleared.machines.iter().filter_map(|name| record.machine(name.as_str())) {
-        match standing(record, &cleared.survey, machine) {
-            Standing::Listed(place, entries) => {
-                listed.entry(place).or_default().push(Leaving { machine, entries });
+        match membership_of(record, &cleared.survey, machine) {
+            MachineMembership::Listed(place, entries) => {
+                listed.entry(place).or_default().push(LeavingMachine { machine, entries });
             }
             // A swarm that is removed as a whole needs no cleanup.
-            Standing::Free if goes_too(machine) => {}
-            Standing::Free => alone.push(machine),
-            Standing::Unasked => {}
+            MachineMembership::Free if goes_too(machine) => {}
+            MachineMembership::Free => alone.push(machine),
+            MachineMembership::Unasked => {}
         }
     }
-    let mut left = Left::default();
+    let mut left = LeaveOutcome::default();
     let ended = join_all(alone.iter().map(|one| leave_alone(cleared, one, force, context))).await;
     for (machine, ended) in alone.into_iter().zip(ended) {
         match ended {
@@ -89,7 +87,7 @@ pub(super) async fn leave_swarms(
         };
         let speaker = swarm.managers.iter().filter(stays);
         let mut speaker = speaker.filter_map(|name| cleared.survey.engine(name));
-        let can_decide = has_quorum(&corrected(record, &cleared.survey, place));
+        let can_decide = has_quorum(&corrected_nodes(record, &cleared.survey, place));
         let Some(engine) = speaker.next().filter(|_| can_decide) else {
             let others = swarm.nodes.iter().flatten().any(|node| {
                 node.is_reachable_manager()
@@ -107,17 +105,17 @@ pub(super) async fn leave_swarms(
             continue;
         };
         let departure = Departure { cluster, cleared, place, engine, force, context };
-        let Left { kept, listed } = departure.leave(leaving).await?;
+        let LeaveOutcome { kept, listed } = departure.leave(leaving).await;
         left.kept.extend(kept);
         left.listed.extend(listed);
     }
-    Ok(left)
+    left
 }
 
 /// A swarm that machines leave, with the engine of a manager that remains.
 struct Departure<'a> {
     cluster: &'a Cluster,
-    cleared: &'a Cleared,
+    cleared: &'a GuardApproval,
     place: usize,
     engine: &'a Engine,
     force: bool,
@@ -125,43 +123,38 @@ struct Departure<'a> {
 }
 
 impl Departure<'_> {
-    async fn leave(&self, leaving: Vec<Leaving<'_>>) -> Result<Left, ClusterError> {
+    async fn leave(&self, leaving: Vec<LeavingMachine<'_>>) -> LeaveOutcome {
         let nodes = self.cleared.survey.swarms[self.place].nodes.clone().unwrap_or_default();
         let find = |id: &NodeId| nodes.iter().find(|node| node.id == *id);
-        let is_manager = |one: &Leaving<'_>| {
+        let is_manager = |one: &LeavingMachine<'_>| {
             one.entries.iter().filter_map(find).any(|node| node.manager.is_some())
         };
-        let is_heard =
-            |one: &Leaving<'_>| one.entries.iter().filter_map(find).any(Node::is_reachable_manager);
+        let is_heard = |one: &LeavingMachine<'_>| {
+            one.entries.iter().filter_map(find).any(Node::is_reachable_manager)
+        };
         let (mut managers, workers): (Vec<_>, Vec<_>) = leaving.into_iter().partition(is_manager);
         // An unreachable manager only counts against the quorum: once it is removed, others may be allowed to leave.
         managers.sort_by_key(is_heard);
-        copy_for_drain(self.cluster, &self.cleared.nodes(), true, self.context).await?;
-        let mut left = Left::default();
-        let mut note = |one: &Leaving<'_>, result| match result {
+        let mut left = LeaveOutcome::default();
+        let mut note = |one: &LeavingMachine<'_>, result| match result {
             Ok(true) => {}
             Ok(false) => left.listed.push(one.machine.name.clone()),
             Err(error) => {
                 left.kept.push(MachineFailure { machine: one.machine.name.clone(), error });
             }
         };
-        if !managers.is_empty() {
-            // Commands that remove a manager each are judged one after the other.
-            let home = self.cluster.home();
-            let _lock = locks::cluster(home, &self.cluster.record().name, self.context).await?;
-            for one in &managers {
-                note(one, self.one(one, true).await);
-            }
+        for one in &managers {
+            note(one, self.one(one, true).await);
         }
         let results = join_all(workers.iter().map(|one| self.one(one, false))).await;
         workers.iter().zip(results).for_each(|(one, result)| note(one, result));
-        Ok(left)
+        left
     }
 
     /// Makes one machine leave, and returns whether its nodes are off the swarm's list. Only a
     /// danger to the quorum is an error; other failures are warnings with the command that removes
     /// the node later.
-    async fn one(&self, one: &Leaving<'_>, is_manager: bool) -> Result<bool, ClusterError> {
+    async fn one(&self, one: &LeavingMachine<'_>, is_manager: bool) -> Result<bool, ClusterError> {
         let Context { events, cancel, .. } = self.context;
         let name = &one.machine.name;
         if is_manager && let Err(error) = self.may_go(one).await {
@@ -175,7 +168,8 @@ impl Departure<'_> {
             return Ok(true);
         }
         let step = events.step(name, "leaving the swarm");
-        let left = tokio::time::timeout(scaled(DRAIN + LEAVE), self.depart(one)).await;
+        let left =
+            tokio::time::timeout(scaled(DRAIN_TIMEOUT + LEAVE_TIMEOUT), self.depart(one)).await;
         let failed = match left {
             Ok(Ok(())) => {
                 step.done();
@@ -183,7 +177,7 @@ impl Departure<'_> {
             }
             Ok(Err(error)) if error.is_cancelled() => return Err(error),
             Ok(Err(error)) => error,
-            Err(_) => ClusterError::Unfinished { within: scaled(DRAIN + LEAVE) },
+            Err(_) => ClusterError::Unfinished { within: scaled(DRAIN_TIMEOUT + LEAVE_TIMEOUT) },
         };
         if cancel.is_cancelled() {
             return Err(ClusterError::Cancelled);
@@ -199,10 +193,10 @@ impl Departure<'_> {
     }
 
     /// Checks on the current node list whether a manager may leave.
-    async fn may_go(&self, one: &Leaving<'_>) -> Result<(), ClusterError> {
+    async fn may_go(&self, one: &LeavingMachine<'_>) -> Result<(), ClusterError> {
         let swarm = Swarm::new(self.engine);
         let mut nodes = swarm.nodes(self.context.cancel).await?;
-        let mut off = corrected(self.cluster.record(), &self.cleared.survey, self.place);
+        let mut off = corrected_nodes(self.cluster.record(), &self.cleared.survey, self.place);
         off.retain(|node| node.manager.is_some() && !node.is_reachable_manager());
         for node in nodes.iter_mut().filter(|node| off.iter().any(|other| other.id == node.id)) {
             if let Some(manager) = &mut node.manager {
@@ -218,15 +212,16 @@ impl Departure<'_> {
         }
     }
 
-    async fn is_manager_still(&self, one: &Leaving<'_>) -> bool {
+    /// True if the queried manager cannot tell: it may have been demoted meanwhile, and left this one as the last.
+    async fn is_manager_still(&self, one: &LeavingMachine<'_>) -> bool {
         let nodes = Swarm::new(self.engine).nodes(self.context.cancel).await;
-        nodes.is_ok_and(|nodes| {
+        nodes.ok().is_none_or(|nodes| {
             nodes.iter().any(|node| node.manager.is_some() && one.entries.contains(&node.id))
         })
     }
 
     /// Drains and demotes a node, makes it leave, and removes the machine's nodes from the list.
-    async fn depart(&self, one: &Leaving<'_>) -> Result<(), ClusterError> {
+    async fn depart(&self, one: &LeavingMachine<'_>) -> Result<(), ClusterError> {
         let cancel = self.context.cancel;
         let swarm = Swarm::new(self.engine);
         let nodes = swarm.nodes(cancel).await?;
@@ -269,7 +264,7 @@ impl Departure<'_> {
         if !plan.unplaceable.is_empty() {
             return Ok(());
         }
-        match services.until_drained(&before, self.context.within(scaled(DRAIN))).await {
+        match services.until_drained(&before, self.context.within(scaled(DRAIN_TIMEOUT))).await {
             Ok(DrainOutcome::NotDrained(stuck)) => {
                 for one in stuck {
                     events.warn(&machine.name, one.to_string());
@@ -285,7 +280,7 @@ impl Departure<'_> {
 /// Makes a machine leave its swarm without the help of another manager, and warns that its node
 /// remains in the list as down. Only fails for a worker that has become a manager since the guard cleared it.
 async fn leave_alone(
-    cleared: &Cleared,
+    cleared: &GuardApproval,
     machine: &MachineRecord,
     force: bool,
     Context { events, cancel, .. }: Context<'_>,
@@ -302,7 +297,7 @@ async fn leave_alone(
         }
         swarm.leave(local.is_manager, cancel).await
     };
-    let text = match tokio::time::timeout(scaled(LEAVE), left).await {
+    let text = match tokio::time::timeout(scaled(LEAVE_TIMEOUT), left).await {
         Ok(Ok(_)) => "it left its swarm; its node entry remains as down",
         Ok(Err(error)) if !force && error.cause() == Some(Cause::ManagerLeaves) => {
             let reason = "it has just become a manager, which the quorum may need".into();

@@ -11,7 +11,7 @@ mod plan;
 
 use std::{ops::ControlFlow, time::Duration};
 
-use skep_context::{Context, Polled, after, poll_until, scaled};
+use skep_context::{Context, Polled, deadline_after, poll_until, scaled};
 use skep_engine::Engine;
 use skep_guest::{Command, certificate::restart_engine, settings};
 use skep_machine::{MachineError, Provider, Readiness, System, Work};
@@ -22,11 +22,11 @@ use skep_swarm::{NodeState, Swarm};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::plan::plan;
+pub(crate) use self::plan::machine_plan;
 use crate::{
     Cluster, ClusterError, MachineRecord,
     certificates::{machine as ca_certificates, tls},
-    images::registry,
+    images::registry::setup as registry,
     machines::adopt::{self, Allowed},
     spec::engine_options,
 };
@@ -34,11 +34,11 @@ use crate::{
 /// Succeeds if the engine runs, or if runit is about to start it.
 const RUNS: &str = "pidof dockerd >/dev/null || sv status docker 2>/dev/null | grep -q '^run:'";
 
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for each query of a running machine and its engine.
-const PATIENCE: Duration = Duration::from_secs(15);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for an engine to start.
-const STARTING: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates, starts and configures machines. Borrows what all of them need.
 pub(crate) struct MachineProvisioner<'a> {
@@ -59,7 +59,7 @@ pub(crate) struct Provisioned {
 
 impl<'a> MachineProvisioner<'a> {
     /// Creates or starts one machine, depending on its state, and configures it.
-    pub(crate) async fn bring(
+    pub(crate) async fn start_and_configure(
         &self,
         machine: &MachineRecord,
         state: MachineState,
@@ -70,7 +70,7 @@ impl<'a> MachineProvisioner<'a> {
 
     pub(crate) async fn create(&self, machine: &MachineRecord) -> Result<(), ClusterError> {
         let work = Work { journal: self.journal, context: self.context };
-        let plan = plan(self.cluster, machine, self.authority)?;
+        let plan = machine_plan(self.cluster, machine, self.authority)?;
         Ok(self.driver.create(&plan, work).await?)
     }
 
@@ -139,7 +139,7 @@ impl<'a> MachineProvisioner<'a> {
         let due = state.exists()
             && tls::update(cluster, machine, authority, &guest, false, context).await?;
         if state != MachineState::Running {
-            registry::bring(cluster, machine, &guest, context).await?;
+            registry::attach_machine(cluster, machine, &guest, context).await?;
         }
         let restart_due = due && state == MachineState::Running;
         if due && !restart_due {
@@ -177,7 +177,8 @@ impl<'a> MachineProvisioner<'a> {
     async fn adopt(&self, machine: &MachineRecord) -> Result<Engine, ClusterError> {
         let Self { cluster, authority, context, .. } = *self;
         // Boxed because the future is large, and most machines do not need it.
-        let adopted = Box::pin(adopt::adopt(cluster, machine, authority, self.allowed, context));
+        let adopted =
+            Box::pin(adopt::adopt_host(cluster, machine, authority, self.allowed, context));
         if machine.system() == System::Found {
             // The driver would query the host's sshd, which limits connections without a login.
             return adopted.await;
@@ -195,20 +196,25 @@ pub(crate) async fn revive_engine(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let cancel = context.cancel;
-    let looked = poll_until(cancel, LOOK, after(scaled(STARTING)), async || {
-        if let Ok(Ok(_)) = timeout(scaled(PATIENCE), cluster.engine(machine, cancel)).await {
-            return Ok::<_, ClusterError>(ControlFlow::Break(None));
-        }
-        let Ok(Ok(guest)) = timeout(scaled(PATIENCE), cluster.guest(machine, cancel)).await else {
-            return Ok(ControlFlow::Break(None));
-        };
-        let runs = Command::script("looking for the engine", RUNS).as_root().deadline(PATIENCE);
-        Ok(match guest.run_any(&runs, cancel).await {
-            Ok(output) if output.code == 0 => ControlFlow::Continue(guest),
-            Ok(_) => ControlFlow::Break(Some(guest)),
-            Err(_) => ControlFlow::Break(None),
-        })
-    });
+    let looked =
+        poll_until(cancel, POLL_INTERVAL, deadline_after(scaled(START_TIMEOUT)), async || {
+            if let Ok(Ok(_)) = timeout(scaled(QUERY_TIMEOUT), cluster.engine(machine, cancel)).await
+            {
+                return Ok::<_, ClusterError>(ControlFlow::Break(None));
+            }
+            let Ok(Ok(guest)) =
+                timeout(scaled(QUERY_TIMEOUT), cluster.guest(machine, cancel)).await
+            else {
+                return Ok(ControlFlow::Break(None));
+            };
+            let runs =
+                Command::script("looking for the engine", RUNS).as_root().deadline(QUERY_TIMEOUT);
+            Ok(match guest.run_any(&runs, cancel).await {
+                Ok(output) if output.code == 0 => ControlFlow::Continue(guest),
+                Ok(_) => ControlFlow::Break(Some(guest)),
+                Err(_) => ControlFlow::Break(None),
+            })
+        });
     let stopped = match looked.await? {
         Polled::Met(stopped) => stopped,
         Polled::Late(slow) => is_down(cluster, machine, cancel).await.then_some(slow),

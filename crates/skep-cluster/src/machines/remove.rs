@@ -8,40 +8,22 @@ use skep_model::{ClusterName, MachineName, Reason};
 use skep_store::Journal;
 use tokio_util::sync::CancellationToken;
 
-use super::leave::{Left, leave_swarms};
+use super::leave::{LeaveOutcome, leave_swarms};
 use crate::{
     Cluster, ClusterError, ClusterRecord, Home, MachineFailure, MachineRecord,
     connect::environment,
-    guard::{Cleared, keep_registry},
+    guard::{GuardApproval, keep_registry},
     machines::{adopt, down},
     store::{locks, marks},
 };
 
-/// Removes machines that the guard has cleared, after they have left their swarm. The cluster is
-/// removed with its last machine. With `force`, a machine that could not be removed is still
-/// deleted from the store; a warning says that it may exist.
-///
-/// # Errors
-/// [`ClusterError::NoMachine`] and [`ClusterError::Store`] (another command uses one of them)
-/// before anything changes; [`ClusterError::NotRemoved`] with the machines that could not be
-/// removed, after the others were; [`ClusterError::Cancelled`].
-pub async fn remove(
+/// Removes machines that the guard has cleared, and returns those whose nodes remain in their swarm's list. The caller
+/// holds their locks until `release_locks`.
+pub(crate) async fn remove_cleared(
     cluster: &Cluster,
-    cleared: &Cleared,
+    cleared: &GuardApproval,
     force: bool,
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    remove_and_report(cluster, cleared, force, context).await.map(drop)
-}
-
-/// As [`remove`]. Returns the machines whose nodes remain in their swarm's list, because no manager could remove them.
-///
-/// # Errors
-/// As [`remove`].
-pub async fn remove_and_report(
-    cluster: &Cluster,
-    cleared: &Cleared,
-    force: bool,
+    release_locks: impl FnOnce(),
     context: Context<'_>,
 ) -> Result<Vec<MachineName>, ClusterError> {
     let Context { events, cancel, .. } = context;
@@ -50,13 +32,12 @@ pub async fn remove_and_report(
     if !force {
         keep_registry(record, &cleared.machines)?;
     }
-    let locks = locks::machines(home, &record.name, &cleared.machines)?;
     let driver = home.provider(record.driver);
     let driver = driver.as_ref();
     // If the driver cannot list the states, it reports the reason when it removes a machine.
     let states = driver.states(&record.name).await.unwrap_or_default();
-    let left = Box::pin(leave_swarms(cluster, cleared, &states, force, context)).await?;
-    let Left { kept: mut failures, mut listed } = left;
+    let left = Box::pin(leave_swarms(cluster, cleared, &states, force, context)).await;
+    let LeaveOutcome { kept: mut failures, mut listed } = left;
     if cancel.is_cancelled() {
         return Err(ClusterError::Cancelled);
     }
@@ -91,15 +72,15 @@ pub async fn remove_and_report(
         }
     }
     let stays = |name: &&MachineName| !gone.contains(name) && !kept.contains(name);
-    remember(cluster, cleared, cleared.machines.iter().filter(stays), context).await?;
-    drop(locks);
+    record_departures(cluster, cleared, cleared.machines.iter().filter(stays), context).await?;
+    release_locks();
     // If an interrupt leaves some, the record keeps all, so that the same command can be repeated.
     let may_forget = !cancel.is_cancelled() || failures.is_empty();
     let cleaned = async {
         if may_forget {
-            forget(home, &record.name, &gone, context).await?;
+            delete_from_store(home, &record.name, &gone, context).await?;
         }
-        clear(home, &record.name, context).await
+        remove_empty_cluster(home, &record.name, context).await
     };
     let cleaned = cleaned.await;
     // The removal of a cluster tries its machines again, and keeps its directory if anything is left.
@@ -122,16 +103,16 @@ pub async fn remove_and_report(
 }
 
 /// Saves the survey, and notes that machines which have left their swarm but could not be removed are no longer nodes.
-async fn remember<'a>(
+async fn record_departures<'a>(
     cluster: &Cluster,
-    cleared: &Cleared,
+    cleared: &GuardApproval,
     left: impl Iterator<Item = &'a MachineName>,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let (home, name) = (cluster.home(), &cluster.record().name);
     // Also after an interrupt: machines that have left are no longer nodes.
     let patient = CancellationToken::new();
-    let _lock = locks::cluster(home, name, context.ended_by(&patient)).await?;
+    let _lock = locks::lock_cluster(home, name, context.ended_by(&patient)).await?;
     let left: Vec<_> = left.collect();
     Ok(cleared.survey.save_in(home, name, |record| {
         for machine in record.machines.iter_mut().filter(|machine| left.contains(&&machine.name)) {
@@ -149,8 +130,8 @@ pub(super) async fn take_out(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     take_down(home, id, driver, context).await?;
-    forget(home, &id.cluster, std::slice::from_ref(&id.machine), context).await?;
-    clear(home, &id.cluster, context).await
+    delete_from_store(home, &id.cluster, std::slice::from_ref(&id.machine), context).await?;
+    remove_empty_cluster(home, &id.cluster, context).await
 }
 
 /// Removes a machine from its driver. A missing machine is success.
@@ -174,7 +155,7 @@ async fn take_down(
 /// Deletes removed machines from the store, with their keys and docker contexts. The last machine
 /// is deleted together with the cluster: until then the record names it, so that a repeated command
 /// finds what an interrupted one has left.
-pub(crate) async fn forget(
+pub(crate) async fn delete_from_store(
     home: &Home,
     cluster: &ClusterName,
     machines: &[MachineName],
@@ -192,7 +173,7 @@ pub(crate) async fn forget(
     }
     // Also after an interrupt: the record must not list removed machines.
     let patient = CancellationToken::new();
-    let lock = locks::cluster(home, cluster, context.ended_by(&patient)).await?;
+    let lock = locks::lock_cluster(home, cluster, context.ended_by(&patient)).await?;
     let Some(mut record) = ClusterRecord::load(home, cluster)? else { return Ok(()) };
     let contexts = machines.iter().map(|machine| environment::context_name(cluster, machine));
     let contexts: Vec<_> = contexts.filter(|context| record.contexts.contains(context)).collect();
@@ -218,7 +199,7 @@ pub(crate) async fn forget(
 }
 
 /// Removes a cluster without machines.
-pub(crate) async fn clear(
+pub(crate) async fn remove_empty_cluster(
     home: &Home,
     cluster: &ClusterName,
     context: Context<'_>,

@@ -436,7 +436,7 @@ async fn a_command_waits_for_the_lock_or_names_its_holder() {
     let held = bench.home.lock(&name).unwrap();
     let events = Events::none();
     let short = Context { timeout: Duration::ZERO, ..bench.context(&events) };
-    let error = locks::cluster(&bench.home, &name, short).await.unwrap_err().to_string();
+    let error = locks::lock_cluster(&bench.home, &name, short).await.unwrap_err().to_string();
     assert!(error.contains("in use by another skep (a test)"), "{error}");
     let waiting = Arc::new(tokio::sync::Notify::new());
     let heard = waiting.clone();
@@ -445,7 +445,7 @@ async fn a_command_waits_for_the_lock_or_names_its_holder() {
             heard.notify_one();
         }
     });
-    let waits = locks::cluster(&bench.home, &name, bench.context(&events));
+    let waits = locks::lock_cluster(&bench.home, &name, bench.context(&events));
     let frees = async {
         waiting.notified().await;
         drop(held);
@@ -541,7 +541,7 @@ async fn a_killed_create_is_repeated_and_a_complete_machine_is_kept() {
     skep_store::write_private(&mark, b"{\"schema\": 1}").unwrap();
     {
         let name = "skep".parse().unwrap();
-        let _maker = locks::machine(&home, &name, &"web1".parse().unwrap()).unwrap();
+        let _maker = locks::lock_machine(&home, &name, &"web1".parse().unwrap()).unwrap();
         let error = bench.make(&home, machine("web1")).await.unwrap_err();
         assert!(matches!(error, ClusterError::MachineExists { .. }), "its maker lives: {error}");
     }

@@ -6,14 +6,16 @@ use skep_machine::{DriverKind, DriverOptions};
 use skep_model::{Check, ClusterName, Verdict};
 
 use crate::{
-    ClusterError, ClusterRecord, ClusterSpec, EngineOptions, Home, file::Address, machines,
+    ClusterError, ClusterRecord, ClusterSpec, EngineOptions, Home,
+    file::Address,
+    machines::{NewMachine, create::can_take},
 };
 
 /// Checks whether all hosts that are not in the cluster yet can be adopted. Changes nothing.
 ///
 /// # Errors
 /// [`ClusterError::Preflight`] with the problems of all hosts.
-pub async fn look_at_hosts(
+pub async fn check_hosts(
     home: &Home,
     name: &ClusterName,
     spec: impl Into<ClusterSpec>,
@@ -23,8 +25,8 @@ pub async fn look_at_hosts(
     if spec.driver != Some(DriverKind::Ssh) {
         return Ok(());
     }
-    let new = new(home, name, spec)?;
-    let looked = join_all(new.iter().map(|machine| machines::can_take(home, machine, context)));
+    let new = new_hosts(home, name, spec)?;
+    let looked = join_all(new.iter().map(|machine| can_take(home, machine, context)));
     let mut wrong = Vec::new();
     for (machine, looked) in new.iter().zip(looked.await) {
         match looked {
@@ -49,16 +51,16 @@ pub async fn look_at_hosts(
 }
 
 /// Returns the hosts that are not in the cluster yet.
-pub(crate) fn new(
+pub(crate) fn new_hosts(
     home: &Home,
     name: &ClusterName,
     spec: &ClusterSpec,
-) -> Result<Vec<machines::NewMachine>, ClusterError> {
+) -> Result<Vec<NewMachine>, ClusterError> {
     let there = ClusterRecord::load(home, name)?;
     let is_new = |node: &&crate::spec::file::Node| {
         there.as_ref().is_none_or(|record| record.machine(node.name.as_str()).is_none())
     };
-    let of = |node: &crate::spec::file::Node| machines::NewMachine {
+    let of = |node: &crate::spec::file::Node| NewMachine {
         cluster: Some(name.clone()),
         driver: Some(DriverOptions::Ssh(match &node.host {
             Some(Address::At(host)) => Some(host.clone()),
@@ -72,10 +74,15 @@ pub(crate) fn new(
         ca_certificates: spec.certificates.named().to_vec(),
         key: node.key.clone(),
         install_engine: true,
-        ..machines::NewMachine::new(node.name.clone(), name.clone())
+        ..NewMachine::new(node.name.clone(), name.clone())
     };
     Ok(spec.named().iter().filter(is_new).map(of).collect())
 }
+
+/// Earlier name of [`check_hosts`].
+#[doc(hidden)]
+#[deprecated(note = "use `check_hosts`")]
+pub use self::check_hosts as look_at_hosts;
 
 #[cfg(test)]
 mod tests {
@@ -106,7 +113,7 @@ mod tests {
         let (name, events, cancel) =
             ("prod".parse().unwrap(), Events::none(), CancellationToken::new());
         let context = Context::new(&events, &cancel);
-        let looked = look_at_hosts(&home, &name, &spec, context).await;
+        let looked = check_hosts(&home, &name, &spec, context).await;
         let Err(ClusterError::Preflight { checks, .. }) = looked else { panic!("{looked:?}") };
         let found: Vec<_> =
             checks.iter().map(|check| format!("{}: {}", check.what, check.found)).collect();

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
-use skep_context::{after, poll_until, scaled};
+use skep_context::{deadline_after, poll_until, scaled};
 use skep_model::{MachineName, MachineState, Role};
 use skep_swarm::{LocalNodeState, quorum::needed};
 use tokio_util::sync::CancellationToken;
@@ -10,8 +10,8 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Cluster, ClusterError, ClusterRecord, MachineRecord,
     state::{
-        part::is_on_its_way,
-        survey::{ELECTION, Found, Part, Survey, survey, survey_with},
+        participation::is_on_its_way,
+        survey::{ELECTION_TIMEOUT, ObservedSwarm, Part, Survey, survey, survey_with},
     },
 };
 
@@ -24,21 +24,24 @@ pub(super) async fn survey_after_election(
     cancel: &CancellationToken,
 ) -> Result<Survey, ClusterError> {
     let record = cluster.record();
-    let polled = poll_until(cancel, POLL_INTERVAL, after(scaled(ELECTION)), async || {
-        let survey = survey_with(cluster, states, cancel).await?;
-        let is_electing = survey.parts.iter().all(|(_, part)| part.local().is_some())
-            && survey.locked().is_empty()
-            && match survey.swarm_of_cluster(record) {
-                Some(swarm) => {
-                    swarm.nodes.is_none() && can_elect(record, &survey, swarm, |_| false)
-                }
-                None => record.machines.iter().any(|machine| is_starting_manager(&survey, machine)),
-            };
-        Ok::<_, ClusterError>(match is_electing {
-            true => ControlFlow::Continue(survey),
-            false => ControlFlow::Break(survey),
-        })
-    });
+    let polled =
+        poll_until(cancel, POLL_INTERVAL, deadline_after(scaled(ELECTION_TIMEOUT)), async || {
+            let survey = survey_with(cluster, states, cancel).await?;
+            let is_electing = survey.parts.iter().all(|(_, part)| part.local().is_some())
+                && survey.locked().is_empty()
+                && match survey.swarm_of_cluster(record) {
+                    Some(swarm) => {
+                        swarm.nodes.is_none() && can_elect(record, &survey, swarm, |_| false)
+                    }
+                    None => {
+                        record.machines.iter().any(|machine| is_starting_manager(&survey, machine))
+                    }
+                };
+            Ok::<_, ClusterError>(match is_electing {
+                true => ControlFlow::Continue(survey),
+                false => ControlFlow::Break(survey),
+            })
+        });
     let survey = polled.await?.met().unwrap_or_else(|late| late);
     if cancel.is_cancelled() { Err(ClusterError::Cancelled) } else { Ok(survey) }
 }
@@ -75,7 +78,10 @@ pub(crate) async fn refuse_lost_quorum(
 }
 
 /// Returns the cluster's swarm if no manager lists its nodes.
-pub(crate) fn without_leader<'s>(record: &ClusterRecord, survey: &'s Survey) -> Option<&'s Found> {
+pub(crate) fn without_leader<'s>(
+    record: &ClusterRecord,
+    survey: &'s Survey,
+) -> Option<&'s ObservedSwarm> {
     survey.swarm_of_cluster(record).filter(|swarm| swarm.nodes.is_none())
 }
 
@@ -90,7 +96,7 @@ fn is_starting_manager(survey: &Survey, machine: &MachineRecord) -> bool {
 fn can_elect(
     record: &ClusterRecord,
     survey: &Survey,
-    swarm: &Found,
+    swarm: &ObservedSwarm,
     may_return: impl Fn(&MachineName) -> bool,
 ) -> bool {
     let can_vote = |machine: &&MachineRecord| {

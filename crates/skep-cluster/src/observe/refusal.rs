@@ -14,9 +14,9 @@ use crate::{
     },
     state::{
         ClusterState,
-        part::look_ahead,
+        participation::check_swarm_possible,
         survey::{Part, Survey},
-        swarms::Doubt,
+        swarms::SwarmConflict,
     },
 };
 
@@ -49,7 +49,8 @@ pub(crate) fn another_shape(
         return Err(Conflict::Size { cluster: record.name.clone(), machines });
     }
     let machines = names(&|node, own| {
-        node.mounts.as_ref().is_some_and(|mounts| mounts != record.mounts_of(own))
+        !record.driver.can_mount()
+            && node.mounts.as_ref().is_some_and(|mounts| mounts != record.mounts_of(own))
     });
     if !machines.is_empty() {
         return Err(Conflict::Mounts { machines });
@@ -125,7 +126,7 @@ async fn is_lost(
     survey: &Survey,
 ) -> Result<(), ClusterError> {
     let (home, record) = (cluster.home(), cluster.record());
-    look_ahead(target, survey)?;
+    check_swarm_possible(target, survey)?;
     let is_node = |part: &Part| part.local().is_some_and(|local| local.node.is_some());
     let nodes = survey.parts.iter().filter(|(_, part)| is_node(part));
     let nodes: Vec<_> = nodes.map(|(name, _)| name.clone()).collect();
@@ -140,6 +141,6 @@ async fn is_lost(
     }
     // A worker may have been promoted without skep.
     let mut led = survey.swarms.iter().filter(|swarm| !swarm.managers.is_empty());
-    let doubt = led.next().map_or(Doubt::ManagersAway(nodes), |swarm| survey.doubt(swarm));
+    let doubt = led.next().map_or(SwarmConflict::ManagersAway(nodes), |swarm| survey.doubt(swarm));
     Err(ClusterError::no_swarm(&record.name, doubt))
 }

@@ -9,19 +9,26 @@ use skep_model::{ClusterName, MachineName, Role};
 use skep_service::{
     Services,
     api::Service,
-    stack::{Action, Change, NAMESPACE_LABEL, PAUSED, Project, ResolveImage, Stacks},
+    stack::{Action, Change, NAMESPACE_LABEL, PAUSED, Stacks},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Plan, Preview, Step, UnhealthyService, has_place, steps};
+use super::{
+    Plan, Preview, UnhealthyService, has_place,
+    phases::{Phases, describe_deployment},
+    plan_steps,
+};
 use crate::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home,
-    connect::answers::Scope,
+    connect::{answers::Scope, nodes::SwarmAccess},
+    deployment::{Deployment, Preparations},
     drivers,
     guard::keep_registry,
     images,
-    observe::{Observed, observe, quorum::without_leader},
+    observe::{Observed, observe_cluster, quorum::without_leader},
+    operation::{Operation, Step},
     recovery::unfinished::is_unfinished,
+    spec::file::Availability,
     state::ClusterState,
 };
 
@@ -51,8 +58,21 @@ pub async fn preview(
     context: Context<'_>,
 ) -> Result<Preview, ClusterError> {
     let mut spec = spec.into();
-    let observed = observe(home, name, &mut spec, context).await?;
-    preview_of(home, name, &spec, &observed, context).await
+    let observed = observe_cluster(home, name, &mut spec, context).await?;
+    let preview = preview_of(home, name, &spec, &observed, context).await?;
+    let mut additional = Box::pin(plan_additional(&preview.plan, &spec, &observed, context)).await;
+    additional.retain(|operation| !is_shown_as_load(operation, &preview.plan));
+    additional.extend(preview.additional);
+    Ok(Preview { additional, ..preview })
+}
+
+/// Returns whether an operation copies an image to machines that a step loads it onto.
+fn is_shown_as_load(operation: &Operation, plan: &Plan) -> bool {
+    let Operation::CopyImage { image: copied, to, .. } = operation else { return false };
+    let is_copied = |image: &str| image == copied || image.strip_suffix(":latest") == Some(copied);
+    plan.steps.iter().any(|step| {
+        matches!(step, Step::Image { image, machines } if is_copied(image) && to.iter().all(|one| machines.contains(one)))
+    })
 }
 
 /// Returns the plan for an observed cluster.
@@ -65,7 +85,7 @@ pub(crate) async fn preview_of(
 ) -> Result<Preview, ClusterError> {
     let Observed { cluster, target, state: found, manager, .. } = observed;
     let meant = spec.state(target, found);
-    let mut steps = steps(found, &meant);
+    let mut steps = plan_steps(found, &meant);
     if let Some(cluster) = cluster {
         let (record, survey) = (cluster.record(), &observed.survey);
         refuse_lost_registry(record, &steps)?;
@@ -77,12 +97,30 @@ pub(crate) async fn preview_of(
             return Err(ClusterError::no_swarm(name, survey.doubt(swarm)));
         }
     }
-    let lacking = images(home, cluster.as_ref(), spec, &meant, context).await?;
-    let mut services = Vec::new();
+    let mut sources = images::open(home, &spec.images, context).await?;
+    if let Some(cluster) = cluster {
+        sources = Box::pin(images::prefer_later_builds(
+            Scope { cluster, machines: &[], context },
+            &sources,
+        ))
+        .await?
+        .0;
+    }
+    let lacking = image_steps(cluster.as_ref(), &sources, &meant, context).await?;
+    let (mut services, mut additional) = (Vec::new(), Vec::new());
     let is_new = found.machines.is_empty();
     let stacks = spec.stacks.as_deref().unwrap_or_default();
     for project in stacks {
-        let changes = changes(project, manager.as_ref(), is_new, context).await?;
+        let mut deployment = describe_deployment(project, spec, target);
+        deployment.outlook.runs_scripts = steps.iter().any(|step| matches!(step, Step::Run { .. }));
+        deployment.outlook.changes_labels =
+            steps.iter().any(|step| matches!(step, Step::Labels { .. }));
+        let (mut changes, needs) =
+            Box::pin(stack_changes(home, &deployment, observed, &sources, context)).await?;
+        let needs = Operation::of_preparations(&needs);
+        changes
+            .extend((changes.is_empty() && !needs.is_empty()).then(|| "prepare the nodes".into()));
+        additional.extend(needs);
         if !changes.is_empty() {
             services.push(Step::Stack { stack: project.stack.clone(), changes });
         }
@@ -95,7 +133,7 @@ pub(crate) async fn preview_of(
     };
     let unhealthy = match (cluster, manager) {
         (Some(cluster), Some(manager)) if !stacks.is_empty() => {
-            unhealthy(cluster, manager, kept, context.cancel).await?
+            unhealthy_services(cluster, manager, kept, context.cancel).await?
         }
         _ => Vec::new(),
     };
@@ -115,8 +153,44 @@ pub(crate) async fn preview_of(
     let managers = (managers(found), managers(&meant));
     let stops_services = !is_new && has_place(found, found) && !has_place(found, &meant);
     let plan = Plan { cluster: name.clone(), steps, managers, stops_services };
-    let warnings = drivers::warnings(&observed.checks).collect();
-    Ok(Preview { plan, unhealthy, warnings })
+    let warnings = drivers::check_warnings(&observed.checks).collect();
+    let phases = Phases::new(&plan.steps, spec, observed);
+    let phases = phases
+        .for_machines(home, name, phases.needs_assembly())?
+        .into_iter()
+        .chain(phases.for_swarm(target, &[]));
+    let operations = phases.flat_map(|phase| phase.operations).collect();
+    Ok(Preview { plan, unhealthy, warnings, additional, operations })
+}
+
+/// Returns the operations of a plan that have no [`Step`]. Copies that cannot be planned yet are announced when they run.
+pub(crate) async fn plan_additional(
+    plan: &Plan,
+    spec: &ClusterSpec,
+    observed: &Observed,
+    context: Context<'_>,
+) -> Vec<Operation> {
+    let mut operations = Phases::new(&plan.steps, spec, observed).list_additional();
+    let (Some(cluster), Some(_)) = (&observed.cluster, &observed.manager) else {
+        return operations;
+    };
+    let (mut new, mut joining, mut drained) = (Vec::new(), Vec::new(), Vec::new());
+    for step in &plan.steps {
+        match step {
+            Step::Make { machine, .. } => new.push(machine.clone()),
+            Step::Join { machine, .. } => joining.push(machine.clone()),
+            Step::Remove { machine, .. }
+            | Step::Availability { machine, to: Availability::Drain } => {
+                drained.extend(observed.survey.node_of(machine).map(|node| node.id.clone()));
+            }
+            _ => {}
+        }
+    }
+    let for_services = images::plan_copies_for_services(cluster, &joining, &new, context).await;
+    let for_drain = images::plan_copies_for_drain(cluster, &drained, context).await;
+    let copies = [for_services, for_drain].into_iter().flatten().flatten();
+    operations.extend(copies.map(|copy| Operation::copy_image(copy, false)));
+    operations
 }
 
 /// Returns an error if the plan deletes the registry's machine, and with it all images. Machines are only removed after
@@ -133,22 +207,20 @@ fn refuse_lost_registry(record: &ClusterRecord, steps: &[Step]) -> Result<(), Cl
 }
 
 /// Returns the steps for images that machines lack, including new machines.
-async fn images(
-    home: &Home,
+async fn image_steps(
     cluster: Option<&Cluster>,
-    spec: &ClusterSpec,
+    sources: &[images::ImageSource],
     meant: &ClusterState,
     context: Context<'_>,
 ) -> Result<Vec<Step>, ClusterError> {
-    if spec.images.is_empty() {
+    if sources.is_empty() {
         return Ok(Vec::new());
     }
-    let sources = images::open(home, &spec.images, context).await?;
     let mut lacking: BTreeMap<String, BTreeSet<MachineName>> = BTreeMap::new();
     let mut there = BTreeSet::new();
     if let Some(cluster) = cluster {
         let scope = Scope { cluster, machines: &[], context };
-        for (machine, images) in images::lacking(scope, &sources).await? {
+        for (machine, images) in images::lacking(scope, sources).await? {
             there.insert(machine.clone());
             for image in images {
                 lacking.entry(image).or_default().insert(machine.clone());
@@ -169,7 +241,7 @@ async fn images(
 }
 
 /// Returns the unhealthy services of the selected stacks, each with its cause.
-async fn unhealthy(
+async fn unhealthy_services(
     cluster: &Cluster,
     engine: &Engine,
     is_meant: impl Fn(&String) -> bool,
@@ -194,21 +266,33 @@ async fn unhealthy(
 }
 
 /// Returns the changes of a stack's objects. If no manager responds, they are only known when the plan is executed.
-async fn changes(
-    project: &Project,
-    engine: Option<&Engine>,
-    is_new: bool,
+async fn stack_changes(
+    home: &Home,
+    deployment: &Deployment,
+    observed: &Observed,
+    loaded: &[images::ImageSource],
     context: Context<'_>,
-) -> Result<Vec<String>, ClusterError> {
-    let Some(engine) = engine else {
-        if !is_new {
-            return Ok(vec!["compare its services".into()]);
+) -> Result<(Vec<String>, Preparations), ClusterError> {
+    let Some(engine) = &observed.manager else {
+        if !observed.state.machines.is_empty() {
+            return Ok((vec!["compare its services".into()], Preparations::default()));
         }
-        let services = project.services.iter();
-        return Ok(services.map(|service| format!("create service {}", service.name)).collect());
+        let changes = deployment
+            .project
+            .services
+            .iter()
+            .map(|service| format!("create service {}", service.name))
+            .collect();
+        return Ok((
+            changes,
+            deployment.plan_for_new_cluster(&observed.target, home.engine(), context).await?,
+        ));
     };
-    let stacks = Stacks::new(engine).with_pruning(true);
-    let plan = stacks.plan(project, ResolveImage::Changed, context.cancel).await?;
+    let (stacks, access) = (
+        Stacks::new(engine).with_pruning(true),
+        SwarmAccess::connect(engine, observed.cluster.as_ref(), context.cancel).await?,
+    );
+    let (plan, needs) = deployment.plan(&stacks, &access, home.engine(), loaded, context).await?;
     // Resuming a paused update replaces working tasks, so the user must decide that.
     let is_paused = |changes: &[Change]| changes.iter().all(|one| one.field == PAUSED);
     let change = |step: &skep_service::stack::Step| {
@@ -225,5 +309,5 @@ async fn changes(
         };
         Some(format!("{verb} {} {}", step.kind, step.name))
     };
-    Ok(plan.steps.iter().filter_map(change).collect())
+    Ok((plan.steps.iter().filter_map(change).collect(), needs))
 }

@@ -144,7 +144,7 @@ proptest! {
     fn a_plan_leads_from_any_state_to_any_other(from in found(), to in found()) {
         let to = wanted(to, &from);
         let mut state = from.clone();
-        for step in steps(&from, &to) {
+        for step in plan_steps(&from, &to) {
             done(&mut state, &step, &to);
         }
         // A new machine has its size and its engine's settings from the start.
@@ -155,7 +155,7 @@ proptest! {
             }
         }
         prop_assert_eq!(&state, &to);
-        prop_assert_eq!(steps(&to, &to), []);
+        prop_assert_eq!(plan_steps(&to, &to), []);
     }
 
     #[test]
@@ -166,7 +166,7 @@ proptest! {
             *machine = Machine { role, availability: None, labels: None, ..Machine::fresh() };
         }
         silent = ClusterState { publish: BTreeSet::new(), certificates: None, registry: None, settings: Settings::default(), ..silent };
-        let steps = steps(&from, &silent);
+        let steps = plan_steps(&from, &silent);
         let repairs = |step: &Step| {
             matches!(
                 step,
@@ -190,7 +190,7 @@ proptest! {
         };
         let fewest = managers(&from).min(managers(&to));
         let mut state = from.clone();
-        for step in steps(&from, &to) {
+        for step in plan_steps(&from, &to) {
             done(&mut state, &step, &to);
             prop_assert!(managers(&state) >= fewest);
         }
@@ -254,7 +254,7 @@ proptest! {
                 };
                 let (new, nothing) = ("lab".parse().unwrap(), ClusterState::default());
                 let record = ClusterRecord::new(new, DriverKind::Container);
-                let steps = steps(&nothing, &spec.state(&record, &nothing));
+                let steps = plan_steps(&nothing, &spec.state(&record, &nothing));
                 let made = steps.iter().filter(|step| matches!(step, Step::Make { .. }));
                 prop_assert_eq!(made.count(), count);
             }

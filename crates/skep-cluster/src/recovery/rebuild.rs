@@ -34,7 +34,7 @@ const ADOPTERS: [DriverKind; 2] = [DriverKind::Ssh, DriverKind::None];
 const MAKERS: [DriverKind; 3] = [DriverKind::Qemu, DriverKind::Virtualbox, DriverKind::Container];
 
 /// Interval between queries whether the engines are nodes again.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Prints an engine's settings, the configuration of the registry that its machine mirrors, and whether the machine
 /// has the cluster's registry; each ends with a zero byte.
@@ -63,11 +63,11 @@ pub async fn rebuild(
         Err(lost @ StoreError::Damaged { .. }) => lost,
         Err(error) => return Err(error.into()),
     };
-    let made = match known(home, name).await {
+    let made = match record_from_driver(home, name).await {
         Ok(Some(made)) => made,
         Ok(None) => {
             let text = format!("{lost}, and no driver knows its machines");
-            return Err(refuse(name, Reason::new(text, RESTORE.into())));
+            return Err(rebuild_error(name, Reason::new(text, RESTORE.into())));
         }
         Err(source) => {
             let (cluster, lost) = (name.clone(), lost.to_string());
@@ -76,7 +76,7 @@ pub async fn rebuild(
     };
     let _lock = home.lock(name)?;
     let step = context.events.step("", format!("rebuilding the record of cluster {name}"));
-    let record = step.end_with(recover(home, made, context).await)?;
+    let record = step.end_with(complete_record(home, made, context).await)?;
     let path = home.layout().cluster(name).record();
     skep_store::kept::set_aside(&path)?;
     record.save(home)?;
@@ -105,11 +105,14 @@ async fn has_no_strays(home: &Home, name: &ClusterName) -> Result<(), ClusterErr
     }
     let machines: Vec<_> = states.keys().map(|machine| machine.as_str()).collect();
     let text = format!("the keys of its machines are lost, too: {}", machines.join(", "));
-    Err(refuse(name, Reason::new(text, Advice::RemoveCluster(name.clone()))))
+    Err(rebuild_error(name, Reason::new(text, Advice::RemoveCluster(name.clone()))))
 }
 
 /// Returns the record of a cluster's machines as their driver knows them, or `None` if no driver does.
-async fn known(home: &Home, name: &ClusterName) -> Result<Option<ClusterRecord>, MachineError> {
+async fn record_from_driver(
+    home: &Home,
+    name: &ClusterName,
+) -> Result<Option<ClusterRecord>, MachineError> {
     for kind in ADOPTERS {
         let machines = home.provider(kind).configured(name)?;
         if !machines.is_empty() {
@@ -134,7 +137,7 @@ async fn known(home: &Home, name: &ClusterName) -> Result<Option<ClusterRecord>,
 }
 
 /// Completes a record with the data of the swarm and the machines.
-async fn recover(
+async fn complete_record(
     home: &Home,
     made: ClusterRecord,
     context: Context<'_>,
@@ -161,23 +164,23 @@ async fn recover(
         Ok::<_, ClusterError>(waiter.ready(&cluster.access(machine)?).await?)
     }))
     .await?;
-    let found = roles(&cluster, context).await?;
+    let found = wait_for_roles(&cluster, context).await?;
     let known = machines
         .iter()
         .zip(&guests)
-        .map(async |(machine, guest)| inside(&cluster, machine, guest, context).await);
+        .map(async |(machine, guest)| read_guest_data(&cluster, machine, guest, context).await);
     let known = try_join_all(known).await?;
     let mut record = cluster.record().clone();
     found.update(&mut record);
-    fill(&mut record, known);
+    add_guest_data(&mut record, known);
     Ok(record)
 }
 
 /// Waits until the role of every machine is known, or that it is not in a swarm.
-async fn roles(cluster: &Cluster, context: Context<'_>) -> Result<Survey, ClusterError> {
+async fn wait_for_roles(cluster: &Cluster, context: Context<'_>) -> Result<Survey, ClusterError> {
     let record = cluster.record();
     let driver = cluster.home().provider(record.driver);
-    let looked = poll_until(context.cancel, LOOK, context.deadline(), async || {
+    let looked = poll_until(context.cancel, POLL_INTERVAL, context.deadline(), async || {
         let found =
             survey_with(cluster, &driver.states(&record.name).await?, context.cancel).await?;
         let is_known = |machine: &&MachineRecord| {
@@ -198,7 +201,7 @@ async fn roles(cluster: &Cluster, context: Context<'_>) -> Result<Survey, Cluste
         }
         Polled::Late(machine) => {
             let text = format!("no manager lists the node of {machine}");
-            Err(refuse(&record.name, text.into()))
+            Err(rebuild_error(&record.name, text.into()))
         }
         Polled::Cancelled(_) => Err(ClusterError::Cancelled),
     }
@@ -206,27 +209,27 @@ async fn roles(cluster: &Cluster, context: Context<'_>) -> Result<Survey, Cluste
 
 /// The data that was read from a machine.
 #[derive(Debug, Default)]
-struct Inside {
+struct GuestData {
     engine: EngineOptions,
     anchors: Vec<Anchor>,
     registry: Option<Registry>,
 }
 
-async fn inside(
+async fn read_guest_data(
     cluster: &Cluster,
     machine: &MachineRecord,
     guest: &Guest,
     context: Context<'_>,
-) -> Result<Inside, ClusterError> {
+) -> Result<GuestData, ClusterError> {
     let cancel = context.cancel;
     let read = Command::script("reading the engine's settings", SETTINGS).as_root();
     let mut said = guest.run(&read, cancel).await?.stdout;
     let (mut env, held) = (Vec::new(), format!("{TLS_FILES}/server-cert.pem"));
     let held = if machine.system() == System::Found {
-        let found = adopt::look(guest, cancel).await?;
+        let found = adopt::collect_facts(guest, cancel).await?;
         let Some((variables, options)) = adopt::written(&found) else {
             let text = format!("{} no longer has what skep wrote on it", machine.name);
-            return Err(refuse(&cluster.record().name, Reason::new(text, RESTORE.into())));
+            return Err(rebuild_error(&cluster.record().name, Reason::new(text, RESTORE.into())));
         };
         // The host's owner may have other settings beside those of skep.
         let rest = said.iter().position(|&byte| byte == 0).unwrap_or(said.len());
@@ -236,14 +239,14 @@ async fn inside(
     } else {
         String::from_utf8_lossy(&guest.read_file(&held, cancel).await?).into_owned()
     };
-    let (settings, registry) = settings(&said, machine);
+    let (settings, registry) = parse_settings(&said, machine);
     let usual = server_names(cluster, machine)?;
     let mut names = skep_pki::server_names(&held);
     names.retain(|name| !usual.contains(name));
     let listed = certificate::list(guest, cancel).await?.into_iter();
     let anchors = listed
         .filter_map(|one| Some(Anchor { registry: one.registry, certificate: one.certificate? }));
-    Ok(Inside {
+    Ok(GuestData {
         engine: EngineOptions { env, settings, tls_sans: names, ..EngineOptions::default() },
         anchors: anchors.collect(),
         registry,
@@ -252,7 +255,7 @@ async fn inside(
 
 /// Parses the output of [`SETTINGS`]: the machine's own keys of `daemon.json`, and the cluster's
 /// registry if it is on this machine.
-fn settings(said: &[u8], machine: &MachineRecord) -> (Map<String, Value>, Option<Registry>) {
+fn parse_settings(said: &[u8], machine: &MachineRecord) -> (Map<String, Value>, Option<Registry>) {
     let mut parts = said.split(|&byte| byte == 0);
     let mut json = || serde_json::from_slice::<Value>(parts.next().unwrap_or_default()).ok();
     let (daemon, upstream) = (json(), json());
@@ -327,7 +330,7 @@ fn record_of(name: &ClusterName, kind: DriverKind, known: &Inventory) -> Option<
 }
 
 /// Adds the data of the machines, which is in the order of the record.
-fn fill(record: &mut ClusterRecord, known: Vec<Inside>) {
+fn add_guest_data(record: &mut ClusterRecord, known: Vec<GuestData>) {
     let of_all = |anchor: &Anchor| known.iter().all(|inside| inside.anchors.contains(anchor));
     let mut shared: Vec<Anchor> = Vec::new();
     for anchor in known.iter().flat_map(|inside| &inside.anchors).filter(|one| of_all(one)) {
@@ -344,7 +347,7 @@ fn fill(record: &mut ClusterRecord, known: Vec<Inside>) {
     }
 }
 
-fn refuse(name: &ClusterName, reason: Reason) -> ClusterError {
+fn rebuild_error(name: &ClusterName, reason: Reason) -> ClusterError {
     let action = format!("rebuild the lost record of cluster {name}");
     MachineError::Host { action, reason }.into()
 }
@@ -394,12 +397,12 @@ mod tests {
         let said = br#"{"labels":["a=b"],"registry-mirrors":["http://127.0.0.1:5000/hub/"]}"#;
         let upstream = br#"{"proxy":{"remoteurl":"https://registry-1.docker.io"}}"#;
         let all = [&said[..], upstream, b"holds", b""].join(&0);
-        let (own, registry) = settings(&all, &machine);
+        let (own, registry) = parse_settings(&all, &machine);
         assert_eq!(Value::Object(own), serde_json::json!({"labels": ["a=b"]}));
         let registry = registry.unwrap();
         assert_eq!(registry.port, 5000);
         assert_eq!(registry.upstream.as_deref(), Some("https://registry-1.docker.io"));
-        let nothing = settings(b"\0\0\0", &machine);
+        let nothing = parse_settings(b"\0\0\0", &machine);
         assert_eq!(nothing, (Map::new(), None));
     }
 }

@@ -33,10 +33,10 @@ use crate::{
 /// Returns the unfinished command, if any. A damaged mark is ignored: the engines know the state,
 /// and the next command replaces the mark.
 pub(crate) fn load(home: &Home, cluster: &ClusterName) -> Option<Command> {
-    mark(home, cluster).get().ok().flatten()
+    command_mark(home, cluster).get().ok().flatten()
 }
 
-fn mark(home: &Home, cluster: &ClusterName) -> Mark<Command> {
+fn command_mark(home: &Home, cluster: &ClusterName) -> Mark<Command> {
     marks::command(home.layout().cluster(cluster).directory())
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn begin_down(
     cluster: &ClusterName,
     machines: usize,
 ) -> Result<(), StoreError> {
-    mark(home, cluster).set(Command { verb: Verb::Down, machines, lost_swarm: false })
+    command_mark(home, cluster).set(Command { verb: Verb::Down, machines, lost_swarm: false })
 }
 
 /// Marks the beginning of an `up`. `lost_swarm` is the result of [`resume`].
@@ -69,12 +69,12 @@ pub(crate) fn begin_up(
     cluster: &ClusterName,
     lost_swarm: bool,
 ) -> Result<(), StoreError> {
-    mark(home, cluster).set(Command { verb: Verb::Up, machines: 0, lost_swarm })
+    command_mark(home, cluster).set(Command { verb: Verb::Up, machines: 0, lost_swarm })
 }
 
 /// Marks that the command has completed. The caller holds the cluster's lock.
 pub(crate) fn end(home: &Home, cluster: &ClusterName) -> Result<(), StoreError> {
-    mark(home, cluster).clear()
+    command_mark(home, cluster).clear()
 }
 
 /// The unfinished removal of a cluster.
@@ -125,7 +125,7 @@ pub(crate) async fn resume(
     let _lock = home.lock(name)?;
     let Some(record) = ClusterRecord::load(home, name)? else { return Ok(false) };
     let _machines =
-        locks::machines(home, name, record.machines.iter().map(|machine| &machine.name))?;
+        locks::lock_machines(home, name, record.machines.iter().map(|machine| &machine.name))?;
     let journal = Journal::open(&files.journal())?;
     let work = Work { journal: &journal, context };
     journal::complete(driver, name, work).await?;

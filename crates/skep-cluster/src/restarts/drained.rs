@@ -12,36 +12,36 @@ use skep_swarm::{Availability, NodeUpdate, Swarm};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::picture::{Load, error};
+use super::workload::{NodeLoad, query_error};
 use crate::{
     Cluster, ClusterError, MachineRecord,
     store::marks::{self, Drained},
 };
 
 /// Timeout for a manager to respond and restore a node's availability.
-const GIVE_BACK: Duration = Duration::from_secs(60);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
 
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Drains a node, and waits until its tasks run elsewhere.
-pub(super) async fn drain(
+pub(super) async fn drain_node(
     cluster: &Cluster,
     machine: &MachineRecord,
-    load: &Load,
+    load: &NodeLoad,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let Context { events, cancel, .. } = context;
     let (engine, _) = cluster.manager(cancel).await?;
     let services = Services::new(&engine);
     let target = [Id::new(load.node.as_str())];
-    let (_, before) = services.before_drain(&target, cancel).await.map_err(error)?;
+    let (_, before) = services.before_drain(&target, cancel).await.map_err(query_error)?;
     if load.availability != Availability::Drain {
         let availability = load.availability.clone();
         marks::drained(&cluster.files(&machine.name)).set(Drained { availability })?;
     }
     let step = events.step(&machine.name, "draining");
     step.end_with(Swarm::new(&engine).update(&load.node, &NodeUpdate::drain(), cancel).await)?;
-    match services.until_drained(&before, context).await.map_err(error)? {
+    match services.until_drained(&before, context).await.map_err(query_error)? {
         DrainOutcome::Drained => Ok(()),
         DrainOutcome::NotDrained(stuck) => {
             let stuck: Vec<_> = stuck.iter().map(ToString::to_string).collect();
@@ -66,7 +66,7 @@ pub(super) async fn give_back(
     let cancel = CancellationToken::new();
     let step = events.step(&machine.name, format!("availability {} again", before.availability));
     let back = async {
-        let end = Instant::now() + scaled(GIVE_BACK);
+        let end = Instant::now() + scaled(RESTORE_TIMEOUT);
         loop {
             let tried = async {
                 let (engine, _) = cluster.manager(&cancel).await?;
@@ -88,8 +88,8 @@ pub(super) async fn give_back(
             let left = end.saturating_duration_since(Instant::now());
             match tokio::time::timeout(left, tried).await {
                 Ok(Ok(())) => return Ok(()),
-                Ok(Err(error)) if left <= AGAIN => return Err(error),
-                Ok(Err(_)) => tokio::time::sleep(AGAIN).await,
+                Ok(Err(error)) if left <= RETRY_INTERVAL => return Err(error),
+                Ok(Err(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
                 Err(_elapsed) => {
                     let reason = Reason::new("no manager responded in time", Advice::Activate);
                     return Err(ClusterError::Request { reason });
@@ -107,7 +107,10 @@ pub(super) async fn give_back(
 /// # Errors
 /// [`ClusterError::Store`], [`ClusterError::NoManager`], [`ClusterError::Swarm`];
 /// [`ClusterError::Request`] if no manager responds in time.
-pub async fn put_back(cluster: &Cluster, context: Context<'_>) -> Result<(), ClusterError> {
+pub async fn restore_availability(
+    cluster: &Cluster,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
     for machine in &cluster.record().machines {
         give_back(cluster, machine, context.events).await?;
     }
@@ -116,8 +119,15 @@ pub async fn put_back(cluster: &Cluster, context: Context<'_>) -> Result<(), Clu
 
 /// Restores availabilities as above, with a warning instead of an error.
 pub(crate) async fn try_to_restore(cluster: &Cluster, context: Context<'_>) {
-    if let Err(error) = put_back(cluster, context).await {
+    if let Err(error) = restore_availability(cluster, context).await {
         let text = format!("a node is still drained by an interrupted command: {error}");
         context.events.warn("", Reason::about(text, &error));
     }
+}
+
+/// Earlier name of [`restore_availability`].
+#[doc(hidden)]
+#[deprecated(note = "use `restore_availability`")]
+pub async fn put_back(cluster: &Cluster, context: Context<'_>) -> Result<(), ClusterError> {
+    restore_availability(cluster, context).await
 }

@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use skep_model::MachineName;
 use skep_service::api::Id;
 
-use super::picture::World;
+use super::workload::SwarmLoad;
 
 /// How engines are restarted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct How {
+pub struct RestartOptions {
     /// Whether tasks move to other nodes before their node's engine restarts.
     pub drain: bool,
     /// Whether every engine will restart. Otherwise this is decided for each machine.
@@ -24,9 +24,9 @@ pub struct How {
 /// has restarted yet: while tasks are running, the first one restarts alone, in case that every
 /// restart fails.
 pub(super) fn next_wave<'m>(
-    world: &World,
+    world: &SwarmLoad,
     left: &[&'m MachineName],
-    how: How,
+    how: RestartOptions,
     tried: bool,
 ) -> Vec<&'m MachineName> {
     let is_leader = |name: &MachineName| world.load(name).is_some_and(|load| load.is_leader);
@@ -35,13 +35,13 @@ pub(super) fn next_wave<'m>(
     let managers = left.iter().copied().filter(|name| is_manager(name));
     let manager = managers.min_by_key(|name| (is_leader(name), is_busy(name)));
     match world {
-        World::None => return left.to_vec(),
-        World::Silent { .. } => return left.iter().take(1).copied().collect(),
-        World::Swarm { any_tasks: false, .. } => {
+        SwarmLoad::None => return left.to_vec(),
+        SwarmLoad::Silent { .. } => return left.iter().take(1).copied().collect(),
+        SwarmLoad::Swarm { any_tasks: false, .. } => {
             let now = |name: &&MachineName| !is_manager(name) || Some(*name) == manager;
             return left.iter().copied().filter(now).collect();
         }
-        World::Swarm { .. } => {}
+        SwarmLoad::Swarm { .. } => {}
     }
     let idle = |name: &&MachineName| !is_busy(name) && !is_manager(name);
     let idle: Vec<_> = left.iter().copied().filter(idle).collect();
@@ -54,12 +54,12 @@ pub(super) fn next_wave<'m>(
     if how.drain || !tried || manager.is_some_and(is_leader) {
         return next.take(1).collect();
     }
-    group(world, next)
+    pick_wave(world, next)
 }
 
 /// Returns the first of these machines, and as many others as leave each service half of its nodes, rounded down.
-fn group<'m>(
-    world: &World,
+fn pick_wave<'m>(
+    world: &SwarmLoad,
     machines: impl Iterator<Item = &'m MachineName>,
 ) -> Vec<&'m MachineName> {
     let mut away: BTreeMap<&Id, usize> = BTreeMap::new();
@@ -81,10 +81,10 @@ fn group<'m>(
 }
 
 /// Returns all waves, assuming that no tasks move meanwhile.
-pub(super) fn waves<'m>(
-    world: &World,
+pub(super) fn plan_waves<'m>(
+    world: &SwarmLoad,
     machines: &[&'m MachineName],
-    how: How,
+    how: RestartOptions,
 ) -> Vec<Vec<&'m MachineName>> {
     let mut left = machines.to_vec();
     let mut waves = Vec::new();
@@ -97,11 +97,15 @@ pub(super) fn waves<'m>(
 }
 
 /// Announces the tasks that the restarts will interrupt, if any, and the order of the restarts.
-pub(super) fn announcement(world: &World, machines: &[&MachineName], how: How) -> Option<String> {
-    if let World::Silent { reason } = world {
+pub(super) fn describe_restarts(
+    world: &SwarmLoad,
+    machines: &[&MachineName],
+    how: RestartOptions,
+) -> Option<String> {
+    if let SwarmLoad::Silent { reason } = world {
         return Some(format!(
             "cannot query the tasks on {} ({reason}): restarting their engines one by one",
-            list(machines)
+            format_names(machines)
         ));
     }
     let mut tasks: BTreeMap<&str, usize> = BTreeMap::new();
@@ -121,7 +125,7 @@ pub(super) fn announcement(world: &World, machines: &[&MachineName], how: How) -
     let count: usize = tasks.values().sum();
     let services: Vec<_> =
         tasks.iter().map(|(service, count)| format!("{count} of {service}")).collect();
-    let waves = waves(world, machines, how);
+    let waves = plan_waves(world, machines, how);
     let is_together =
         |wave: &Vec<&MachineName>| wave.len() > 1 && wave.iter().any(|name| busy.contains(name));
     let many = busy.len() > 1;
@@ -136,7 +140,7 @@ pub(super) fn announcement(world: &World, machines: &[&MachineName], how: How) -
         format!("{what} {verb} restarted in this order: {}", waves.join(", then "))
     } else {
         let turns = if many { ", one machine after the other" } else { "" };
-        format!("{what} of {} {verb} restarted{turns}", list(&busy))
+        format!("{what} of {} {verb} restarted{turns}", format_names(&busy))
     };
     let does = match (count, how.drain) {
         (1, true) => "1 running task moves to another node first".to_owned(),
@@ -149,10 +153,10 @@ pub(super) fn announcement(world: &World, machines: &[&MachineName], how: How) -
 
 fn one_wave(names: &[&MachineName]) -> String {
     let together = if names.len() > 1 { " together" } else { "" };
-    format!("{}{together}", list(names))
+    format!("{}{together}", format_names(names))
 }
 
-fn list(names: &[&MachineName]) -> String {
+fn format_names(names: &[&MachineName]) -> String {
     match names {
         [] => String::new(),
         [one] => one.to_string(),
@@ -162,6 +166,11 @@ fn list(names: &[&MachineName]) -> String {
         }
     }
 }
+
+/// Earlier name of [`RestartOptions`].
+#[doc(hidden)]
+#[deprecated(note = "use `RestartOptions`")]
+pub type How = RestartOptions;
 
 #[cfg(test)]
 mod tests;

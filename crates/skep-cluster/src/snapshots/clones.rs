@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
-    machines::{down::down, provision::plan, standby},
+    machines::{down::down, provision::machine_plan, switch_all::lock_and_start_all},
     recovery::unfinished::{self, Removal, removal},
     snapshots::{self, COPIED, SnapshotError},
     store::locks,
@@ -39,7 +39,7 @@ pub enum Identity {
 pub struct Copies {
     /// Running clones, with all nodes ready.
     pub awake: Vec<Cluster>,
-    /// Suspended clones, because this host's processors cannot run more. [`standby::wake`] resumes them nevertheless.
+    /// Suspended clones, because this host's processors cannot run more. [`wake`](crate::machines::standby::wake) resumes them nevertheless.
     pub at_rest: Vec<Cluster>,
 }
 
@@ -56,7 +56,7 @@ pub async fn clone_now(
 ) -> Result<Copies, ClusterError> {
     let (home, cluster) = (of.home(), &of.record().name);
     for name in names {
-        look(home, name, context).await?;
+        claim_name(home, name, context).await?;
     }
     let forget = || match snapshots::remove(home, cluster, COPIED) {
         Err(ClusterError::Snapshot(SnapshotError::Missing { .. })) => Ok(()),
@@ -75,7 +75,7 @@ pub async fn clone_now(
 ///
 /// # Errors
 /// [`ClusterError::Snapshot`] before anything changes, if the snapshot does not exist or a name is
-/// taken; [`ClusterError::Machine`] if a machine cannot be cloned; as [`standby::wake`] when the
+/// taken; [`ClusterError::Machine`] if a machine cannot be cloned; as [`wake`](crate::machines::standby::wake) when the
 /// clones resume.
 pub async fn clone(
     home: &Home,
@@ -85,10 +85,10 @@ pub async fn clone(
     identity: Identity,
     context: Context<'_>,
 ) -> Result<Copies, ClusterError> {
-    let _lock = snapshots::hold(home, of)?;
-    let from = snapshots::files(home, of, snapshot)?;
+    let _lock = snapshots::lock_snapshots(home, of)?;
+    let from = snapshots::snapshot_layout(home, of, snapshot)?;
     for name in names {
-        look(home, name, context).await?;
+        claim_name(home, name, context).await?;
     }
     let step = context.events.step("", format!("copying {of}"));
     let mut made = Vec::new();
@@ -96,7 +96,7 @@ pub async fn clone(
     let shares_memory = names.len() > 1;
     let copied = async {
         for name in names {
-            made.push(make(home, &from, name, identity, shares_memory, context).await?);
+            made.push(create_clone(home, &from, name, identity, shares_memory, context).await?);
         }
         Ok(())
     };
@@ -122,7 +122,7 @@ pub async fn clone(
                 && driver.has_capacity(&record.name, context).await);
         is_full.fetch_or(!wakes, Ordering::Relaxed);
         if wakes {
-            standby::wake(&cluster, context).await?;
+            lock_and_start_all(&cluster, context).await?;
         }
         Ok::<_, ClusterError>((cluster, wakes))
     };
@@ -149,17 +149,41 @@ fn awake_at_once(machines: usize) -> usize {
 }
 
 /// Makes sure that a name is free. Removes the remains of an interrupted command.
-async fn look(home: &Home, name: &ClusterName, context: Context<'_>) -> Result<(), ClusterError> {
+async fn claim_name(
+    home: &Home,
+    name: &ClusterName,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
     if removal(home, name) == Some(Removal::Interrupted) {
         down(home, name, context).await?;
     }
-    match home.layout().cluster(name).directory().exists() {
+    check_name(home, name)
+}
+
+fn check_name(home: &Home, name: &ClusterName) -> Result<(), ClusterError> {
+    match home.layout().cluster(name).directory().exists()
+        && removal(home, name) != Some(Removal::Interrupted)
+    {
         true => Err(SnapshotError::Taken { cluster: name.clone() }.into()),
         false => Ok(()),
     }
 }
 
-async fn make(
+/// Returns the refusals of [`clone`], or without a snapshot those of [`clone_now`].
+pub(crate) fn check_clone(
+    home: &Home,
+    of: &ClusterName,
+    snapshot: Option<&str>,
+    names: &[ClusterName],
+) -> Result<(), ClusterError> {
+    match snapshot {
+        Some(snapshot) => drop(snapshots::find(home, of, snapshot)?),
+        None => snapshots::check_driver(Cluster::open(home, of)?.record())?,
+    }
+    names.iter().try_for_each(|name| check_name(home, name))
+}
+
+async fn create_clone(
     home: &Home,
     from: &ClusterLayout,
     name: &ClusterName,
@@ -173,7 +197,7 @@ async fn make(
         shares_secrets: identity == Identity::New,
         ..snapshots::read_record(from)?
     };
-    let _lock = locks::cluster(home, name, context).await?;
+    let _lock = locks::lock_cluster(home, name, context).await?;
     // Another command may have created a cluster of that name since the check.
     if home.layout().cluster(name).record().exists() {
         return Err(SnapshotError::Taken { cluster: name.clone() }.into());
@@ -188,7 +212,7 @@ async fn make(
     let (cluster, authority) = (Cluster::new(home, record), home.authority()?);
     let machines = cluster.record().machines.iter().map(|machine| async {
         keep_files(&cluster, machine, from, identity)?;
-        let mut plan = plan(&cluster, machine, &authority)?;
+        let mut plan = machine_plan(&cluster, machine, &authority)?;
         let directory = from.machine(&machine.name).directory().to_owned();
         plan.copy_of = Some(Original { directory, shares_memory });
         Ok::<_, ClusterError>(driver.create(&plan, work).await?)
@@ -233,7 +257,8 @@ mod tests {
         let before = ClusterRecord::new(other.clone(), DriverKind::Container);
         before.save(&home).unwrap();
         let (from, context) = (home.layout().cluster(&of), Context::new(&events, &cancel));
-        let refused = make(&home, &from, &other, Identity::New, false, context).await.unwrap_err();
+        let refused =
+            create_clone(&home, &from, &other, Identity::New, false, context).await.unwrap_err();
         assert!(
             matches!(refused, ClusterError::Snapshot(SnapshotError::Taken { .. })),
             "{refused}"

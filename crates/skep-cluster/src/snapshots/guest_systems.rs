@@ -57,7 +57,7 @@ pub fn users(home: &Home, built: &[Entry]) -> Result<BTreeMap<String, Vec<User>>
     }
     for cluster in layout.snapshot_cluster_names()? {
         for snapshot in snapshots::list(home, &cluster)? {
-            let files = snapshots::files(home, &cluster, &snapshot.name)?;
+            let files = snapshots::snapshot_layout(home, &cluster, &snapshot.name)?;
             let user = User::Snapshot { cluster: cluster.clone(), name: snapshot.name };
             for machine in files.machine_names()? {
                 note(qemu::guest_systems(files.machine(&machine).directory())?, &user);

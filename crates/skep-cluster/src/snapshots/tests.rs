@@ -6,7 +6,7 @@ use skep_model::Transition;
 use super::*;
 use crate::{
     ClusterSpec,
-    machines::standby::{rest, wake},
+    machines::standby::{enter_standby, leave_standby},
     tests::{Bench, pair},
 };
 
@@ -52,10 +52,10 @@ const SAVED: [MachineState; 2] = [MachineState::Saved; 2];
 async fn a_cluster_is_suspended_and_resumes() {
     let bench = running_machines(DriverKind::Qemu).await;
     for _ in 0..2 {
-        rest(&bench.cluster(), Rest::Suspended, bench.context()).await.unwrap();
+        enter_standby(&bench.cluster(), StandbyMode::Suspended, bench.context()).await.unwrap();
         assert_eq!(bench.states().await, SAVED);
     }
-    assert!(wake(&bench.cluster(), bench.context()).await.unwrap());
+    assert!(leave_standby(&bench.cluster(), bench.context()).await.unwrap());
     assert_eq!(bench.states().await, RUNNING);
 }
 
@@ -64,10 +64,11 @@ async fn machines_without_such_a_driver_are_not_suspended_and_have_no_snapshots(
     let bench = running_machines(DriverKind::Container).await;
     let refused = bench.save("a", 1).await.unwrap_err();
     assert!(matches!(refused, ClusterError::Snapshot(SnapshotError::Driver { .. })), "{refused}");
-    let refused = rest(&bench.cluster(), Rest::Suspended, bench.context()).await.unwrap_err();
+    let refused =
+        enter_standby(&bench.cluster(), StandbyMode::Suspended, bench.context()).await.unwrap_err();
     assert!(matches!(refused, ClusterError::Guarded { .. }), "{refused}");
     assert_eq!(bench.states().await, RUNNING);
-    rest(&bench.cluster(), Rest::Stopped, bench.context()).await.unwrap();
+    enter_standby(&bench.cluster(), StandbyMode::Stopped, bench.context()).await.unwrap();
     assert_eq!(bench.states().await, [MachineState::Stopped; 2]);
 }
 
@@ -97,8 +98,8 @@ async fn a_running_restore_is_left_alone() {
     bench.restore("good", true).await.unwrap();
     // The directories were exchanged, and the restore has yet to keep the previous state.
     let directory = bench.home.layout().snapshots(&bench.name);
-    fs::rename(directory.join(BEFORE), part(&directory)).unwrap();
-    let restore = hold(&bench.home, &bench.name).unwrap();
+    fs::rename(directory.join(BEFORE), staging_directory(&directory)).unwrap();
+    let restore = lock_snapshots(&bench.home, &bench.name).unwrap();
     assert_eq!(bench.snapshots(), [("good".to_owned(), 1)]);
     drop(restore);
     // Killed, it leaves that to the next command.
@@ -110,7 +111,7 @@ async fn machines_that_were_switched_off_are_in_use() {
     let bench = running_machines(DriverKind::Container).await;
     let mark = marks::creation(&bench.home, &bench.name, &"manager1".parse().unwrap());
     mark.set(Nothing {}).unwrap();
-    rest(&bench.cluster(), Rest::Stopped, bench.context()).await.unwrap();
+    enter_standby(&bench.cluster(), StandbyMode::Stopped, bench.context()).await.unwrap();
     assert!(!mark.is_set(), "the next `machine create manager1` would delete it");
 }
 
@@ -151,7 +152,7 @@ async fn a_snapshot_is_restored_and_the_previous_state_is_kept() {
     assert_eq!(fs::read_to_string(bench.file()).unwrap(), "first");
 
     // A restore leaves no locks behind.
-    rest(&bench.cluster(), Rest::Suspended, bench.context()).await.unwrap();
+    enter_standby(&bench.cluster(), StandbyMode::Suspended, bench.context()).await.unwrap();
     remove(&bench.home, &bench.name, "good").unwrap();
     assert_eq!(bench.snapshots(), [(BEFORE.to_owned(), 9)]);
 }
@@ -193,7 +194,7 @@ async fn a_cluster_that_is_gone_comes_back() {
     let bench = running_machines(DriverKind::Qemu).await;
     fs::write(bench.file(), "first").unwrap();
     bench.save("good", 1).await.unwrap();
-    rest(&bench.cluster(), Rest::Suspended, bench.context()).await.unwrap();
+    enter_standby(&bench.cluster(), StandbyMode::Suspended, bench.context()).await.unwrap();
     fs::remove_dir_all(bench.home.layout().cluster(&bench.name).directory()).unwrap();
     bench.restore("good", false).await.unwrap();
     assert_eq!(fs::read_to_string(bench.file()).unwrap(), "first");
@@ -230,7 +231,7 @@ async fn a_restore_that_was_killed_has_happened_or_has_not() {
     fs::write(bench.file(), "second").unwrap();
     bench.restore("good", true).await.unwrap();
     let snapshots = bench.home.layout().snapshots(&bench.name);
-    let left = part(&snapshots);
+    let left = staging_directory(&snapshots);
     let kept = |name: &str| snapshots.join(name).join(CLUSTER).join("machines/manager1/disk");
 
     fs::rename(snapshots.join(BEFORE), &left).unwrap();

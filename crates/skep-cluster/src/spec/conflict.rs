@@ -4,7 +4,7 @@ use ipnet::Ipv4Net;
 use skep_machine::{DriverKind, subnet::MAX_MACHINES};
 use skep_model::{Advice, Advise, ClusterName, MachineName, Port, Role, Setting};
 
-use crate::state::swarms::list;
+use crate::state::swarms::format_names;
 
 /// Why a cluster cannot be changed as requested. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
@@ -14,12 +14,12 @@ pub enum Conflict {
     MakesNone { driver: DriverKind },
     #[error(
         "the machines of cluster {cluster} were created individually ({}) and are not in a swarm",
-        list(.machines)
+        format_names(.machines)
     )]
     ByThemselves { cluster: ClusterName, machines: Vec<MachineName> },
     #[error(
         "cluster {cluster} uses driver {driver} ({}), which cannot change to {asked}",
-        list(.machines)
+        format_names(.machines)
     )]
     Driver {
         cluster: ClusterName,
@@ -32,7 +32,7 @@ pub enum Conflict {
     OtherDriver { cluster: ClusterName, driver: DriverKind, asked: DriverKind },
     #[error(
         "cluster {cluster} uses the network {network} ({}), which cannot change to {asked}",
-        list(.machines)
+        format_names(.machines)
     )]
     Network { cluster: ClusterName, network: Ipv4Net, machines: Vec<MachineName>, asked: Ipv4Net },
     /// An individual machine is requested on another network than that of its cluster.
@@ -40,12 +40,12 @@ pub enum Conflict {
     OtherNetwork { cluster: ClusterName, network: Ipv4Net },
     #[error(
         "the size of existing machines of cluster {cluster} cannot change ({})",
-        list(.machines)
+        format_names(.machines)
     )]
     Size { cluster: ClusterName, machines: Vec<MachineName> },
-    #[error("the disk size of {} cannot change", list(.machines))]
+    #[error("the disk size of {} cannot change", format_names(.machines))]
     Disk { machines: Vec<MachineName> },
-    #[error("{} keep{} the host directories set at creation", list(.machines), if .machines.len() == 1 { "s" } else { "" })]
+    #[error("the driver of {} cannot mount directories of this host", format_names(.machines))]
     Mounts { machines: Vec<MachineName> },
     #[error("{machine} is the host at {there}; the address of a node cannot change to {asked}")]
     Moved { machine: MachineName, there: std::net::Ipv4Addr, asked: std::net::Ipv4Addr },
@@ -92,9 +92,7 @@ impl Advise for Conflict {
             Self::Disk { .. } => {
                 "omit `disk`; a new size needs a new machine without the old data".into()
             }
-            Self::Mounts { .. } => {
-                "keep them; other directories need a new machine without the old data".into()
-            }
+            Self::Mounts { .. } => "use the driver container or qemu".into(),
             Self::Moved { .. } => {
                 "restore the host's address, or add the new host as another node \
                                    and then remove this one from the file"

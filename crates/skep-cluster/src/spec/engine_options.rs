@@ -117,23 +117,23 @@ const RESERVED: [&str; 9] =
 pub fn check(options: &EngineOptions) -> Result<(), OptionError> {
     for name in &options.tls_sans {
         if !skep_pki::is_server_name(name) {
-            return refuse("tls-san", name, OptionProblem::ServerName);
+            return option_error("tls-san", name, OptionProblem::ServerName);
         }
     }
     for mirror in &options.registry_mirrors {
         if !is_mirror(mirror) {
-            let form = form("http://HOST[:PORT] or https://HOST[:PORT]");
-            return refuse("engine-registry-mirror", mirror, form);
+            let form = form_problem("http://HOST[:PORT] or https://HOST[:PORT]");
+            return option_error("engine-registry-mirror", mirror, form);
         }
     }
     for registry in &options.insecure_registries {
         if !is_registry(registry) {
-            let form = form("HOST[:PORT], or a network as 10.1.0.0/16");
-            return refuse("engine-insecure-registry", registry, form);
+            let form = form_problem("HOST[:PORT], or a network as 10.1.0.0/16");
+            return option_error("engine-insecure-registry", registry, form);
         }
     }
     if let Some(driver) = options.storage_driver.as_deref().filter(|name| !is_word(name)) {
-        return refuse("engine-storage-driver", driver, OptionProblem::StorageDriver);
+        return option_error("engine-storage-driver", driver, OptionProblem::StorageDriver);
     }
     Ok(())
 }
@@ -186,21 +186,21 @@ pub fn daemon_json(options: &EngineOptions) -> Result<Map<String, Value>, Option
         }
     }
     if let Some(label) = options.labels.iter().find(|label| !is_pair(label)) {
-        return refuse("engine-label", label, form("KEY=VALUE"));
+        return option_error("engine-label", label, form_problem("KEY=VALUE"));
     }
     if let Some(driver) = &options.storage_driver {
         keys.insert("storage-driver".into(), json!(driver));
     }
     let mut proxies = Map::new();
     for variable in &options.env {
-        let (name, value) = proxy(variable)?;
+        let (name, value) = proxy_setting(variable)?;
         proxies.insert(name.into(), json!(value));
     }
     if !proxies.is_empty() {
         keys.insert("proxies".into(), Value::Object(proxies));
     }
     for option in &options.opts {
-        add(&mut keys, option)?;
+        add_option(&mut keys, option)?;
     }
     keys.extend(options.settings.clone());
     Ok(keys)
@@ -211,21 +211,21 @@ pub(crate) fn is_pair(text: &str) -> bool {
 }
 
 /// Returns an environment variable as a key of `proxies`. `daemon.json` has no keys for others.
-fn proxy(variable: &str) -> Result<(&'static str, &str), OptionError> {
+fn proxy_setting(variable: &str) -> Result<(&'static str, &str), OptionError> {
     let Some((name, value)) = variable.split_once('=') else {
-        return refuse(ENV, variable, form("KEY=VALUE"));
+        return option_error(ENV, variable, form_problem("KEY=VALUE"));
     };
     let key = match name.to_ascii_uppercase().as_str() {
         "HTTP_PROXY" => "http-proxy",
         "HTTPS_PROXY" => "https-proxy",
         "NO_PROXY" => "no-proxy",
-        _ => return refuse(ENV, format!("{name}=…"), OptionProblem::Variable(name.into())),
+        _ => return option_error(ENV, format!("{name}=…"), OptionProblem::Variable(name.into())),
     };
     Ok((key, value))
 }
 
 /// Adds `FLAG=VALUE`, or only `FLAG`, which means true.
-fn add(keys: &mut Map<String, Value>, option: &str) -> Result<(), OptionError> {
+fn add_option(keys: &mut Map<String, Value>, option: &str) -> Result<(), OptionError> {
     let (flag, value) = match option.split_once('=') {
         Some((flag, value)) => (flag, Some(value)),
         None => (option, None),
@@ -233,14 +233,14 @@ fn add(keys: &mut Map<String, Value>, option: &str) -> Result<(), OptionError> {
     let flag = flag.trim_start_matches('-');
     let is_flag = |c: char| c.is_ascii_alphanumeric() || c == '-';
     if flag.is_empty() || !flag.chars().all(is_flag) {
-        return refuse(OPT, option, form("FLAG=VALUE"));
+        return option_error(OPT, option, form_problem("FLAG=VALUE"));
     }
     if RESERVED.contains(&flag) {
-        return refuse(OPT, option, OptionProblem::Reserved(flag.into()));
+        return option_error(OPT, option, OptionProblem::Reserved(flag.into()));
     }
     if PROXIES.contains(&flag) {
         let Some(value) = value else {
-            return refuse(OPT, option, form(format!("{flag}=VALUE")));
+            return option_error(OPT, option, form_problem(format!("{flag}=VALUE")));
         };
         if let Value::Object(all) = keys.entry("proxies").or_insert_with(|| json!({})) {
             all.insert(flag.into(), json!(value));
@@ -250,15 +250,15 @@ fn add(keys: &mut Map<String, Value>, option: &str) -> Result<(), OptionError> {
     let listed = LISTS.iter().find(|(name, key)| *name == flag || *key == flag);
     let key = listed.map_or(flag, |(_, key)| key);
     if SHAPED.contains(&key) {
-        return refuse(OPT, option, OptionProblem::Shaped(key.into()));
+        return option_error(OPT, option, OptionProblem::Shaped(key.into()));
     }
     if listed.is_some() {
         let Some(value) = value else {
-            return refuse(OPT, option, form(format!("{flag}=VALUE")));
+            return option_error(OPT, option, form_problem(format!("{flag}=VALUE")));
         };
         return add_to_list(keys, key, option, value);
     }
-    keys.insert(key.into(), value.map_or(Value::Bool(true), |value| scalar(key, value)));
+    keys.insert(key.into(), value.map_or(Value::Bool(true), |value| parse_scalar(key, value)));
     Ok(())
 }
 
@@ -271,7 +271,7 @@ fn add_to_list(
     if key == "log-opts" {
         // The only key with an object of strings.
         let Some((name, value)) = value.split_once('=') else {
-            return refuse(OPT, option, form("log-opt=KEY=VALUE"));
+            return option_error(OPT, option, form_problem("log-opt=KEY=VALUE"));
         };
         if let Value::Object(all) = keys.entry(key).or_insert_with(|| json!({})) {
             all.insert(name.into(), json!(value));
@@ -285,7 +285,7 @@ fn add_to_list(
 }
 
 /// Returns a value of the type that its text looks like.
-fn scalar(key: &str, value: &str) -> Value {
+fn parse_scalar(key: &str, value: &str) -> Value {
     if TEXTS.contains(&key) {
         return json!(value);
     }
@@ -296,11 +296,11 @@ fn scalar(key: &str, value: &str) -> Value {
     }
 }
 
-fn form(form: impl Into<Cow<'static, str>>) -> OptionProblem {
+fn form_problem(form: impl Into<Cow<'static, str>>) -> OptionProblem {
     OptionProblem::Form(form.into())
 }
 
-fn refuse<T>(
+fn option_error<T>(
     option: &'static str,
     value: impl Into<String>,
     problem: OptionProblem,

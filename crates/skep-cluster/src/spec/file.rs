@@ -2,10 +2,15 @@
 //!
 //! Unknown keys and wrong types are errors, with their position and the most similar key. Omitted values stay
 //! unchanged, or get a default.
+//!
+//! [`ClusterFile`] converts a file to a [`ClusterSpec`](crate::ClusterSpec), and [`File::describe`] a cluster to a file.
 
+mod describe;
+mod discover;
 mod engine;
 mod error;
 mod host;
+mod load;
 mod machine;
 mod node;
 mod swarm;
@@ -24,9 +29,11 @@ use skep_model::{ClusterName, Port};
 
 pub(crate) use self::node::{DEFAULT_MANAGERS, DEFAULT_WORKERS};
 pub use self::{
+    discover::{describe_directory, find_nearest},
     engine::Engine,
     error::FileError,
     host::Address,
+    load::{ClusterFile, UserEnvironment},
     machine::Machine,
     node::{Availability, Node, Nodes},
     swarm::{InitialSettings, Settings},
@@ -83,7 +90,7 @@ pub struct File {
     pub stack: BTreeMap<String, Stack>,
 }
 
-/// A stack, without the setting that [`File::ignoring_unsupported`] returns.
+/// A stack's files. [`ClusterFile`] also has its other settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(from = "WrittenStack")]
 pub struct Stack {
@@ -92,16 +99,40 @@ pub struct Stack {
 }
 
 /// A stack in a cluster file.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 #[schemars(rename = "Stack")]
 struct WrittenStack {
     /// Its Compose files. Later files override earlier ones.
     compose: Vec<PathBuf>,
     /// Whether to ignore keys that swarms do not support.
-    #[serde(default)]
-    #[expect(dead_code, reason = "`File::ignoring_unsupported` reads it")]
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(extend("default" = false))]
     ignore_unsupported: bool,
+    /// Files with variables for the Compose files. The environment takes precedence.
+    #[serde(default, skip_serializing_if = "is_default")]
+    env_file: Vec<PathBuf>,
+    /// The active profiles.
+    #[serde(default, skip_serializing_if = "is_default")]
+    profiles: Vec<String>,
+    /// Whether to build services that have both `build` and `image`. Those without `image` are always built.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(extend("default" = false))]
+    build: bool,
+    /// Whether services with one task stay on the node that has their local volumes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(extend("default" = true))]
+    pin_volumes: Option<bool>,
+}
+
+/// Returns the stacks in a file's text, with all their settings.
+fn parse_stacks(text: &str) -> Result<BTreeMap<String, WrittenStack>, FileError> {
+    #[derive(Deserialize)]
+    struct Stacks {
+        #[serde(default)]
+        stack: BTreeMap<String, WrittenStack>,
+    }
+    Ok(toml::from_str::<Stacks>(text).map_err(|error| FileError::of(text, &error))?.stack)
 }
 
 impl From<WrittenStack> for Stack {
@@ -161,13 +192,18 @@ impl File {
     /// # Errors
     /// As [`File::to_text`].
     pub fn to_text_ignoring(&self, stacks: &BTreeSet<String>) -> Result<String, FileError> {
+        let write = |(name, stack): (&String, &Stack)| {
+            let (compose, ignore_unsupported) = (stack.compose.clone(), stacks.contains(name));
+            (name.clone(), WrittenStack { compose, ignore_unsupported, ..WrittenStack::default() })
+        };
+        self.to_text_with(&self.stack.iter().map(write).collect())
+    }
+
+    fn to_text_with(&self, stacks: &BTreeMap<String, WrittenStack>) -> Result<String, FileError> {
         let whole = |error: toml::ser::Error| FileError::Whole(error.to_string());
         let mut file = toml::Table::try_from(self).map_err(whole)?;
-        for name in stacks {
-            let stack = file.get_mut("stack").and_then(|all| all.get_mut(name));
-            if let Some(stack) = stack.and_then(toml::Value::as_table_mut) {
-                stack.insert(IGNORE.into(), true.into());
-            }
+        if let Some(section) = file.get_mut("stack") {
+            *section = toml::Value::try_from(stacks).map_err(whole)?;
         }
         toml::to_string_pretty(&file).map_err(whole)
     }

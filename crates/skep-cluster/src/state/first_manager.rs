@@ -15,7 +15,7 @@
 
 use skep_model::MachineName;
 
-use crate::state::swarms::Doubt;
+use crate::state::swarms::SwarmConflict;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Seen {
@@ -53,12 +53,12 @@ pub(crate) enum Decision {
     AwaitQuorum(usize),
     /// Initialize a new swarm on the machine at this place.
     Found(usize),
-    Refuse(Doubt),
+    Refuse(SwarmConflict),
 }
 
 /// Decides from the machines in the record's order, with whether each should be a manager.
 /// `replace` allows a new swarm in place of one without managers.
-pub(crate) fn decide(machines: &[(MachineName, bool, Seen)], replace: bool) -> Decision {
+pub(crate) fn choose_swarm(machines: &[(MachineName, bool, Seen)], replace: bool) -> Decision {
     let named = |wanted: &dyn Fn(&Seen) -> bool| -> Vec<MachineName> {
         let machines = machines.iter().filter(|(_, _, seen)| wanted(seen));
         machines.map(|(name, _, _)| name.clone()).collect()
@@ -81,7 +81,7 @@ pub(crate) fn decide(machines: &[(MachineName, bool, Seen)], replace: bool) -> D
             return Decision::Join(stays.unwrap_or(*first));
         }
         let each = managers.iter().map(|(place, id)| (machines[*place].0.clone(), (*id).clone()));
-        return Decision::Refuse(Doubt::Several(each.collect()));
+        return Decision::Refuse(SwarmConflict::Several(each.collect()));
     }
     let place =
         |part: Part| machines.iter().position(|(_, _, seen)| *seen == Seen::Here(part.clone()));
@@ -90,15 +90,15 @@ pub(crate) fn decide(machines: &[(MachineName, bool, Seen)], replace: bool) -> D
     }
     let locked = named(&|seen| *seen == Seen::Here(Part::Locked));
     if !locked.is_empty() {
-        return Decision::Refuse(Doubt::Locked(locked));
+        return Decision::Refuse(SwarmConflict::Locked(locked));
     }
     let unasked = named(&|seen| *seen == Seen::GaveUp { existed: true });
     if !unasked.is_empty() {
-        return Decision::Refuse(Doubt::Unasked(unasked));
+        return Decision::Refuse(SwarmConflict::Unasked(unasked));
     }
     let nodes = named(&|seen| *seen == Seen::Here(Part::Node));
     if !nodes.is_empty() && !replace {
-        return Decision::Refuse(Doubt::ManagersAway(nodes));
+        return Decision::Refuse(SwarmConflict::ManagersAway(nodes));
     }
     let mut candidates = machines.iter().enumerate().filter(|(_, (_, manager, seen))| {
         *manager && !matches!(seen, Seen::GaveUp { .. } | Seen::Here(Part::Node))
@@ -108,7 +108,7 @@ pub(crate) fn decide(machines: &[(MachineName, bool, Seen)], replace: bool) -> D
         // A new manager that comes first in the record is waited for, because users look for that
         // name. Later ones are not.
         Some(_) => Decision::Wait,
-        None => Decision::Refuse(Doubt::NoManager),
+        None => Decision::Refuse(SwarmConflict::NoManager),
     }
 }
 
@@ -134,7 +134,7 @@ mod tests {
     }
 
     fn decided(seen: &[(bool, Seen)]) -> Decision {
-        decide(&machines(seen), false)
+        choose_swarm(&machines(seen), false)
     }
 
     fn names(names: &[&str]) -> Vec<MachineName> {
@@ -149,7 +149,7 @@ mod tests {
         let gave_up = Seen::GaveUp { existed: false };
         assert_eq!(decided(&[(true, gave_up.clone()), (true, OUTSIDE)]), Decision::Found(1));
         let none = [(true, gave_up), (false, OUTSIDE)];
-        assert_eq!(decided(&none), Decision::Refuse(Doubt::NoManager));
+        assert_eq!(decided(&none), Decision::Refuse(SwarmConflict::NoManager));
     }
 
     #[test]
@@ -166,18 +166,18 @@ mod tests {
     fn two_swarms_are_shown_and_neither_is_joined() {
         let two = [(true, manager("a")), (true, manager("b")), (false, FRESH)];
         let shown = vec![("m0".parse().unwrap(), "a".into()), ("m1".parse().unwrap(), "b".into())];
-        assert_eq!(decided(&two), Decision::Refuse(Doubt::Several(shown)));
+        assert_eq!(decided(&two), Decision::Refuse(SwarmConflict::Several(shown)));
     }
 
     #[test]
     fn who_may_have_the_swarm_is_not_passed_over() {
         let locked = [(true, Seen::Here(Part::Locked)), (true, OUTSIDE)];
-        assert_eq!(decided(&locked), Decision::Refuse(Doubt::Locked(names(&["m0"]))));
+        assert_eq!(decided(&locked), Decision::Refuse(SwarmConflict::Locked(names(&["m0"]))));
         let silent = [(true, LOST), (true, OUTSIDE)];
-        assert_eq!(decided(&silent), Decision::Refuse(Doubt::Unasked(names(&["m0"]))));
+        assert_eq!(decided(&silent), Decision::Refuse(SwarmConflict::Unasked(names(&["m0"]))));
         let worker = [(true, OUTSIDE), (false, Seen::Here(Part::Node))];
-        assert_eq!(decided(&worker), Decision::Refuse(Doubt::ManagersAway(names(&["m1"]))));
-        assert_eq!(decide(&machines(&worker), true), Decision::Found(0));
+        assert_eq!(decided(&worker), Decision::Refuse(SwarmConflict::ManagersAway(names(&["m1"]))));
+        assert_eq!(choose_swarm(&machines(&worker), true), Decision::Found(0));
     }
 
     fn any_seen() -> impl Strategy<Value = Seen> {

@@ -13,14 +13,14 @@ use crate::{Cluster, ClusterError, MachineRecord};
 
 /// The tolerated difference between clocks. Nodes' certificates are valid from an hour before they are issued, and logs
 /// and tokens tolerate more. On emulated machines, the query alone takes seconds.
-const ASTRAY: Duration = Duration::from_secs(60);
+pub(super) const MAX_CLOCK_SKEW: Duration = Duration::from_secs(60);
 
 /// With less free space, in bytes, an engine can neither pull an image nor start a task.
 const ROOM: u64 = 64 << 20;
 
 /// A problem of a machine. Its text follows the machine's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ailment {
+pub enum MachineProblem {
     /// Its clock differs from this host's.
     Clock { is_ahead: bool, by: Duration },
     /// Its disk has almost no free space.
@@ -31,21 +31,21 @@ pub enum Ailment {
     },
 }
 
-impl Ailment {
+impl MachineProblem {
     /// Returns the problems that `vitals` show at the time `now`.
     pub(crate) fn of(vitals: &Vitals, now: SystemTime) -> Vec<Self> {
         let (is_ahead, by) = match vitals.clock.duration_since(now) {
             Ok(by) => (true, by),
             Err(error) => (false, error.duration()),
         };
-        let clock = (by > ASTRAY).then_some(Self::Clock { is_ahead, by });
+        let clock = (by > MAX_CLOCK_SKEW).then_some(Self::Clock { is_ahead, by });
         let Vitals { free, disk: size, .. } = *vitals;
         let disk = (free < ROOM && size > 0).then_some(Self::DiskFull { free, size });
         clock.into_iter().chain(disk).collect()
     }
 }
 
-impl fmt::Display for Ailment {
+impl fmt::Display for MachineProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Clock { is_ahead, by } => {
@@ -66,23 +66,25 @@ impl fmt::Display for Ailment {
 }
 
 /// Returns the problems of a running machine; none if it does not respond, which its engine's status shows.
-pub(crate) async fn ailments(
+pub(crate) async fn find_problems(
     cluster: &Cluster,
     machine: &MachineRecord,
     cancel: &CancellationToken,
-) -> Vec<Ailment> {
+) -> Vec<MachineProblem> {
     let vitals = async {
         Ok::<_, ClusterError>(cluster.guest(machine, cancel).await?.vitals(cancel).await?)
     };
     let found = vitals.await;
-    found.map(|vitals| Ailment::of(&vitals, cluster.home().now())).unwrap_or_default()
+    found.map(|vitals| MachineProblem::of(&vitals, cluster.home().now())).unwrap_or_default()
 }
 
 /// Sets the clock of a machine if it is wrong, because nodes then reject each other's certificates.
 /// Only warns if the machine uses the clock of a host. Reports the result as an event.
 pub(crate) async fn set_clock(cluster: &Cluster, machine: &MachineRecord, context: Context<'_>) {
-    let found = ailments(cluster, machine, context.cancel).await;
-    let Some(clock) = found.iter().find(|one| matches!(one, Ailment::Clock { .. })) else { return };
+    let found = find_problems(cluster, machine, context.cancel).await;
+    let Some(clock) = found.iter().find(|one| matches!(one, MachineProblem::Clock { .. })) else {
+        return;
+    };
     if !cluster.record().driver.features().has_own_clock() {
         context.events.warn(&machine.name, clock.to_string());
         return;
@@ -95,6 +97,11 @@ pub(crate) async fn set_clock(cluster: &Cluster, machine: &MachineRecord, contex
     let _ = step.end_with(set.await);
 }
 
+/// Earlier name of [`MachineProblem`].
+#[doc(hidden)]
+#[deprecated(note = "use `MachineProblem`")]
+pub use self::MachineProblem as Ailment;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -104,7 +111,7 @@ mod tests {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
         let said = |clock: SystemTime, free: u64| -> Vec<String> {
             let vitals = Vitals { clock, disk: 4 << 30, free };
-            Ailment::of(&vitals, now).iter().map(ToString::to_string).collect()
+            MachineProblem::of(&vitals, now).iter().map(ToString::to_string).collect()
         };
         assert_eq!(said(now - Duration::from_secs(20), 1 << 30), [""; 0]);
         let (minutes, days) = (Duration::from_secs(61 * 60), Duration::from_secs(100 * 86_400));

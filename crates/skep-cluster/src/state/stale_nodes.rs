@@ -30,14 +30,14 @@ impl Cluster {
         let Context { events, cancel, .. } = context;
         let nodes = swarm.nodes(cancel).await?;
         let Some(record) = self.record().machine(machine.as_str()) else { return Ok(()) };
-        let former = former(self.record(), record, &nodes, own);
+        let former = former_nodes(self.record(), record, &nodes, own);
         let Some(own) = nodes.iter().find(|node| node.id == *own) else { return Ok(()) };
         if former.is_empty() {
             return Ok(());
         }
         let kept = handed_over(own, &former);
         if kept != NodeUpdate::default() {
-            let what = describe(&kept);
+            let what = describe_update(&kept);
             let step = events.step(machine, format!("restoring settings of its node: {what}"));
             step.end_with(swarm.update(&own.id, &kept, cancel).await)?;
         }
@@ -81,7 +81,7 @@ pub(crate) async fn demote(
 /// Returns the former nodes of a machine, newest first. They have its name, and are known by their ID or at an address
 /// of the cluster's machines. A host of that name elsewhere belongs to another user. A running manager at another
 /// machine's address is listed with this name after an election.
-pub(crate) fn former<'a>(
+pub(crate) fn former_nodes<'a>(
     record: &ClusterRecord,
     machine: &MachineRecord,
     nodes: &'a [Node],
@@ -109,7 +109,7 @@ pub(crate) fn former<'a>(
 
 /// Returns the nodes of deleted machines: they are down, at an address that only machines of the cluster have, and
 /// no machine has their name.
-pub(crate) fn leftovers<'a>(record: &ClusterRecord, nodes: &'a [Node]) -> Vec<&'a Node> {
+pub(crate) fn orphaned_nodes<'a>(record: &ClusterRecord, nodes: &'a [Node]) -> Vec<&'a Node> {
     let is_left = |node: &&Node| {
         node.state == NodeState::Down
             && record.machine(&node.hostname).is_none()
@@ -149,7 +149,7 @@ fn handed_over(own: &Node, former: &[&Node]) -> NodeUpdate {
     NodeUpdate { availability, label_add: labels, ..NodeUpdate::default() }
 }
 
-fn describe(update: &NodeUpdate) -> String {
+fn describe_update(update: &NodeUpdate) -> String {
     let labels = update.label_add.iter().map(|(name, value)| format!("label {name}={value}"));
     let availability = update.availability.as_ref().map(|one| format!("availability {one}"));
     labels.chain(availability).collect::<Vec<_>>().join(", ")
@@ -189,7 +189,7 @@ mod tests {
             node("stranger", 8, "192.0.2.1", "active", &[]),
         ];
         let found = |record: &ClusterRecord| -> Vec<String> {
-            let former = former(record, &record.machines[0], &nodes, &NodeId::new("own"));
+            let former = former_nodes(record, &record.machines[0], &nodes, &NodeId::new("own"));
             former.iter().map(|node| node.id.to_string()).collect()
         };
         assert_eq!(found(&record), ["newer", "old"]);

@@ -16,14 +16,14 @@ use crate::{
     Cluster, ClusterError, ClusterRecord, MachineRecord,
     connect::engines::engine_release,
     state::{
-        problems::{Ailment, ailments},
-        survey::{Found, Part, Survey, patience, survey_with},
-        swarms::Doubt,
+        problems::{MachineProblem, find_problems},
+        survey::{ObservedSwarm, Part, Survey, query_timeout, survey_with},
+        swarms::SwarmConflict,
     },
 };
 
 /// The time limit for nodes to report to a new leader.
-const HEARD: Duration = Duration::from_secs(10);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The status of a cluster.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ pub struct MachineStatus {
     /// Its node in the swarm, if it is one.
     pub node: Option<NodeRow>,
     /// Its problems, apart from an engine that does not respond.
-    pub ailments: Vec<Ailment>,
+    pub ailments: Vec<MachineProblem>,
 }
 
 impl Status {
@@ -69,7 +69,10 @@ impl Status {
 
     /// Returns whether the swarm has lost its quorum.
     pub fn quorum_is_lost(&self) -> bool {
-        matches!(&self.swarm, Err(ClusterError::NoSwarm { doubt: Doubt::NoQuorum { .. }, .. }))
+        matches!(
+            &self.swarm,
+            Err(ClusterError::NoSwarm { doubt: SwarmConflict::NoQuorum { .. }, .. })
+        )
     }
 
     /// Returns whether all machines run without problems, and all nodes that exist or should exist are ready.
@@ -92,7 +95,7 @@ impl Status {
 /// not respond are part of the [`Status`].
 pub async fn status(cluster: &Cluster, cancel: &CancellationToken) -> Result<Status, ClusterError> {
     let record = cluster.record();
-    let patience = patience(record);
+    let patience = query_timeout(record);
     let states = cluster.home().provider(record.driver).states(&record.name).await?;
     let urls = record.machines.iter().filter(|one| !one.system().has_login());
     let releases = join_all(urls.map(|machine| async {
@@ -103,14 +106,14 @@ pub async fn status(cluster: &Cluster, cancel: &CancellationToken) -> Result<Sta
         machine.system().has_login() && states.get(&machine.name) == Some(&MachineState::Running)
     };
     let ailments = join_all(record.machines.iter().filter(runs).map(|machine| async {
-        let found = tokio::time::timeout(patience, ailments(cluster, machine, cancel)).await;
+        let found = tokio::time::timeout(patience, find_problems(cluster, machine, cancel)).await;
         (machine.name.clone(), found.unwrap_or_default())
     }));
     let (survey, releases, ailments) =
         tokio::join!(survey_with(cluster, &states, cancel), releases, ailments);
     let survey = survey?;
     let main = survey.swarm_of_cluster(record);
-    let (mut nodes, swarm) = match rows(record, &survey, main, patience, cancel).await {
+    let (mut nodes, swarm) = match node_rows(record, &survey, main, patience, cancel).await {
         Ok(nodes) => (nodes, Ok(())),
         Err(error) => (Vec::new(), Err(error)),
     };
@@ -160,10 +163,10 @@ pub async fn status(cluster: &Cluster, cancel: &CancellationToken) -> Result<Sta
 }
 
 /// Returns the swarm's nodes, or why they cannot be listed.
-async fn rows(
+async fn node_rows(
     record: &ClusterRecord,
     survey: &Survey,
-    main: Option<&Found>,
+    main: Option<&ObservedSwarm>,
     patience: Duration,
     cancel: &CancellationToken,
 ) -> Result<Vec<NodeRow>, ClusterError> {
@@ -179,7 +182,7 @@ async fn rows(
             if found.nodes.is_none() {
                 swarm.nodes_once_led(patience, cancel).await?;
             }
-            swarm.rows_once_heard(scaled(HEARD), cancel).await
+            swarm.rows_once_heard(scaled(HEARTBEAT_TIMEOUT), cancel).await
         };
         match tokio::time::timeout(2 * patience, rows).await {
             // The managers have not elected a leader.
@@ -192,7 +195,7 @@ async fn rows(
     match main {
         Some(swarm) => Err(ClusterError::no_swarm(&record.name, survey.doubt(swarm))),
         None if !locked.is_empty() => {
-            Err(ClusterError::no_swarm(&record.name, Doubt::Locked(locked)))
+            Err(ClusterError::no_swarm(&record.name, SwarmConflict::Locked(locked)))
         }
         None => Err(ClusterError::NoManager { name: record.name.clone(), tried: Vec::new() }),
     }

@@ -19,17 +19,23 @@ use skep_swarm::{LocalNodeState, LocalState, Node, NodeId, Quorum, Swarm, quorum
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cluster, ClusterError, ClusterRecord, Home, MachineRecord, state::swarms::Doubt};
-pub use crate::{connect::engines::role_in, state::swarms::Found};
+#[doc(hidden)]
+#[expect(deprecated, reason = "programs for earlier versions use it")]
+#[deprecated]
+pub use crate::state::swarms::Found;
+use crate::{
+    Cluster, ClusterError, ClusterRecord, Home, MachineRecord, state::swarms::SwarmConflict,
+};
+pub use crate::{connect::engines::role_in, state::swarms::ObservedSwarm};
 
 /// The time limit for one engine. An emulated machine on a busy host takes seconds.
-const PATIENCE: Duration = Duration::from_secs(15);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The number of emulated machines per processor for which that limit is enough.
 const PER_PROCESSOR: usize = 2;
 
 /// Timeout for an election.
-pub(crate) const ELECTION: Duration = Duration::from_secs(60);
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The swarm state of a machine, as far as it is known.
 #[derive(Debug)]
@@ -56,19 +62,19 @@ pub struct Survey {
     /// The state of each machine, in the record's order.
     pub parts: Vec<(MachineName, Part)>,
     /// The swarms of the machines. If there are several, the user must decide between them.
-    pub swarms: Vec<Found>,
+    pub swarms: Vec<ObservedSwarm>,
     engines: BTreeMap<MachineName, Engine>,
 }
 
 /// Returns the time limit for one engine. Emulated machines share this host's processors, and all of them are busy at the
 /// same time while nodes join or renew their certificates.
-pub(crate) fn patience(record: &ClusterRecord) -> Duration {
+pub(crate) fn query_timeout(record: &ClusterRecord) -> Duration {
     if record.driver != DriverKind::Qemu {
-        return scaled(PATIENCE);
+        return scaled(QUERY_TIMEOUT);
     }
     let processors = thread::available_parallelism().map_or(1, usize::from);
     let turns = record.machines.len().div_ceil(PER_PROCESSOR * processors).max(1);
-    scaled(PATIENCE) * u32::try_from(turns).unwrap_or(u32::MAX)
+    scaled(QUERY_TIMEOUT) * u32::try_from(turns).unwrap_or(u32::MAX)
 }
 
 /// Queries the engines of all running machines. An engine that does not respond within 15 s is [`Part::Silent`]. QEMU
@@ -95,10 +101,10 @@ pub(crate) async fn survey_once_led(
         cluster.settled_nodes(cancel).await?;
         return survey(cluster, cancel).await;
     }
-    let elects = |swarm: &&Found| swarm.nodes.is_none() && swarm.quorum().is_there();
+    let elects = |swarm: &&ObservedSwarm| swarm.nodes.is_none() && swarm.quorum().is_there();
     let mut managers = found.swarms.iter().filter(elects).flat_map(|swarm| &swarm.managers);
     let Some(engine) = managers.find_map(|name| found.engine(name)) else { return Ok(found) };
-    match Swarm::new(engine).nodes_once_led(scaled(ELECTION), cancel).await {
+    match Swarm::new(engine).nodes_once_led(scaled(ELECTION_TIMEOUT), cancel).await {
         Ok(_) => survey(cluster, cancel).await,
         Err(_) => Ok(found),
     }
@@ -122,13 +128,13 @@ pub(crate) async fn survey_with(
     states: &BTreeMap<MachineName, MachineState>,
     cancel: &CancellationToken,
 ) -> Result<Survey, ClusterError> {
-    let within = patience(cluster.record());
+    let within = query_timeout(cluster.record());
     let asked = join_all(cluster.record().machines.iter().map(|machine| async move {
         let state = states.get(&machine.name).copied().unwrap_or(MachineState::Absent);
         if state != MachineState::Running || !machine.system().has_login() {
             return (machine.name.clone(), Part::Off(state), None, None);
         }
-        match ask(cluster, machine, within, cancel).await {
+        match query_engine(cluster, machine, within, cancel).await {
             Ok((engine, local, nodes)) => {
                 (machine.name.clone(), Part::Known(Box::new(local)), Some(engine), nodes)
             }
@@ -146,7 +152,7 @@ pub(crate) async fn survey_with(
         survey.engines.extend(engine.map(|engine| (name.clone(), engine)));
         survey.parts.push((name, part));
     }
-    survey.swarms = group(cluster.record(), &survey.parts, &lists);
+    survey.swarms = group_by_swarm(cluster.record(), &survey.parts, &lists);
     let demoted = |name: &MachineName| survey.role_of(name) == Some(Role::Worker);
     let demoted: Vec<_> =
         survey.parts.iter().map(|(name, _)| name).filter(|name| demoted(name)).cloned().collect();
@@ -157,7 +163,7 @@ pub(crate) async fn survey_with(
     Ok(survey)
 }
 
-async fn ask(
+async fn query_engine(
     cluster: &Cluster,
     machine: &MachineRecord,
     within: Duration,
@@ -193,13 +199,13 @@ impl Survey {
     }
 
     /// Returns the swarm that a machine is in, if known.
-    pub(crate) fn swarm_of(&self, machine: &MachineName) -> Option<&Found> {
+    pub(crate) fn swarm_of(&self, machine: &MachineName) -> Option<&ObservedSwarm> {
         self.swarms.iter().find(|swarm| swarm.machines.contains(machine))
     }
 
     /// Returns the cluster's swarm: the one on record, or else the first with managers among the machines. Others
     /// may be left of removed managers.
-    pub(crate) fn swarm_of_cluster(&self, record: &ClusterRecord) -> Option<&Found> {
+    pub(crate) fn swarm_of_cluster(&self, record: &ClusterRecord) -> Option<&ObservedSwarm> {
         let known = self.swarms.iter().find(|swarm| swarm.id.is_some() && swarm.id == record.swarm);
         known
             .or_else(|| self.swarms.iter().find(|swarm| !swarm.managers.is_empty()))
@@ -231,15 +237,15 @@ impl Survey {
     }
 
     /// Returns why a swarm cannot be managed.
-    pub(crate) fn doubt(&self, swarm: &Found) -> Doubt {
+    pub(crate) fn doubt(&self, swarm: &ObservedSwarm) -> SwarmConflict {
         let (locked, reachable) = (self.locked(), swarm.managers.len());
         if reachable > 0 {
             let members = swarm.known_managers.max(quorum::needed(reachable));
-            Doubt::NoQuorum { quorum: Quorum { members, reachable }, locked }
+            SwarmConflict::NoQuorum { quorum: Quorum { members, reachable }, locked }
         } else if locked.is_empty() {
-            Doubt::ManagersAway(swarm.machines.clone())
+            SwarmConflict::ManagersAway(swarm.machines.clone())
         } else {
-            Doubt::Locked(locked)
+            SwarmConflict::Locked(locked)
         }
     }
 
@@ -307,8 +313,8 @@ impl Survey {
         unasked.retain(was_node);
         let doubt = match (locked.is_empty(), unasked.is_empty()) {
             (true, true) => return Ok(()),
-            (false, _) => Doubt::Locked(locked),
-            (true, false) => Doubt::Unasked(unasked),
+            (false, _) => SwarmConflict::Locked(locked),
+            (true, false) => SwarmConflict::Unasked(unasked),
         };
         Err(ClusterError::no_swarm(&record.name, doubt))
     }
@@ -320,7 +326,7 @@ impl Survey {
     /// [`ClusterError::SeveralSwarms`], with the machines in each.
     pub(crate) fn only_one_swarm(&self, record: &ClusterRecord) -> Result<(), ClusterError> {
         let own = record.addresses();
-        let counts = |swarm: &&Found| !swarm.lacks_its_managers(&own);
+        let counts = |swarm: &&ObservedSwarm| !swarm.lacks_its_managers(&own);
         if self.swarms.iter().filter(counts).count() < 2 {
             return Ok(());
         }
@@ -336,11 +342,11 @@ impl Survey {
 /// Managers that know their swarm's ID come first. Any other machine belongs to the swarm that lists its node,
 /// or that has a manager it knows. If there is none, it is in a separate swarm, whose managers are not among
 /// the machines that responded.
-fn group(
+fn group_by_swarm(
     record: &ClusterRecord,
     parts: &[(MachineName, Part)],
     lists: &[(MachineName, Vec<Node>)],
-) -> Vec<Found> {
+) -> Vec<ObservedSwarm> {
     let mut swarms: Vec<Group> = Vec::new();
     let members = parts.iter().filter_map(|(name, part)| Some((name, part.local()?)));
     let members = members.filter(|(_, local)| local.node.is_some());
@@ -361,7 +367,7 @@ fn group(
         swarms[place].add(name, local, nodes);
     }
     let place = |name: &MachineName| record.machines.iter().position(|one| one.name == *name);
-    let mut found: Vec<Found> = swarms.into_iter().map(|group| group.found).collect();
+    let mut found: Vec<ObservedSwarm> = swarms.into_iter().map(|group| group.found).collect();
     for swarm in &mut found {
         swarm.machines.sort_by_key(place);
         swarm.managers.sort_by_key(place);
@@ -373,7 +379,7 @@ fn group(
 /// A swarm while its machines are being collected.
 #[derive(Debug, Default)]
 struct Group {
-    found: Found,
+    found: ObservedSwarm,
     /// The nodes that certainly belong to it.
     known: Vec<NodeId>,
 }

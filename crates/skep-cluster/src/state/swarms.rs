@@ -7,7 +7,7 @@ use skep_swarm::{Node, Quorum};
 
 /// A swarm that machines of the cluster are in.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Found {
+pub struct ObservedSwarm {
     /// Its ID, if a manager with a quorum has responded.
     pub id: Option<String>,
     pub machines: Vec<MachineName>,
@@ -21,7 +21,7 @@ pub struct Found {
     pub manager_hosts: BTreeSet<String>,
 }
 
-impl Found {
+impl ObservedSwarm {
     /// Returns the number of its managers, and how many of them respond as such.
     pub fn quorum(&self) -> Quorum {
         Quorum { members: self.known_managers, reachable: self.managers.len() }
@@ -41,7 +41,7 @@ impl Found {
 
 /// Why no swarm is joined or initialized.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Doubt {
+pub enum SwarmConflict {
     /// These are managers of different swarms, each with its swarm's ID.
     Several(Vec<(MachineName, String)>),
     /// These need the swarm's unlock key.
@@ -60,39 +60,53 @@ pub enum Doubt {
     NoManager,
 }
 
-impl fmt::Display for Doubt {
+impl fmt::Display for SwarmConflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Doubt::Several(managers) => {
+            SwarmConflict::Several(managers) => {
                 let each = managers.iter().map(|(name, id)| format!("{name} is a manager of {id}"));
                 let each = each.collect::<Vec<_>>().join(", ");
                 write!(f, "the machines are in several swarms: {each}")
             }
-            Doubt::Locked(machines) => {
+            SwarmConflict::Locked(machines) => {
                 write!(f, "the swarm is locked: {} waiting for the unlock key", is_are(machines))
             }
-            Doubt::Unasked(machines) => {
-                write!(f, "{} may have the swarm's state, but cannot be queried", list(machines))
+            SwarmConflict::Unasked(machines) => {
+                write!(
+                    f,
+                    "{} may have the swarm's state, but cannot be queried",
+                    format_names(machines)
+                )
             }
-            Doubt::ManagersAway(machines) => {
+            SwarmConflict::ManagersAway(machines) => {
                 write!(f, "{} in a swarm whose managers do not respond", is_are(machines))
             }
-            Doubt::NoQuorum { quorum, .. } => {
+            SwarmConflict::NoQuorum { quorum, .. } => {
                 let missing = if quorum.is_there() { "no leader yet: " } else { "" };
                 write!(f, "{missing}{quorum}")
             }
-            Doubt::NoManager => f.write_str("no manager started"),
+            SwarmConflict::NoManager => f.write_str("no manager started"),
         }
     }
 }
 
 pub(crate) fn is_are(names: &[MachineName]) -> String {
-    format!("{} {}", list(names), if names.len() == 1 { "is" } else { "are" })
+    format!("{} {}", format_names(names), if names.len() == 1 { "is" } else { "are" })
 }
 
-pub(crate) fn list(names: &[MachineName]) -> String {
+pub(crate) fn format_names(names: &[MachineName]) -> String {
     names.iter().map(MachineName::as_str).collect::<Vec<_>>().join(", ")
 }
+
+/// Earlier name of [`ObservedSwarm`].
+#[doc(hidden)]
+#[deprecated(note = "use `ObservedSwarm`")]
+pub type Found = ObservedSwarm;
+
+/// Earlier name of [`SwarmConflict`].
+#[doc(hidden)]
+#[deprecated(note = "use `SwarmConflict`")]
+pub use self::SwarmConflict as Doubt;
 
 #[cfg(test)]
 mod tests {
@@ -100,21 +114,24 @@ mod tests {
 
     #[test]
     fn doubts_are_sentences_for_one_and_several_machines() {
-        let text = |doubt: fn(Vec<MachineName>) -> Doubt, names: &[&str]| {
+        let text = |doubt: fn(Vec<MachineName>) -> SwarmConflict, names: &[&str]| {
             doubt(names.iter().map(|name| name.parse().unwrap()).collect()).to_string()
         };
         let (one, two): (&[&str], &[&str]) = (&["m0"], &["m0", "m1"]);
         let unasked = "may have the swarm's state, but cannot be queried";
-        assert_eq!(text(Doubt::Unasked, one), format!("m0 {unasked}"));
-        assert_eq!(text(Doubt::Unasked, two), format!("m0, m1 {unasked}"));
+        assert_eq!(text(SwarmConflict::Unasked, one), format!("m0 {unasked}"));
+        assert_eq!(text(SwarmConflict::Unasked, two), format!("m0, m1 {unasked}"));
         let locked = "the swarm is locked:";
-        assert_eq!(text(Doubt::Locked, one), format!("{locked} m0 is waiting for the unlock key"));
         assert_eq!(
-            text(Doubt::Locked, two),
+            text(SwarmConflict::Locked, one),
+            format!("{locked} m0 is waiting for the unlock key")
+        );
+        assert_eq!(
+            text(SwarmConflict::Locked, two),
             format!("{locked} m0, m1 are waiting for the unlock key")
         );
         let away = "in a swarm whose managers do not respond";
-        assert_eq!(text(Doubt::ManagersAway, one), format!("m0 is {away}"));
-        assert_eq!(text(Doubt::ManagersAway, two), format!("m0, m1 are {away}"));
+        assert_eq!(text(SwarmConflict::ManagersAway, one), format!("m0 is {away}"));
+        assert_eq!(text(SwarmConflict::ManagersAway, two), format!("m0, m1 are {away}"));
     }
 }

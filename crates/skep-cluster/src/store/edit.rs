@@ -6,13 +6,13 @@ use skep_model::ClusterName;
 use crate::{ClusterError, ClusterRecord, Home, store::locks};
 
 /// Changes the current record of a cluster, if it still exists.
-pub(crate) async fn amend(
+pub(crate) async fn update_record(
     home: &Home,
     name: &ClusterName,
     context: Context<'_>,
     change: impl FnOnce(&mut ClusterRecord),
 ) -> Result<(), ClusterError> {
-    let _lock = locks::cluster(home, name, context).await?;
+    let _lock = locks::lock_cluster(home, name, context).await?;
     let Some(before) = ClusterRecord::load(home, name)? else { return Ok(()) };
     let mut record = before.clone();
     change(&mut record);

@@ -17,7 +17,7 @@ use crate::{ClusterError, ClusterRecord, Home};
 ///
 /// # Errors
 /// [`ClusterError::Store`] if the journal cannot be read.
-pub(crate) async fn made(
+pub(crate) async fn existing_machines(
     home: &Home,
     driver: &dyn Provider,
     record: &ClusterRecord,
@@ -39,7 +39,7 @@ pub(crate) async fn made(
 ///
 /// # Errors
 /// Any error of a removal. The record must then stay unchanged.
-pub(crate) async fn clear(
+pub(crate) async fn remove_remains(
     home: &Home,
     before: &ClusterRecord,
     wanted: &ClusterRecord,

@@ -151,7 +151,7 @@ impl Home {
     }
 
     /// Returns the engine that the user's docker CLI uses.
-    pub(crate) fn engine(&self) -> &HostEngine {
+    pub fn engine(&self) -> &HostEngine {
         &self.engine
     }
 
@@ -269,16 +269,11 @@ impl Home {
     /// # Errors
     /// [`OsError`] if there is none for this host.
     pub fn os(&self) -> Result<Builder, OsError> {
-        if self.builds {
-            return self.os_to_build();
-        }
         let source = Source::detect(&self.settings.host_root);
+        if self.builds {
+            return Ok(Builder::new(self.layout.os(), source?));
+        }
         Builder::of_host(&self.layout.os(), source, self.prebuilt.clone())
-    }
-
-    /// Returns the guest system of this host's own packages.
-    fn os_to_build(&self) -> Result<Builder, OsError> {
-        Ok(Builder::new(self.layout.os(), Source::detect(&self.settings.host_root)?))
     }
 
     /// Returns the driver for options. The driver `qemu` stores its options with the clusters that it prepares; other
@@ -314,9 +309,6 @@ impl Home {
                     runtime: self.settings.runtime.clone(),
                     holder: self.settings.holder.clone(),
                 };
-                // Releases include no ISO.
-                let home = self.clone();
-                let os = Box::new(move || home.os_to_build());
                 Arc::new(VirtualBoxDriver::new(self.layout.clone(), &self.store, os, host))
             }
             DriverOptions::Ssh(_) => Arc::new(SshDriver::new(self.layout.clone())),

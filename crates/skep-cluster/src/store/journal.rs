@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use skep_context::{Polled, after, poll_until, scaled, when};
+use skep_context::{Polled, break_if, deadline_after, poll_until, scaled};
 use skep_machine::{MachineError, Provider, Work};
 use skep_model::ClusterName;
 
@@ -19,10 +19,10 @@ use crate::ClusterError;
 
 /// The time limit for requests whose command has ended. A container takes a few tenths of a second,
 /// ten in parallel on two processors take two seconds.
-const GRACE: Duration = Duration::from_secs(5);
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// The interval of queries.
-const INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Waits until all resources that the journal is uncertain of exist or can no longer appear, and
 /// completes all removals that were begun.
@@ -74,10 +74,15 @@ pub(crate) async fn await_coming(
         return Ok(());
     }
     let step = work.context.events.step("", "checking for remains of interrupted commands");
-    let looked = poll_until(work.context.cancel, INTERVAL, after(scaled(GRACE)), async || {
-        let found = driver.resources(name).await?;
-        Ok::<_, MachineError>(when(awaited.iter().all(|resource| found.contains(resource))))
-    });
+    let looked = poll_until(
+        work.context.cancel,
+        POLL_INTERVAL,
+        deadline_after(scaled(GRACE_PERIOD)),
+        async || {
+            let found = driver.resources(name).await?;
+            Ok::<_, MachineError>(break_if(awaited.iter().all(|resource| found.contains(resource))))
+        },
+    );
     let ended = looked.await.and_then(|polled| match polled {
         Polled::Met(()) | Polled::Late(()) => Ok(()),
         Polled::Cancelled(()) => Err(MachineError::Cancelled),

@@ -5,6 +5,9 @@
 //!   and fail if another command holds it.
 //! - A *machine's* lock is held by the command that changes this machine. `up` and `down` take the
 //!   locks of all machines after the cluster's.
+//! - The *quorum's* lock is held from the guard's decision until managers have stopped, restarted, joined or left. Two
+//!   commands that are harmless alone could together cost the quorum. It is taken after a machine's, and before the
+//!   cluster's.
 //!
 //! So machines can be created individually in parallel
 //! (`docker-machine create a & docker-machine create b &`): each command briefly waits for the
@@ -26,22 +29,41 @@ use skep_store::{Lock, StoreError};
 use crate::{ClusterError, Home};
 
 /// The interval of attempts to take a lock.
-const INTERVAL: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Waits for a cluster's lock, within the context's time limit.
-pub(crate) async fn cluster(
+pub(crate) async fn lock_cluster(
     home: &Home,
     name: &ClusterName,
     context: Context<'_>,
 ) -> Result<Lock, ClusterError> {
-    let held = match home.lock(name) {
+    wait_for_lock(|| home.lock(name), context).await
+}
+
+/// Waits for the lock of a swarm's quorum, within the context's time limit.
+pub(crate) async fn quorum(
+    home: &Home,
+    name: &ClusterName,
+    context: Context<'_>,
+) -> Result<Lock, ClusterError> {
+    // No machine has a name that begins with a dot.
+    let path = home.layout().cluster(name).directory().join("locks/.quorum");
+    let what = format!("the swarm of cluster {name}");
+    wait_for_lock(|| Lock::try_acquire(&path, &what, &home.settings().holder), context).await
+}
+
+async fn wait_for_lock(
+    take: impl Fn() -> Result<Lock, StoreError> + Sync,
+    context: Context<'_>,
+) -> Result<Lock, ClusterError> {
+    let held = match take() {
         Err(error @ StoreError::Locked { .. }) => error,
         ended => return Ok(ended?),
     };
     let step = context.events.step("", "waiting for another command");
     step.progress(held.to_string());
     let tried =
-        poll_until(context.cancel, INTERVAL, context.deadline(), async || match home.lock(name) {
+        poll_until(context.cancel, RETRY_INTERVAL, context.deadline(), async || match take() {
             Err(error @ StoreError::Locked { .. }) => Ok(ControlFlow::Continue(error)),
             ended => ended.map(ControlFlow::Break),
         });
@@ -53,7 +75,13 @@ pub(crate) async fn cluster(
     step.end_with(ended)
 }
 
-pub(crate) fn machine(
+/// Excludes other plans: two files applied in turns would create a cluster that neither describes.
+pub(crate) fn plan(home: &Home, name: &ClusterName) -> Result<Lock, StoreError> {
+    let path = home.layout().cluster(name).plan_lock();
+    Lock::try_acquire(&path, &format!("cluster {name}"), &home.settings().holder)
+}
+
+pub(crate) fn lock_machine(
     home: &Home,
     cluster: &ClusterName,
     machine: &MachineName,
@@ -79,7 +107,7 @@ pub(crate) fn remove_machine_lock(
     cluster: &ClusterName,
     name: &MachineName,
 ) -> Result<(), StoreError> {
-    match machine(home, cluster, name) {
+    match lock_machine(home, cluster, name) {
         // Removed while the lock is held: a command that has just opened the file notices that.
         Ok(_held) => {
             let path = home.layout().cluster(cluster).machine_lock(name);
@@ -91,10 +119,10 @@ pub(crate) fn remove_machine_lock(
 }
 
 /// Takes the locks of several machines, or none of them.
-pub(crate) fn machines<'a>(
+pub(crate) fn lock_machines<'a>(
     home: &Home,
     cluster: &ClusterName,
     names: impl IntoIterator<Item = &'a MachineName>,
 ) -> Result<Vec<Lock>, StoreError> {
-    names.into_iter().map(|name| machine(home, cluster, name)).collect()
+    names.into_iter().map(|name| lock_machine(home, cluster, name)).collect()
 }

@@ -5,7 +5,10 @@
 //! |---|---|---|
 //! | [`command`] | an `up` or `down` was not completed | `recovery::unfinished` |
 //! | [`creation`] | a machine is being created individually | `machines::create` |
+//! | [`deployment`] | the versions that the last deployment of a stack replaced; it stays | `deployment::history` |
 //! | [`drained`] | the node is drained for a restart, with its previous availability | `restarts::drained` |
+//! | [`last_backup`] | the file and time of the newest backup; it stays | `backup` |
+//! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
 //! | [`registry`] | the registry is being created or removed | `images::registry` |
 //! | [`restoration`] | the cluster was restored and has not run since | `snapshots` |
 //!
@@ -23,7 +26,7 @@ use skep_store::{
     layout::{ClusterLayout, MachineLayout},
     read_json, write_json,
 };
-use skep_swarm::Availability;
+use skep_swarm::{Availability, NodeId};
 
 use crate::Home;
 
@@ -51,6 +54,16 @@ impl<T> Mark<T> {
 
     pub(crate) fn is_set(&self) -> bool {
         self.path.exists()
+    }
+
+    /// Returns the path of an archive that is written before the mark.
+    pub(crate) fn attachment(&self) -> PathBuf {
+        self.path.with_extension("tar.gz")
+    }
+
+    pub(crate) fn clear_with_attachment(&self) -> Result<(), StoreError> {
+        self.clear()?;
+        skep_store::file::remove(&self.attachment())
     }
 
     pub(crate) fn clear(&self) -> Result<(), StoreError> {
@@ -109,6 +122,43 @@ pub(crate) fn command(directory: &Path) -> Mark<Command> {
 /// Returns the mark of an individual machine's creation. It is set before the record names the machine.
 pub(crate) fn creation(home: &Home, cluster: &ClusterName, machine: &MachineName) -> Mark {
     Mark::at(home.layout().cluster(cluster).making(machine))
+}
+
+/// The last deployment of a stack.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Deployed {
+    /// Digests of the services' specifications before it.
+    pub(crate) replaced: Vec<String>,
+}
+
+pub(crate) fn deployment(home: &Home, cluster: &ClusterName, stack: &str) -> Mark<Deployed> {
+    Mark::at(home.layout().cluster(cluster).directory().join(format!("stack-{stack}.json")))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LastBackup {
+    pub(crate) path: PathBuf,
+    /// Seconds since 1970.
+    pub(crate) created: u32,
+    pub(crate) swarm: String,
+}
+
+pub(crate) fn last_backup(home: &Home, cluster: &ClusterName) -> Mark<LastBackup> {
+    Mark::at(home.layout().cluster(cluster).directory().join("last-backup.json"))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Recovering {
+    /// The machine that gets the state.
+    pub(crate) manager: MachineName,
+    /// The file that is being restored.
+    pub(crate) backup: Option<PathBuf>,
+    /// The machine's node, if the state is another's.
+    pub(crate) displaced: Option<NodeId>,
+}
+
+pub(crate) fn recovery(home: &Home, cluster: &ClusterName) -> Mark<Recovering> {
+    Mark::at(home.layout().cluster(cluster).directory().join("recovery.json"))
 }
 
 /// Returns the mark of a drained node, from its machine's paths.

@@ -169,7 +169,7 @@ mod stored {
         None(EngineUrl),
     }
 
-    fn of(options: &DriverOptions) -> Option<Stored> {
+    fn to_stored(options: &DriverOptions) -> Option<Stored> {
         match options.clone() {
             DriverOptions::Container | DriverOptions::Qemu(_) => None,
             DriverOptions::Virtualbox(options) => options.map(Stored::Virtualbox),
@@ -184,14 +184,14 @@ mod stored {
     }
 
     pub(super) fn is_none(options: &DriverOptions) -> bool {
-        of(options).is_none()
+        to_stored(options).is_none()
     }
 
     pub(super) fn serialize<S: Serializer>(
         options: &DriverOptions,
         to: S,
     ) -> Result<S::Ok, S::Error> {
-        of(options).serialize(to)
+        to_stored(options).serialize(to)
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(

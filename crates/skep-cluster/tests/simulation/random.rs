@@ -25,4 +25,8 @@ impl Random {
     pub(crate) fn one_in(&mut self, chances: usize) -> bool {
         self.below(chances) == 0
     }
+
+    pub(crate) fn pick<T: Clone, const N: usize>(&mut self, choices: [T; N]) -> T {
+        choices[self.below(N)].clone()
+    }
 }

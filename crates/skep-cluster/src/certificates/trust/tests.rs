@@ -45,20 +45,20 @@ fn one_machine_may_be_wished_more_or_less_than_all() {
     let mut record = record();
     let m1 = ["m1".parse().unwrap()];
     let registry: Registry = "reg:5000".parse().unwrap();
-    record.add_anchors(&roots()[..2], None, Which::All);
-    record.add_anchors(&roots()[2..], None, Which::These(&m1));
-    record.add_anchors(&roots()[..1], Some(&registry), Which::All);
+    record.add_anchors(&roots()[..2], None, MachineSelection::All);
+    record.add_anchors(&roots()[2..], None, MachineSelection::These(&m1));
+    record.add_anchors(&roots()[..1], Some(&registry), MachineSelection::All);
     assert_eq!(desired(&record, 0), ["A", "A@reg:5000", "B", "C"]);
     assert_eq!(desired(&record, 1), ["A", "A@reg:5000", "B"]);
     // A registry's certificate is removed without the system-wide one.
-    record.remove_anchors(&[name(0, Some(&registry)), name(1, None)], Which::These(&m1));
+    record.remove_anchors(&[name(0, Some(&registry)), name(1, None)], MachineSelection::These(&m1));
     assert_eq!(desired(&record, 0), ["A", "C"]);
     assert_eq!(desired(&record, 1), ["A", "A@reg:5000", "B"]);
     // The record keeps all of that.
     let text = serde_json::to_string(&record).unwrap();
     assert_eq!(serde_json::from_str::<ClusterRecord>(&text).unwrap(), record);
     // An installation on all machines replaces those of single ones.
-    record.add_anchors(&roots()[1..], None, Which::All);
+    record.add_anchors(&roots()[1..], None, MachineSelection::All);
     assert_eq!(desired(&record, 0), ["A", "B", "C"]);
     assert!(record.machines[0].certificates.is_empty());
 }
@@ -77,7 +77,7 @@ proptest! {
             let label = format!("{}{}", ["A", "B", "C"][root], if for_registry { "@reg" } else { "" });
             let names: Vec<MachineName> =
                 [vec!["m1", "m2"], vec!["m1"], vec!["m2"]][which].iter().map(|name| name.parse().unwrap()).collect();
-            let meant = if which == 0 { Which::All } else { Which::These(&names) };
+            let meant = if which == 0 { MachineSelection::All } else { MachineSelection::These(&names) };
             if add {
                 record.add_anchors(&roots()[root..=root], registry, meant);
             } else {

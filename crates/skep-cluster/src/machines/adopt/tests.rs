@@ -40,8 +40,8 @@ impl Bench {
         self.cluster.machine("box").unwrap()
     }
 
-    async fn refusal(&self, found: &Found, allowed: Allowed) -> Option<String> {
-        let refused = refuse(&self.cluster, self.machine(), found, allowed, &self.cancel);
+    async fn refusal(&self, found: &HostFacts, allowed: Allowed) -> Option<String> {
+        let refused = check_adoptable(&self.cluster, self.machine(), found, allowed, &self.cancel);
         let said = |error: ClusterError| match error.advice() {
             Some(advice) => format!("{error} | {advice:?}"),
             None => error.to_string(),
@@ -58,8 +58,8 @@ impl Bench {
     }
 }
 
-fn owned(store: &str, cluster: &str, machine: &str) -> Found {
-    let mut found = Found::default();
+fn owned(store: &str, cluster: &str, machine: &str) -> HostFacts {
+    let mut found = HostFacts::default();
     let owner = Owner { store: store.into(), cluster: cluster.into(), machine: machine.into() };
     found.owner = Some(owner);
     found
@@ -69,7 +69,7 @@ fn owned(store: &str, cluster: &str, machine: &str) -> Found {
 async fn a_host_that_is_somebodys_is_not_taken() {
     let bench = Bench::new();
     let store = bench.cluster.home().id();
-    let mut in_swarm = Found::default();
+    let mut in_swarm = HostFacts::default();
     in_swarm.swarm = Some(Membership { swarm: "s1".into(), node: "n1".into() });
     let others = [
         owned("elsewhere", "demo", "box"),
@@ -92,7 +92,7 @@ async fn a_host_that_is_somebodys_is_not_taken() {
     in_swarm.managers = vec!["10.0.0.5:2377".into()];
     let named = bench.refusal(&in_swarm, Allowed::default()).await.unwrap();
     assert!(named.contains("another swarm (managed by 10.0.0.5:2377)"), "{named}");
-    let free = Found::default();
+    let free = HostFacts::default();
     assert_eq!(bench.refusal(&free, Allowed::default()).await, None);
     // The swarm of an adopted host is the cluster's.
     let mut ours = owned(store, "demo", "box");

@@ -10,7 +10,7 @@ use skep_pki::Authority;
 use crate::{Cluster, ClusterError, MachineRecord, certificates::tls, spec::engine_options};
 
 /// Returns the plan of a machine for its driver.
-pub(crate) fn plan(
+pub(crate) fn machine_plan(
     cluster: &Cluster,
     machine: &MachineRecord,
     authority: &Authority,
@@ -25,7 +25,7 @@ pub(crate) fn plan(
             _ => cluster.cluster_address(machine)?,
         },
         seed: match system {
-            System::Skep => seed(cluster, machine, authority)?,
+            System::Skep => build_seed(cluster, machine, authority)?,
             System::Boot2docker => cluster.login(machine).seed_without_host_key()?,
             System::Found | System::Nothing => no_seed(machine),
         },
@@ -39,7 +39,7 @@ pub(crate) fn plan(
 }
 
 /// Returns a machine's seed, without the network settings, which only the driver knows.
-fn seed(
+fn build_seed(
     cluster: &Cluster,
     machine: &MachineRecord,
     authority: &Authority,

@@ -4,9 +4,9 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
-use crate::restarts::picture::{
+use crate::restarts::workload::{
+    compute_load,
     tests::{four, node, service, task},
-    world,
 };
 
 fn names(names: &[&str]) -> Vec<MachineName> {
@@ -15,18 +15,18 @@ fn names(names: &[&str]) -> Vec<MachineName> {
 
 const ALL: [&str; 5] = ["manager1", "manager2", "manager3", "worker1", "worker2"];
 
-fn waves_of(world: &World, machines: &[&str], how: How) -> Vec<Vec<String>> {
+fn waves_of(world: &SwarmLoad, machines: &[&str], how: RestartOptions) -> Vec<Vec<String>> {
     let machines = names(machines);
-    let waves = waves(world, &machines.iter().collect::<Vec<_>>(), how);
+    let waves = plan_waves(world, &machines.iter().collect::<Vec<_>>(), how);
     waves.iter().map(|wave| wave.iter().map(ToString::to_string).collect()).collect()
 }
 
-fn said(world: &World, machines: &[&str], how: How) -> Option<String> {
+fn said(world: &SwarmLoad, machines: &[&str], how: RestartOptions) -> Option<String> {
     let machines = names(machines);
-    announcement(world, &machines.iter().collect::<Vec<_>>(), how)
+    describe_restarts(world, &machines.iter().collect::<Vec<_>>(), how)
 }
 
-const CERTAIN: How = How { certain: true, drain: false };
+const CERTAIN: RestartOptions = RestartOptions { certain: true, drain: false };
 
 /// One manager, and this number of workers.
 fn workers_and_one_manager(workers: usize) -> (Vec<skep_swarm::Node>, Vec<String>) {
@@ -38,8 +38,8 @@ fn workers_and_one_manager(workers: usize) -> (Vec<skep_swarm::Node>, Vec<String
 
 #[test]
 fn without_a_swarm_all_are_restarted_at_once() {
-    assert_eq!(waves_of(&World::None, &ALL, CERTAIN), [ALL.to_vec()]);
-    assert_eq!(said(&World::None, &ALL, CERTAIN), None);
+    assert_eq!(waves_of(&SwarmLoad::None, &ALL, CERTAIN), [ALL.to_vec()]);
+    assert_eq!(said(&SwarmLoad::None, &ALL, CERTAIN), None);
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn where_no_tasks_run_all_are_restarted_at_once_and_the_quorum_stays() {
     let mut nodes = four();
     nodes.push(node("worker3", false, false));
     let over = [task(1, "web", "worker1", "failed"), task(2, "web", "worker3", "running")];
-    let three = world(&nodes, std::slice::from_ref(&web), &over);
+    let three = compute_load(&nodes, std::slice::from_ref(&web), &over);
     assert_eq!(
         waves_of(&three, &ALL, CERTAIN),
         [&["manager1", "worker1", "worker2"][..], &["manager2"], &["manager3"]]
@@ -65,11 +65,11 @@ fn the_leader_is_the_last_manager() {
     nodes[0].manager.as_mut().unwrap().leader = true;
     // A restarted manager is missing in the list of managers.
     nodes[1].manager = None;
-    let idle = world(&nodes, &[], &[]);
+    let idle = compute_load(&nodes, &[], &[]);
     let wanted = [&["manager2", "worker1", "worker2"][..], &["manager3"], &["manager1"]];
     assert_eq!(waves_of(&idle, &ALL, CERTAIN), wanted);
     let web = service("web", json!({"Replicated": {"Replicas": 1}}));
-    let busy = world(&nodes, &[web], &[task(1, "web", "manager2", "running")]);
+    let busy = compute_load(&nodes, &[web], &[task(1, "web", "manager2", "running")]);
     let wanted = [&["worker1", "worker2"][..], &["manager3"], &["manager2"], &["manager1"]];
     assert_eq!(waves_of(&busy, &ALL, CERTAIN), wanted);
 }
@@ -83,14 +83,14 @@ fn where_tasks_run_each_manager_is_in_another_group() {
         task(2, "web", "worker1", "running"),
         task(3, "job", "worker1", "running"),
     ];
-    let world = world(&four(), &[web, job], &tasks);
+    let world = compute_load(&four(), &[web, job], &tasks);
     let turns = waves_of(&world, &ALL, CERTAIN);
     let wanted = [&["worker2"][..], &["manager1", "worker1"], &["manager3"], &["manager2"]];
     assert_eq!(turns, wanted);
     let load = world.load("worker1").unwrap();
     assert_eq!(load.services, BTreeMap::from([(Id::new("web"), 2)]), "a job ends by itself");
     insta::assert_snapshot!(said(&world, &ALL, CERTAIN).unwrap(), @"the engines are restarted in this order: worker2, then manager1 and worker1 together, then manager3, then manager2; this interrupts 3 running tasks (1 of job, 2 of web)");
-    insta::assert_snapshot!(said(&world, &ALL, How { certain: false, drain: true }).unwrap(), @"the engines of manager2 and worker1 may be restarted, one machine after the other; 3 running tasks move to other nodes first (1 of job, 2 of web)");
+    insta::assert_snapshot!(said(&world, &ALL, RestartOptions { certain: false, drain: true }).unwrap(), @"the engines of manager2 and worker1 may be restarted, one machine after the other; 3 running tasks move to other nodes first (1 of job, 2 of web)");
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn workers_are_restarted_beside_managers_but_not_while_a_leader_is_missing() {
     let web = service("web", json!({"Global": {}}));
     let tasks: Vec<_> =
         ALL.iter().enumerate().map(|(at, name)| task(at, "web", name, "running")).collect();
-    let world = world(&nodes, &[web], &tasks);
+    let world = compute_load(&nodes, &[web], &tasks);
     let wanted = [&["manager2"][..], &["manager3", "worker1", "worker2"], &["manager1"]];
     assert_eq!(waves_of(&world, &ALL, CERTAIN), wanted);
 }
@@ -115,18 +115,18 @@ fn workers_with_tasks_are_restarted_together_while_half_of_each_service_stays() 
         .enumerate()
         .map(|(number, name)| task(number, "web", name, "running"))
         .collect();
-    let world = world(&nodes, &[web], &everywhere);
+    let world = compute_load(&nodes, &[web], &everywhere);
     let wanted = [&["manager1"][..], &["worker1", "worker2"], &["worker3"]];
     assert_eq!(waves_of(&world, &machines, CERTAIN), wanted);
     insta::assert_snapshot!(said(&world, &machines, CERTAIN).unwrap(), @"the engines are restarted in this order: manager1, then worker1 and worker2 together, then worker3; this interrupts 4 running tasks (4 of web)");
-    insta::assert_snapshot!(said(&world, &machines, How::default()).unwrap(), @"the engines may be restarted in this order: manager1, then worker1 and worker2 together, then worker3; this interrupts 4 running tasks (4 of web)");
+    insta::assert_snapshot!(said(&world, &machines, RestartOptions::default()).unwrap(), @"the engines may be restarted in this order: manager1, then worker1 and worker2 together, then worker3; this interrupts 4 running tasks (4 of web)");
     // The first one restarts alone, in case that none returns.
     let workers = &machines[1..];
     let wanted = [&["worker1"][..], &["worker2", "worker3"]];
     assert_eq!(waves_of(&world, workers, CERTAIN), wanted);
     insta::assert_snapshot!(said(&world, workers, CERTAIN).unwrap(), @"the engines are restarted in this order: worker1, then worker2 and worker3 together; this interrupts 3 running tasks (3 of web)");
     // The other nodes must remain available for the tasks.
-    let drained = waves_of(&world, &machines, How { drain: true, certain: true });
+    let drained = waves_of(&world, &machines, RestartOptions { drain: true, certain: true });
     assert!(drained.iter().all(|wave| wave.len() == 1), "{drained:?}");
 }
 
@@ -142,16 +142,16 @@ fn services_of_one_task_each_hold_nothing_up() {
         .enumerate()
         .map(|(number, (machine, service))| task(number, service, machine, "running"))
         .collect();
-    let world = world(&nodes, &services, &tasks);
+    let world = compute_load(&nodes, &services, &tasks);
     let wanted = [&["manager1"][..], &["worker1", "worker2", "worker3", "worker4"]];
     assert_eq!(waves_of(&world, &machines, CERTAIN), wanted);
 }
 
 #[test]
 fn engines_restart_one_by_one_if_no_manager_lists_the_tasks() {
-    let world = World::Silent { reason: "no manager responds".into() };
+    let world = SwarmLoad::Silent { reason: "no manager responds".into() };
     assert!(waves_of(&world, &ALL, CERTAIN).iter().all(|wave| wave.len() == 1));
-    assert!(said(&world, &ALL, How::default()).unwrap().contains("one by one"));
+    assert!(said(&world, &ALL, RestartOptions::default()).unwrap().contains("one by one"));
 }
 
 /// The numbers of managers and workers, and the tasks of three services as pairs of service and node.
@@ -185,7 +185,7 @@ proptest! {
             .collect();
         let machines: Vec<_> =
             all.iter().zip(chosen).filter(|(_, chosen)| *chosen).map(|(name, _)| name.as_str()).collect();
-        let waves = waves_of(&world(&nodes, &services, &tasks), &machines, How { drain, certain });
+        let waves = waves_of(&compute_load(&nodes, &services, &tasks), &machines, RestartOptions { drain, certain });
         let mut everyone = waves.concat();
         everyone.sort_unstable();
         prop_assert_eq!(everyone, machines.clone());

@@ -13,7 +13,7 @@ const SSH: u16 = 22;
 const ENGINE: u16 = 2376;
 
 /// The time limit for `ssh`, and for the resolver.
-const LOOK_UP: Duration = Duration::from_secs(10);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A host that accepts logins over SSH.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Address {
 
 /// The settings of `ssh` for a name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Known {
+struct SshConfig {
     host: String,
     user: String,
     port: u16,
@@ -51,9 +51,9 @@ impl Address {
         };
         let refuse =
             |why: String| ClusterError::Request { reason: format!("{name}: {why}").into() };
-        let program = Program::new("ssh").args(question(name)).deadline(LOOK_UP);
+        let program = Program::new("ssh").args(ssh_config_arguments(name)).deadline(LOOKUP_TIMEOUT);
         let output = program.run(cancel).await.map_err(|error| refuse(error.to_string()))?;
-        let known = understand(&output.text());
+        let known = parse_ssh_config(&output.text());
         if let Some(command) = &known.command {
             let text = format!("ssh uses ProxyCommand `{command}`: use ProxyJump instead");
             return Err(refuse(text));
@@ -62,8 +62,10 @@ impl Address {
             check_jump(jump).map_err(|error| refuse(error.to_string()))?;
         }
         let host = &known.host;
-        let found =
-            tokio::time::timeout(LOOK_UP, tokio::net::lookup_host((host.as_str(), known.port)));
+        let found = tokio::time::timeout(
+            LOOKUP_TIMEOUT,
+            tokio::net::lookup_host((host.as_str(), known.port)),
+        );
         let found = found.await.ok().and_then(Result::ok).into_iter().flatten();
         let address = found.map(|address| address.ip()).find_map(|address| match address {
             std::net::IpAddr::V4(address) => Some(address),
@@ -75,13 +77,13 @@ impl Address {
             );
             return Err(refuse(text));
         };
-        let Known { user, port, keys, jump, .. } = known;
+        let SshConfig { user, port, keys, jump, .. } = known;
         Ok((ssh::Host { address, ssh_port: port, engine_port: ENGINE, user, jump }, keys))
     }
 }
 
 /// Returns the arguments with which `ssh` prints its settings for a name, without connecting.
-fn question(name: &str) -> Vec<String> {
+fn ssh_config_arguments(name: &str) -> Vec<String> {
     let (user, place) = match name.split_once('@') {
         Some((user, place)) => (Some(user), place),
         None => (None, name),
@@ -98,8 +100,8 @@ fn question(name: &str) -> Vec<String> {
 }
 
 /// Parses the output of `ssh -G`, which has a setting per line.
-fn understand(text: &str) -> Known {
-    let mut known = Known { port: SSH, ..Known::default() };
+fn parse_ssh_config(text: &str) -> SshConfig {
+    let mut known = SshConfig { port: SSH, ..SshConfig::default() };
     for line in text.lines() {
         let Some((key, value)) = line.split_once(' ') else { continue };
         let some = || Some(value.to_owned()).filter(|value| value != "none");
@@ -188,15 +190,15 @@ mod tests {
 
     #[test]
     fn what_ssh_knows_is_taken_over() {
-        assert_eq!(question("ann@web1:2222"), ["-G", "-lann", "-p2222", "--", "web1"]);
-        assert_eq!(question("web1"), ["-G", "--", "web1"]);
-        let known = understand(
+        assert_eq!(ssh_config_arguments("ann@web1:2222"), ["-G", "-lann", "-p2222", "--", "web1"]);
+        assert_eq!(ssh_config_arguments("web1"), ["-G", "--", "web1"]);
+        let known = parse_ssh_config(
             "host web1\nuser ann\nhostname 192.0.2.7\nport 2222\nidentityfile ~/.ssh/web\n\
              identityfile ~/.ssh/id_rsa\nproxyjump bastion\nproxycommand none\n",
         );
         let keys = ["~/.ssh/web", "~/.ssh/id_rsa"].map(PathBuf::from).into();
         let jump = Some("bastion".into());
-        let expected = Known {
+        let expected = SshConfig {
             host: "192.0.2.7".into(),
             user: "ann".into(),
             port: 2222,

@@ -37,7 +37,7 @@ pub struct Nodes {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
     /// manager or worker.
-    #[serde(default = "worker")]
+    #[serde(default = "default_role")]
     #[schemars(with = "String")]
     pub role: Role,
     /// Whether it accepts tasks. Unchanged if omitted.
@@ -64,7 +64,7 @@ pub struct Nodes {
     pub engine: Option<Engine>,
 }
 
-fn worker() -> Role {
+fn default_role() -> Role {
     Role::Worker
 }
 
@@ -180,7 +180,7 @@ impl From<Node> for Nodes {
     }
 }
 
-fn wrong<T>(text: impl Into<String>) -> Result<T, FileError> {
+fn file_error<T>(text: impl Into<String>) -> Result<T, FileError> {
     Err(FileError::Whole(text.into()))
 }
 
@@ -200,7 +200,7 @@ impl File {
         for entry in entries {
             for name in names_of(entry)? {
                 if !names.insert(name.clone()) {
-                    return wrong(format!("duplicate node {name}"));
+                    return file_error(format!("duplicate node {name}"));
                 }
                 let machine = entry.machine().or(&self.machine);
                 nodes.push(Node {
@@ -219,10 +219,10 @@ impl File {
         }
         self.check_hosts(&nodes)?;
         if !nodes.iter().any(|node| node.role == Role::Manager) {
-            return wrong("no node has role = \"manager\": a swarm needs at least one");
+            return file_error("no node has role = \"manager\": a swarm needs at least one");
         }
         if nodes.len() > MAX_MACHINES {
-            return wrong(format!("{} nodes exceed the limit of {MAX_MACHINES}", nodes.len()));
+            return file_error(format!("{} nodes exceed the limit of {MAX_MACHINES}", nodes.len()));
         }
         Ok(nodes)
     }
@@ -252,24 +252,24 @@ impl File {
             let name = &node.name;
             match (&node.host, is_ssh) {
                 (None, true) => {
-                    return wrong(format!(
+                    return file_error(format!(
                         "node {name} has no `host`, which driver = \"ssh\" needs"
                     ));
                 }
                 (Some(_), false) => {
                     let text = format!("node {name} has a `host`, which needs driver = \"ssh\"");
-                    return wrong(text);
+                    return file_error(text);
                 }
                 (Some(host), true) => {
                     let same = nodes[..place].iter().find(|one| one.host.as_ref() == Some(host));
                     if let Some(other) = same {
-                        return wrong(format!(
+                        return file_error(format!(
                             "nodes {} and {name} are the same host, {host}",
                             other.name
                         ));
                     }
                     if node.mounts.as_ref().is_some_and(|mounts| !mounts.is_empty()) {
-                        return wrong(format!(
+                        return file_error(format!(
                             "node {name} is a remote host and cannot mount directories of this one"
                         ));
                     }
@@ -287,7 +287,7 @@ fn names_of(entry: &Nodes) -> Result<Vec<MachineName>, FileError> {
         None => vec![String::new()],
         Some(count) if count > MAX_MACHINES => {
             let name = &entry.name;
-            return wrong(format!(
+            return file_error(format!(
                 "node {name} has count {count}, which exceeds the limit of \
                                   {MAX_MACHINES}"
             ));
@@ -296,7 +296,7 @@ fn names_of(entry: &Nodes) -> Result<Vec<MachineName>, FileError> {
     };
     let name = |number: String| {
         let text = format!("{}{number}", entry.name);
-        text.parse().or_else(|error| wrong(format!("node {text}: {error}")))
+        text.parse().or_else(|error| file_error(format!("node {text}: {error}")))
     };
     numbers.into_iter().map(name).collect()
 }

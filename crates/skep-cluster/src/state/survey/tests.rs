@@ -57,12 +57,12 @@ fn survey(answers: &[Answer]) -> (ClusterRecord, Survey) {
             lists.push((name, serde_json::from_value(list.clone()).unwrap()));
         }
     }
-    survey.swarms = group(&record, &survey.parts, &lists);
+    survey.swarms = group_by_swarm(&record, &survey.parts, &lists);
     (record, survey)
 }
 
 fn shown(survey: &Survey) -> Vec<String> {
-    let one = |swarm: &Found| {
+    let one = |swarm: &ObservedSwarm| {
         let names: Vec<&str> = swarm.machines.iter().map(MachineName::as_str).collect();
         format!("{}: {}", swarm.id.as_deref().unwrap_or("?"), names.join(" "))
     };
@@ -144,7 +144,7 @@ fn a_locked_node_prevents_a_second_swarm() {
     assert_eq!(survey.locked(), ["m1".parse().unwrap()]);
     assert_eq!(survey.role_of(&"m1".parse().unwrap()), Some(Role::Manager));
     let refused = survey.may_found(&"m2".parse().unwrap(), &record);
-    assert!(matches!(refused, Err(ClusterError::NoSwarm { doubt: Doubt::Locked(_), .. })));
+    assert!(matches!(refused, Err(ClusterError::NoSwarm { doubt: SwarmConflict::Locked(_), .. })));
 }
 
 #[test]

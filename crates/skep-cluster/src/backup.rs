@@ -1,0 +1,139 @@
+//! Backups of a swarm's state and volumes. [`change`](crate::change) takes, verifies and restores them.
+//!
+//! `docs/backups.md` describes the format. Encryption needs the feature `encryption`.
+
+#[cfg(feature = "encryption")]
+mod cipher;
+mod file;
+mod manifest;
+mod take;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+use secrecy::SecretString;
+use skep_context::Context;
+use skep_model::MachineName;
+use tokio::io::{AsyncWriteExt as _, duplex};
+use tokio_util::sync::CancellationToken;
+
+use self::file::{MANIFEST, Reader, STATE};
+pub use self::{manifest::Manifest, take::BackupRequest};
+pub(crate) use self::{
+    manifest::{describe_objects, list_objects},
+    take::{choose_manager, take_backup},
+};
+use crate::{
+    Cluster, ClusterError, ClusterSpec,
+    error::RecoveryError,
+    manager_state::ManagerState,
+    spec::{Nodes, file::Node},
+    tree::BUFFER,
+    volumes::VolumeFiles,
+};
+
+/// What protects a backup.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum BackupKey {
+    None,
+    Passphrase(SecretString),
+    /// Public keys of age, for writing.
+    Recipients(Vec<String>),
+    /// The text of an identity file of age, for reading.
+    Identities(SecretString),
+}
+
+/// A backup whose checksum is correct.
+#[derive(Debug, Clone)]
+pub struct Backup {
+    pub(crate) path: PathBuf,
+    key: BackupKey,
+    pub(crate) manifest: Manifest,
+    pub(crate) state: ManagerState,
+}
+
+impl Backup {
+    /// Reads a whole file.
+    ///
+    /// # Errors
+    /// [`ClusterError::Recovery`] if it is damaged, too new, or needs another key; [`ClusterError::Local`].
+    pub async fn open(
+        path: &Path,
+        key: BackupKey,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ClusterError> {
+        let mut reader = Reader::open(path, &key);
+        let manifest = Manifest::parse(&reader.read_entry(MANIFEST).await?, path)?;
+        let state = reader.read_entry(STATE).await?;
+        cancel.run_until_cancelled(reader.finish()).await.ok_or(ClusterError::Cancelled)??;
+        let path = std::path::absolute(path).map_err(ClusterError::of_file("read", path))?;
+        Ok(Self { path, key, manifest, state: ManagerState::unpack(&*state)? })
+    }
+
+    /// Returns its table of contents.
+    pub fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    /// Returns a cluster with a machine for each of its nodes.
+    pub fn to_spec(&self) -> ClusterSpec {
+        let nodes = self
+            .manifest
+            .nodes
+            .iter()
+            .filter_map(|node| Some(Node::new(node.name.parse().ok()?, node.role)));
+        ClusterSpec { nodes: Nodes::Including(nodes.collect()), ..ClusterSpec::default() }
+    }
+
+    /// Writes its volumes to the `machines` that replace its nodes. None is replaced before all are complete.
+    pub(crate) async fn restore_volumes(
+        &self,
+        cluster: &Cluster,
+        machines: &BTreeMap<String, MachineName>,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let (mut reader, mut staged) = (Reader::open(&self.path, &self.key), BTreeMap::new());
+        if Manifest::parse(&reader.read_entry(MANIFEST).await?, &self.path)? != self.manifest {
+            return Err(RecoveryError::DamagedBackup {
+                path: self.path.clone(),
+                reason: "it was replaced meanwhile".into(),
+            }
+            .into());
+        }
+        reader.read_entry(STATE).await?;
+        for volume in &self.manifest.volumes {
+            let machine = cluster
+                .machine(machines.get(&volume.node).map_or(&*volume.node, MachineName::as_str))?;
+            let files =
+                VolumeFiles::of_machine(cluster, machine, &volume.name, context.cancel).await?;
+            let step =
+                context.events.step(&machine.name, format!("restoring volume {}", volume.name));
+            let ((mut writer, input), reader) = (duplex(BUFFER), &mut reader);
+            let feed = async move {
+                for number in 0.. {
+                    let piece = reader.read_entry(&volume.name_piece(number)).await?;
+                    // tar reports why it has stopped reading.
+                    let _ = writer.write_all(&piece).await;
+                    if piece.len() < file::PIECE_BYTES {
+                        break;
+                    }
+                }
+                Ok::<_, ClusterError>(())
+            };
+            step.end_with(tokio::try_join!(feed, async {
+                Ok(files.stage(input, "", context.cancel).await?)
+            }))?;
+            staged.insert((&machine.name, &volume.name), (files, &volume.labels));
+        }
+        reader.finish().await?;
+        for (files, labels) in staged.into_values() {
+            files.commit(labels, context).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,141 @@
+//! A backup's table of contents.
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    path::Path,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use futures_util::future::try_join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use skep_engine::Engine;
+use skep_model::Role;
+use skep_swarm::NodeId;
+use tokio_util::sync::CancellationToken;
+
+use crate::{ClusterError, error::RecoveryError};
+
+pub(super) const FORMAT: u64 = 1;
+
+const KINDS: [&str; 5] = ["node", "service", "secret", "config", "network"];
+
+/// The objects of a swarm, by ID.
+pub(crate) type Objects = BTreeMap<String, Object>;
+
+/// What a backup contains. It is displayed as one line.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Manifest {
+    pub(super) format: u64,
+    /// Seconds since 1970.
+    pub(crate) created: u32,
+    pub(crate) swarm: String,
+    /// The release of the manager's engine.
+    pub(crate) engine: String,
+    pub(crate) nodes: Vec<SavedNode>,
+    pub(crate) objects: Objects,
+    pub(crate) volumes: Vec<SavedVolume>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SavedNode {
+    pub(crate) id: NodeId,
+    /// That of its machine.
+    pub(crate) name: String,
+    pub(crate) role: Role,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Object {
+    pub(crate) kind: String,
+    pub(crate) name: String,
+    /// The index of the Raft entry that has last changed it.
+    pub(crate) version: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SavedVolume {
+    pub(crate) node: String,
+    pub(crate) name: String,
+    pub(crate) labels: Value,
+    /// Whether its services may start on another node.
+    pub(crate) unpinned: bool,
+}
+
+impl SavedVolume {
+    pub(super) fn name_piece(&self, number: u64) -> String {
+        format!("volumes/{}/{}/{number:08}", self.node, self.name)
+    }
+}
+
+impl Manifest {
+    pub(super) fn parse(bytes: &[u8], path: &Path) -> Result<Self, RecoveryError> {
+        let damaged = |error: serde_json::Error| RecoveryError::DamagedBackup {
+            path: path.into(),
+            reason: error.to_string(),
+        };
+        match serde_json::from_slice::<Value>(bytes).map_err(damaged)?["format"].as_u64() {
+            Some(format) if format > FORMAT => Err(RecoveryError::NewerFormat { format }),
+            _ => serde_json::from_slice(bytes).map_err(damaged),
+        }
+    }
+}
+
+impl fmt::Display for Manifest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let time = humantime::format_rfc3339_seconds(
+            UNIX_EPOCH + Duration::from_secs(self.created.into()),
+        );
+        write!(
+            f,
+            "{}, {} as of {time}",
+            describe_objects(&self.objects),
+            count(self.volumes.len(), "volume")
+        )
+    }
+}
+
+/// Returns `3 nodes, 1 service`.
+pub(crate) fn describe_objects(objects: &Objects) -> String {
+    let numbers = KINDS.map(|kind| (objects.values().filter(|one| one.kind == kind).count(), kind));
+    Vec::from_iter(
+        numbers
+            .into_iter()
+            .filter(|(number, _)| *number > 0)
+            .map(|(number, kind)| count(number, kind)),
+    )
+    .join(", ")
+}
+
+fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Lists the nodes of a swarm, and what users have created in it.
+pub(crate) async fn list_objects(
+    manager: &Engine,
+    cancel: &CancellationToken,
+) -> Result<Objects, ClusterError> {
+    let lists = KINDS.map(|kind| async move {
+        manager.get_json::<Vec<Value>>(&format!("/{kind}s"), &[], cancel).await
+    });
+    let mut objects = Objects::new();
+    for (kind, list) in KINDS.into_iter().zip(try_join_all(lists).await?) {
+        for one in list.iter().filter(|one| one["Scope"] != "local" && one["Ingress"] != true) {
+            let find = |pointers: &[&str]| {
+                pointers
+                    .iter()
+                    .find_map(|pointer| one.pointer(pointer)?.as_str())
+                    .unwrap_or_default()
+                    .to_owned()
+            };
+            let (name, version) = (
+                find(&["/Spec/Name", "/Name", "/Description/Hostname"]),
+                one["Version"]["Index"].as_u64().unwrap_or_default(),
+            );
+            objects.insert(find(&["/ID", "/Id"]), Object { kind: kind.into(), name, version });
+        }
+    }
+    Ok(objects)
+}

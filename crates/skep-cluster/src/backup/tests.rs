@@ -1,0 +1,92 @@
+use std::os::unix::fs::PermissionsExt as _;
+
+use super::{file::write_file, *};
+use crate::manager_state::tests::read_recorded;
+
+const FORMAT_1: &[u8] = include_bytes!("fixtures/format-1.tar");
+
+async fn open_bytes(bytes: &[u8], key: BackupKey) -> Result<Backup, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs_err::write(file.path(), bytes).unwrap();
+    Backup::open(file.path(), key, &CancellationToken::new())
+        .await
+        .map_err(|error| error.to_string())
+}
+
+async fn write_bytes(format: u64, key: BackupKey) -> Vec<u8> {
+    let manifest =
+        Manifest { format, ..open_bytes(FORMAT_1, BackupKey::None).await.unwrap().manifest };
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("backup");
+    let written = write_file(&path, &key, async |sender| {
+        sender.send((MANIFEST.into(), serde_json::to_vec(&manifest).unwrap())).await.unwrap();
+        sender.send((STATE.into(), read_recorded().pack()?)).await.unwrap();
+        Ok(())
+    });
+    written.await.unwrap();
+    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    fs_err::read(path).unwrap()
+}
+
+#[tokio::test]
+async fn format_1_opens_and_a_newer_one_is_refused() {
+    let backup = open_bytes(FORMAT_1, BackupKey::None).await.unwrap();
+    assert!(
+        backup.manifest.to_string().starts_with("1 node, 1 secret, 1 volume as of 2026-12-28"),
+        "{}",
+        backup.manifest
+    );
+    assert_eq!(backup.manifest.nodes[0].id, backup.state.node());
+    let newer = write_bytes(2, BackupKey::None).await;
+    assert_eq!(
+        open_bytes(&newer, BackupKey::None).await.unwrap_err(),
+        "the backup has format 2, which needs a newer skep"
+    );
+}
+
+#[tokio::test]
+async fn a_truncated_or_changed_file_is_refused() {
+    for length in (0..FORMAT_1.len() - 1536).step_by(256) {
+        assert!(
+            open_bytes(&FORMAT_1[..length], BackupKey::None)
+                .await
+                .unwrap_err()
+                .contains("is not an intact backup"),
+            "{length}"
+        );
+    }
+    let mut changed = FORMAT_1.to_vec();
+    changed[FORMAT_1.len() / 2] ^= 1;
+    assert!(
+        open_bytes(&changed, BackupKey::None).await.unwrap_err().ends_with("its checksum is wrong")
+    );
+}
+
+#[tokio::test]
+async fn a_failed_backup_leaves_the_previous_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("backup");
+    fs_err::write(&path, "previous").unwrap();
+    write_file(&path, &BackupKey::None, async |_| Err::<(), _>(ClusterError::Cancelled))
+        .await
+        .unwrap_err();
+    assert_eq!(fs_err::read_dir(directory.path()).unwrap().count(), 1);
+    assert_eq!(fs_err::read_to_string(path).unwrap(), "previous");
+}
+
+#[cfg(feature = "encryption")]
+#[tokio::test]
+async fn only_the_recipient_reads_it() {
+    let [own, other] = [(); 2].map(|()| age::pq::Identity::generate());
+    let bytes = write_bytes(1, BackupKey::Recipients(vec![own.to_public().to_string()])).await;
+    let [own, other] = [own, other].map(|identity| BackupKey::Identities(identity.to_string()));
+    open_bytes(&bytes, own.clone()).await.unwrap();
+    assert!(
+        open_bytes(&bytes[..bytes.len() - 1], own)
+            .await
+            .unwrap_err()
+            .contains("is not an intact backup")
+    );
+    assert!(open_bytes(&bytes, other).await.unwrap_err().contains("does not decrypt"));
+    assert!(open_bytes(&bytes, BackupKey::None).await.unwrap_err().contains("a recipient's key"));
+}

@@ -1,0 +1,173 @@
+//! Backups, and the recovery of a swarm.
+
+use std::{future::ready, sync::Arc};
+
+use skep_context::Context;
+use skep_guest::Command;
+use skep_model::ClusterName;
+use tokio_util::sync::CancellationToken;
+
+use super::planned::Change;
+use crate::{
+    Cluster, ClusterError, ClusterSpec, Home,
+    backup::{Backup, BackupRequest, Manifest, choose_manager, list_objects},
+    connect::nodes::SwarmAccess,
+    execute::up,
+    executor::Executor,
+    machines::down::down,
+    operation::{Operation, Order, Phase},
+    recovery::{
+        diagnosis::{RecoveryOptions, plan_recovery, plan_restoration},
+        swarm::{Recovery, Source},
+    },
+    spec::Nodes,
+};
+
+/// Lets a machine and its containers answer, but not connect. The engine does not use this table on its own.
+const ISOLATE: &str = "
+iptables -t mangle -I OUTPUT ! -o lo -m conntrack --ctstate NEW -j DROP
+iptables -t mangle -I FORWARD -j DROP
+";
+
+/// Writes a backup. No engine pauses for it.
+pub fn back_up_swarm<'a>(
+    cluster: &'a Cluster,
+    request: &'a BackupRequest,
+    context: Context<'a>,
+) -> Change<'a, Manifest> {
+    Change::new(Executor::of_cluster(cluster, context), move || async move {
+        let manager = choose_manager(
+            cluster,
+            &SwarmAccess::of_cluster(cluster, context.cancel).await?,
+            request,
+        )?;
+        Ok(vec![Operation::BackUpSwarm { manager, request: Box::new(request.clone()) }.into()])
+    })
+}
+
+/// Brings back a swarm whose quorum is lost, whose certificates have expired, whose managers have other addresses, or
+/// whose state is damaged. It has no steps if the swarm works.
+pub fn recover_swarm<'a>(
+    cluster: &'a Cluster,
+    options: &'a RecoveryOptions,
+    context: Context<'a>,
+) -> Change<'a, ()> {
+    Change::new(Executor::of_cluster(cluster, context), move || async move {
+        Ok(plan_recovery(cluster, options, context.cancel)
+            .await?
+            .map(list_phases)
+            .unwrap_or_default())
+    })
+}
+
+/// Replaces a cluster's swarm and volumes by those of a backup. Unless forced, it is refused if that swarm works and is not
+/// empty, or if managers do not respond.
+pub fn restore_swarm<'a>(
+    cluster: &'a Cluster,
+    backup: &'a Arc<Backup>,
+    force: bool,
+    context: Context<'a>,
+) -> Change<'a, ()> {
+    Change::new(Executor::of_cluster(cluster, context), move || async move {
+        Ok(list_phases(plan_restoration(cluster, backup, force, context.cancel).await?))
+    })
+}
+
+fn list_phases(recovery: Recovery) -> Vec<Phase> {
+    let recovery = Arc::new(recovery);
+    let saves = recovery.saved.iter().cloned().map(|machine| Operation::SaveSwarmState { machine });
+    let resets = recovery.leaving.iter().cloned().map(|machine| Operation::ResetNode { machine });
+    let volumes = match recovery.source.clone() {
+        Source::Backup(backup, Some(machines)) if !backup.manifest.volumes.is_empty() => {
+            Some(Operation::RestoreVolumes { backup, machines })
+        }
+        _ => None,
+    };
+    let restart = (!matches!(recovery.source, Source::Running))
+        .then(|| Operation::RestartSwarm(recovery.clone()));
+    let joins = recovery.joining.iter().cloned().map(|(machine, role, _)| Operation::RejoinNode {
+        machine,
+        role,
+        manager: recovery.manager.clone(),
+    });
+    vec![
+        Operation::BeginRecovery(recovery.clone()).into(),
+        Phase::new(Order::Parallel, saves),
+        Phase::new(Order::Parallel, resets),
+        Phase::new(Order::Sequence, volumes.into_iter().chain(restart)),
+        Phase::new(Order::Parallel, joins),
+        Operation::FinishRecovery(recovery.clone()).into(),
+    ]
+}
+
+/// Restores a backup on a temporary machine that cannot open connections, compares its swarm with the backup's table of
+/// contents, and removes the machine. `spec` may choose its driver, size and subnet.
+///
+/// # Errors
+/// Those of [`up`] and [`restore_swarm`]; [`ClusterError::Guarded`] if objects are missing.
+pub async fn verify_backup(
+    home: &Home,
+    backup: &Arc<Backup>,
+    mut spec: ClusterSpec,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    // Always the same name, so that the next run removes what a killed one has left.
+    let name: ClusterName = format!("verify-{:.8}", backup.manifest.swarm)
+        .parse()
+        .map_err(|_| ClusterError::request("the backup has an invalid swarm ID"))?;
+    let lasting = CancellationToken::new();
+    let remove = async || match home.layout().cluster(&name).directory().exists() {
+        true => Box::pin(down(home, &name, context.ended_by(&lasting))).await.map(drop),
+        false => Ok(()),
+    };
+    remove().await?;
+    spec.nodes = Nodes::Count { managers: Some(1), workers: Some(0) };
+    let verified = match Box::pin(up(home, &name, spec, context)).await {
+        Ok(report) => {
+            Box::pin(compare_restored(&Cluster::new(home, report.record), backup, context)).await
+        }
+        Err(error) => Err(error),
+    };
+    verified.and(remove().await)
+}
+
+async fn compare_restored(
+    cluster: &Cluster,
+    backup: &Arc<Backup>,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let (engine, machine) = cluster.manager(context.cancel).await?;
+    cluster
+        .guest(machine, context.cancel)
+        .await?
+        .run(&Command::script("isolating the machine", ISOLATE).as_root(), context.cancel)
+        .await?;
+    let machines = backup
+        .manifest
+        .nodes
+        .iter()
+        .map(|node| (node.name.clone(), machine.name.clone()))
+        .collect();
+    let recovery = Recovery {
+        leaving: vec![machine.name.clone()],
+        ..Recovery::new(&machine.name, Source::Backup(backup.clone(), Some(machines)))
+    };
+    Change::<()>::new(Executor::of_cluster(cluster, context), move || {
+        ready(Ok(list_phases(recovery.clone())))
+    })
+    .execute()
+    .await?;
+    let restored = list_objects(&engine, context.cancel).await?;
+    let missing = backup
+        .manifest
+        .objects
+        .iter()
+        .filter(|(id, saved)| restored.get(*id).is_none_or(|one| one.version < saved.version));
+    match Vec::from_iter(missing.map(|(_, object)| format!("{} {}", object.kind, object.name))) {
+        missing if missing.is_empty() => Ok(()),
+        missing => Err(ClusterError::refusal(
+            format!("missing or outdated in the restored swarm: {}", missing.join(", ")),
+            "take a new backup",
+        )),
+    }
+}

@@ -1,0 +1,148 @@
+//! Changes of a swarm's members and settings. Those that take a [`Swarm`] also work with other machines than skep's.
+
+use secrecy::SecretString;
+use skep_context::Context;
+use skep_model::{MachineName, Reason, Role};
+use skep_service::api::Service;
+use skep_swarm::{CaRotation, InitOptions, Swarm, SwarmError, SwarmUpdate, Tokens, Unlocked};
+
+use super::planned::Change;
+use crate::{
+    Cluster,
+    executor::{Executor, swarm::Initialized},
+    images::plan_copies_for_services,
+    operation::{JoinRequest, Operation, Order, Phase},
+};
+
+/// Initializes a swarm on a machine. It is refused if another machine is in a swarm, or may be. A new cluster of an
+/// existing swarm is refused while other managers run, unless forced.
+pub fn init_swarm<'a>(
+    cluster: &Cluster,
+    machine: &MachineName,
+    options: &InitOptions,
+    force: bool,
+    context: Context<'a>,
+) -> Change<'a, Initialized> {
+    let operation =
+        Operation::InitSwarm { machine: machine.clone(), options: Box::new(options.clone()) };
+    Change::of_phase(Executor::of_cluster(cluster, context).with_force(force), operation)
+}
+
+/// Joins machines to the cluster's swarm, one after the other. They first get the images that services use and no
+/// registry has, because the swarm assigns tasks to a node as soon as it has joined.
+pub fn join_swarm<'a>(
+    cluster: &'a Cluster,
+    names: &'a [String],
+    request: &'a JoinRequest,
+    context: Context<'a>,
+) -> Change<'a, ()> {
+    Change::new(Executor::of_cluster(cluster, context), move || async move {
+        let names = cluster.machine_names(names)?;
+        cluster.manager(context.cancel).await?;
+        let copies = match plan_copies_for_services(cluster, &names, &[], context).await {
+            Err(error) if !error.is_cancelled() => {
+                let text = format!("images that services use cannot be copied: {error}");
+                context.events.warn("", Reason::about(text, &error));
+                Vec::new()
+            }
+            planned => planned?,
+        };
+        let copies = copies.into_iter().map(|copy| Operation::copy_image(copy, true));
+        let joins = names
+            .into_iter()
+            .map(|machine| Operation::JoinSwarm { machine, request: request.clone() });
+        Ok(vec![Phase::new(Order::Sequence, copies.chain(joins))])
+    })
+}
+
+/// Makes machines leave their swarm. Unless forced, it is refused if the swarm would lose its quorum or its state.
+pub fn leave_swarm<'a>(
+    cluster: &'a Cluster,
+    names: &'a [String],
+    force: bool,
+    context: Context<'a>,
+) -> Change<'a, ()> {
+    Change::new(Executor::of_cluster(cluster, context).with_force(force), move || async move {
+        let leaves = cluster
+            .machine_names(names)?
+            .into_iter()
+            .map(|machine| Operation::LeaveSwarm { machine });
+        Ok(vec![Phase::new(Order::Sequence, leaves)])
+    })
+}
+
+/// Unlocks nodes, each given with the name of its machine if it has one. Results in the outcome for each.
+pub fn unlock_nodes<'a>(
+    nodes: &[(Option<String>, Swarm)],
+    key: SecretString,
+    context: Context<'a>,
+) -> Change<'a, Vec<Result<Unlocked, SwarmError>>> {
+    Change::of_phase(
+        Executor::without_cluster(context),
+        Operation::UnlockNodes { nodes: nodes.to_vec(), key },
+    )
+}
+
+fn change_swarm<'a, T: 'static>(
+    swarm: &Swarm,
+    phase: impl Into<Phase>,
+    context: Context<'a>,
+) -> Change<'a, T> {
+    Change::of_phase(Executor::without_cluster(context).with_swarm(swarm), phase)
+}
+
+/// Changes a swarm's settings. Results in whether it locks its managers from now on.
+pub fn update_swarm<'a>(
+    swarm: &Swarm,
+    update: &SwarmUpdate,
+    context: Context<'a>,
+) -> Change<'a, bool> {
+    let time = |time| humantime::format_duration(time).to_string();
+    let urls = update
+        .external_cas
+        .as_ref()
+        .map(|all| Vec::from_iter(all.iter().map(|ca| ca.url.as_str())).join(", "));
+    let changes = [
+        ("autolock", update.autolock.map(|on| on.to_string())),
+        ("certificate-expiry", update.cert_expiry.map(time)),
+        ("heartbeat", update.dispatcher_heartbeat.map(time)),
+        ("external CAs", urls),
+        ("max-snapshots", update.max_snapshots.map(|count| count.to_string())),
+        ("snapshot-interval", update.snapshot_interval.map(|count| count.to_string())),
+        ("task-history", update.task_history_limit.map(|count| count.to_string())),
+    ];
+    let changes = changes.into_iter().filter_map(|(name, to)| Some((name, to?))).collect();
+    change_swarm(swarm, Operation::UpdateSwarm { update: update.clone(), changes }, context)
+}
+
+/// Begins the rotation of a swarm's root CA. [`Swarm::until_rotated`] waits for its end.
+pub fn rotate_ca<'a>(swarm: &Swarm, rotation: &CaRotation, context: Context<'a>) -> Change<'a, ()> {
+    change_swarm(swarm, Operation::RotateCa(rotation.clone()), context)
+}
+
+/// Replaces the join token of a role. Results in the current tokens.
+pub fn rotate_join_token<'a>(
+    swarm: &Swarm,
+    role: Role,
+    context: Context<'a>,
+) -> Change<'a, Tokens> {
+    change_swarm(swarm, Operation::RotateJoinToken(role), context)
+}
+
+/// Replaces the unlock key of a swarm that locks its managers.
+pub fn rotate_unlock_key<'a>(swarm: &Swarm, context: Context<'a>) -> Change<'a, ()> {
+    change_swarm(swarm, Operation::RotateUnlockKey, context)
+}
+
+/// Removes services, one after the other.
+pub fn remove_services<'a>(
+    swarm: &Swarm,
+    services: &[Service],
+    context: Context<'a>,
+) -> Change<'a, ()> {
+    let remove = |one: &Service| Operation::RemoveService {
+        id: one.id.clone(),
+        name: one.spec.name.clone(),
+    };
+    change_swarm(swarm, Phase::new(Order::Sequence, services.iter().map(remove)), context)
+}

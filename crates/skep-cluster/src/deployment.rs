@@ -1,0 +1,186 @@
+//! What a stack needs besides its objects in the swarm.
+//!
+//! ```text
+//!  build ──► choose the images ──► pin volumes, resolve binds ──► plan the stack ──► prepare the nodes ──► apply
+//! ```
+//!
+//! A built image, and one whose name has moved, gets a name from its content: `localhost:0/shop_web:3f2a9c01b7de`. So Swarm
+//! replaces tasks by the service's own settings, and a rollback finds the earlier image.
+//!
+//! [`change::prepare_stack`](crate::change::prepare_stack) executes all but the last step.
+
+mod binds;
+mod build;
+mod history;
+mod images;
+mod pins;
+
+use std::path::PathBuf;
+
+use skep_context::Context;
+use skep_machine::HostEngine;
+use skep_model::{MachineName, Mount};
+use skep_service::{
+    api::{Service, Task},
+    stack::{self, Project, ResolveImage, Stacks, Workflow},
+};
+
+pub(crate) use self::{binds::list_host_binds, build::Builder, history::record_deployment};
+pub use self::{
+    build::ImageBuilds, history::plan_rollback, images::remove_old_images, pins::VolumePin,
+};
+use crate::{
+    ClusterError, ClusterRecord,
+    connect::nodes::SwarmAccess,
+    images::{ImageSource, ImageTransfer},
+};
+
+/// A stack with the options of its deployment.
+#[derive(Debug, Clone)]
+pub struct Deployment {
+    pub project: Project,
+    pub resolve: ResolveImage,
+    /// Whether services with one task stay on the node of their local volumes. Otherwise only existing pins stay.
+    pub pins_volumes: bool,
+    workflow: Workflow,
+    builds: Vec<build::ImageBuild>,
+    /// What the plan of a cluster knows beyond the cluster's record.
+    pub(crate) outlook: Outlook,
+}
+
+/// The parts of a cluster's desired state that concern its stacks.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Outlook {
+    pub(crate) mounts: Option<Vec<Mount>>,
+    /// Machines that will be removed.
+    pub(crate) leaving: Vec<MachineName>,
+    /// Whether scripts will run, which may create any path.
+    pub(crate) runs_scripts: bool,
+    /// Whether node labels will change, which may satisfy any constraint.
+    pub(crate) changes_labels: bool,
+    /// Whether the machines get images from archives, which count before those of this host.
+    pub(crate) loads_archives: bool,
+}
+
+/// What must happen before a stack's objects are applied.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Preparations {
+    /// The builds whose files have changed.
+    pub builds: Option<ImageBuilds>,
+    pub transfers: Vec<ImageTransfer>,
+    pub pins: Vec<VolumePin>,
+    /// Bound directories that do not exist on this host.
+    pub directories: Vec<PathBuf>,
+    /// Services that Swarm may move away from their data, each with these volumes.
+    pub unpinned: Vec<(String, String)>,
+}
+
+/// A swarm before a deployment.
+struct Current<'a> {
+    access: &'a SwarmAccess,
+    services: Vec<Service>,
+    tasks: Vec<Task>,
+}
+
+impl Current<'_> {
+    fn find_service(&self, name: &str) -> Option<&Service> {
+        self.services.iter().find(|service| service.spec.name == name)
+    }
+}
+
+impl Deployment {
+    /// Returns a deployment that pins no volumes, and only looks up changed images.
+    pub fn new(project: Project, workflow: Workflow) -> Self {
+        let builds = workflow
+            .builds
+            .iter()
+            .map(|(service, build)| build::ImageBuild::new(service, build))
+            .collect();
+        Self {
+            project,
+            resolve: ResolveImage::Changed,
+            pins_volumes: false,
+            workflow,
+            builds,
+            outlook: Outlook::default(),
+        }
+    }
+
+    /// Returns the builds, the order and the watched files.
+    pub fn workflow(&self) -> &Workflow {
+        &self.workflow
+    }
+
+    /// Returns all its builds, unless it has none, or no engine is available yet.
+    pub(crate) async fn list_builds(
+        &self,
+        host: &HostEngine,
+        access: Option<&SwarmAccess>,
+        context: Context<'_>,
+    ) -> Option<ImageBuilds> {
+        self.builds.first()?;
+        Some(ImageBuilds::new(
+            Some(Builder::choose(host, access, context.cancel).await?),
+            self.builds.clone(),
+        ))
+    }
+
+    /// Returns the changes of the stack's objects, and what they need first. Changes nothing. An image that is not built yet
+    /// has the tag `next`. `loaded` are images that the machines will have by then.
+    ///
+    /// # Errors
+    /// As [`Stacks::plan`]; [`ClusterError::Guarded`] if a service could not reach its data or a bound path.
+    pub async fn plan(
+        &self,
+        stacks: &Stacks,
+        access: &SwarmAccess,
+        host: &HostEngine,
+        loaded: &[ImageSource],
+        context: Context<'_>,
+    ) -> Result<(stack::Plan, Preparations), ClusterError> {
+        let (cancel, services) = (context.cancel, stacks.services());
+        let label = format!("{}={}", stack::NAMESPACE_LABEL, self.project.stack);
+        let filters = [("label", label.as_str())];
+        let (services, tasks) =
+            tokio::try_join!(services.list(cancel), services.tasks(&filters, cancel))?;
+        let current = Current { access, services, tasks };
+        let (mut project, mut needs, mut warnings) =
+            (self.project.clone(), Preparations::default(), Vec::new());
+        if let Some(cluster) = &access.cluster {
+            needs.directories =
+                Box::pin(self.resolve_binds(&mut project, cluster.record(), Some(access), cancel))
+                    .await?;
+        }
+        Box::pin(self.plan_pins(&mut project, &current, &mut needs, &mut warnings, cancel)).await?;
+        let (built, builds) =
+            Box::pin(build::find_built(&self.builds, host, Some(access), cancel)).await?;
+        let choices = Box::pin(self.choose_images(&current, host, &built, loaded, cancel)).await?;
+        let stacks = stacks
+            .clone()
+            .with_local_images(choices.iter().map(images::ImageChoice::to_entry).collect());
+        let mut plan = Box::pin(stacks.plan(&project, self.resolve, cancel)).await?;
+        needs.transfers =
+            Box::pin(images::plan_transfers(&choices, &plan, access, &mut warnings, cancel))
+                .await?;
+        plan.warnings.extend(warnings);
+        Ok((plan, Preparations { builds, ..needs }))
+    }
+
+    /// Returns what is known about the preparations for a cluster that has no machines yet.
+    pub(crate) async fn plan_for_new_cluster(
+        &self,
+        record: &ClusterRecord,
+        host: &HostEngine,
+        context: Context<'_>,
+    ) -> Result<Preparations, ClusterError> {
+        Ok(Preparations {
+            directories: self
+                .resolve_binds(&mut self.project.clone(), record, None, context.cancel)
+                .await?,
+            builds: build::find_built(&self.builds, host, None, context.cancel).await?.1,
+            pins: self.list_new_pins(),
+            ..Preparations::default()
+        })
+    }
+}

@@ -1,0 +1,154 @@
+//! Binds of this host's paths, which nodes only have through the mounts of their machines.
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+use futures_util::future::join_all;
+use serde_json::Value;
+use skep_guest::Command;
+use skep_model::{Advice, Mount};
+use skep_service::stack::{Project, Workflow};
+use tokio_util::sync::CancellationToken;
+
+use super::Deployment;
+use crate::{
+    ClusterError, ClusterRecord,
+    connect::nodes::SwarmAccess,
+    tree::{join_path, resolve_links},
+};
+
+const MOUNTS: &str = "/TaskTemplate/ContainerSpec/Mounts";
+
+/// Returns the paths of this host that services bind.
+pub(crate) fn list_host_binds(project: &Project, workflow: &Workflow) -> BTreeSet<PathBuf> {
+    let mounts =
+        project.services.iter().filter_map(|one| one.spec.pointer(MOUNTS)?.as_array()).flatten();
+    let sources =
+        mounts.filter(|mount| mount["Type"] == "bind").filter_map(|mount| mount["Source"].as_str());
+    sources.map(PathBuf::from).filter(|path| workflow.paths.contains(path)).collect()
+}
+
+/// Returns where machines have a path of this host, which need not exist.
+fn find_in_machine(path: &Path, mounts: &[Mount]) -> Option<PathBuf> {
+    // The directories of mounts have no links.
+    let real = resolve_links(path);
+    let mount = mounts
+        .iter()
+        .filter(|mount| real.starts_with(&mount.host))
+        .max_by_key(|mount| &mount.host)?;
+    Some(join_path(&mount.machine, real.strip_prefix(&mount.host).ok()?))
+}
+
+impl Deployment {
+    /// Replaces the sources of binds by their paths in the machines. Returns those that this host must create, as Compose does.
+    pub(super) async fn resolve_binds(
+        &self,
+        project: &mut Project,
+        record: &ClusterRecord,
+        access: Option<&SwarmAccess>,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<PathBuf>, ClusterError> {
+        let recorded = || {
+            record.machines.iter().flat_map(|machine| record.mounts_of(machine)).cloned().collect()
+        };
+        let mounts = self.outlook.mounts.clone().unwrap_or_else(recorded);
+        let (mut created, mut unmounted) = (Vec::new(), Vec::new());
+        for path in list_host_binds(project, &self.workflow) {
+            let inside = find_in_machine(&path, &mounts);
+            if inside.as_ref() != Some(&path)
+                && mounts.iter().any(|mount| path.starts_with(&mount.machine))
+            {
+                continue;
+            }
+            let Some(inside) = inside else {
+                let may_exist = match access {
+                    _ if self.outlook.runs_scripts => true,
+                    Some(access) => may_exist_on_a_node(&path, access, cancel).await,
+                    None => !record.driver.features().makes_machines,
+                };
+                unmounted.extend((!may_exist).then_some(path));
+                continue;
+            };
+            let all = project
+                .services
+                .iter_mut()
+                .filter_map(|one| one.spec.pointer_mut(MOUNTS).and_then(Value::as_array_mut));
+            for mount in all.flatten().filter(|mount| {
+                mount["Source"].as_str().map(Path::new) == Some(&path) && inside != path
+            }) {
+                mount["Source"] = inside.to_string_lossy().into();
+            }
+            created.extend((!path.exists()).then_some(path));
+        }
+        if unmounted.is_empty() { Ok(created) } else { Err(self.refuse_binds(&unmounted, record)) }
+    }
+
+    fn refuse_binds(&self, paths: &[PathBuf], record: &ClusterRecord) -> ClusterError {
+        let (stack, listed) = (
+            &self.project.stack,
+            Vec::from_iter(paths.iter().map(|path| path.display().to_string())),
+        );
+        let text =
+            format!("stack {stack} binds paths that only this host has: {}", listed.join(", "));
+        if !record.driver.can_mount() {
+            return ClusterError::refusal(
+                text,
+                "use `configs` or a named volume, or copy the files into the image",
+            );
+        }
+        let common = self
+            .workflow
+            .directory
+            .ancestors()
+            .find(|one| paths.iter().all(|path| path.starts_with(one)));
+        let mount = toml::Value::from(format!(
+            "{}:/mnt/{stack}",
+            common.unwrap_or(Path::new("/")).display()
+        ));
+        ClusterError::refusal(
+            text,
+            match self.outlook.mounts {
+                Some(_) => {
+                    format!("add `mounts = [{mount}]` to [machine] in the cluster file").into()
+                }
+                None => Advice::UpWith(format!("add --mount {mount}")),
+            },
+        )
+    }
+}
+
+async fn may_exist_on_a_node(
+    path: &Path,
+    access: &SwarmAccess,
+    cancel: &CancellationToken,
+) -> bool {
+    let command = &Command::new("test").arg("-e").arg(path.to_string_lossy()).as_root();
+    let each = access.reached.iter().map(|node| async move {
+        access.log_in(node, cancel).await.ok()?.run_any(command, cancel).await.ok()
+    });
+    !access.list_unreached().is_empty()
+        || join_all(each).await.iter().any(|output| output.as_ref().is_none_or(|one| one.code != 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_found_through_the_nearest_mount_also_behind_a_link() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        std::fs::create_dir_all(root.join("app/src")).unwrap();
+        std::os::unix::fs::symlink("app", root.join("link")).unwrap();
+        let mounts = ["app:/mnt/app", "app/src:/src"]
+            .map(|one| format!("{}/{one}", root.display()).parse().unwrap());
+        let find = |path| {
+            find_in_machine(&root.join(path), &mounts).map(|path| path.display().to_string())
+        };
+        assert_eq!(find("link/new/data").as_deref(), Some("/mnt/app/new/data"));
+        assert_eq!(find("app/src").as_deref(), Some("/src"));
+        assert_eq!(find("application"), None);
+    }
+}

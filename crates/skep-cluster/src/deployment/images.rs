@@ -1,0 +1,372 @@
+//! Decides which image a name means now: a build's, that of the cluster's registry, or the newest that this host or a node
+//! has. Images that nodes have pulled are left to their registry.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::{join_all, try_join_all};
+use serde_json::Value;
+use skep_engine::Engine;
+use skep_machine::HostEngine;
+use skep_service::{
+    api::{Service, Task, TaskState},
+    spec::image::{registry, with_tag},
+    stack::{LocalImage, NO_REGISTRY, Plan, ResolveImage, StackService, local_repository},
+};
+use skep_swarm::NodeState;
+use tokio_util::sync::CancellationToken;
+
+use super::{Current, Deployment};
+use crate::{
+    ClusterError,
+    connect::nodes::SwarmAccess,
+    images::{
+        FoundImage, ImageSource, ImageTransfer, connect_to_host, is_same_architecture,
+        list_needed_images,
+    },
+};
+
+/// What the name of an image means.
+#[derive(Clone)]
+#[expect(clippy::large_enum_variant, reason = "there is one for each image of a stack")]
+enum Meaning {
+    Elsewhere,
+    Pushed,
+    /// Without an image, it is not built or loaded yet.
+    Local {
+        digest: String,
+        image: Option<FoundImage>,
+    },
+}
+
+/// The image of a service.
+pub(super) struct ImageChoice {
+    service: String,
+    local: LocalImage,
+    /// The name in the file, if there is one.
+    written: Option<String>,
+    image: Option<FoundImage>,
+    previous: Option<FoundImage>,
+}
+
+impl ImageChoice {
+    pub(super) fn to_entry(&self) -> (String, LocalImage) {
+        (self.service.clone(), self.local.clone())
+    }
+}
+
+impl Deployment {
+    pub(super) async fn choose_images(
+        &self,
+        current: &Current<'_>,
+        host: &HostEngine,
+        built: &BTreeMap<String, FoundImage>,
+        loaded: &[ImageSource],
+        cancel: &CancellationToken,
+    ) -> Result<Vec<ImageChoice>, ClusterError> {
+        let (services, host) = (&self.project.services, connect_to_host(host, cancel).await);
+        let names: BTreeSet<_> = services
+            .iter()
+            .filter(|one| self.find_build(one).is_none())
+            .map(|one| with_tag(&one.image))
+            .collect();
+        let meanings = names
+            .iter()
+            .map(|name| self.find_meaning(name, current.access, host.as_ref(), loaded, cancel));
+        let meanings: BTreeMap<_, _> = try_join_all(meanings)
+            .await?
+            .into_iter()
+            .zip(&names)
+            .map(|(one, name)| (name, one))
+            .collect();
+        let containers = &list_containers(current.access, cancel).await;
+        let each = services.iter().map(|wanted| {
+            let build = self.find_build(wanted).map(|service| built.get(service).cloned());
+            let meaning = match &build {
+                Some(image) => Meaning::Local {
+                    digest: image.as_ref().map_or("next".into(), |one| one.digest.clone()),
+                    image: image.clone(),
+                },
+                None => meanings[&with_tag(&wanted.image)].clone(),
+            };
+            choose_image(wanted, meaning, build.is_some(), current, containers, cancel)
+        });
+        Ok(try_join_all(each).await?.into_iter().flatten().collect())
+    }
+
+    /// Returns the service whose build results in the image of `wanted`.
+    fn find_build(&self, wanted: &StackService) -> Option<&String> {
+        let (builds, name) = (&self.workflow.builds, with_tag(&wanted.image));
+        let of_other =
+            || builds.iter().find(|(_, build)| build.tags.iter().any(|tag| with_tag(tag) == name));
+        builds.get_key_value(&wanted.name).or_else(of_other).map(|(service, _)| service)
+    }
+
+    async fn find_meaning(
+        &self,
+        name: &str,
+        access: &SwarmAccess,
+        host: Option<&Engine>,
+        loaded: &[ImageSource],
+        cancel: &CancellationToken,
+    ) -> Result<Meaning, ClusterError> {
+        if name.contains('@')
+            || name.starts_with("sha256:")
+            || !name.contains(':')
+            || access.reached.is_empty()
+        {
+            return Ok(Meaning::Elsewhere);
+        }
+        if self.resolve != ResolveImage::Never && is_pushed(name, access, cancel).await {
+            return Ok(Meaning::Pushed);
+        }
+        if let Some(digest) = loaded.iter().rev().find_map(|source| source.find_digest(name)) {
+            return Ok(Meaning::Local { digest, image: None });
+        }
+        let found = try_join_all(
+            access.reached.iter().map(|node| FoundImage::find(&node.engine, name, cancel)),
+        )
+        .await?;
+        let mut found: Vec<_> = found.into_iter().flatten().collect();
+        // In containerd's store, every image counts as published.
+        if found.iter().any(|one| one.is_published) && registry(name) != "localhost" {
+            return Ok(Meaning::Elsewhere);
+        }
+        if let Some(host) = host.filter(|_| found.is_empty() || !self.outlook.loads_archives) {
+            found.extend(FoundImage::find(host, name, cancel).await?);
+        }
+        // With several processors, a name means several images.
+        found.retain(|one| {
+            access
+                .nodes
+                .iter()
+                .all(|node| is_same_architecture(&one.architecture, &node.platform.architecture))
+        });
+        Ok(match found.into_iter().max_by_key(FoundImage::current_since) {
+            Some(image) => Meaning::Local { digest: image.digest.clone(), image: Some(image) },
+            None => Meaning::Elsewhere,
+        })
+    }
+}
+
+/// Whether the cluster's registry has an image. Engines look there before Docker Hub.
+async fn is_pushed(name: &str, access: &SwarmAccess, cancel: &CancellationToken) -> bool {
+    let Some(own) = access.cluster.as_ref().and_then(|cluster| cluster.record().registry.as_ref())
+    else {
+        return false;
+    };
+    let path = match registry(name) {
+        "docker.io" => format!("/distribution/{}/{name}/json", own.address()),
+        host if host.replace("127.0.0.1", "localhost") == own.address() => {
+            format!("/distribution/{name}/json")
+        }
+        _ => return false,
+    };
+    access.manager.get_json::<Value>(&path, &[], cancel).await.is_ok()
+}
+
+/// The ID of each container, with its node's engine and the ID of its image.
+type Containers<'a> = BTreeMap<String, (&'a Engine, String)>;
+
+async fn list_containers<'a>(
+    access: &'a SwarmAccess,
+    cancel: &CancellationToken,
+) -> Containers<'a> {
+    let each = access.reached.iter().map(|node| async move {
+        let all: Vec<Value> = node
+            .engine
+            .get_json("/containers/json", &[("all", "1")], cancel)
+            .await
+            .unwrap_or_default();
+        let entry = |one: &Value| {
+            Some((
+                one["Id"].as_str()?.to_owned(),
+                (&node.engine, one["ImageID"].as_str()?.to_owned()),
+            ))
+        };
+        all.iter().filter_map(entry).collect::<Vec<_>>()
+    });
+    join_all(each).await.into_iter().flatten().collect()
+}
+
+async fn choose_image(
+    wanted: &StackService,
+    meaning: Meaning,
+    is_built: bool,
+    current: &Current<'_>,
+    containers: &Containers<'_>,
+    cancel: &CancellationToken,
+) -> Result<Option<ImageChoice>, ClusterError> {
+    let (service, plain) = (wanted.name.clone(), with_tag(&wanted.image));
+    let known = current.find_service(&service);
+    let running = known.map_or("", |one| &one.spec.task_template.container_spec.image);
+    let (digest, image) = match meaning {
+        Meaning::Local { digest, image }
+            if is_built || !running.starts_with(&format!("{plain}@")) =>
+        {
+            (digest, image)
+        }
+        Meaning::Pushed => {
+            return Ok(Some(ImageChoice {
+                service,
+                local: LocalImage::Pushed,
+                written: None,
+                image: None,
+                previous: None,
+            }));
+        }
+        _ => return Ok(None),
+    };
+    let mut stale = None;
+    if let Some(known) = known.filter(|_| running == plain) {
+        let ids = list_current_tasks(known, &current.tasks)
+            .into_iter()
+            .filter_map(|task| task.status.container_status.as_ref());
+        let images: BTreeMap<_, _> = ids
+            .filter_map(|one| containers.get(&one.container_id))
+            .map(|(engine, id)| (id, *engine))
+            .collect();
+        for (id, engine) in images {
+            stale = FoundImage::find(engine, id, cancel)
+                .await?
+                .filter(|one| one.digest != digest)
+                .or(stale);
+        }
+    }
+    let is_exact = running.starts_with(NO_REGISTRY)
+        && known.and_then(|one| one.spec.labels.get("com.docker.stack.image"))
+            == Some(&wanted.image);
+    // Nodes that are not reached only know the name.
+    if !is_built && !is_exact && !list_ready_unreached(current.access).is_empty() {
+        return Ok(None);
+    }
+    let exact = |digest: &str| format!("{}:{digest}", local_repository(&service));
+    let previous = stale.as_ref().map(|one| exact(&one.digest));
+    let local = match is_exact || stale.is_some() {
+        _ if is_built => LocalImage::Built { name: exact(&digest), previous },
+        true => LocalImage::Loaded { name: exact(&digest), previous },
+        false => LocalImage::Loaded { name: plain.clone(), previous },
+    };
+    let written = Some(plain).filter(|name| !is_built || !name.starts_with(NO_REGISTRY));
+    Ok(Some(ImageChoice { service, local, written, image, previous: stale }))
+}
+
+/// Returns the running tasks of a service; without any, the last one that had a container.
+fn list_current_tasks<'t>(service: &Service, tasks: &'t [Task]) -> Vec<&'t Task> {
+    let own = tasks
+        .iter()
+        .filter(|task| task.service_id == service.id && task.status.container_status.is_some());
+    let running: Vec<_> =
+        own.clone().filter(|task| task.status.state == TaskState::Running).collect();
+    if running.is_empty() {
+        own.max_by_key(|task| task.created_at).into_iter().collect()
+    } else {
+        running
+    }
+}
+
+fn list_ready_unreached(access: &SwarmAccess) -> Vec<&str> {
+    access
+        .list_unreached()
+        .into_iter()
+        .filter(|node| node.state == NodeState::Ready)
+        .map(|node| node.called())
+        .collect()
+}
+
+/// Returns the transfers of the chosen images that a plan uses. Those for rollbacks come last: with its name, an image that
+/// is tagged again would count as the newest.
+pub(super) async fn plan_transfers(
+    choices: &[ImageChoice],
+    plan: &Plan,
+    access: &SwarmAccess,
+    warnings: &mut Vec<String>,
+    cancel: &CancellationToken,
+) -> Result<Vec<ImageTransfer>, ClusterError> {
+    let (unreached, mut wanted) = (list_ready_unreached(access).join(", "), BTreeMap::new());
+    let used: BTreeSet<_> = plan.steps.iter().filter_map(|step| step.image()).collect();
+    for choice in choices {
+        let (LocalImage::Built { name, previous } | LocalImage::Loaded { name, previous }) =
+            &choice.local
+        else {
+            continue;
+        };
+        if !used.contains(name.as_str()) {
+            continue;
+        }
+        if !unreached.is_empty() {
+            warnings.push(format!(
+                "cannot send the image of {} to {unreached}: its tasks will not start there",
+                choice.service
+            ));
+        }
+        for (is_previous, image, name) in
+            [(false, &choice.image, Some(name)), (true, &choice.previous, previous.as_ref())]
+        {
+            let Some((image, name)) = image.as_ref().zip(name) else { continue };
+            let entry = wanted.entry((is_previous, &image.digest));
+            let (_, needed, written) = entry.or_insert((image, BTreeSet::new(), BTreeSet::new()));
+            needed.insert(name);
+            written.extend(choice.written.iter().filter(|_| !is_previous));
+        }
+    }
+    let mut transfers = Vec::new();
+    for (image, needed, written) in wanted.values() {
+        let each = access.reached.iter().map(|node| async move {
+            for name in needed | written {
+                let own = FoundImage::find(&node.engine, name, cancel).await?;
+                if own.map_or(needed.contains(name), |own| own.digest != image.digest) {
+                    return Ok(Some(node.clone()));
+                }
+            }
+            Ok::<_, ClusterError>(None)
+        });
+        let to: Vec<_> = try_join_all(each).await?.into_iter().flatten().collect();
+        if let Some(name) = written.first().or(needed.first()).filter(|_| !to.is_empty()) {
+            let aliases =
+                (needed | written).into_iter().filter(|alias| alias != name).cloned().collect();
+            transfers.push(ImageTransfer {
+                image: (*image).clone(),
+                name: (*name).clone(),
+                aliases,
+                to,
+            });
+        }
+    }
+    Ok(transfers)
+}
+
+/// Removes the earlier builds of a plan's services that no rollback needs. One that a stopped container uses stays until a later call.
+///
+/// # Errors
+/// [`ClusterError::Engine`] if the services cannot be listed.
+pub async fn remove_old_images(
+    access: &SwarmAccess,
+    plan: &Plan,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let images = plan
+        .steps
+        .iter()
+        .filter_map(|step| step.image())
+        .filter(|name| name.starts_with(NO_REGISTRY));
+    let repositories: &BTreeSet<_> =
+        &images.filter_map(|name| Some(name.rsplit_once(':')?.0)).collect();
+    if repositories.is_empty() {
+        return Ok(());
+    }
+    let needed = &list_needed_images(&access.manager, cancel).await?;
+    let each = access.reached.iter().map(|node| async move {
+        for image in node.engine.images(cancel).await.unwrap_or_default() {
+            for name in &image.repo_tags {
+                let is_own = name.rsplit_once(':').is_some_and(|(one, tag)| {
+                    repositories.contains(one) && !tag.starts_with("build-")
+                });
+                if is_own && !needed.contains(name) {
+                    let _ = node.engine.remove_image(name, false, cancel).await;
+                }
+            }
+        }
+    });
+    join_all(each).await;
+    Ok(())
+}

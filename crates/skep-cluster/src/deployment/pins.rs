@@ -1,0 +1,166 @@
+//! Decides on which node each local volume of a stack stays: see [`skep_service::pins`].
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+use skep_service::{
+    api::Service,
+    pins::{
+        HERE, MOVING, VolumeGroup, add_constraint, format_label, group_volumes, is_pinned,
+        list_local_volumes,
+    },
+    placement::Obstacle,
+    stack::Project,
+};
+use skep_swarm::Node;
+use tokio_util::sync::CancellationToken;
+
+use super::{Current, Deployment, Preparations};
+use crate::{ClusterError, volumes::find_copies};
+
+/// Volumes that a node keeps.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct VolumePin {
+    pub volumes: BTreeSet<String>,
+    /// `None` before the cluster exists.
+    pub node: Option<Node>,
+    /// Whether no node has their data.
+    pub is_empty: bool,
+}
+
+/// Returns the desired services, with the IDs of those that exist.
+fn list_desired(project: &Project, current: Option<&Current<'_>>) -> Vec<Service> {
+    let services = project.services.iter().filter_map(|wanted| {
+        let id = current
+            .and_then(|current| current.find_service(&wanted.name))
+            .map_or("", |known| known.id.as_str());
+        serde_json::from_value(json!({"ID": id, "Spec": wanted.spec})).ok()
+    });
+    services.collect()
+}
+
+impl Deployment {
+    pub(super) fn list_new_pins(&self) -> Vec<VolumePin> {
+        let groups =
+            group_volumes(&list_desired(&self.project, None), &BTreeSet::new()).into_iter();
+        groups
+            .filter(|_| self.pins_volumes)
+            .map(|group| VolumePin { volumes: group.volumes, node: None, is_empty: true })
+            .collect()
+    }
+
+    /// Adds constraints to the services of `project`, and the missing labels to `needs`.
+    pub(super) async fn plan_pins(
+        &self,
+        project: &mut Project,
+        current: &Current<'_>,
+        needs: &mut Preparations,
+        warnings: &mut Vec<String>,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        let desired = list_desired(project, Some(current));
+        if group_volumes(&desired, &BTreeSet::new()).is_empty() {
+            return Ok(());
+        }
+        let (copies, remote) = find_copies(current.access, cancel).await?;
+        let running =
+            current.access.services().tasks(&[("desired-state", "running")], cancel).await?;
+        let mut nodes = current.access.nodes.clone();
+        for group in group_volumes(&desired, &remote) {
+            let (volumes, labels) = (
+                group.format_volumes(),
+                Vec::from_iter(group.volumes.iter().map(|one| format_label(one))),
+            );
+            let is_excluded = |node: &Node| {
+                group
+                    .list_obstacles(node, &[])
+                    .iter()
+                    .any(|one| matches!(one, Obstacle::Constraint { .. }))
+            };
+            if !self.pins_volumes
+                && !nodes
+                    .iter()
+                    .any(|node| labels.iter().any(|label| node.labels.contains_key(label)))
+            {
+                if nodes.iter().filter(|node| !is_excluded(node)).count() > 1 {
+                    needs.unpinned.push((format_services(&group), volumes));
+                }
+                continue;
+            }
+            let holders = group.locate(&nodes, &current.tasks, &copies);
+            let staying = nodes.iter().filter(|node| {
+                self.outlook.leaving.iter().all(|one| one.as_str() != node.hostname)
+            });
+            let node = match holders[..] {
+                [] => group.choose_node(staying, &running),
+                [node] if is_excluded(node) && !self.outlook.changes_labels => {
+                    let text = format!(
+                        "the constraints of {} exclude {}, which has the data of {volumes}",
+                        format_services(&group),
+                        node.called()
+                    );
+                    return Err(ClusterError::refusal(
+                        text,
+                        "move the volume to another node first, or change the constraints",
+                    ));
+                }
+                [node] => Some(node),
+                _ => {
+                    let names: Vec<_> = holders.iter().map(|node| node.called()).collect();
+                    warnings.push(format!(
+                        "{volumes} is not pinned, because several nodes have data: {}",
+                        names.join(", ")
+                    ));
+                    None
+                }
+            };
+            let (Some(node), is_empty) = (node.cloned(), holders.is_empty()) else { continue };
+            if labels
+                .iter()
+                .any(|label| node.labels.get(label).is_some_and(|value| value == MOVING))
+            {
+                warnings.push(format!(
+                    "{} waits for the move of {volumes} from {}: repeat it if it was interrupted",
+                    format_services(&group),
+                    node.called()
+                ));
+            } else if !labels.iter().all(|label| node.labels.contains_key(label)) {
+                for own in nodes.iter_mut().filter(|own| own.id == node.id) {
+                    own.labels.extend(labels.iter().map(|label| (label.clone(), HERE.into())));
+                }
+                needs.pins.push(VolumePin {
+                    volumes: group.volumes.clone(),
+                    node: Some(node),
+                    is_empty,
+                });
+            }
+            constrain_services(project, &group, current);
+        }
+        Ok(())
+    }
+}
+
+fn constrain_services(project: &mut Project, group: &VolumeGroup, current: &Current<'_>) {
+    for wanted in &mut project.services {
+        let Some(Service { spec, .. }) =
+            group.services.iter().find(|one| one.spec.name == wanted.name)
+        else {
+            continue;
+        };
+        for volume in list_local_volumes(spec).intersection(&group.volumes) {
+            // Any change would run an existing job again.
+            if !spec.mode.is_job()
+                || current
+                    .find_service(&spec.name)
+                    .is_none_or(|known| is_pinned(&known.spec, volume))
+            {
+                add_constraint(&mut wanted.spec, volume);
+            }
+        }
+    }
+}
+
+fn format_services(group: &VolumeGroup) -> String {
+    group.services.iter().map(|one| one.spec.name.as_str()).collect::<Vec<_>>().join(", ")
+}

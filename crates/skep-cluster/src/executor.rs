@@ -1,0 +1,324 @@
+//! The executor: runs the phases of a plan, or previews them.
+//!
+//! ```text
+//!  phases ──► locks ──► guard ──► copies of images ──► compared with what was shown ──► operations
+//!                       └───── a preview does the same ─────┘
+//! ```
+//!
+//! Operations that depend on what an earlier one finds, such as the restart after a resize, go the same way.
+
+mod assembly;
+mod broken_nodes;
+mod clearance;
+mod dispatch;
+mod failed_machines;
+mod guests;
+mod membership;
+mod preview;
+pub(crate) mod services;
+pub(crate) mod swarm;
+mod template;
+
+use std::{
+    any::Any,
+    collections::BTreeSet,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use futures_util::future::{BoxFuture, join_all};
+use skep_context::Context;
+use skep_model::{ClusterName, MachineName};
+use skep_store::Lock;
+use skep_swarm::Swarm;
+
+use self::clearance::Needs;
+pub use self::{assembly::Report, preview::ActionPlan};
+use crate::{
+    Cluster, ClusterError, Home, MachineRecord,
+    connect::{
+        answers::{self, Answer},
+        nodes::SwarmAccess,
+    },
+    guard::GuardApproval,
+    machines::Stage,
+    operation::{Operation, Order, Phase},
+    restarts::{self, RestartOptions},
+};
+
+pub(crate) type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
+
+/// The result of an operation. Its type depends on the operation; `false` means that it has changed nothing.
+type Output = Box<dyn Any + Send>;
+
+/// Receives each operation that has succeeded, and whether it has changed anything.
+pub(crate) type Observer<'a> = &'a (dyn Fn(&Operation, bool) + Sync);
+
+/// Runs the plans of one command.
+pub(crate) struct Executor<'a> {
+    /// `None` for a swarm of other machines.
+    place: Option<(Home, ClusterName)>,
+    /// The manager that is queried; without one, any of the cluster.
+    swarm: Option<Swarm>,
+    /// Whether the guard only warns of what it would refuse.
+    force: bool,
+    on_stage: Box<dyn Fn(Stage) + Send + Sync + 'a>,
+    context: Context<'a>,
+    /// The steps that the caller knows; `None` if it has not asked for a plan.
+    shown: Mutex<Option<BTreeSet<String>>>,
+    /// The guard's warnings so far, which a run after a preview does not repeat.
+    warnings: Arc<Mutex<BTreeSet<String>>>,
+    /// Whether the caller knows the effects on services.
+    has_shown_effects: AtomicBool,
+    outputs: Mutex<Vec<Output>>,
+}
+
+impl<'a> Executor<'a> {
+    pub(crate) fn new(home: &Home, name: &ClusterName, context: Context<'a>) -> Self {
+        Self { place: Some((home.clone(), name.clone())), ..Self::without_cluster(context) }
+    }
+
+    pub(crate) fn of_cluster(cluster: &Cluster, context: Context<'a>) -> Self {
+        Self::new(cluster.home(), &cluster.record().name, context)
+    }
+
+    pub(crate) fn of_access(access: &SwarmAccess, context: Context<'a>) -> Self {
+        match &access.cluster {
+            Some(cluster) => Self::of_cluster(cluster, context),
+            None => Self::without_cluster(context).with_swarm(&Swarm::new(&access.manager)),
+        }
+    }
+
+    pub(crate) fn without_cluster(context: Context<'a>) -> Self {
+        Self {
+            place: None,
+            swarm: None,
+            force: false,
+            on_stage: Box::new(|_| {}),
+            context,
+            shown: Mutex::default(),
+            warnings: Arc::default(),
+            has_shown_effects: AtomicBool::new(false),
+            outputs: Mutex::new(vec![Box::new(())]),
+        }
+    }
+
+    pub(crate) fn with_swarm(self, swarm: &Swarm) -> Self {
+        Self { swarm: Some(swarm.clone()), ..self }
+    }
+
+    pub(crate) fn with_force(self, force: bool) -> Self {
+        Self { force, ..self }
+    }
+
+    pub(crate) fn with_stages(self, on_stage: impl Fn(Stage) + Send + Sync + 'a) -> Self {
+        Self { on_stage: Box::new(on_stage), ..self }
+    }
+
+    pub(crate) fn with_shown_effects(self, are_shown: bool) -> Self {
+        self.has_shown_effects.store(are_shown, Ordering::Relaxed);
+        self
+    }
+
+    /// Notes steps that the caller knows. From now on others are announced, and refused if they delete something.
+    pub(crate) fn note_shown(&self, steps: impl IntoIterator<Item = (String, &'static str)>) {
+        lock(&self.shown).get_or_insert_default().extend(steps.into_iter().map(|(step, _)| step));
+    }
+
+    /// Compares phases with the steps that the caller knows, and announces the others.
+    ///
+    /// # Errors
+    /// [`ClusterError::PlanChanged`] if one of the others deletes something.
+    pub(crate) fn compare_with_shown(&self, phases: &[Phase]) -> Result<(), ClusterError> {
+        let mut shown = lock(&self.shown);
+        let Some(shown) = shown.as_mut() else { return Ok(()) };
+        let (mut added, mut unconfirmed) = (Vec::new(), Vec::new());
+        for description in
+            phases.iter().flat_map(|phase| &phase.operations).map(Operation::describe)
+        {
+            let new = description
+                .steps
+                .into_iter()
+                .map(|(step, _)| step)
+                .filter(|step| !shown.contains(step));
+            if description.deletes { &mut unconfirmed } else { &mut added }.extend(new);
+        }
+        if !unconfirmed.is_empty() {
+            return Err(ClusterError::PlanChanged { unconfirmed });
+        }
+        announce_steps(&added, self.context);
+        shown.extend(added);
+        Ok(())
+    }
+
+    /// Runs phases under the locks of all of them, once the guard has cleared all of them.
+    pub(crate) async fn run(
+        &self,
+        phases: &[Phase],
+        observer: Observer<'_>,
+    ) -> Result<(), ClusterError> {
+        self.compare_with_shown(phases)?;
+        self.run_holding(phases, &[], observer).await
+    }
+
+    /// As [`run`](Self::run), for a caller that holds the locks of some machines.
+    fn run_holding<'r>(
+        &'r self,
+        phases: &'r [Phase],
+        held: &'r [MachineName],
+        observer: Observer<'r>,
+    ) -> Pending<'r, ()> {
+        Box::pin(async move {
+            let needs = Needs::of(phases);
+            let mut locks = self.take_locks(&needs, held).await?;
+            let (cleared, copies) = self.clear(&needs).await?;
+            self.settle_clearance(&needs, &cleared, &mut locks).await?;
+            self.compare_with_shown(std::slice::from_ref(&copies))?;
+            let locks = Mutex::new(locks.into_all());
+            let run = Run { executor: self, cleared, held: needs.machines, locks, observer };
+            for phase in [&copies].into_iter().chain(phases) {
+                run.run_phase(phase).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Removes and returns the results of this type, oldest first.
+    pub(crate) fn take_outputs<T: 'static>(&self) -> Vec<T> {
+        let mut outputs = lock(&self.outputs);
+        let taken = outputs.extract_if(.., |output| output.is::<T>());
+        taken.filter_map(|output| output.downcast().ok()).map(|output| *output).collect()
+    }
+
+    fn place(&self) -> Result<(&Home, &ClusterName), ClusterError> {
+        let missing =
+            || ClusterError::Request { reason: "this needs the machines of a cluster".into() };
+        self.place.as_ref().map(|(home, name)| (home, name)).ok_or_else(missing)
+    }
+
+    /// Opens the cluster with its current record, which operations change.
+    fn open_cluster(&self) -> Result<Cluster, ClusterError> {
+        let (home, name) = self.place()?;
+        Cluster::open(home, name)
+    }
+
+    /// Connects to the nodes, with the labels that they have now.
+    async fn reach_nodes(&self) -> Result<SwarmAccess, ClusterError> {
+        let cluster = self.place.as_ref().map(|_| self.open_cluster()).transpose()?;
+        SwarmAccess::connect(
+            self.find_swarm().await?.engine(),
+            cluster.as_ref(),
+            self.context.cancel,
+        )
+        .await
+    }
+
+    async fn find_swarm(&self) -> Result<Swarm, ClusterError> {
+        match &self.swarm {
+            Some(swarm) => Ok(swarm.clone()),
+            None => Ok(Swarm::new(&self.open_cluster()?.manager(self.context.cancel).await?.0)),
+        }
+    }
+}
+
+/// Reports steps that run although the plan did not show them.
+fn announce_steps(steps: &[String], context: Context<'_>) {
+    if !steps.is_empty() {
+        context.events.warn("", format!("the plan has changed:\n  {}", steps.join("\n  ")));
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Phases that have their locks, and that the guard has cleared.
+struct Run<'r> {
+    executor: &'r Executor<'r>,
+    cleared: GuardApproval,
+    /// The machines whose locks are among `locks`.
+    held: Vec<MachineName>,
+    locks: Mutex<Vec<Lock>>,
+    observer: Observer<'r>,
+}
+
+impl Run<'_> {
+    async fn run_phase(&self, Phase { order, operations }: &Phase) -> Result<(), ClusterError> {
+        let answers = match order {
+            _ if operations.is_empty() => return Ok(()),
+            Order::Sequence => {
+                for operation in operations {
+                    self.run_operation(operation).await?;
+                }
+                return Ok(());
+            }
+            Order::Parallel => self.run_in_parallel(operations.iter().collect()).await,
+            Order::Rolling(how) => self.run_rolling(operations, *how).await?,
+        };
+        if self.executor.context.cancel.is_cancelled() {
+            return Err(ClusterError::Cancelled);
+        }
+        answers::all(answers).map(drop)
+    }
+
+    async fn run_in_parallel(&self, operations: Vec<&Operation>) -> Vec<Answer<()>> {
+        let machines: Vec<_> =
+            operations.iter().flat_map(|operation| operation.machines()).collect();
+        let each: Vec<_> =
+            operations.into_iter().map(|operation| self.run_operation(operation)).collect();
+        let answers = machines.into_iter().zip(join_all(each).await);
+        answers.map(|(machine, result)| Answer { machine, result }).collect()
+    }
+
+    async fn run_rolling(
+        &self,
+        operations: &[Operation],
+        how: RestartOptions,
+    ) -> Result<Vec<Answer<()>>, ClusterError> {
+        // Managers that return locked cannot be waited for. The guard has counted all of them as lost.
+        let returns_locked = |operation: &&Operation| {
+            operation
+                .machines()
+                .iter()
+                .filter_map(|name| self.cleared.survey.local(name))
+                .any(|local| local.auto_lock)
+        };
+        let (locking, others): (Vec<_>, Vec<_>) = operations.iter().partition(returns_locked);
+        let names: Vec<_> = others.iter().flat_map(|operation| operation.machines()).collect();
+        let cluster = self.executor.open_cluster()?;
+        let run = |machine: &MachineRecord| -> Pending<'_, ()> {
+            match names.iter().position(|name| *name == machine.name) {
+                Some(place) => self.run_operation(others[place]),
+                None => Box::pin(async { Ok(()) }),
+            }
+        };
+        let machines = cluster.machines(&names)?;
+        let mut answers =
+            restarts::in_order(&cluster, &machines, how, self.executor.context, run).await?;
+        if answers.iter().all(|answer| answer.result.is_ok()) {
+            answers.extend(self.run_in_parallel(locking).await);
+        }
+        Ok(answers)
+    }
+
+    fn run_operation<'o>(&'o self, operation: &'o Operation) -> Pending<'o, ()> {
+        Box::pin(async move {
+            let output = self.dispatch(operation)?.await?;
+            (self.observer)(operation, output.downcast_ref() != Some(&false));
+            lock(&self.executor.outputs).push(output);
+            Ok(())
+        })
+    }
+
+    /// Runs a phase that an operation has found to be necessary, and that its description includes.
+    async fn run_nested(&self, phase: Phase) -> Result<(), ClusterError> {
+        self.executor.run_holding(&[phase], &self.held, self.observer).await
+    }
+
+    /// Releases the locks early, for an operation that deletes their files.
+    fn release_locks(&self) {
+        lock(&self.locks).clear();
+    }
+}

@@ -1,0 +1,204 @@
+//! What precedes all operations: locks, the guard, and the images that moving tasks need.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use skep_context::{Context, scaled};
+use skep_model::{Event, Events, MachineName, Reason};
+use skep_store::Lock;
+use skep_swarm::NodeId;
+
+use super::{Executor, lock};
+use crate::{
+    ClusterError, ClusterRecord,
+    guard::{GuardApproval, Loss, guard, guard_demotion, membership},
+    images::plan_copies_for_drain,
+    operation::{Locks, Operation, Order, Phase, Risk},
+    store::locks,
+};
+
+/// Timeout for the cluster's lock, which is only needed to write the record.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What the operations of some phases need together. They have at most one kind of risk.
+#[derive(Debug, Default)]
+pub(super) struct Needs {
+    pub(super) locks: Locks,
+    /// The machines of the operations that need locks.
+    pub(super) machines: Vec<MachineName>,
+    pub(super) risk: Option<Risk>,
+}
+
+impl Needs {
+    pub(super) fn of(phases: &[Phase]) -> Self {
+        let mut needs = Self::default();
+        for description in
+            phases.iter().flat_map(|phase| &phase.operations).map(Operation::describe)
+        {
+            if description.locks != Locks::None {
+                for machine in description.machines {
+                    needs.machines.extend((!needs.machines.contains(&machine)).then_some(machine));
+                }
+            }
+            needs.locks = needs.locks.max(description.locks);
+            needs.risk = needs.risk.or(description.risk);
+        }
+        needs
+    }
+}
+
+/// The locks of a run.
+#[derive(Default)]
+pub(super) struct HeldLocks {
+    quorum: Option<Lock>,
+    others: Vec<Lock>,
+}
+
+impl HeldLocks {
+    pub(super) fn into_all(self) -> Vec<Lock> {
+        self.others.into_iter().chain(self.quorum).collect()
+    }
+}
+
+impl Executor<'_> {
+    /// Takes locks in the order that [`locks`] requires, except those of the machines that are `held`.
+    pub(super) async fn take_locks(
+        &self,
+        needs: &Needs,
+        held: &[MachineName],
+    ) -> Result<HeldLocks, ClusterError> {
+        let Some((home, name)) = &self.place else { return Ok(HeldLocks::default()) };
+        let mut taken = HeldLocks::default();
+        if !matches!(needs.locks, Locks::None | Locks::Cluster { waits: false }) {
+            // A lock would create the directory of a cluster that is gone.
+            self.open_cluster()?;
+        }
+        match needs.locks {
+            Locks::None => {}
+            Locks::Machines | Locks::Quorum => {
+                let machines = needs.machines.iter().filter(|machine| !held.contains(machine));
+                taken.others = locks::lock_machines(home, name, machines)?;
+                if needs.locks == Locks::Quorum {
+                    taken.quorum = Some(locks::quorum(home, name, self.context).await?);
+                }
+            }
+            Locks::Record { restarts: true } => {
+                taken.quorum = Some(locks::quorum(home, name, self.context).await?);
+                taken.others.push(home.lock(name)?);
+            }
+            Locks::Record { restarts: false } => {
+                taken.others.push(locks::lock_cluster(home, name, self.context).await?);
+            }
+            Locks::Cluster { waits } => {
+                let cluster = if waits {
+                    locks::lock_cluster(home, name, self.context).await?
+                } else {
+                    home.lock(name)?
+                };
+                let recorded =
+                    ClusterRecord::load(home, name)?.into_iter().flat_map(|record| record.machines);
+                let mut machines: Vec<_> = recorded.map(|machine| machine.name).collect();
+                machines.extend(needs.machines.iter().cloned());
+                machines.sort_unstable();
+                machines.dedup();
+                taken.others = locks::lock_machines(home, name, &machines)?;
+                taken.others.push(cluster);
+            }
+        }
+        Ok(taken)
+    }
+
+    /// Asks the guard. Returns what it has found, and the copies of images that must precede the operations.
+    pub(super) async fn clear(
+        &self,
+        needs: &Needs,
+    ) -> Result<(GuardApproval, Phase), ClusterError> {
+        let (Some(risk), Some(_)) = (&needs.risk, &self.place) else {
+            return Ok((GuardApproval::default(), Phase::new(Order::Sequence, [])));
+        };
+        let (cluster, events) = (self.open_cluster()?, self.warn_once());
+        let (machines, force, context) =
+            (&needs.machines, self.force, Context { events: &events, ..self.context });
+        let (mut cleared, mut drained) = (GuardApproval::default(), Vec::<NodeId>::new());
+        match *risk {
+            Risk::Loss { loss, moves_tasks } => {
+                cleared = guard(&cluster, machines, loss, force, context).await?;
+                cleared.effects_are_known = self.has_shown_effects.load(Ordering::Relaxed);
+                drained.extend(cleared.nodes().into_iter().filter(|_| moves_tasks));
+            }
+            Risk::Nodes { ref nodes, demotes, drains } => {
+                if demotes {
+                    guard_demotion(&cluster, nodes, context).await?;
+                }
+                drained.extend(nodes.iter().filter(|_| drains).cloned());
+            }
+            Risk::Leaving => {
+                cleared.survey =
+                    membership::guard_departure(&cluster, machines, force, context).await?;
+            }
+            Risk::Initialization { force_new_cluster } => {
+                let guarded = membership::guard_initialization(
+                    &cluster,
+                    &machines[0],
+                    force_new_cluster,
+                    force,
+                    context,
+                );
+                cleared.survey = guarded.await?;
+            }
+            Risk::Dissolution => {
+                cleared.survey = membership::guard_dissolution(&cluster, context).await?;
+            }
+        }
+        // A machine that stops or is removed goes in any case, but a drain can wait until its images are copied.
+        let is_optional = force || matches!(risk, Risk::Loss { .. });
+        let copies = match plan_copies_for_drain(&cluster, &drained, context).await {
+            Err(error) if is_optional && !error.is_cancelled() => {
+                let text = format!("tasks may not find their images on other nodes: {error}");
+                events.warn("", Reason::about(text, &error));
+                Vec::new()
+            }
+            planned => planned?,
+        };
+        let copies = copies.into_iter().map(|copy| Operation::copy_image(copy, is_optional));
+        Ok((cleared, Phase::new(Order::Sequence, copies)))
+    }
+
+    /// Records the roles of machines that stop, because they cannot be queried afterwards. Lets other commands continue if
+    /// no manager is affected.
+    pub(super) async fn settle_clearance(
+        &self,
+        needs: &Needs,
+        cleared: &GuardApproval,
+        locks: &mut HeldLocks,
+    ) -> Result<(), ClusterError> {
+        let Some(Risk::Loss { loss, .. }) = needs.risk else { return Ok(()) };
+        let (home, name) = self.place()?;
+        let lock = match loss {
+            Loss::Stop => Some(
+                locks::lock_cluster(home, name, self.context.within(scaled(RECORD_TIMEOUT)))
+                    .await?,
+            ),
+            Loss::Restart => home.lock(name).ok(),
+            Loss::Remove => None,
+        };
+        if lock.is_some() {
+            cleared.survey.save_in(home, name, |_| {})?;
+        }
+        if !cleared.takes_managers(self.open_cluster()?.record()) {
+            locks.quorum = None;
+        }
+        Ok(())
+    }
+
+    /// Returns events that pass on each warning once.
+    fn warn_once(&self) -> Events {
+        let (events, warnings) = (self.context.events.clone(), self.warnings.clone());
+        Events::new(move |event| {
+            if let Event::Warning { subject, text, advice } = event
+                && lock(&warnings).insert(text.clone())
+            {
+                events.warn(subject, Reason { text, advice: advice.map(Box::new) });
+            }
+        })
+    }
+}

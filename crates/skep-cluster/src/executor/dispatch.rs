@@ -1,0 +1,303 @@
+//! The code of each operation.
+
+use skep_guest::Guest;
+use skep_service::{Services, pins::HERE};
+
+use super::{Output, Pending, Run, assembly, services};
+use crate::{
+    ClusterError,
+    backup::take_backup,
+    certificates::update as certificates,
+    connect::answers::{self, Scope},
+    images::{self, registry::setup as registry},
+    import::machine::import_machine,
+    machines::{
+        adopt::without_force, create::create, dissolution::dissolve_swarm, down::down, maintenance,
+        remove::remove_cleared, switch::switch_and_check, switch_all,
+    },
+    operation::Operation,
+    recovery::swarm as recovery,
+    snapshots::{self, clones},
+    state::problems::set_clock,
+    volumes,
+};
+
+/// Boxes an operation, so that the executor's future is not as large as the largest one.
+fn boxed<'a, T: Send + 'static>(
+    work: impl Future<Output = Result<T, ClusterError>> + Send + 'a,
+) -> Pending<'a, Output> {
+    Box::pin(async move { Ok(Box::new(work.await?) as Output) })
+}
+
+impl Run<'_> {
+    #[expect(clippy::too_many_lines, reason = "one arm for each operation")]
+    pub(super) fn dispatch<'o>(
+        &'o self,
+        operation: &'o Operation,
+    ) -> Result<Pending<'o, Output>, ClusterError> {
+        let executor = self.executor;
+        let (context, cancel, force) = (executor.context, executor.context.cancel, executor.force);
+        let open = move || executor.open_cluster();
+        Ok(match operation {
+            Operation::CreateMachine(new) => boxed(self.create_machine(new)),
+            Operation::AdoptHost(new) => boxed(async move {
+                let home = executor.place()?.0;
+                create(home, (**new).clone(), |_| {}, context)
+                    .await
+                    .map(drop)
+                    .map_err(without_force)
+            }),
+            Operation::ImportMachine(machine) => {
+                boxed(import_machine(executor.place()?.0, machine, context))
+            }
+            Operation::Power { machine, power, from, .. } => {
+                boxed(
+                    async move { switch_and_check(&open()?, machine, *power, *from, context).await },
+                )
+            }
+            Operation::AwaitTasks(ended) => {
+                boxed(async move { ended.until_running_again(&open()?, context).await })
+            }
+            Operation::AwaitLogin { machine } => boxed(async move {
+                let cluster = open()?;
+                Ok(Guest::wait(&cluster.access(cluster.machine(machine.as_str())?)?, context)
+                    .await
+                    .map(drop)?)
+            }),
+            Operation::Revive { machine } => boxed(self.revive(machine)),
+            Operation::Provision { machine } => boxed(async move {
+                maintenance::provision_machine(&open()?, machine, false, context).await
+            }),
+            Operation::UpgradeEngine { machine } => {
+                boxed(async move { maintenance::upgrade_engine(&open()?, machine, context).await })
+            }
+            Operation::ConfigureEngine { machine, settings, .. } => boxed(async move {
+                maintenance::configure_engine(&open()?, machine, settings, context).await
+            }),
+            Operation::RenewStoreCertificates { client } => boxed(async move {
+                maintenance::renew_store_certificates(executor.place()?.0, *client, context)
+            }),
+            Operation::RenewCertificates { machine, is_forced } => boxed(async move {
+                maintenance::provision_machine(&open()?, machine, *is_forced, context).await
+            }),
+            Operation::RunScript { machine, script, text } => {
+                boxed(self.run_script(machine, script, text))
+            }
+            Operation::Resize { machine, to, .. } => boxed(self.resize(machine, *to)),
+            Operation::Remount { machine, mounts } => boxed(self.remount(machine, mounts)),
+            Operation::SetClock { machine } => boxed(async move {
+                let cluster = open()?;
+                set_clock(&cluster, cluster.machine(machine.as_str())?, context).await;
+                Ok(())
+            }),
+            Operation::RemoveMachines { is_forced, .. } => boxed(async move {
+                remove_cleared(
+                    &open()?,
+                    &self.cleared,
+                    *is_forced,
+                    || self.release_locks(),
+                    context,
+                )
+                .await
+            }),
+
+            Operation::Assemble(assembly) => {
+                let (home, name) = executor.place()?;
+                boxed(assembly::assemble_cluster(home, name, assembly, context))
+            }
+            Operation::StartCluster { .. } => {
+                boxed(async move { switch_all::start_all(&open()?, context).await })
+            }
+            Operation::StopCluster { how, .. } => {
+                boxed(async move { switch_all::stop_all(&open()?, *how, context).await })
+            }
+            Operation::RemoveCluster { .. } => {
+                let (home, name) = executor.place()?;
+                boxed(down(home, name, context))
+            }
+
+            Operation::InitSwarm { machine, options } => boxed(self.init_swarm(machine, options)),
+            Operation::JoinSwarm { machine, request } => boxed(self.join_swarm(machine, request)),
+            Operation::LeaveSwarm { machine } => boxed(self.leave_swarm(machine)),
+            Operation::DissolveSwarm => {
+                boxed(async move { dissolve_swarm(&open()?, &self.cleared.survey, context).await })
+            }
+            Operation::UnlockNodes { nodes, key } => boxed(self.unlock_nodes(nodes, key)),
+            Operation::UpdateSwarm { update, .. } => boxed(self.update_swarm(update)),
+            Operation::RotateCa(rotation) => {
+                boxed(
+                    async move { Ok(executor.find_swarm().await?.rotate_ca(rotation, cancel).await?) },
+                )
+            }
+            Operation::RotateJoinToken(role) => {
+                boxed(async move { Ok(executor.find_swarm().await?.rotate(*role, cancel).await?) })
+            }
+            Operation::RotateUnlockKey => {
+                boxed(
+                    async move { Ok(executor.find_swarm().await?.rotate_unlock_key(cancel).await?) },
+                )
+            }
+            Operation::UpdateNode { node, update, .. } => boxed(self.update_node(node, update)),
+            Operation::UpdateMachineNode { machine, update } => {
+                boxed(self.update_machine_node(machine, update))
+            }
+            Operation::RemoveNode(node) => boxed(async move {
+                Ok(executor.find_swarm().await?.remove(&node.id, force, cancel).await?)
+            }),
+            Operation::RemoveStaleNodes { machine } => boxed(self.remove_stale_nodes(machine)),
+
+            Operation::BackUpSwarm { manager, request } => {
+                boxed(async move { take_backup(&open()?, manager, request, context).await })
+            }
+            Operation::BeginRecovery(recovery) => boxed(async move { recovery.begin(&open()?) }),
+            Operation::SaveSwarmState { machine } => {
+                boxed(async move { recovery::save_state(&open()?, machine, context).await })
+            }
+            Operation::ResetNode { machine } => {
+                boxed(async move { recovery::reset_node(&open()?, machine, context).await })
+            }
+            Operation::RestoreVolumes { backup, machines } => {
+                boxed(async move { backup.restore_volumes(&open()?, machines, context).await })
+            }
+            Operation::RestartSwarm(recovery) => {
+                boxed(async move { recovery.restart_swarm(&open()?, context).await })
+            }
+            Operation::RejoinNode { machine, role, manager } => boxed(async move {
+                recovery::rejoin_node(&open()?, machine, *role, manager, context).await
+            }),
+            Operation::FinishRecovery(recovery) => {
+                boxed(async move { recovery.finish(&open()?, context).await })
+            }
+
+            Operation::InstallCertificates { machines, certificates, registry, drain } => {
+                boxed(async move {
+                    let scope = Scope { cluster: &open()?, machines, context };
+                    certificates::install_on_machines(
+                        scope,
+                        certificates,
+                        registry.as_ref(),
+                        *drain,
+                    )
+                    .await
+                })
+            }
+            Operation::RemoveCertificates { machines, selectors, registry, drain } => {
+                boxed(async move {
+                    let scope = Scope { cluster: &open()?, machines, context };
+                    certificates::remove_from_machines(scope, selectors, registry.as_ref(), *drain)
+                        .await
+                })
+            }
+
+            Operation::CreateRegistry(request) => {
+                boxed(async move { registry::create_registry(&open()?, request, context).await })
+            }
+            Operation::RemoveRegistry => {
+                boxed(async move { registry::remove_registry(&open()?, context).await })
+            }
+            Operation::LoadImages { machines, sources } => boxed(async move {
+                images::load(Scope { cluster: &open()?, machines, context }, sources).await
+            }),
+            Operation::LoadNamedImages { machines, names, .. } => boxed(async move {
+                let cluster = open()?;
+                let sources = images::open(cluster.home(), names, context).await?;
+                answers::all(
+                    images::load(Scope { cluster: &cluster, machines, context }, &sources).await?,
+                )
+                .map(drop)
+            }),
+            Operation::CopyImage { image, from, to, is_optional } => boxed(async move {
+                images::copy_image(&open()?, image, from, to, *is_optional, context).await
+            }),
+            Operation::PullImage { machines, image, credentials } => boxed(async move {
+                images::pull(Scope { cluster: &open()?, machines, context }, image, credentials)
+                    .await
+            }),
+            Operation::RemoveImage { machines, image } => boxed(async move {
+                images::remove(Scope { cluster: &open()?, machines, context }, image, force).await
+            }),
+            Operation::PruneImages { machines, all } => boxed(async move {
+                images::prune(Scope { cluster: &open()?, machines, context }, *all).await
+            }),
+
+            Operation::BuildImages(builds) => boxed(builds.run(context)),
+            Operation::SendImage(transfer) => boxed(transfer.run(context)),
+
+            Operation::PinVolumes(pin) => boxed(async move {
+                let Some(node) = &pin.node else { return Ok(()) };
+                let step = context.events.step(
+                    node.called(),
+                    format!("pinning volume {}", Vec::from_iter(pin.volumes.clone()).join(", ")),
+                );
+                step.end_with(
+                    volumes::label_node(
+                        executor.find_swarm().await?.engine(),
+                        &node.id,
+                        &pin.volumes,
+                        Some(HERE),
+                        cancel,
+                    )
+                    .await,
+                )
+            }),
+            Operation::MoveVolumes(volumes) => {
+                boxed(async move { volumes.run(&executor.reach_nodes().await?, context).await })
+            }
+            Operation::CopyVolume { from, to } => boxed(async move {
+                volumes::copy_volume(&executor.reach_nodes().await?, from, to, context).await
+            }),
+            Operation::ImportVolume { archive, to } => boxed(async move {
+                volumes::import_volume(&executor.reach_nodes().await?, to, archive, context).await
+            }),
+            Operation::RemoveVolume(volume) => boxed(async move {
+                volumes::remove_volume(&executor.reach_nodes().await?, volume, cancel).await
+            }),
+            Operation::CreateDirectory(path) => boxed(async move {
+                std::fs::create_dir_all(path).map_err(ClusterError::of_file("create", path))
+            }),
+
+            Operation::DeployStack { deployment, .. } => {
+                boxed(async move { services::deploy_stack(&open()?, deployment, context).await })
+            }
+            Operation::RemoveStack { stack } => {
+                boxed(async move { services::remove_stack(&open()?, stack, context).await })
+            }
+            Operation::RemoveService { id, .. } => boxed(async move {
+                Ok(Services::new(executor.find_swarm().await?.engine())
+                    .remove(id, cancel)
+                    .await
+                    .map(drop)?)
+            }),
+            Operation::AwaitServices { stacks, healthy, is_last } => boxed(async move {
+                services::await_services(
+                    &open()?,
+                    executor.take_outputs(),
+                    stacks,
+                    healthy,
+                    *is_last,
+                    context,
+                )
+                .await
+            }),
+
+            Operation::SaveSnapshot { name, now } => {
+                boxed(async move { snapshots::save(&open()?, name, now.as_secs(), context).await })
+            }
+            Operation::RestoreSnapshot { name, running_too, now } => {
+                let (home, cluster) = executor.place()?;
+                boxed(snapshots::restore(home, cluster, name, *running_too, now.as_secs(), context))
+            }
+            Operation::RemoveSnapshot { name } => {
+                let (home, cluster) = executor.place()?;
+                boxed(async move { snapshots::remove(home, cluster, name) })
+            }
+            Operation::CloneCluster { snapshot: Some(snapshot), names, identity, .. } => {
+                let (home, of) = executor.place()?;
+                boxed(clones::clone(home, of, snapshot, names, *identity, context))
+            }
+            Operation::CloneCluster { snapshot: None, names, identity, now } => boxed(async move {
+                clones::clone_now(&open()?, names, *identity, now.as_secs(), context).await
+            }),
+        })
+    }
+}

@@ -1,0 +1,204 @@
+//! The files in which a manager keeps its swarm: certificates, the Raft log and its snapshots.
+//!
+//! An engine can start a swarm from them, but neither at another address nor with an encrypted key. So skep edits a copy:
+//! see `docs/design/0014-a-swarm-restarts-from-a-copy.md`.
+
+mod key;
+mod log;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    io::{self, Read},
+    path::Component,
+    time::Duration,
+};
+
+use flate2::{Compression, read::GzDecoder, write::GzEncoder};
+use secrecy::SecretString;
+use skep_guest::Command;
+use skep_swarm::NodeId;
+use tokio_util::sync::CancellationToken;
+
+use self::{key::NodeKey, log::LogEnd};
+use crate::{Cluster, ClusterError, MachineRecord, error::RecoveryError};
+
+const KEY: &str = "certificates/swarm-node.key";
+const CERTIFICATES: [&str; 2] = ["certificates/swarm-node.crt", "certificates/swarm-root-ca.crt"];
+const LOGS: &str = "raft/wal-v3-encrypted/";
+
+/// A log file has 64 MB, and a snapshot what the managers keep in memory.
+pub(crate) const MAX_BYTES: u64 = 2 << 30;
+
+const COPY_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// A running manager only appends to its log, unless it takes a snapshot or gets a new key. Then the copy is repeated.
+const PACK: &str = r#"
+cd "$1/swarm"
+list() { ls raft/*/; cat certificates/*; }
+umask 077
+copy=$(mktemp "$1/skep-state.XXXXXX")
+trap 'rm -f "$copy"' EXIT
+for _ in 1 2 3 4 5; do
+    before=$(list)
+    TAR_OPTIONS=--sparse tar -czf "$copy" --exclude='*.tmp' certificates raft || [ $? = 1 ] || continue
+    [ "$(list)" != "$before" ] || { cat "$copy"; exit; }
+done
+echo "no complete copy in five attempts" >&2
+exit 1
+"#;
+
+const UNPACK: &str = r#"
+umask 077
+mkdir -p "$1/swarm"
+cd "$1/swarm"
+find . -mindepth 1 -delete
+tar -xzm
+sync -f . 2>/dev/null || sync
+"#;
+
+/// A copy of a manager's files.
+#[derive(Clone)]
+pub(crate) struct ManagerState {
+    files: BTreeMap<String, Vec<u8>>,
+    /// The path of the newest log file.
+    log: String,
+    end: LogEnd,
+}
+
+impl fmt::Debug for ManagerState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ManagerState").field("end", &self.end).finish_non_exhaustive()
+    }
+}
+
+impl ManagerState {
+    /// Copies the files of a machine, whose engine keeps running.
+    pub(crate) async fn read_from(
+        cluster: &Cluster,
+        machine: &MachineRecord,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ClusterError> {
+        let pack = Command::script("reading the swarm's state", PACK)
+            .arg(cluster.data_root(machine, cancel).await?)
+            .as_root()
+            .deadline(COPY_TIMEOUT);
+        let (guest, mut archive) = (cluster.guest(machine, cancel).await?, Vec::new());
+        Box::pin(guest.run_piped(&pack, tokio::io::empty(), &mut archive, cancel)).await?;
+        Ok(Self::unpack(&archive[..])?)
+    }
+
+    /// Replaces the files of a machine that is in no swarm.
+    pub(crate) async fn write_to(
+        &self,
+        cluster: &Cluster,
+        machine: &MachineRecord,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        let unpack = Command::script("writing the swarm's state", UNPACK)
+            .arg(cluster.data_root(machine, cancel).await?)
+            .as_root()
+            .deadline(COPY_TIMEOUT);
+        Ok(cluster
+            .guest(machine, cancel)
+            .await?
+            .run(&unpack.stdin(self.pack()?), cancel)
+            .await
+            .map(drop)?)
+    }
+
+    /// Reads a compressed tar archive, and checks its certificates and logs.
+    pub(crate) fn unpack(archive: impl Read) -> Result<Self, RecoveryError> {
+        let mut files = read_files(archive).map_err(RecoveryError::damaged)?;
+        for path in CERTIFICATES.into_iter().chain([KEY]) {
+            files
+                .get(path)
+                .and_then(|file| pem::parse(file).ok())
+                .ok_or_else(|| RecoveryError::damaged(format!("{path} is invalid")))?;
+        }
+        let (mut log, mut end) = (None, LogEnd::default());
+        for (path, bytes) in
+            files.iter_mut().filter(|(path, _)| path.starts_with(LOGS) && path.ends_with(".wal"))
+        {
+            let length = end.read_file(bytes)?;
+            bytes.truncate(length);
+            bytes.shrink_to_fit();
+            log = Some(path.clone());
+        }
+        Ok(Self {
+            log: log.ok_or_else(|| RecoveryError::damaged("it has no Raft log"))?,
+            files,
+            end,
+        })
+    }
+
+    pub(crate) fn pack(&self) -> Result<Vec<u8>, RecoveryError> {
+        let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
+        let appended =
+            self.files.iter().try_for_each(|(path, bytes)| append_file(&mut archive, path, bytes));
+        appended.and_then(|()| archive.into_inner()?.finish()).map_err(RecoveryError::damaged)
+    }
+
+    pub(crate) fn node(&self) -> NodeId {
+        NodeId::new(self.end.node_id())
+    }
+
+    /// Returns the term and the index of the last entry. Raft elects the manager with the greatest.
+    pub(crate) fn position(&self) -> (u64, u64) {
+        self.end.position
+    }
+
+    pub(crate) fn is_locked(&self) -> bool {
+        self.read_key().is_ok_and(|key| key.is_locked())
+    }
+
+    /// Decrypts the node's key. A manager that starts with it encrypts it again.
+    pub(crate) fn unlock(&mut self, unlock_key: &SecretString) -> Result<(), RecoveryError> {
+        self.files.insert(KEY.into(), self.read_key()?.unlock(unlock_key)?.into_bytes());
+        Ok(())
+    }
+
+    /// Gives the manager another `HOST:PORT`, and commits all entries.
+    pub(crate) fn set_address(&mut self, address: &str) -> Result<(), RecoveryError> {
+        let change = self.read_key()?.encrypt_entry(&self.end.describe_member(address))?;
+        self.end.append_member_change(self.files.entry(self.log.clone()).or_default(), change);
+        Ok(())
+    }
+
+    fn read_key(&self) -> Result<NodeKey, RecoveryError> {
+        NodeKey::parse(self.files.get(KEY).map_or(&[], Vec::as_slice))
+    }
+}
+
+fn read_files(archive: impl Read) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    let (mut files, mut left) = (BTreeMap::new(), MAX_BYTES);
+    for entry in tar::Archive::new(GzDecoder::new(archive)).entries()? {
+        let entry = entry?;
+        let path = entry.path()?.into_owned();
+        if !path.components().all(|part| matches!(part, Component::Normal(_))) {
+            return Err(io::Error::other("it has a path outside of its directory"));
+        }
+        if !entry.header().entry_type().is_dir() {
+            let bytes = skep_read::to_end(entry, left)?;
+            left -= bytes.len() as u64;
+            files.insert(path.to_string_lossy().into_owned(), bytes);
+        }
+    }
+    Ok(files)
+}
+
+/// Appends a private file of root.
+pub(crate) fn append_file(
+    archive: &mut tar::Builder<impl io::Write>,
+    path: &str,
+    bytes: &[u8],
+) -> io::Result<()> {
+    let mut header = tar::Header::new_gnu();
+    header.set_size(bytes.len() as u64);
+    header.set_mode(0o600);
+    header.set_uid(0);
+    header.set_gid(0);
+    archive.append_data(&mut header, path, bytes)
+}

@@ -1,0 +1,50 @@
+//! With the files of a manager of Docker 26.1, whose swarm was created for this and had autolock.
+
+use proptest::{prelude::*, test_runner::RngSeed};
+
+use super::*;
+
+const ARCHIVE: &[u8] = include_bytes!("fixtures/locked.tar.gz");
+const UNLOCK_KEY: &str = include_str!("fixtures/unlock-key.txt");
+
+pub(crate) fn read_recorded() -> ManagerState {
+    ManagerState::unpack(ARCHIVE).unwrap()
+}
+
+#[test]
+fn a_locked_state_moves_only_with_its_key() {
+    let mut state = read_recorded();
+    let (term, index) = state.position();
+    assert!(state.is_locked() && index > 5 && state.node().as_str().len() == 25, "{state:?}");
+    assert!(state.set_address("10.0.0.9:2377").is_err());
+    for wrong in [String::new(), format!("SWMKEY-1-{}", "A".repeat(43))] {
+        assert!(matches!(state.unlock(&wrong.into()), Err(RecoveryError::WrongUnlockKey)));
+    }
+    state.unlock(&UNLOCK_KEY.into()).unwrap();
+    state.set_address("10.0.0.9:2377").unwrap();
+    let copy = ManagerState::unpack(&*state.pack().unwrap()).unwrap();
+    assert_eq!((copy.is_locked(), copy.position()), (false, (term, index + 1)));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_partly_written_log_ends_at_a_complete_frame(cut: prop::sample::Index, zeros in 0..9000usize) {
+        let state = read_recorded();
+        let whole = &state.files[&state.log];
+        let written = &whole[..cut.index(whole.len())];
+        let length = LogEnd::default().read_file(&[written, &vec![0; zeros]].concat()).unwrap();
+        prop_assert!(length <= written.len() + 16);
+        prop_assert_eq!(LogEnd::default().read_file(&whole[..length]).unwrap(), length);
+    }
+
+    #[test]
+    fn garbage_inside_a_log_is_found(at: prop::sample::Index, garbage: [u8; 32]) {
+        let mut state = read_recorded();
+        let log = state.files.get_mut(&state.log).unwrap();
+        let at = at.index(log.len() / 2);
+        log[at..at + 32].copy_from_slice(&garbage);
+        prop_assert!(LogEnd::default().read_file(log).is_err());
+    }
+}

@@ -1,0 +1,369 @@
+//! Operations: everything that skep does to a cluster or a swarm, as data.
+//!
+//! A plan is a list of phases, and a phase is a list of operations with their order. An operation states a goal, and
+//! skips what is so already. So a plan can run again after an interruption.
+
+mod description;
+mod options;
+mod step;
+
+use std::{
+    collections::BTreeMap,
+    panic::{RefUnwindSafe, UnwindSafe},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
+
+use secrecy::SecretString;
+use serde_json::{Map, Value};
+use skep_machine::DriverKind;
+use skep_model::{ClusterName, MachineName, MachineState, Mount, Role, Size};
+use skep_pki::{CaCertificate, Registry};
+use skep_service::api::Id;
+use skep_swarm::{CaRotation, InitOptions, Node, NodeId, NodeUpdate, Swarm, SwarmUpdate};
+
+pub(crate) use self::description::{Locks, Risk};
+pub use self::{
+    options::{Assembly, JoinRequest},
+    step::{Cost, Step},
+};
+use crate::{
+    backup::{Backup, BackupRequest},
+    deployment::{Deployment, ImageBuilds, Preparations, VolumePin},
+    images::{ImageCopy, ImageSource, ImageTransfer, registry::RegistryRequest},
+    import::machine::ImportedMachine,
+    machines::{NewMachine, switch::Power, switch_all::StandbyMode},
+    recovery::swarm::Recovery,
+    restarts::{RestartOptions, StoppedTasks},
+    snapshots::clones::Identity,
+    state::Script,
+    volumes::{Volume, VolumeMove, VolumePlace},
+};
+
+/// One thing that the executor does. Where a field is called `machines` and is empty, it means all.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Operation {
+    /// Creates a machine outside of any swarm, with the images that the cluster's services use.
+    CreateMachine(Box<NewMachine>),
+    /// Makes an existing host a machine of the cluster.
+    AdoptHost(Box<NewMachine>),
+    ImportMachine(Arc<ImportedMachine>),
+    /// With `is_last`, no node remains for its tasks.
+    Power {
+        machine: MachineName,
+        power: Power,
+        from: MachineState,
+        is_last: bool,
+    },
+    /// Waits until the tasks that stopped with their machines run again.
+    AwaitTasks(StoppedTasks),
+    /// Waits for a machine that accepts no login, but whose node is ready.
+    AwaitLogin {
+        machine: MachineName,
+    },
+    /// Restarts an engine that does not respond, or its machine.
+    Revive {
+        machine: MachineName,
+    },
+    Provision {
+        machine: MachineName,
+    },
+    UpgradeEngine {
+        machine: MachineName,
+    },
+    /// `keys` are those of `settings` that change.
+    ConfigureEngine {
+        machine: MachineName,
+        settings: Map<String, Value>,
+        keys: Vec<String>,
+    },
+    /// Replaces a lost certificate authority, and with `client` the store's client certificate.
+    RenewStoreCertificates {
+        client: bool,
+    },
+    /// Renews the certificates of an engine: if they are due, or with `is_forced` in any case.
+    RenewCertificates {
+        machine: MachineName,
+        is_forced: bool,
+    },
+    RunScript {
+        machine: MachineName,
+        script: Script,
+        text: Vec<u8>,
+    },
+    Resize {
+        machine: MachineName,
+        from: Size,
+        to: Size,
+        driver: Option<DriverKind>,
+    },
+    /// Restarts a machine with these directories of this host.
+    Remount {
+        machine: MachineName,
+        mounts: Vec<Mount>,
+    },
+    SetClock {
+        machine: MachineName,
+    },
+    /// With `is_forced`, machines that cannot be removed are still deleted from the store.
+    RemoveMachines {
+        names: Vec<MachineName>,
+        is_last: bool,
+        is_forced: bool,
+    },
+
+    /// Creates and starts machines, and joins each to the swarm as soon as it can.
+    Assemble(Box<Assembly>),
+    StartCluster {
+        states: Vec<(MachineName, MachineState)>,
+    },
+    StopCluster {
+        how: StandbyMode,
+        states: Vec<(MachineName, MachineState)>,
+    },
+    RemoveCluster {
+        names: Vec<MachineName>,
+    },
+
+    InitSwarm {
+        machine: MachineName,
+        options: Box<InitOptions>,
+    },
+    JoinSwarm {
+        machine: MachineName,
+        request: JoinRequest,
+    },
+    LeaveSwarm {
+        machine: MachineName,
+    },
+    /// Makes all machines leave the swarm.
+    DissolveSwarm,
+    /// Unlocks nodes together, because each waits for the quorum. A node without a machine has no name.
+    UnlockNodes {
+        nodes: Vec<(Option<String>, Swarm)>,
+        key: SecretString,
+    },
+    /// `changes` are the names and new values of the settings that are shown.
+    UpdateSwarm {
+        update: SwarmUpdate,
+        changes: Vec<(&'static str, String)>,
+    },
+    RotateCa(CaRotation),
+    RotateJoinToken(Role),
+    RotateUnlockKey,
+    /// The nodes of `batch` are updated in the same command, and are guarded and prepared with this one.
+    UpdateNode {
+        node: Box<Node>,
+        update: NodeUpdate,
+        batch: Vec<NodeId>,
+        machine: Option<MachineName>,
+    },
+    /// Updates the node of a machine, which need not exist when this is planned.
+    UpdateMachineNode {
+        machine: MachineName,
+        update: NodeUpdate,
+    },
+    RemoveNode(Box<Node>),
+    /// Removes the entries of a machine's former nodes.
+    RemoveStaleNodes {
+        machine: MachineName,
+    },
+
+    BackUpSwarm {
+        manager: MachineName,
+        request: Box<BackupRequest>,
+    },
+    /// Records what another run needs to continue.
+    BeginRecovery(Arc<Recovery>),
+    /// Saves a manager's files on its own disk.
+    SaveSwarmState {
+        machine: MachineName,
+    },
+    /// Makes a machine leave its swarm, whatever that costs.
+    ResetNode {
+        machine: MachineName,
+    },
+    /// `machines` has the one for each node of the backup.
+    RestoreVolumes {
+        backup: Arc<Backup>,
+        machines: BTreeMap<String, MachineName>,
+    },
+    RestartSwarm(Arc<Recovery>),
+    /// Joins a machine with the settings of its former node.
+    RejoinNode {
+        machine: MachineName,
+        role: Role,
+        manager: MachineName,
+    },
+    /// Waits for the nodes, and removes the former ones.
+    FinishRecovery(Arc<Recovery>),
+
+    /// With a `registry`, engines trust the certificates only for it. With `drain`, tasks move before a restart.
+    InstallCertificates {
+        machines: Vec<String>,
+        certificates: Vec<CaCertificate>,
+        registry: Option<Registry>,
+        drain: bool,
+    },
+    RemoveCertificates {
+        machines: Vec<String>,
+        selectors: Vec<String>,
+        registry: Option<Registry>,
+        drain: bool,
+    },
+
+    CreateRegistry(RegistryRequest),
+    RemoveRegistry,
+    LoadImages {
+        machines: Vec<String>,
+        sources: Vec<ImageSource>,
+    },
+    /// Loads the images that a cluster file names. `steps` say which machines lack which.
+    LoadNamedImages {
+        machines: Vec<String>,
+        names: Vec<String>,
+        steps: Vec<Step>,
+    },
+    /// Copies an image between machines. If that `is_optional`, a failure is a warning.
+    CopyImage {
+        image: String,
+        from: MachineName,
+        to: Vec<MachineName>,
+        is_optional: bool,
+    },
+    PullImage {
+        machines: Vec<String>,
+        image: String,
+        credentials: SecretString,
+    },
+    RemoveImage {
+        machines: Vec<String>,
+        image: String,
+    },
+    PruneImages {
+        machines: Vec<String>,
+        all: bool,
+    },
+
+    BuildImages(Box<ImageBuilds>),
+    SendImage(Box<ImageTransfer>),
+
+    PinVolumes(Box<VolumePin>),
+    MoveVolumes(VolumeMove),
+    CopyVolume {
+        from: VolumePlace,
+        to: VolumePlace,
+    },
+    ImportVolume {
+        archive: PathBuf,
+        to: VolumePlace,
+    },
+    RemoveVolume(Box<Volume>),
+    /// Creates a directory of this host that a service binds.
+    CreateDirectory(PathBuf),
+
+    /// Also runs the stack's preparations. `changes` describe those of its objects.
+    DeployStack {
+        deployment: Box<Deployment>,
+        changes: Vec<String>,
+    },
+    RemoveStack {
+        stack: String,
+    },
+    RemoveService {
+        id: Id,
+        name: String,
+    },
+    /// Waits for the services of deployed stacks, and then removes what their files no longer contain. If one does not
+    /// converge, or with `is_last`, also waits for the services of `stacks` and those that were `healthy` before.
+    AwaitServices {
+        stacks: Vec<String>,
+        healthy: Vec<Id>,
+        is_last: bool,
+    },
+
+    /// `now` is the time since 1970.
+    SaveSnapshot {
+        name: String,
+        now: Duration,
+    },
+    RestoreSnapshot {
+        name: String,
+        running_too: bool,
+        now: Duration,
+    },
+    RemoveSnapshot {
+        name: String,
+    },
+    /// Clones a snapshot, or the current state.
+    CloneCluster {
+        snapshot: Option<String>,
+        names: Vec<ClusterName>,
+        identity: Identity,
+        now: Duration,
+    },
+}
+
+// Plans contain operations, and were unwind safe without them. Nothing changes an operation.
+impl UnwindSafe for Operation {}
+impl RefUnwindSafe for Operation {}
+
+impl Operation {
+    pub(crate) fn copy_image(ImageCopy { image, from, to }: ImageCopy, is_optional: bool) -> Self {
+        Self::CopyImage { image, from, to, is_optional }
+    }
+
+    /// Returns the operations that a stack needs before its objects change.
+    pub fn of_preparations(needs: &Preparations) -> Vec<Self> {
+        let Preparations { builds, transfers, pins, directories, .. } = needs.clone();
+        let images = builds
+            .into_iter()
+            .map(|builds| Self::BuildImages(builds.into()))
+            .chain(transfers.into_iter().map(|one| Self::SendImage(one.into())));
+        let pins = pins.into_iter().map(|pin| Self::PinVolumes(pin.into()));
+        images.chain(pins).chain(directories.into_iter().map(Self::CreateDirectory)).collect()
+    }
+
+    /// Returns its steps, such as `~ stop worker1`, each with its consequence, if any. An operation that only waits, or
+    /// whose goal was reached when it was planned, has none.
+    pub fn steps(&self) -> Vec<(String, &'static str)> {
+        self.describe().steps
+    }
+
+    /// Returns the machines that it changes, as far as they are known before it runs.
+    pub fn machines(&self) -> Vec<MachineName> {
+        self.describe().machines
+    }
+}
+
+/// Operations that end before the next phase begins.
+#[derive(Debug, Clone)]
+pub(crate) struct Phase {
+    pub(crate) order: Order,
+    pub(crate) operations: Vec<Operation>,
+}
+
+/// The order of a phase's operations.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Order {
+    /// One after the other, until one fails.
+    Sequence,
+    /// All at once. Each is for one machine.
+    Parallel,
+    /// In the waves of [`restarts`](crate::restarts), which keep the quorum and the services. Each is for one machine.
+    Rolling(RestartOptions),
+}
+
+impl Phase {
+    pub(crate) fn new(order: Order, operations: impl IntoIterator<Item = Operation>) -> Self {
+        Self { order, operations: Vec::from_iter(operations) }
+    }
+}
+
+impl From<Operation> for Phase {
+    fn from(operation: Operation) -> Self {
+        Self::new(Order::Sequence, [operation])
+    }
+}

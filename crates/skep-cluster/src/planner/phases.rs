@@ -1,0 +1,306 @@
+//! The operations for the steps of a plan, and their order.
+//!
+//! ```text
+//!  for the machines:  clocks ─► silent engines ─► hosts ─► assembly: create, start, join
+//!  for the swarm:     certificates ─► mounts ─► scripts ─► engine settings ─► roles, sizes, labels, registry, images
+//!                     ─► stacks ─► services run ─► demotions ─► removals ─► services still run
+//! ```
+
+use std::path::Path;
+
+use skep_machine::DriverKind;
+use skep_model::{ClusterName, MachineName};
+use skep_service::{
+    api::Id,
+    stack::{Project, Workflow},
+};
+use skep_swarm::{NodeUpdate, SwarmUpdate};
+
+use crate::{
+    ClusterError, ClusterRecord, ClusterSpec, Home,
+    deployment::{Deployment, Outlook},
+    observe::{Observed, hosts},
+    operation::{Assembly, Operation, Order, Phase, Step},
+    restarts::RestartOptions,
+    spec::Nodes,
+    state::Script,
+};
+
+/// The steps of a plan, sorted into phases.
+pub(crate) struct Phases<'a> {
+    spec: &'a ClusterSpec,
+    observed: &'a Observed,
+    revivals: Vec<Operation>,
+    assembly: Vec<Step>,
+    renewals: Vec<MachineName>,
+    scripts: Vec<Operation>,
+    engines: Vec<Operation>,
+    /// These run one after the other.
+    changes: Vec<Operation>,
+    demotions: Vec<Operation>,
+    removals: Vec<MachineName>,
+}
+
+impl<'a> Phases<'a> {
+    pub(crate) fn new(steps: &[Step], spec: &'a ClusterSpec, observed: &'a Observed) -> Self {
+        let (revivals, assembly, renewals, scripts, engines, changes, demotions, removals) =
+            Default::default();
+        let mut phases = Self {
+            spec,
+            observed,
+            revivals,
+            assembly,
+            renewals,
+            scripts,
+            engines,
+            changes,
+            demotions,
+            removals,
+        };
+        steps.iter().cloned().for_each(|step| phases.add_step(step));
+        phases
+    }
+
+    fn add_step(&mut self, step: Step) {
+        let spec = self.spec;
+        let node = |machine: &MachineName| spec.named().iter().find(|node| node.name == *machine);
+        let update = |machine, update| Operation::UpdateMachineNode { machine, update };
+        match step {
+            Step::NewSwarm
+            | Step::Make { .. }
+            | Step::Start { .. }
+            | Step::Join { .. }
+            | Step::Publish { .. }
+            | Step::Trust { .. }
+            | Step::Distrust { .. } => self.assembly.push(step),
+            Step::Revive { machine } => self.revivals.push(Operation::Revive { machine }),
+            Step::Renew { machine } => self.renewals.push(machine),
+            Step::Run { machine, .. } => {
+                let path = node(&machine).and_then(|node| node.script.as_ref());
+                let script = path.and_then(|path| Some((path, spec.scripts.get(path)?)));
+                self.scripts.extend(script.map(|(path, text)| Operation::RunScript {
+                    machine,
+                    script: Script::new(path, text),
+                    text: text.clone(),
+                }));
+            }
+            Step::Configure { machine, keys } => {
+                let (settings, keys) =
+                    (node(&machine).and_then(|node| node.engine.clone()), Vec::from_iter(keys));
+                self.engines.extend(settings.map(|settings| Operation::ConfigureEngine {
+                    machine,
+                    settings: settings.0,
+                    keys,
+                }));
+            }
+            Step::ForgetFormer { machine } => {
+                self.changes.push(Operation::RemoveStaleNodes { machine });
+            }
+            Step::Promote { machine } => self.changes.push(update(machine, NodeUpdate::promote())),
+            Step::Resize { machine, from, to, driver } => {
+                self.changes.push(Operation::Resize { machine, from, to, driver });
+            }
+            Step::Availability { machine, to } => {
+                self.changes.push(update(
+                    machine,
+                    NodeUpdate { availability: Some(to.into()), ..NodeUpdate::default() },
+                ));
+            }
+            Step::Labels { machine, set, unset } => {
+                self.changes.push(update(
+                    machine,
+                    NodeUpdate { label_add: set, label_rm: unset, ..NodeUpdate::default() },
+                ));
+            }
+            // The steps of one kind are adjacent, and are one request.
+            Step::Set { name, to } => match self.changes.last_mut() {
+                Some(Operation::UpdateSwarm { changes, .. }) => changes.push((name, to)),
+                _ => self.changes.push(Operation::UpdateSwarm {
+                    update: update_of(spec),
+                    changes: vec![(name, to)],
+                }),
+            },
+            Step::Image { .. } => match self.changes.last_mut() {
+                Some(Operation::LoadNamedImages { steps, .. }) => steps.push(step),
+                _ => {
+                    let machines = spec.named().iter().map(|node| node.name.to_string()).collect();
+                    self.changes.push(Operation::LoadNamedImages {
+                        machines,
+                        names: spec.images.clone(),
+                        steps: vec![step],
+                    });
+                }
+            },
+            Step::MakeRegistry => self.changes.push(Operation::CreateRegistry(Default::default())),
+            Step::RemoveRegistry => self.changes.push(Operation::RemoveRegistry),
+            Step::Stack { stack, changes } => {
+                let project = spec.stacks.iter().flatten().find(|project| project.stack == stack);
+                self.changes.extend(project.map(|one| Operation::DeployStack {
+                    deployment: Box::new(describe_deployment(one, spec, &self.observed.target)),
+                    changes,
+                }));
+            }
+            Step::RemoveStack { stack } => self.changes.push(Operation::RemoveStack { stack }),
+            Step::Demote { machine } => self.demotions.push(update(machine, NodeUpdate::demote())),
+            Step::Remove { machine, .. } => self.removals.push(machine),
+        }
+    }
+
+    /// Returns whether a step changes which machines run as nodes.
+    pub(crate) fn changes_machines(&self) -> bool {
+        !self.assembly.is_empty() || !self.revivals.is_empty()
+    }
+
+    /// Returns whether the machines must be assembled. Without steps, that verifies them, and completes the record.
+    pub(crate) fn needs_assembly(&self) -> bool {
+        let observed = self.observed;
+        self.changes_machines()
+            || !matches!(self.spec.nodes, Nodes::Exactly(_))
+            || observed.state.lacks_leader
+            || observed.target.shares_secrets
+            || observed.drops_machines()
+            || !observed.logins.failing.is_empty()
+    }
+
+    fn set_clocks(&self) -> impl Iterator<Item = Operation> {
+        self.observed
+            .logins
+            .wrong_clocks
+            .iter()
+            .cloned()
+            .map(|machine| Operation::SetClock { machine })
+    }
+
+    fn await_logins(&self) -> impl Iterator<Item = Operation> {
+        self.observed
+            .logins
+            .failing
+            .iter()
+            .cloned()
+            .map(|machine| Operation::AwaitLogin { machine })
+    }
+
+    /// Returns the operations on machines that have no [`Step`].
+    pub(super) fn list_additional(&self) -> Vec<Operation> {
+        self.set_clocks()
+            .chain(self.await_logins())
+            .chain(self.remount_machines(&self.observed.target))
+            .collect()
+    }
+
+    fn remount_machines(&self, record: &ClusterRecord) -> impl Iterator<Item = Operation> {
+        record.machines.iter().filter_map(|machine| {
+            let mounts = self.spec.mounts_of(record, machine);
+            (mounts != record.mounts_of(machine))
+                .then(|| Operation::Remount { machine: machine.name.clone(), mounts })
+        })
+    }
+
+    /// Returns the phases after which all machines are nodes with current certificates.
+    pub(crate) fn for_machines(
+        &self,
+        home: &Home,
+        name: &ClusterName,
+        assembles: bool,
+    ) -> Result<Vec<Phase>, ClusterError> {
+        let mut phases = vec![Phase::new(Order::Parallel, self.set_clocks())];
+        let renewals = self.renewals.iter().cloned();
+        if !assembles {
+            let renewals =
+                renewals.map(|machine| Operation::RenewCertificates { machine, is_forced: false });
+            phases.push(Phase::new(Order::Rolling(RestartOptions::default()), renewals));
+            return Ok(phases);
+        }
+        phases.push(Phase::new(Order::Parallel, self.revivals.iter().cloned()));
+        let is_ssh = self.spec.driver == Some(DriverKind::Ssh);
+        if is_ssh {
+            let hosts = hosts::new_hosts(home, name, self.spec)?.into_iter();
+            phases.push(Phase::new(
+                Order::Parallel,
+                hosts.map(|host| Operation::AdoptHost(Box::new(host))),
+            ));
+        }
+        let steps =
+            self.assembly.iter().cloned().chain(renewals.map(|machine| Step::Renew { machine }));
+        let is_new = !is_ssh && !home.layout().cluster(name).directory().exists();
+        let machines =
+            self.observed.target.machines.iter().map(|machine| machine.name.clone()).collect();
+        let (spec, survey) = (self.spec.clone(), self.observed.survey.clone());
+        let assembly = Assembly { spec, survey, machines, steps: steps.collect(), is_new };
+        phases.push(Operation::Assemble(Box::new(assembly)).into());
+        phases.push(Phase::new(Order::Parallel, self.await_logins()));
+        Ok(phases)
+    }
+
+    /// Returns the remaining phases, for a cluster with this record. At the end, the services that were `healthy` run.
+    pub(crate) fn for_swarm(&self, record: &ClusterRecord, healthy: &[Id]) -> Vec<Phase> {
+        let stacks: Vec<_> =
+            self.spec.stacks.iter().flatten().map(|project| project.stack.clone()).collect();
+        let wait = |is_last| Operation::AwaitServices {
+            stacks: stacks.clone(),
+            healthy: healthy.to_vec(),
+            is_last,
+        };
+        // What the plan removes may be gone already: an interrupted removal is completed first.
+        let names: Vec<_> = self
+            .removals
+            .iter()
+            .filter(|name| record.machine(name.as_str()).is_some())
+            .cloned()
+            .collect();
+        let removal = (!names.is_empty()).then_some(Operation::RemoveMachines {
+            names,
+            is_last: false,
+            is_forced: false,
+        });
+        let mut phases = vec![
+            Phase::new(
+                Order::Rolling(RestartOptions { drain: false, certain: true }),
+                self.remount_machines(record),
+            ),
+            Phase::new(Order::Parallel, self.scripts.iter().cloned()),
+            Phase::new(Order::Rolling(RestartOptions::default()), self.engines.iter().cloned()),
+        ];
+        let changes = self.changes.iter().cloned().chain([wait(false)]);
+        let losses = self.demotions.iter().cloned().chain(removal).chain([wait(true)]);
+        phases.extend(changes.chain(losses).map(Phase::from));
+        phases
+    }
+}
+
+/// Returns the deployment of a stack, for a cluster whose desired record is `target`.
+pub(super) fn describe_deployment(
+    project: &Project,
+    spec: &ClusterSpec,
+    target: &ClusterRecord,
+) -> Deployment {
+    let known = spec.deployments.iter().find(|one| one.project.stack == project.stack).cloned();
+    let mut deployment =
+        known.unwrap_or_else(|| Deployment::new(project.clone(), Workflow::default()));
+    deployment.project.clone_from(project);
+    let is_leaving = |name: &MachineName| matches!(&spec.nodes, Nodes::Exactly(nodes) if nodes.iter().all(|node| node.name != *name));
+    deployment.outlook = Outlook {
+        mounts: Some(
+            target.machines.iter().flat_map(|machine| spec.mounts_of(target, machine)).collect(),
+        ),
+        leaving: target
+            .machines
+            .iter()
+            .map(|machine| machine.name.clone())
+            .filter(is_leaving)
+            .collect(),
+        loads_archives: spec.images.iter().any(|image| Path::new(image).is_file()),
+        ..Outlook::default()
+    };
+    deployment
+}
+
+fn update_of(spec: &ClusterSpec) -> SwarmUpdate {
+    SwarmUpdate {
+        autolock: spec.swarm.autolock,
+        cert_expiry: spec.swarm.certificate_expiry,
+        dispatcher_heartbeat: spec.swarm.heartbeat,
+        task_history_limit: spec.swarm.task_history,
+        ..SwarmUpdate::default()
+    }
+}

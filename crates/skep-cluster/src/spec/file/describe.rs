@@ -1,0 +1,56 @@
+//! Converts an existing cluster to a cluster file.
+
+use skep_machine::DriverOptions;
+use skep_model::Role;
+use tokio_util::sync::CancellationToken;
+
+use super::{Address, Availability, Engine, File, Node, Nodes};
+use crate::{Cluster, ClusterError, MachineRecord, state::status::status};
+
+impl File {
+    /// Returns a file for a cluster, with the current roles and availability of its nodes. It has no stacks,
+    /// certificates or scripts, because their files are unknown.
+    ///
+    /// # Errors
+    /// As [`status`].
+    pub async fn describe(
+        cluster: &Cluster,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ClusterError> {
+        let (record, status) = (cluster.record(), status(cluster, cancel).await?);
+        let node = |machine: &MachineRecord| {
+            let seen = status.machines.iter().find(|one| one.name == machine.name);
+            let row = seen.and_then(|one| one.node.as_ref());
+            let availability = row.and_then(|row| match &row.availability {
+                skep_swarm::Availability::Pause => Some(Availability::Pause),
+                skep_swarm::Availability::Drain => Some(Availability::Drain),
+                _ => None,
+            });
+            let engine = &machine.engine.settings;
+            let mounts = record.mounts_of(machine);
+            Nodes::from(Node {
+                name: machine.name.clone(),
+                host: match &machine.options {
+                    DriverOptions::Ssh(Some(host)) => Some(Address::At(host.clone())),
+                    _ => None,
+                },
+                key: None,
+                role: seen.and_then(|one| one.role).or(machine.role).unwrap_or(Role::Worker),
+                availability,
+                labels: None,
+                size: machine.size.or(record.size),
+                mounts: (!mounts.is_empty()).then(|| mounts.to_vec()),
+                script: None,
+                engine: (!engine.is_empty()).then(|| Engine(engine.clone())),
+            })
+        };
+        Ok(Self {
+            name: Some(record.name.clone()),
+            driver: Some(record.driver),
+            publish: record.publish.clone(),
+            registry: record.registry.as_ref().map(|_| true),
+            node: record.machines.iter().map(node).collect(),
+            ..Self::default()
+        })
+    }
+}

@@ -1,0 +1,331 @@
+//! Converts a cluster file, with the files that it names, to a spec.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+};
+
+use skep_context::Context;
+use skep_model::ClusterName;
+use skep_pki::{CaCertificate, CaCertificates, MAX_FILE, Purpose};
+use skep_read::limit;
+use skep_service::stack::{ComposeFile, LoadOptions, Project, Unsupported, collect_variables};
+
+use super::{Address, File, FileError, Machine, Node, Nodes, WrittenStack, parse_stacks};
+use crate::{
+    ClusterError, ClusterRecord, ClusterSpec, Home,
+    deployment::Deployment,
+    spec::{self, Certificates, resolve_mounts},
+};
+
+/// Maximum size of a provisioning script.
+const MAX_SCRIPT: u64 = 1 << 20;
+
+/// A cluster file with its path, at which its relative paths start.
+#[derive(Debug, Clone)]
+pub struct ClusterFile {
+    path: PathBuf,
+    content: File,
+    stacks: BTreeMap<String, WrittenStack>,
+    options: LoadOptions,
+}
+
+/// The parts of the user's environment that a cluster file can refer to.
+#[derive(Debug, Clone, Copy)]
+pub struct UserEnvironment<'a> {
+    /// The variables for Compose files.
+    pub variables: &'a BTreeMap<String, String>,
+    /// The directory for `~` in the configuration of `ssh`.
+    pub home_directory: Option<&'a Path>,
+}
+
+impl ClusterFile {
+    /// Reads and parses a file, but not those that it names.
+    ///
+    /// # Errors
+    /// [`ClusterError::Request`] if it is unreadable or invalid, with the position of the error.
+    pub fn read(path: impl Into<PathBuf>) -> Result<Self, ClusterError> {
+        let path = path.into();
+        let text = skep_read::text(&path, limit::RECORD).map_err(unreadable(&path))?;
+        let invalid = |error| refuse(format!("{}: {error}", path.display()));
+        let content = File::parse(&text).map_err(invalid)?;
+        let stacks = parse_stacks(&text).map_err(invalid)?;
+        Ok(Self { path, content, stacks, options: LoadOptions::default() })
+    }
+
+    /// Builds also the services that have an `image`, in all stacks.
+    #[must_use]
+    pub fn with_all_builds(mut self, builds_all: bool) -> Self {
+        self.options.builds_all = builds_all;
+        self
+    }
+
+    /// Reads also the rules for a [`Watcher`](crate::watch::Watcher).
+    #[must_use]
+    pub fn with_watch_rules(mut self, watches: bool) -> Self {
+        self.options.watches = watches;
+        self
+    }
+
+    /// Returns this file, and the Compose files and env files of its stacks.
+    pub fn list_files(&self) -> Vec<PathBuf> {
+        let named =
+            self.stacks.values().flat_map(|stack| stack.compose.iter().chain(&stack.env_file));
+        named.map(|path| self.directory().join(path)).chain([self.path.clone()]).collect()
+    }
+
+    /// Returns the path as it was given.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the settings as they are written.
+    pub fn content(&self) -> &File {
+        &self.content
+    }
+
+    /// Returns the file as text in which each node has all its settings. `record` is the cluster, if it exists.
+    ///
+    /// # Errors
+    /// As [`File::nodes_for`] and [`File::to_text`].
+    pub fn to_expanded_text(&self, record: Option<&ClusterRecord>) -> Result<String, FileError> {
+        let node = self.content.nodes_for(record)?.into_iter().map(Nodes::from).collect();
+        let expanded = File { node, machine: Machine::default(), ..self.content.clone() };
+        expanded.to_text_with(&self.stacks)
+    }
+
+    /// Returns the desired state of the cluster `name`, with the certificates, Compose files and scripts that the
+    /// file names. Changes nothing.
+    ///
+    /// A file without nodes keeps those in the cluster's record. If that may be lost, call
+    /// [`rebuild`](crate::recovery::rebuild::rebuild) first.
+    ///
+    /// # Errors
+    /// [`ClusterError::Request`] for an unreadable file, an invalid node or an unknown host;
+    /// [`ClusterError::Certificates`] and [`ClusterError::Stack`] for invalid content.
+    pub async fn to_spec(
+        &self,
+        home: &Home,
+        name: &ClusterName,
+        environment: UserEnvironment<'_>,
+        context: Context<'_>,
+    ) -> Result<ClusterSpec, ClusterError> {
+        let file = &self.content;
+        let record = ClusterRecord::load(home, name).ok().flatten();
+        let has_nodes =
+            |record: &ClusterRecord| record.machines.iter().any(|one| one.role.is_some());
+        let keeps_nodes = file.node.is_empty() && record.as_ref().is_some_and(has_nodes);
+        let certificates = match &file.ca_certificates {
+            None => Certificates::default(),
+            Some(paths) => Certificates::Exactly(self.read_certificates(paths, home, context)?),
+        };
+        let deployments = self.read_stacks(environment.variables, context)?;
+        let mut nodes =
+            file.nodes_for(record.as_ref()).map_err(|error| refuse(error.to_string()))?;
+        let mut scripts = BTreeMap::new();
+        for node in &mut nodes {
+            node.key = node.key.as_ref().map(|path| self.directory().join(path));
+            node.script = node.script.as_ref().map(|path| self.directory().join(path));
+            if let Some(path) = node.script.as_ref().filter(|path| !scripts.contains_key(*path)) {
+                let script = skep_read::bytes(path, MAX_SCRIPT).map_err(unreadable(path))?;
+                scripts.insert(path.clone(), script);
+            }
+            resolve_mounts(self.directory(), node.mounts.iter_mut().flatten())?;
+            resolve_host(node, environment.home_directory, context).await?;
+        }
+        Ok(ClusterSpec {
+            driver: file.driver,
+            subnet: file.subnet,
+            nodes: match keeps_nodes {
+                true => spec::Nodes::Including(nodes),
+                false => spec::Nodes::Exactly(nodes),
+            },
+            publish: file.publish.clone(),
+            certificates,
+            swarm: file.swarm.clone(),
+            registry: file.registry,
+            images: file.images.iter().map(|image| self.resolve_image(image)).collect(),
+            stacks: Some(deployments.iter().map(|one| one.project.clone()).collect()),
+            deployments,
+            scripts,
+            of_file: file.name.clone().filter(|of_file| of_file != name),
+            remove_failed: true,
+            ..ClusterSpec::default()
+        })
+    }
+
+    fn directory(&self) -> &Path {
+        parent_directory(&self.path)
+    }
+
+    /// Returns the path of an archive beside the file; other texts are names of images.
+    fn resolve_image(&self, image: &str) -> String {
+        let path = self.directory().join(image);
+        if path.is_file() { path.display().to_string() } else { image.to_owned() }
+    }
+
+    fn read_certificates(
+        &self,
+        paths: &[PathBuf],
+        home: &Home,
+        context: Context<'_>,
+    ) -> Result<Vec<CaCertificate>, ClusterError> {
+        let mut files = Vec::new();
+        for path in paths.iter().map(|path| self.directory().join(path)) {
+            let bytes = skep_read::bytes(&path, MAX_FILE).map_err(unreadable(&path))?;
+            files.push((path.display().to_string(), bytes));
+        }
+        let files = files.iter().map(|(name, bytes)| (name.as_str(), bytes.as_slice()));
+        let read = CaCertificates::read(files, Purpose::System, home.settings().now);
+        let read = read.map_err(ClusterError::Certificates)?;
+        read.notes.iter().for_each(|note| context.events.warn("", note.to_string()));
+        Ok(read.certificates)
+    }
+
+    fn read_stacks(
+        &self,
+        variables: &BTreeMap<String, String>,
+        context: Context<'_>,
+    ) -> Result<Vec<Deployment>, ClusterError> {
+        let mut deployments = Vec::new();
+        for (name, stack) in &self.stacks {
+            let paths: Vec<_> =
+                stack.compose.iter().map(|one| self.directory().join(one)).collect();
+            let files = paths.iter().map(|path| read_compose_file(path));
+            let files = files.collect::<Result<Vec<_>, _>>()?;
+            // Relative paths of all Compose files start at the first one.
+            let directory = paths.first().map_or(Path::new("."), |first| parent_directory(first));
+            let directory = std::path::absolute(directory).map_err(|error| {
+                refuse(format!("cannot determine the current directory: {error}"))
+            })?;
+            let mut options = self.options;
+            options.builds_all |= stack.build;
+            options.unsupported = match stack.ignore_unsupported {
+                true => Unsupported::Ignored,
+                false => Unsupported::Refused,
+            };
+            let env_files: Vec<_> =
+                stack.env_file.iter().map(|one| self.directory().join(one)).collect();
+            let (variables, warnings) = collect_variables(variables, &env_files, &stack.profiles)?;
+            let (project, workflow) =
+                Project::load_with_workflow(name, &files, &directory, &variables, options)?;
+            let warnings = warnings.iter().chain(&project.warnings);
+            warnings.for_each(|warning| context.events.warn("", warning.as_str()));
+            let mut deployment = Deployment::new(project, workflow);
+            deployment.pins_volumes = stack.pin_volumes.unwrap_or(true);
+            deployments.push(deployment);
+        }
+        Ok(deployments)
+    }
+}
+
+fn parent_directory(file: &Path) -> &Path {
+    file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+pub(super) fn read_compose_file(path: &Path) -> Result<ComposeFile, ClusterError> {
+    let text = skep_read::bytes(path, limit::COMPOSE_FILE).and_then(skep_read::utf8);
+    Ok(ComposeFile { name: path.display().to_string(), text: text.map_err(unreadable(path))? })
+}
+
+/// Resolves a node's host with the configuration of `ssh`, and finds its first existing key.
+async fn resolve_host(
+    node: &mut Node,
+    home_directory: Option<&Path>,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let Some(address) = &node.host else { return Ok(()) };
+    let (host, keys) = address.resolve(context.cancel).await?;
+    let mut keys = keys.iter().filter_map(|key| match key.strip_prefix("~") {
+        Ok(rest) => Some(home_directory?.join(rest)),
+        Err(_) => Some(key.clone()),
+    });
+    node.key = node.key.take().or_else(|| keys.find(|key| key.is_file()));
+    node.host = Some(Address::At(host));
+    Ok(())
+}
+
+fn refuse(text: String) -> ClusterError {
+    ClusterError::Request { reason: text.into() }
+}
+
+fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> ClusterError {
+    move |error| refuse(format!("cannot read {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use skep_model::Events;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+    use crate::Settings;
+
+    /// Writes a cluster file into `directory`, and returns its spec for the cluster `lab`.
+    async fn load_spec(directory: &Path, text: &str) -> Result<ClusterSpec, ClusterError> {
+        let path = directory.join("skep.toml");
+        fs::write(&path, text).unwrap();
+        let home = Home::open(Settings::of_test(directory)).unwrap();
+        let variables = BTreeMap::from([("TAG".to_owned(), "1.26".to_owned())]);
+        let environment = UserEnvironment { variables: &variables, home_directory: None };
+        let (events, cancel) = (Events::none(), CancellationToken::new());
+        let (name, context) = ("lab".parse().unwrap(), Context::new(&events, &cancel));
+        ClusterFile::read(path)?.to_spec(&home, &name, environment, context).await
+    }
+
+    #[tokio::test]
+    async fn paths_start_at_the_file_and_variables_are_the_given_ones() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        fs::write(path("compose.yaml"), "services: {web: {image: 'nginx:${TAG}'}}").unwrap();
+        fs::write(path("setup.sh"), "true").unwrap();
+        fs::write(path("app.tar"), "").unwrap();
+        let text = r#"
+            name = "other"
+            images = ["app.tar", "redis:7"]
+            machine = { script = "setup.sh" }
+            stack.shop.compose = ["compose.yaml"]
+        "#;
+        let spec = load_spec(directory.path(), text).await.unwrap();
+        assert!(matches!(&spec.nodes, spec::Nodes::Exactly(nodes) if nodes.len() == 4));
+        assert_eq!(spec.images, [path("app.tar").display().to_string(), "redis:7".into()]);
+        assert_eq!(spec.scripts, BTreeMap::from([(path("setup.sh"), b"true".to_vec())]));
+        assert_eq!(spec.stacks.unwrap()[0].services[0].image, "nginx:1.26");
+        assert_eq!(spec.of_file.unwrap().as_str(), "other");
+    }
+
+    #[tokio::test]
+    async fn a_stack_has_env_files_and_profiles_also_in_the_expanded_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        fs::write(path("a.yaml"), "services: {web: {image: '$NAME:$TAG', profiles: [dev]}}")
+            .unwrap();
+        fs::write(path(".env"), "NAME=nginx\nTAG=1.22").unwrap();
+        let text = "stack.shop = { compose = ['a.yaml'], env-file = ['.env'], profiles = ['dev'] }";
+        fs::write(path("short.toml"), text).unwrap();
+        let expanded = ClusterFile::read(path("short.toml")).unwrap().to_expanded_text(None);
+        for text in [text, &expanded.unwrap()] {
+            let spec = load_spec(directory.path(), text).await.unwrap();
+            assert_eq!(spec.stacks.unwrap()[0].services[0].image, "nginx:1.26");
+        }
+    }
+
+    #[tokio::test]
+    async fn errors_name_their_file() {
+        let directory = tempfile::tempdir().unwrap();
+        for (text, expected) in [
+            ("title = 'lab'", "skep.toml: line 1, column 1"),
+            ("ca-certificates = ['root.pem']", "root.pem: "),
+            ("machine = { script = 'setup.sh' }", "setup.sh: "),
+            ("machine = { mounts = ['src:/src'] }", "directory src: "),
+            ("stack.shop.compose = ['compose.yaml']", "compose.yaml: "),
+        ] {
+            let error = load_spec(directory.path(), text).await.unwrap_err();
+            assert!(matches!(error, ClusterError::Request { .. }), "{text}: {error}");
+            assert!(error.to_string().contains(expected), "{text}: {error}");
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! Measures what precedes failures: certificates, the quorum, disks, clocks, versions, services, backups.
+
+use std::{
+    collections::BTreeSet,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use futures_util::future::join_all;
+use serde_json::Value;
+use skep_engine::Engine;
+use skep_guest::Vitals;
+use skep_model::{MachineName, Reading, ReadingKind as Kind};
+use skep_pki::{store::AUTHORITY, valid_until};
+use skep_service::{Services, health::Trouble};
+use skep_swarm::{Node, Quorum};
+use tokio_util::sync::CancellationToken;
+
+use super::{problems::MAX_CLOCK_SKEW, survey::query_timeout};
+use crate::{
+    Cluster, ClusterError, MachineRecord, certificates::lifetimes::lifetimes, store::marks,
+};
+
+const DAY: i64 = 86_400;
+
+/// From then on, `up` renews the certificate of an engine.
+const CERTIFICATE_MARGIN: i64 = 30 * DAY;
+
+const MAX_DISK_PERCENT: u64 = 90;
+
+/// Takes all readings in parallel, and omits those of machines or managers that do not respond. The age of the last
+/// backup is only a problem beyond `max_backup_age`.
+pub async fn take_readings(
+    cluster: &Cluster,
+    max_backup_age: Option<Duration>,
+    cancel: &CancellationToken,
+) -> Vec<Reading> {
+    let (home, record) = (cluster.home(), cluster.record());
+    let machines: Vec<_> = record
+        .machines
+        .iter()
+        .map(|machine| {
+            tokio::time::timeout(query_timeout(record), read_machine(cluster, machine, cancel))
+        })
+        .collect();
+    let swarm = async { read_swarm(&cluster.manager(cancel).await?.0, home.now(), cancel).await };
+    let (machines, certificates, swarm) =
+        tokio::join!(join_all(machines), lifetimes(cluster, cancel), Box::pin(swarm));
+    let (mut all, node_margin) = swarm.unwrap_or_default();
+    all.extend(machines.into_iter().flatten().flatten().flatten());
+    all.extend(certificates.into_iter().map(|one| match one.holder {
+        "node" => judge_certificate(
+            Kind::NodeCertificate,
+            one.machine.as_str(),
+            one.until,
+            node_margin,
+            home.now(),
+        ),
+        _ => judge_certificate(
+            Kind::EngineCertificate,
+            one.machine.as_str(),
+            one.until,
+            CERTIFICATE_MARGIN,
+            home.now(),
+        ),
+    }));
+    let authority =
+        skep_read::text(home.layout().certs().join(AUTHORITY), skep_read::limit::CERTIFICATES).ok();
+    all.extend(
+        authority.and_then(|pem| valid_until(&pem)).map(|until| {
+            judge_certificate(Kind::StoreCa, "", until, CERTIFICATE_MARGIN, home.now())
+        }),
+    );
+    let backup = marks::last_backup(home, &record.name)
+        .get()
+        .ok()
+        .flatten()
+        .filter(|last| Some(&last.swarm) == record.swarm.as_ref());
+    all.push(judge_backup(
+        backup.map(|last| seconds_between(UNIX_EPOCH, home.now()) - i64::from(last.created)),
+        max_backup_age,
+    ));
+    all.sort_by_key(|reading| reading.kind);
+    all
+}
+
+async fn read_machine(
+    cluster: &Cluster,
+    machine: &MachineRecord,
+    cancel: &CancellationToken,
+) -> Result<[Reading; 2], ClusterError> {
+    let vitals = cluster.guest(machine, cancel).await?.vitals(cancel).await?;
+    Ok(judge_vitals(&machine.name, &vitals, cluster.home().now()))
+}
+
+/// Also returns the seconds before its expiry by which a node has renewed its certificate.
+async fn read_swarm(
+    manager: &Engine,
+    now: SystemTime,
+    cancel: &CancellationToken,
+) -> Result<(Vec<Reading>, i64), ClusterError> {
+    let (services, swarm) =
+        (Services::new(manager), manager.get_json::<Value>("/swarm", &[], cancel).await?);
+    let (nodes, unhealthy) =
+        tokio::try_join!(services.nodes(cancel), services.unhealthy(|_| true, now, cancel))?;
+    let mut all = Vec::from(judge_nodes(&nodes));
+    all.extend(
+        swarm["TLSInfo"]["TrustRoot"]
+            .as_str()
+            .and_then(valid_until)
+            .map(|until| judge_certificate(Kind::SwarmCa, "", until, CERTIFICATE_MARGIN, now)),
+    );
+    let (mut paused, mut lacking) = (Vec::new(), Vec::new());
+    for one in unhealthy {
+        match one.trouble {
+            Trouble::UpdatePaused(_) | Trouble::RollbackPaused(_) => {
+                paused.push(one.service.spec.name);
+            }
+            Trouble::Lacking { .. } | Trouble::Ended { .. } => lacking.push(one.service.spec.name),
+            _ => {}
+        }
+    }
+    all.extend([(Kind::PausedUpdates, paused), (Kind::ServicesLackingTasks, lacking)].map(
+        |(kind, names)| {
+            Reading::new(
+                kind,
+                "",
+                names.len().try_into().ok(),
+                if names.is_empty() { "none".into() } else { names.join(", ") },
+                !names.is_empty(),
+            )
+        },
+    ));
+    // swarmkit renews when 50 to 80 % of the time have passed.
+    Ok((
+        all,
+        swarm["Spec"]["CAConfig"]["NodeCertExpiry"].as_i64().unwrap_or_default() / 1_000_000_000
+            * 15
+            / 100,
+    ))
+}
+
+fn judge_nodes(nodes: &[Node]) -> [Reading; 2] {
+    let quorum = Quorum::of(nodes);
+    let text = format!(
+        "{} of {} managers reachable; {} may fail",
+        quorum.reachable,
+        quorum.members,
+        quorum.spare()
+    );
+    let releases: BTreeSet<_> = nodes
+        .iter()
+        .map(|node| node.engine_version.as_str())
+        .filter(|release| !release.is_empty())
+        .collect();
+    [
+        Reading::new(
+            Kind::Quorum,
+            "",
+            quorum.spare().try_into().ok(),
+            text,
+            quorum.reachable < quorum.members,
+        ),
+        Reading::new(
+            Kind::EngineVersions,
+            "",
+            releases.len().try_into().ok(),
+            Vec::from_iter(releases.clone()).join(", "),
+            releases.len() > 1,
+        ),
+    ]
+}
+
+fn judge_vitals(machine: &MachineName, vitals: &Vitals, now: SystemTime) -> [Reading; 2] {
+    let used = (vitals.disk.saturating_sub(vitals.free) * 100)
+        .checked_div(vitals.disk)
+        .unwrap_or_default();
+    let skew = seconds_between(now, vitals.clock);
+    [
+        Reading::new(
+            Kind::Disk,
+            machine.as_str(),
+            used.try_into().ok(),
+            format!("{used} % used, {} MB free", vitals.free >> 20),
+            used >= MAX_DISK_PERCENT,
+        ),
+        Reading::new(
+            Kind::Clock,
+            machine.as_str(),
+            Some(skew),
+            format!("{skew:+} s"),
+            skew.unsigned_abs() > MAX_CLOCK_SKEW.as_secs(),
+        ),
+    ]
+}
+
+fn judge_certificate(
+    kind: Kind,
+    machine: &str,
+    until: SystemTime,
+    margin: i64,
+    now: SystemTime,
+) -> Reading {
+    let left = seconds_between(now, until);
+    let text = if left < 0 { "expired".into() } else { format!("{} left", format_span(left)) };
+    Reading::new(kind, machine, Some(left.div_euclid(DAY)), text, left < margin)
+}
+
+fn judge_backup(age: Option<i64>, limit: Option<Duration>) -> Reading {
+    let is_late =
+        limit.is_some_and(|limit| age.is_none_or(|age| age.unsigned_abs() > limit.as_secs()));
+    Reading::new(
+        Kind::Backup,
+        "",
+        age,
+        age.map_or("none".into(), |age| format!("{} old", format_span(age))),
+        is_late,
+    )
+}
+
+fn seconds_between(earlier: SystemTime, later: SystemTime) -> i64 {
+    let seconds = |time: Duration| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
+    later.duration_since(earlier).map_or_else(|before| -seconds(before.duration()), seconds)
+}
+
+fn format_span(seconds: i64) -> String {
+    match seconds / 60 {
+        minutes @ ..120 => format!("{minutes} min"),
+        minutes @ ..2880 => format!("{} h", minutes / 60),
+        _ => format!("{} days", seconds / DAY),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_limit_is_applied() {
+        let (now, day) =
+            (UNIX_EPOCH + Duration::from_secs(1_700_000_000), Duration::from_secs(86_400));
+        let manager = |reachability: &str, release: &str| -> Node {
+            let node = json!({"ID": "a", "Version": {"Index": 1}, "Spec": {"Role": "manager", "Availability": "active"}, "Status": {"State": "ready"},
+                "Description": {"Engine": {"EngineVersion": release}}, "ManagerStatus": {"Reachability": reachability}});
+            serde_json::from_value(node).unwrap()
+        };
+        let vitals = |clock, free: u64| {
+            judge_vitals(
+                &"m1".parse().unwrap(),
+                &Vitals { clock, disk: 100 << 20, free: free << 20 },
+                now,
+            )
+        };
+        let certificate =
+            |until| judge_certificate(Kind::SwarmCa, "", until, CERTIFICATE_MARGIN, now);
+        let good = [
+            judge_nodes(&[manager("reachable", "26.1.5")]),
+            vitals(now - MAX_CLOCK_SKEW, 11),
+            [certificate(now + 30 * day), certificate(now + 900 * day)],
+            [judge_backup(None, None), judge_backup(Some(DAY), Some(day))],
+        ];
+        let bad = [
+            judge_nodes(&[
+                manager("reachable", "26.1.5"),
+                manager("reachable", "28.5.2"),
+                manager("unreachable", ""),
+            ]),
+            vitals(now - 2 * MAX_CLOCK_SKEW, 10),
+            [certificate(now + 29 * day), certificate(now - day)],
+            [judge_backup(None, Some(day)), judge_backup(Some(DAY + 1), Some(day))],
+        ];
+        let problems =
+            good.iter().chain(&bad).flatten().filter(|one| one.is_problem).map(|one| &*one.text);
+        let expected = [
+            "2 of 3 managers reachable; 0 may fail",
+            "26.1.5, 28.5.2",
+            "90 % used, 10 MB free",
+            "-120 s",
+            "29 days left",
+            "expired",
+            "none",
+            "24 h old",
+        ];
+        assert_eq!(Vec::from_iter(problems), expected);
+    }
+}

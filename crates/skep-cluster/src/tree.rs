@@ -1,0 +1,197 @@
+//! Directories of this host without their ignored files: as lists, and as tar archives.
+
+use std::{
+    fs,
+    io::{self, BufWriter, Write},
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _},
+    path::{Path, PathBuf},
+};
+
+use futures_util::{StreamExt as _, stream};
+use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
+use skep_engine::image::Pieces;
+use skep_read::limit;
+use skep_service::stack::Build;
+use tokio_util::io::{ReaderStream, SyncIoBridge};
+use walkdir::{DirEntry, WalkDir};
+
+use crate::ClusterError;
+
+/// The size of buffers between a reader and a writer, in bytes.
+pub(crate) const BUFFER: usize = 256 << 10;
+
+/// Patterns in the syntax of `.dockerignore`: each also matches all below a directory, and the last match counts.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Patterns {
+    globs: GlobSet,
+    /// The text of each pattern that begins with `!`.
+    exceptions: Vec<Option<String>>,
+}
+
+impl Patterns {
+    pub(crate) fn parse(lines: impl IntoIterator<Item: AsRef<str>>) -> Result<Self, ClusterError> {
+        let invalid =
+            |error: globset::Error| ClusterError::request(format!("invalid pattern: {error}"));
+        let (mut globs, mut exceptions) = (GlobSetBuilder::new(), Vec::new());
+        for line in lines.into_iter().filter(|line| !line.as_ref().starts_with('#')) {
+            let line = line.as_ref().trim();
+            let exception = line.strip_prefix('!').map(str::trim);
+            let parts =
+                exception.unwrap_or(line).split('/').filter(|part| !matches!(*part, "" | "."));
+            // For docker, `**` spans directories also within a name, and braces are ordinary characters.
+            let parts = parts.map(|part| {
+                if part.len() > 2 && part.starts_with("**") {
+                    format!("**/{}", &part[1..])
+                } else {
+                    part.into()
+                }
+            });
+            let text = parts.collect::<Vec<_>>().join("/").replace('{', "[{]").replace('}', "[}]");
+            if !text.is_empty() {
+                globs
+                    .add(GlobBuilder::new(&text).literal_separator(true).build().map_err(invalid)?);
+                exceptions.push(exception.map(|_| text));
+            }
+        }
+        Ok(Self { globs: globs.build().map_err(invalid)?, exceptions })
+    }
+
+    /// Reads the ignore file of a build: that of its Dockerfile, else that of its context.
+    pub(crate) fn of_build(build: &Build) -> Result<Self, ClusterError> {
+        let Some(path) = list_ignore_files(build).into_iter().find(|path| path.is_file()) else {
+            return Ok(Self::default());
+        };
+        let bytes = skep_read::bytes(&path, limit::COMPOSE_FILE)
+            .map_err(ClusterError::of_file("read", &path))?;
+        Self::parse(String::from_utf8_lossy(&skep_read::plain(bytes)).lines())
+    }
+
+    pub(crate) fn matches(&self, relative: &Path) -> bool {
+        let paths = relative.ancestors().filter(|path| !path.as_os_str().is_empty());
+        paths
+            .flat_map(|path| self.globs.matches(path))
+            .max()
+            .is_some_and(|last| self.exceptions[last].is_none())
+    }
+
+    /// Whether a path matches, with everything below it.
+    fn matches_all_below(&self, relative: &Path) -> bool {
+        let directory = format!("{}/", relative.display());
+        let mut beginnings = self
+            .exceptions
+            .iter()
+            .flatten()
+            .filter_map(|text| text.split(['*', '?', '[', '\\']).next());
+        self.matches(relative)
+            && !beginnings.any(|text| text.starts_with(&directory) || directory.starts_with(text))
+    }
+}
+
+pub(crate) fn list_ignore_files(build: &Build) -> Vec<PathBuf> {
+    let names = [format!("{}.dockerignore", build.dockerfile.display()), ".dockerignore".into()];
+    names.iter().filter_map(|name| Some(build.directory()?.join(name))).collect()
+}
+
+/// Lists `root` and what is below it in a fixed order, each with its relative path. Does not follow links below it.
+pub(crate) fn walk_tree<'a>(
+    root: &'a Path,
+    ignored: &'a Patterns,
+) -> impl Iterator<Item = io::Result<(PathBuf, DirEntry)>> + 'a {
+    let relative =
+        move |entry: &DirEntry| entry.path().strip_prefix(root).unwrap_or(entry.path()).to_owned();
+    let entries = WalkDir::new(root).sort_by_file_name().into_iter();
+    let entries = entries.filter_entry(move |entry| !ignored.matches_all_below(&relative(entry)));
+    let entries = entries.map(move |entry| Ok(entry.map(|entry| (relative(&entry), entry))?));
+    entries.filter(|entry| !matches!(entry, Ok((path, _)) if ignored.matches(path)))
+}
+
+/// Joins paths without the final slash that an empty `relative` would add.
+pub(crate) fn join_path(base: &Path, relative: &Path) -> PathBuf {
+    base.components().chain(relative.components()).collect()
+}
+
+/// Returns an absolute path without links. Its end need not exist.
+pub(crate) fn resolve_links(path: &Path) -> PathBuf {
+    let resolve =
+        |known: &Path| Some(join_path(&known.canonicalize().ok()?, path.strip_prefix(known).ok()?));
+    path.ancestors().find_map(resolve).unwrap_or_else(|| path.to_owned())
+}
+
+pub(crate) type Archive = tar::Builder<Box<dyn Write>>;
+
+/// Adds a file, a link, or a directory without its content. As with `docker cp`, it belongs to root.
+pub(crate) fn append_entry(archive: &mut Archive, path: &Path, name: &Path) -> io::Result<()> {
+    let (found, mut header) = (fs::symlink_metadata(path)?, tar::Header::new_gnu());
+    header.set_metadata_in_mode(&found, tar::HeaderMode::Deterministic);
+    header.set_mode(found.permissions().mode() & 0o7777);
+    header.set_mtime(found.mtime().try_into().unwrap_or_default());
+    let name = name.strip_prefix("/").unwrap_or(name);
+    match found.file_type() {
+        _ if name.as_os_str().is_empty() => Ok(()),
+        kind if kind.is_symlink() => archive.append_link(&mut header, name, fs::read_link(path)?),
+        kind if kind.is_dir() => archive.append_data(&mut header, name, io::empty()),
+        kind if kind.is_file() => {
+            // It may be written meanwhile, and must have the size in its header.
+            let content =
+                io::Read::take(io::Read::chain(skep_read::open(path)?, io::repeat(0)), found.len());
+            archive.append_data(&mut header, name, content)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the archive that `fill` writes on another thread. An error of `fill` is the last piece.
+pub(crate) fn stream_archive(
+    fill: impl FnOnce(&mut Archive) -> io::Result<()> + Send + 'static,
+) -> Pieces {
+    let (writer, reader) = tokio::io::duplex(BUFFER);
+    let packed = tokio::task::spawn_blocking(move || {
+        let mut archive =
+            Archive::new(Box::new(BufWriter::with_capacity(BUFFER, SyncIoBridge::new(writer))));
+        if let Err(error) = fill(&mut archive) {
+            // Without its end, so that no reader takes it for complete.
+            archive.get_mut().write_all(&[1; 1024])?;
+            return Err(error);
+        }
+        archive.into_inner()?.flush()
+    });
+    let error = stream::once(packed).filter_map(|ended| async {
+        ended.unwrap_or_else(|panic| Err(panic.into())).err().map(Err)
+    });
+    Box::pin(ReaderStream::with_capacity(reader, BUFFER).chain(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_select_the_files_that_docker_sends() {
+        let root = tempfile::tempdir().unwrap();
+        for file in [
+            "a b.md",
+            "README.md",
+            "lib/x.md",
+            "lib/x.pyc",
+            "modules/big/1",
+            "modules/keep/2",
+            "{a}",
+        ] {
+            let path = root.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "").unwrap();
+        }
+        std::os::unix::fs::symlink(".", root.path().join("loop")).unwrap();
+        let lines =
+            ["# lib", "*.md", "!README.md", "**.pyc", " ./modules/ ", "!modules/keep", "{a}", ""];
+        let patterns = Patterns::parse(lines).unwrap();
+        let found: Vec<_> = walk_tree(root.path(), &patterns).map(|one| one.unwrap().0).collect();
+        assert_eq!(
+            found,
+            ["", "README.md", "lib", "lib/x.md", "loop", "modules/keep", "modules/keep/2"]
+                .map(Path::new)
+        );
+        assert!(patterns.matches_all_below("modules/big".as_ref()));
+        assert!(Patterns::parse(["[a"]).is_err());
+    }
+}

@@ -1,0 +1,363 @@
+//! Reads and writes the files of volumes, with GNU tar on their nodes.
+//!
+//! New data is unpacked beside the volumes, and takes its place with one `rename`. Data that is there already becomes the volume
+//! `NAME.old`. So a volume is never partly written, and nothing is deleted.
+
+use std::{path::Path, time::Duration};
+
+use serde_json::{Value, json};
+use skep_context::Context;
+use skep_engine::Engine;
+use skep_guest::{Command, Guest, GuestError};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader, duplex, empty, sink};
+use tokio_util::sync::CancellationToken;
+
+use super::{VolumePlace, delete_volume, is_local, list_containers, list_of_engine};
+use crate::{Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAccess, tree::BUFFER};
+
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
+
+/// Defines `archive`: tar with everything that a file has.
+const TAR: &str = r#"
+tar --version 2>/dev/null | grep -q GNU || { echo 'this needs GNU tar on the node' >&2; exit 1; }
+archive() { tar --numeric-owner --xattrs --xattrs-include='*' --blocking-factor=128 --file=- "$@"; }
+"#;
+
+/// tar ends with 1 if a file has changed meanwhile.
+const PACK: &str =
+    r#"archive --create --sparse --warning=no-file-ignored --directory="$1" . || [ $? = 1 ]"#;
+
+/// tar only warns of absolute paths and of attributes that it cannot set, and only its block numbers show a missing end.
+/// The lock waits for that of an interrupted command.
+const UNPACK: &str = r#"
+mkdir -p "${1%/*}"
+exec 9>"$1.lock"
+flock 9
+rm -rf "$1"
+mkdir -m 755 "$1"
+quiet='--warning=no-timestamp --warning=no-unknown-keyword'
+said=$(LC_ALL=C archive --extract --block-number $quiet $2 --directory="$1" 2>&1 || echo "tar has failed")
+said=$(echo "$said" | sed '/^block .* Block of NULs/d; s/^block .* End of File.*/the archive is truncated/' | head -n 3)
+if [ -n "$said" ]; then
+    rm -rf "$1" "$1.lock"
+    echo "$said" >&2
+    exit 1
+fi
+rm "$1.lock"
+sync -f "$1"
+"#;
+
+/// Prints a digest of all names, types, modes, owners, link targets and contents.
+const DIGEST: &str = r#"
+cd "$1"
+export LC_ALL=C
+names=$(find . ! -type s -printf '%p %y %m %U %G %l\0' | sort -z | sha256sum)
+contents=$(find . -type f -print0 | sort -z | xargs -0 -r cksum | sha256sum)
+find . -maxdepth 0 -printf '%y'
+echo "$names $contents"
+"#;
+
+/// Replaces an empty directory, and with a third argument leaves one behind. A volume without one is unusable.
+const RENAME: &str = r#"mv -T "$1" "$2"; [ $# = 2 ] || mkdir "$1"; sync -f "$2""#;
+
+/// A volume on a node with a login.
+pub(crate) struct VolumeFiles {
+    place: VolumePlace,
+    engine: Engine,
+    guest: Guest,
+    /// The engine's data directory.
+    root: String,
+}
+
+impl VolumeFiles {
+    pub(crate) async fn open(
+        access: &SwarmAccess,
+        place: &VolumePlace,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ClusterError> {
+        let node = access.find_node(&place.node)?;
+        Self::new(place.clone(), node.engine.clone(), access.log_in(node, cancel).await?, cancel)
+            .await
+    }
+
+    /// Opens a volume of a machine that need not be a node.
+    pub(crate) async fn of_machine(
+        cluster: &Cluster,
+        machine: &MachineRecord,
+        name: &str,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ClusterError> {
+        let place = VolumePlace { node: machine.name.to_string(), name: name.into() };
+        Self::new(
+            place,
+            cluster.engine(machine, cancel).await?,
+            cluster.guest(machine, cancel).await?,
+            cancel,
+        )
+        .await
+    }
+
+    async fn new(
+        place: VolumePlace,
+        engine: Engine,
+        guest: Guest,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ClusterError> {
+        let name = &place.name;
+        // The engine's rule. The name becomes a part of paths.
+        let is_valid = (2..240).contains(&name.len())
+            && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && name.chars().all(|one| one.is_ascii_alphanumeric() || "_.-".contains(one));
+        if !is_valid {
+            return Err(ClusterError::request(format!(
+                "invalid volume name `{name}`: use two or more letters, digits, `_`, `.` and `-`"
+            )));
+        }
+        Ok(Self { root: engine.info(cancel).await?.data_root, place, engine, guest })
+    }
+
+    fn data_path(&self, name: &str) -> String {
+        format!("{}/volumes/{name}/_data", self.root)
+    }
+
+    fn staging_path(&self) -> String {
+        format!("{}/skep-incoming/{}", self.root, self.place.name)
+    }
+
+    fn script(&self, verb: &str, text: &str) -> Command {
+        Command::script(format!("{verb} volume {}", self.place.name), text)
+            .as_root()
+            .exact_deadline(TRANSFER_TIMEOUT)
+    }
+
+    /// Returns the engine's description, if the volume exists.
+    pub(crate) async fn inspect(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<Option<Value>, ClusterError> {
+        match list_of_engine(&self.engine, false, cancel).await?.remove(&self.place.name) {
+            Some(details) if !is_local(&details) => Err(ClusterError::request(format!(
+                "the data of volume {} is not on its node",
+                self.place
+            ))),
+            found => Ok(found),
+        }
+    }
+
+    pub(super) async fn is_mounted(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<bool, ClusterError> {
+        Ok(!list_containers(&self.engine, &self.place.name, false, cancel).await?.is_empty())
+    }
+
+    pub(crate) async fn check_unused(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        self.inspect(cancel).await?;
+        match self.is_mounted(cancel).await? {
+            true => Err(ClusterError::refusal(
+                format!("volume {} is in use", self.place),
+                "scale its services to 0 first",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) async fn pack(
+        &self,
+        output: impl AsyncWrite + Unpin + Send,
+        cancel: &CancellationToken,
+    ) -> Result<(), GuestError> {
+        let pack =
+            self.script("reading", &format!("{TAR}{PACK}")).arg(self.data_path(&self.place.name));
+        Box::pin(self.guest.run_piped(&pack, empty(), output, cancel)).await
+    }
+
+    /// Unpacks an archive beside the volume. `compression` is an option of tar, or empty.
+    pub(crate) async fn stage(
+        &self,
+        input: impl AsyncRead + Unpin + Send,
+        compression: &str,
+        cancel: &CancellationToken,
+    ) -> Result<(), GuestError> {
+        let unpack = self
+            .script("writing", &format!("{TAR}{UNPACK}"))
+            .args([&self.staging_path(), compression]);
+        Box::pin(self.guest.run_piped(&unpack, input, sink(), cancel)).await
+    }
+
+    async fn digest(
+        &self,
+        directory: String,
+        cancel: &CancellationToken,
+    ) -> Result<String, GuestError> {
+        Ok(Box::pin(self.guest.run(&self.script("verifying", DIGEST).arg(directory), cancel))
+            .await?
+            .text())
+    }
+
+    /// Makes the staged files those of the volume.
+    pub(crate) async fn commit(
+        &self,
+        labels: &Value,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        self.check_unused(context.cancel).await?;
+        // From here on, an interruption would leave the volume empty.
+        let (name, lasting) = (&self.place.name, &CancellationToken::new());
+        self.set_aside(context.ended_by(lasting)).await?;
+        self.engine
+            .post_json("/volumes/create", &[], &json!({"Name": name, "Labels": labels}), lasting)
+            .await?;
+        let rename =
+            self.script("replacing", RENAME).args([self.staging_path(), self.data_path(name)]);
+        Ok(self.guest.run(&rename, lasting).await.map(drop)?)
+    }
+
+    /// Moves the volume's files, if it has any, to a new volume that no service names.
+    async fn set_aside(
+        &self,
+        Context { events, cancel, .. }: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let name = &self.place.name;
+        let list = self
+            .script("listing", r#"[ ! -d "$1" ] || find "$1" -mindepth 1 -print -quit"#)
+            .arg(self.data_path(name));
+        if self.guest.run(&list, cancel).await?.stdout.is_empty() {
+            return Ok(());
+        }
+        let taken = list_of_engine(&self.engine, false, cancel).await?;
+        let mut names = (1..).map(|number: u32| {
+            if number == 1 { format!("{name}.old") } else { format!("{name}.old{number}") }
+        });
+        let old = names.find(|name| !taken.contains_key(name)).unwrap_or_default();
+        self.engine.post_json("/volumes/create", &[], &json!({"Name": old}), cancel).await?;
+        let rename = self.script("renaming", RENAME).args([
+            self.data_path(name),
+            self.data_path(&old),
+            "keep".into(),
+        ]);
+        self.guest.run(&rename, cancel).await?;
+        events.warn(
+            &self.place.node,
+            format!("the earlier data of {name} stays in volume {old} until you remove it"),
+        );
+        Ok(())
+    }
+
+    /// Renames the volume.
+    pub(super) async fn retire(&self, context: Context<'_>) -> Result<(), ClusterError> {
+        self.set_aside(context).await?;
+        match delete_volume(&self.engine, &self.place.name, context.cancel).await {
+            // A stopped container keeps the empty volume.
+            Err(error) if matches!(error.api(), Some((409, _))) => Ok(()),
+            deleted => Ok(deleted?),
+        }
+    }
+
+    /// Copies the volume if it exists, and verifies the copy.
+    pub(super) async fn copy_to(
+        &self,
+        target: &Self,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let cancel = context.cancel;
+        let Some(details) = self.inspect(cancel).await? else { return Ok(()) };
+        target.check_unused(cancel).await?;
+        let step = context.events.step(
+            &self.place.node,
+            format!("copying volume {} to {}", self.place.name, target.place),
+        );
+        let copied = async {
+            let (writer, reader) = duplex(BUFFER);
+            // Either side fails when the other does.
+            match tokio::join!(self.pack(writer, cancel), target.stage(reader, "", cancel)) {
+                (Err(error @ (GuestError::Failed { .. } | GuestError::Lost { .. })), _)
+                | (_, Err(error))
+                | (Err(error), _) => return Err(error.into()),
+                _ => step.progress("verifying"),
+            }
+            let digests = (
+                self.digest(self.data_path(&self.place.name), cancel),
+                target.digest(target.staging_path(), cancel),
+            );
+            let (original, copy) = tokio::try_join!(digests.0, digests.1)?;
+            if original != copy {
+                target
+                    .guest
+                    .run(
+                        &target.script("discarding", r#"rm -rf "$1""#).arg(target.staging_path()),
+                        cancel,
+                    )
+                    .await?;
+                return Err(ClusterError::refusal(
+                    format!("the copy differs from volume {}", self.place),
+                    "stop the containers that write to it",
+                ));
+            }
+            target.commit(&details["Labels"], context).await
+        };
+        let copied = Box::pin(copied).await;
+        step.end_with(copied)
+    }
+}
+
+pub(crate) async fn copy_volume(
+    access: &SwarmAccess,
+    from: &VolumePlace,
+    to: &VolumePlace,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let (from, to) = tokio::try_join!(
+        VolumeFiles::open(access, from, context.cancel),
+        VolumeFiles::open(access, to, context.cancel)
+    )?;
+    from.copy_to(&to, context).await
+}
+
+/// Writes the files of a volume as a tar archive, with owners, modes, links and extended attributes.
+///
+/// # Errors
+/// [`ClusterError::NoLogin`], [`ClusterError::Guest`]; [`ClusterError::Request`] for a volume of another driver.
+pub async fn export_volume(
+    access: &SwarmAccess,
+    place: &VolumePlace,
+    output: impl AsyncWrite + Unpin + Send,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let files = VolumeFiles::open(access, place, context.cancel).await?;
+    files.inspect(context.cancel).await?;
+    if files.is_mounted(context.cancel).await? {
+        context.events.warn(
+            "",
+            format!("volume {place} is in use, so its files may be of different moments"),
+        );
+    }
+    Ok(files.pack(output, context.cancel).await?)
+}
+
+/// Replaces the files of a volume by those of an archive, which may be a pipe.
+pub(crate) async fn import_volume(
+    access: &SwarmAccess,
+    place: &VolumePlace,
+    archive: &Path,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let files = VolumeFiles::open(access, place, context.cancel).await?;
+    let file =
+        tokio::fs::File::open(archive).await.map_err(ClusterError::of_file("read", archive))?;
+    let mut input = BufReader::with_capacity(BUFFER, file);
+    let compression =
+        match input.fill_buf().await.map_err(ClusterError::of_file("read", archive))? {
+            [] => return Err(ClusterError::request(format!("{} is empty", archive.display()))),
+            [0x1f, 0x8b, ..] => "--gzip",
+            [0xfd, b'7', b'z', ..] => "--xz",
+            [0x28, 0xb5, 0x2f, 0xfd, ..] => "--zstd",
+            _ => "",
+        };
+    let step = context.events.step(&place.node, format!("importing volume {}", place.name));
+    step.end_with(files.stage(input, compression, context.cancel).await)?;
+    files.commit(&Value::Null, context).await
+}

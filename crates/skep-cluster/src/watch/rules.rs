@@ -1,0 +1,131 @@
+//! Which changed file causes what.
+
+use std::path::{Path, PathBuf};
+
+use skep_service::stack::WatchAction;
+
+use crate::{
+    ClusterError,
+    deployment::{Deployment, list_host_binds},
+    tree::{Patterns, list_ignore_files, resolve_links},
+};
+
+/// Files of editors and version control.
+const NOISE: [&str; 8] = [
+    "**/.git",
+    "**/.idea",
+    "**/.DS_Store",
+    "**/*~",
+    "**/.*.sw?",
+    "**/.#*",
+    "**/#*#",
+    "**/*___jb_*___",
+];
+
+/// A file or directory, and the reaction to its changes.
+#[derive(Debug)]
+pub(super) struct Rule {
+    pub(super) service: String,
+    pub(super) is_built: bool,
+    pub(super) action: WatchAction,
+    /// Without links, as events have it.
+    pub(super) path: PathBuf,
+    pub(super) target: Option<PathBuf>,
+    pub(super) initial_sync: bool,
+    /// Each with the directory at which it starts.
+    ignored: Vec<(PathBuf, Patterns)>,
+    included: Option<Patterns>,
+    skipped: Vec<PathBuf>,
+}
+
+impl Rule {
+    fn deploying(path: &Path) -> Self {
+        let (service, ignored, skipped) = Default::default();
+        let (action, path) = (WatchAction::Rebuild, resolve_links(path));
+        Self {
+            service,
+            is_built: false,
+            action,
+            path,
+            target: None,
+            initial_sync: false,
+            ignored,
+            included: None,
+            skipped,
+        }
+    }
+
+    pub(super) fn matches(&self, path: &Path) -> bool {
+        let is_ignored = |(base, patterns): &(PathBuf, Patterns)| {
+            path.strip_prefix(base).is_ok_and(|below| patterns.matches(below))
+        };
+        path.strip_prefix(&self.path).is_ok_and(|below| {
+            self.included.as_ref().is_none_or(|patterns| patterns.matches(below))
+        }) && !self.ignored.iter().any(is_ignored)
+            && !self.skipped.iter().any(|one| path.starts_with(one))
+    }
+}
+
+pub(super) fn list_rules(
+    deployments: &[Deployment],
+    files: &[PathBuf],
+) -> Result<Vec<Rule>, ClusterError> {
+    let mut rules: Vec<_> = files.iter().map(|file| Rule::deploying(file)).collect();
+    let noise = Patterns::parse(NOISE)?;
+    for deployment in deployments {
+        let workflow = deployment.workflow();
+        // Tasks see these at once, and may write to them.
+        let bound = list_host_binds(&deployment.project, workflow);
+        let ruled = workflow.watches.values().flatten().map(|rule| &rule.path);
+        let has_rule = |path: &PathBuf| ruled.clone().any(|own| own == path);
+        let read = workflow
+            .paths
+            .iter()
+            .filter(|path| path.is_file() && !bound.contains(*path) && !has_rule(path));
+        rules.extend(read.map(|file| Rule::deploying(file)));
+        for service in deployment.project.services.iter().map(|one| &one.name) {
+            let (build, own) = (workflow.builds.get(service), workflow.watches.get(service));
+            let mut ignored = Vec::new();
+            if let Some((build, directory)) =
+                build.and_then(|build| Some((build, resolve_links(build.directory()?))))
+            {
+                let files =
+                    list_ignore_files(build).into_iter().chain([directory.join(&build.dockerfile)]);
+                rules
+                    .extend(files.filter(|file| file.is_file()).map(|file| Rule::deploying(&file)));
+                ignored.push((directory.clone(), Patterns::of_build(build)?));
+                if own.is_none() {
+                    ignored.push((directory.clone(), noise.clone()));
+                    let skipped =
+                        bound.iter().chain(ruled.clone()).map(|path| resolve_links(path)).collect();
+                    rules.push(Rule {
+                        ignored: ignored.clone(),
+                        skipped,
+                        ..Rule::deploying(&directory)
+                    });
+                }
+            }
+            for rule in own.into_iter().flatten() {
+                let path = resolve_links(&rule.path);
+                let more =
+                    [(path.clone(), noise.clone()), (path.clone(), Patterns::parse(&rule.ignore)?)];
+                rules.push(Rule {
+                    service: service.clone(),
+                    is_built: build.is_some(),
+                    action: rule.action,
+                    path,
+                    target: rule.target.clone(),
+                    initial_sync: rule.initial_sync,
+                    ignored: ignored.iter().cloned().chain(more).collect(),
+                    included: rule
+                        .include
+                        .first()
+                        .map(|_| Patterns::parse(&rule.include))
+                        .transpose()?,
+                    skipped: Vec::new(),
+                });
+            }
+        }
+    }
+    Ok(rules)
+}

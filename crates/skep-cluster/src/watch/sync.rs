@@ -1,0 +1,201 @@
+//! Keeps copies of changed files in all tasks of a service.
+//!
+//! A swarm never restarts a container, but replaces it. So before a restart, the files become a layer of the service's image.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+    path::{Path, PathBuf},
+};
+
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use skep_context::Context;
+use skep_service::{
+    make::Resolve,
+    spec::ServiceUpdate,
+    stack::{WatchAction, local_repository},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::rules::Rule;
+use crate::{
+    ClusterError,
+    connect::nodes::SwarmAccess,
+    images::{FoundImage, ImageTransfer},
+    tasks::{TaskContainer, find_containers},
+    tree::{Patterns, join_path, walk_tree},
+};
+
+/// Paths of this host, by their paths in the containers.
+type Files = BTreeMap<PathBuf, PathBuf>;
+
+/// The changed files of a service.
+#[derive(Debug, Default)]
+pub(super) struct SyncedFiles {
+    all: Files,
+    /// Those that no container has yet.
+    pending: Files,
+    /// The containers that have the others.
+    containers: BTreeSet<String>,
+    restarts: bool,
+    is_built: bool,
+    /// The service's own image, while it runs one with the files.
+    base: Option<String>,
+}
+
+impl SyncedFiles {
+    /// Adds a changed path with all below it: a directory that is moved here is one event.
+    pub(super) fn add(&mut self, rule: &Rule, path: &Path) {
+        (self.restarts, self.is_built) =
+            (self.restarts || rule.action != WatchAction::Sync, rule.is_built);
+        let (Some(target), none) = (&rule.target, Patterns::default()) else { return };
+        let below = walk_tree(path, &none)
+            .take_while(|_| !path.is_symlink())
+            .flatten()
+            .map(|(_, entry)| entry.into_path());
+        for path in below.chain([path.to_owned()]).filter(|path| rule.matches(path)) {
+            // The target directory keeps its owner and mode, and is never removed.
+            if let Some(relative) =
+                path.strip_prefix(&rule.path).ok().filter(|_| path != rule.path || path.is_file())
+            {
+                self.pending.insert(join_path(target, relative), path);
+            }
+        }
+    }
+
+    pub(super) fn forget_image(&mut self) {
+        // A build contains the files.
+        self.restarts |= self.base.take().is_some() && !self.is_built;
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        self.restarts || !self.pending.is_empty()
+    }
+
+    pub(super) async fn apply(
+        &mut self,
+        service: &str,
+        access: &SwarmAccess,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let (pending, known) = (take(&mut self.pending), take(&mut self.containers));
+        self.all.extend(pending.clone());
+        if take(&mut self.restarts) {
+            let step = context.events.step(service, "restarting");
+            return step.end_with(self.restart(service, access, context).await);
+        }
+        let containers = find_containers(access, service, context.cancel).await?;
+        let step = pending.keys().next().map(|first| match pending.len() {
+            1 => context.events.step(service, format!("syncing {}", first.display())),
+            count => context.events.step(service, format!("syncing {count} files")),
+        });
+        let each = containers.iter().map(|one| {
+            copy_files(
+                one,
+                if known.contains(&one.id) { &pending } else { &self.all },
+                context.cancel,
+            )
+        });
+        let copied = join_all(each).await;
+        self.containers = containers.into_iter().map(|one| one.id).collect();
+        copied.into_iter().try_for_each(|copied| copied)?;
+        step.into_iter().for_each(skep_model::Span::done);
+        Ok(())
+    }
+
+    async fn restart(
+        &mut self,
+        name: &str,
+        access: &SwarmAccess,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let service = access.services().service(name, context.cancel).await?;
+        let mut update = ServiceUpdate { force: true, ..ServiceUpdate::default() };
+        if !self.all.is_empty() {
+            let base = self
+                .base
+                .get_or_insert_with(|| service.spec.task_template.container_spec.image.clone());
+            let image = add_layer(access, base, &self.all, context.cancel).await?;
+            let name = format!("{}:{}", local_repository(name), image.digest);
+            update.image = Some(name.clone());
+            ImageTransfer { image, name, aliases: BTreeSet::new(), to: access.reached.clone() }
+                .run(context)
+                .await?;
+        }
+        Ok(access
+            .services()
+            .update(&service, &update, Resolve::Never, context.cancel)
+            .await
+            .map(drop)?)
+    }
+}
+
+fn list_entries(files: &Files) -> Vec<(PathBuf, PathBuf)> {
+    files.iter().map(|(target, source)| (source.clone(), target.clone())).collect()
+}
+
+async fn copy_files(
+    container: &TaskContainer,
+    files: &Files,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let gone: Vec<_> = files
+        .iter()
+        .filter(|(_, source)| source.symlink_metadata().is_err())
+        .map(|(target, _)| target.clone())
+        .collect();
+    if gone.len() < files.len() {
+        container.write_files(Path::new("/"), list_entries(files), cancel).await?;
+    }
+    container.remove_files(&gone, cancel).await
+}
+
+/// Returns an image with files on top of `base`, on the first node that has that.
+async fn add_layer(
+    access: &SwarmAccess,
+    base: &str,
+    files: &Files,
+    cancel: &CancellationToken,
+) -> Result<FoundImage, ClusterError> {
+    let id_of = |created: Value| created["Id"].as_str().unwrap_or_default().to_owned();
+    let lasting = CancellationToken::new();
+    for node in &access.reached {
+        let Ok(image) =
+            node.engine.get_json::<Value>(&format!("/images/{base}/json"), &[], cancel).await
+        else {
+            continue;
+        };
+        // A container needs a command, even if it never starts.
+        let command = ["Cmd", "Entrypoint"]
+            .iter()
+            .all(|key| image["Config"][key][0].is_null())
+            .then_some(["true"]);
+        let created = node
+            .engine
+            .post_json(
+                "/containers/create",
+                &[],
+                &json!({"Image": image["Id"], "Cmd": command}),
+                &lasting,
+            )
+            .await?;
+        let container = TaskContainer { node: node.clone(), id: id_of(created) };
+        let committed = async {
+            container.write_files(Path::new("/"), list_entries(files), cancel).await?;
+            let image = node
+                .engine
+                .post_json("/commit", &[("container", &container.id)], &json!({}), cancel)
+                .await?;
+            FoundImage::find(&node.engine, &id_of(image), cancel).await
+        };
+        let committed = committed.await;
+        node.engine
+            .delete(&format!("/containers/{}", container.id), &[("v", "1")], &lasting)
+            .await?;
+        if let Some(image) = committed? {
+            return Ok(image);
+        }
+    }
+    Err(ClusterError::request(format!("no node has the image {base}")))
+}

@@ -1,0 +1,129 @@
+//! The system of a simulated machine: what skep's commands read and change in it.
+
+use std::{collections::BTreeMap, io::Read as _};
+
+use skep_guest::{
+    Command,
+    certificate::SYSTEM_DIRECTORY,
+    fake::{input_of, words_of},
+};
+use skep_model::Role;
+use skep_pki::CaCertificate;
+
+/// The time at which the simulation begins, in seconds since 1970.
+pub(crate) const NOW: u64 = 1_700_000_000;
+
+#[derive(Default)]
+pub(crate) struct Guest {
+    /// The engine's certificate.
+    certificate: String,
+    /// The system's additional CA certificates, by path.
+    roots: BTreeMap<String, String>,
+    daemon_json: String,
+    has_registry: bool,
+    is_restart_due: bool,
+    /// The process ID of the engine.
+    process: usize,
+    pub(crate) has_crashed_engine: bool,
+    pub(crate) has_image: bool,
+    /// How far its clock is behind, in seconds.
+    pub(crate) clock_lag: u64,
+}
+
+/// The result of a command.
+#[derive(Default)]
+pub(crate) struct Output {
+    pub(crate) code: i32,
+    pub(crate) stdout: String,
+    pub(crate) restarts_engine: bool,
+}
+
+impl Guest {
+    pub(crate) fn new<'a>(
+        certificate: String,
+        roots: impl Iterator<Item = &'a CaCertificate>,
+    ) -> Self {
+        let roots = roots.map(|root| (root_path(&root.file_name()), root.pem().to_owned()));
+        Self { certificate, roots: roots.collect(), ..Self::default() }
+    }
+
+    pub(crate) fn start_engine(&mut self) {
+        (self.is_restart_due, self.has_crashed_engine) = (false, false);
+        self.process += 1;
+    }
+
+    /// Runs a command. `role` is the one in the certificate of the machine's node.
+    pub(crate) fn run(&mut self, command: &Command, role: Option<Role>) -> Output {
+        let mut output = Output::default();
+        let restart = if self.is_restart_due { "@ restart\n" } else { "" };
+        let input = || String::from_utf8_lossy(input_of(command)).into_owned();
+        match command.what() {
+            "checking its clock and disk" => {
+                output.stdout = format!("{}\nnone 40000000 0 40000000 0% /", NOW - self.clock_lag);
+            }
+            "`date`" => self.clock_lag = 0,
+            "`openssl`" if role == Some(Role::Manager) => {
+                output.stdout = "OU = swarm-manager".into();
+            }
+            "`openssl`" => output.stdout = "OU = swarm-worker".into(),
+            "`sh`" => output.stdout = if role.is_some() { "there" } else { "absent" }.into(),
+
+            "checking the running engine" => output.stdout = self.process.to_string(),
+            "checking when the engine started" => output.stdout = restart.into(),
+            "looking for the engine" => output.code = self.has_crashed_engine.into(),
+            "restarting the engine" | "upgrading docker" => output.restarts_engine = true,
+            "reading /etc/docker/daemon.json" => output.stdout.clone_from(&self.daemon_json),
+            "writing /etc/docker/daemon.json" => self.daemon_json = input(),
+            "changing the engine's settings" => {
+                (self.daemon_json, output.restarts_engine) = (input(), true);
+            }
+
+            "checking the engine's certificates" => {
+                output.stdout = format!("{restart}{}", self.certificate);
+            }
+            "writing to /var/lib/skep/seed/tls" => {
+                self.certificate = unpack(command).remove("server-cert.pem").unwrap();
+                self.is_restart_due = true;
+            }
+            "checking the CA certificates" => {
+                let roots = self.roots.iter().map(|(path, pem)| format!("@ {path} yes\n{pem}"));
+                output.stdout = roots.chain([restart.to_owned()]).collect();
+            }
+            "copying CA certificates" => {
+                let files = unpack(command).into_iter();
+                self.roots.extend(files.map(|(name, pem)| (root_path(&name), pem)));
+            }
+            "removing CA certificates" => {
+                self.roots.retain(|path, _| !words_of(command).contains(path));
+            }
+            "updating the system's root certificates" => self.is_restart_due = true,
+
+            "`test`" => output.code = (!self.has_registry).into(),
+            "starting the registry" => self.has_registry = true,
+            "removing the registry" => self.has_registry = false,
+
+            "watching the engine start"
+            | "reading the registry's configuration"
+            | "listing the registry's images"
+            | "configuring the engine for the registry"
+            | "running setup.sh" => {}
+            other => panic!("the simulation does not know: {other}"),
+        }
+        output
+    }
+}
+
+fn root_path(name: &str) -> String {
+    format!("{SYSTEM_DIRECTORY}/{name}")
+}
+
+/// Returns the files of the archive that is a command's input.
+fn unpack(command: &Command) -> BTreeMap<String, String> {
+    let mut files = BTreeMap::new();
+    for entry in tar::Archive::new(input_of(command)).entries().unwrap() {
+        let (mut entry, mut text) = (entry.unwrap(), String::new());
+        entry.read_to_string(&mut text).unwrap();
+        files.insert(entry.path().unwrap().display().to_string(), text);
+    }
+    files
+}

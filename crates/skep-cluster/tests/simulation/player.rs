@@ -1,0 +1,199 @@
+//! Plays a history: injects its faults, runs its commands, and checks the invariants after each.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeSet,
+    future::{pending, poll_fn},
+    pin::pin,
+    sync::{Arc, Mutex},
+    task::Poll,
+    time::Duration,
+};
+
+use secrecy::SecretString;
+use skep_cluster::{Cluster, ClusterError};
+use skep_context::Context;
+use skep_machine::{DriverKind, MachineId, roles::PowerControl as _};
+use skep_model::{ClusterName, Events, MachineName};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    history::{Event, Fault},
+    invariants::{Before, Excuses},
+    world::Bench,
+};
+
+/// The time limit for the waits of a command.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Time until managers notice which nodes are down.
+const DETECTION_TIME: Duration = Duration::from_secs(30);
+
+/// In simulated time, so an endless wait fails at once.
+pub(crate) const HISTORY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+/// The result of a command; `None` if it was killed.
+pub(crate) type Outcome = Option<Result<(), ClusterError>>;
+
+/// What has happened in a history that has kept all invariants.
+#[derive(Debug, Default)]
+pub(crate) struct Played {
+    /// The kinds of operations that have succeeded.
+    pub(crate) operations: BTreeSet<String>,
+    /// The events whose commands have failed, with their errors.
+    pub(crate) errors: Vec<String>,
+}
+
+pub(crate) struct Player {
+    pub(crate) bench: Bench,
+    pub(crate) name: ClusterName,
+    pub(crate) driver: Cell<DriverKind>,
+    /// The unlock key that the user has noted.
+    pub(crate) unlock_key: RefCell<SecretString>,
+    /// The steps that warnings have announced.
+    pub(crate) announced: Arc<Mutex<Vec<String>>>,
+    /// The machines whose removal a command has begun, and a later one may complete.
+    pub(crate) condemned: RefCell<BTreeSet<String>>,
+    /// How a plan has differed from its execution.
+    pub(crate) wrong_plan: Cell<Option<String>>,
+    pub(crate) played: RefCell<Played>,
+    events: Events,
+    is_loud: bool,
+}
+
+/// Plays a history on a new host, and repairs its cluster afterwards.
+pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<Played, String> {
+    let (player, mut excuses) = (Player::new(is_loud), Excuses::default());
+    let world = &player.bench.world;
+    for event in history {
+        player.say(&format!("## {event}"));
+        let victim = player.inject_fault(event).await;
+        let before = Before::observe(world);
+        let outcome = Box::pin(player.run_event(event)).await;
+        player.say(&format!("## ended: {outcome:?}"));
+        if let Some(victim) = &victim {
+            world.silence(victim, Duration::ZERO);
+            world.delay(victim, Duration::ZERO);
+        }
+        if let Some(text) = player.wrong_plan.take() {
+            return Err(format!("the plan of {event} {text}"));
+        }
+        let checked = before.check_event(world, event, &outcome, &mut excuses);
+        checked.map_err(|text| format!("{event} {text}"))?;
+        if let Some(Err(error)) = outcome {
+            player.played.borrow_mut().errors.push(format!("{event}: {error}: {error:?}"));
+        }
+    }
+    player.say("## end");
+    sleep(DETECTION_TIME).await;
+    Box::pin(player.repair_and_remove(&excuses)).await?;
+    Ok(player.played.take())
+}
+
+impl Player {
+    fn new(is_loud: bool) -> Self {
+        let announced = Arc::<Mutex<Vec<String>>>::default();
+        let (steps, start) = (announced.clone(), tokio::time::Instant::now());
+        let events = Events::new(move |event| {
+            if is_loud {
+                eprintln!("{:?} {event:?}", start.elapsed());
+            }
+            if let skep_model::Event::Warning { text, .. } = &event
+                && let Some(lines) = text.strip_prefix("the plan has changed:\n")
+            {
+                steps.lock().unwrap().extend(lines.lines().map(|line| line.trim().to_owned()));
+            }
+        });
+        Self {
+            bench: Bench::new(),
+            name: "demo".parse().unwrap(),
+            driver: Cell::new(DriverKind::Container),
+            unlock_key: RefCell::default(),
+            announced,
+            condemned: RefCell::default(),
+            wrong_plan: Cell::default(),
+            played: RefCell::default(),
+            events,
+            is_loud,
+        }
+    }
+
+    pub(crate) fn say(&self, text: &str) {
+        if self.is_loud {
+            eprintln!("{text}");
+        }
+    }
+
+    pub(crate) fn context<'a>(&'a self, cancel: &'a CancellationToken) -> Context<'a> {
+        Context::new(&self.events, cancel).within(COMMAND_TIMEOUT)
+    }
+
+    pub(crate) fn open_cluster(&self) -> Result<Cluster, ClusterError> {
+        Cluster::open(&self.bench.home, &self.name)
+    }
+
+    pub(crate) fn machine(&self, number: usize) -> Option<MachineName> {
+        let machines = self.bench.world.driver.machines();
+        let names: Vec<_> = machines.into_iter().map(|(id, ..)| id.machine).collect();
+        (!names.is_empty()).then(|| names[number % names.len()].clone())
+    }
+
+    /// Injects a fault of a machine, and returns that machine.
+    async fn inject_fault(&self, event: &Event) -> Option<MachineId> {
+        let world = &self.bench.world;
+        let find = |number: &usize| {
+            Some(MachineId { cluster: self.name.clone(), machine: self.machine(*number)? })
+        };
+        match event.fault.as_ref()? {
+            Fault::Lose(number) => find(number).inspect(|id| world.driver.lose(id)),
+            Fault::Prune(number) => find(number).inspect(|id| world.driver.prune(id)),
+            Fault::Cut(number) => {
+                let id = find(number)?;
+                drop(world.driver.kill(&id, self.context(&CancellationToken::new())).await);
+                Some(id)
+            }
+            Fault::Silence(number) => find(number).inspect(|id| world.silence(id, HISTORY_TIMEOUT)),
+            Fault::Pause(number, time) => find(number).inspect(|id| world.silence(id, *time)),
+            Fault::Delay(number, time) => find(number).inspect(|id| world.delay(id, *time)),
+            Fault::Kill(_) | Fault::Interrupt(_) | Fault::Beside(..) => None,
+        }
+    }
+
+    async fn run_event(&self, event: &Event) -> Outcome {
+        let cancel = CancellationToken::new();
+        let run = |command| Box::pin(self.run_command(command, event.fault.is_none(), &cancel));
+        let mut command = run(&event.command);
+        match &event.fault {
+            Some(Fault::Kill(steps)) => {
+                let mut left = *steps;
+                let killed = poll_fn(|context| {
+                    left = left.saturating_sub(1);
+                    match command.as_mut().poll(context) {
+                        Poll::Pending if left == 0 => Poll::Ready(None),
+                        polled => polled.map(Some),
+                    }
+                });
+                killed.await
+            }
+            Some(Fault::Interrupt(after)) => {
+                let interrupt = pin!(async {
+                    sleep(*after).await;
+                    cancel.cancel();
+                    pending::<()>().await;
+                });
+                tokio::select! { biased; result = command => Some(result), () = interrupt => None }
+            }
+            Some(Fault::Beside(second, after)) => {
+                let second = async {
+                    sleep(*after).await;
+                    run(second).await
+                };
+                let (first, second) = tokio::join!(command, second);
+                self.say(&format!("## the second ended: {second:?}"));
+                Some(first.and(second))
+            }
+            _ => Some(command.await),
+        }
+    }
+}

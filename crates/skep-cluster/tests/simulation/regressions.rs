@@ -1,0 +1,210 @@
+//! The shortest histories that have failed.
+
+use std::time::Duration;
+
+use skep_cluster::{machines::power::Power, plan::MachineAction};
+
+use crate::{
+    check_histories,
+    history::{Change, Command, Edit, Fault},
+};
+
+#[test]
+fn failed_histories_end_well() {
+    use Command::{Apply, Down, Remove, Stop, Up};
+    use Fault::{Cut, Kill, Lose, Prune};
+    let histories = [
+        // A worker of removed managers joins the next swarm.
+        vec![
+            Apply { managers: 3, workers: 1 }.into(),
+            Remove { machine: 4, force: true }.into(),
+            Remove { machine: 3, force: false }.into(),
+            Remove { machine: 4, force: true }.into(),
+        ],
+        // The remaining manager is being demoted.
+        vec![
+            Up { managers: 2, workers: 0 }.into(),
+            Remove { machine: 0, force: false }.with(Kill(17)),
+            Up { managers: 1, workers: 2 }.with(Lose(1)),
+        ],
+        // All machines still exist when their removal is interrupted.
+        vec![Up { managers: 2, workers: 1 }.into(), Down.with(Kill(1))],
+        // The machine to be removed was demoted in the meantime.
+        vec![
+            Up { managers: 3, workers: 2 }.into(),
+            Remove { machine: 0, force: false }.with(Cut(2)),
+            Apply { managers: 2, workers: 1 }.with(Kill(35)),
+            Stop.into(),
+        ],
+        // A manager that is still being demoted counts for the quorum.
+        vec![
+            Up { managers: 3, workers: 1 }.into(),
+            Stop.into(),
+            Apply { managers: 1, workers: 1 }.with(Kill(178)),
+            Command::Power { machine: 2, power: Power::Cut, force: false }.into(),
+        ],
+        // A machine that is off was demoted.
+        vec![
+            Up { managers: 3, workers: 1 }.into(),
+            Command::Power { machine: 0, power: Power::Cut, force: false }.into(),
+            Remove { machine: 0, force: true }.with(Kill(205)),
+        ],
+        // A new leader lists a manager with the name of a worker.
+        vec![
+            Up { managers: 1, workers: 0 }.into(),
+            Command::Power { machine: 3, power: Power::Cut, force: true }.into(),
+        ],
+        // Only the disk is left of the first manager, whose swarm is not on record yet.
+        vec![
+            Up { managers: 3, workers: 1 }.with(Kill(11)),
+            Up { managers: 3, workers: 0 }.with(Prune(4)),
+        ],
+        // Only the disk is left of a worker whose node is promoted.
+        vec![
+            Up { managers: 2, workers: 1 }.into(),
+            Stop.into(),
+            Remove { machine: 4, force: false }.with(Prune(2)),
+            Command::Start.with(Fault::Silence(3)),
+            Command::Node { machine: 2, change: Change::Promote }.into(),
+        ],
+        // The removal that a plan shows is completed before its steps.
+        vec![
+            Apply { managers: 3, workers: 0 }.into(),
+            Apply { managers: 2, workers: 1 }.with(Kill(91)),
+        ],
+        // The plan demotes the manager that is queried.
+        vec![
+            Apply { managers: 3, workers: 1 }.into(),
+            Remove { machine: 0, force: false }.into(),
+            Apply { managers: 1, workers: 1 }.into(),
+            Command::Node { machine: 3, change: Change::Promote }.into(),
+        ],
+        // The last manager was promoted with the docker CLI.
+        vec![
+            Up { managers: 1, workers: 2 }.into(),
+            Command::Docker { machine: 2, change: Change::Promote }.into(),
+            Command::Create.into(),
+            Remove { machine: 2, force: false }.with(Lose(1)),
+        ],
+        // A lost manager is recreated as a worker.
+        vec![
+            Up { managers: 2, workers: 1 }.into(),
+            Command::Node { machine: 2, change: Change::Promote }.into(),
+            Up { managers: 3, workers: 0 }.into(),
+            Command::Create.with(Lose(2)),
+        ],
+        // The same, if its loss has cost the quorum.
+        vec![
+            Up { managers: 1, workers: 2 }.into(),
+            Command::Docker { machine: 4, change: Change::Promote }.into(),
+            Up { managers: 2, workers: 2 }.into(),
+            Command::Create.with(Lose(1)),
+        ],
+        // A lost machine inherits the availability of its node.
+        vec![
+            Up { managers: 2, workers: 1 }.into(),
+            Command::Node { machine: 2, change: Change::Drain }.into(),
+            Command::Create.with(Lose(2)),
+        ],
+        // The managers of a new swarm are workers of the lost one.
+        vec![
+            Command::Swap { managers: 1, workers: 2 }.into(),
+            Remove { machine: 2, force: true }.into(),
+        ],
+        // A worker becomes a manager while it is being removed.
+        vec![
+            Up { managers: 1, workers: 1 }.into(),
+            Command::Node { machine: 1, change: Change::Promote }.into(),
+            Remove { machine: 1, force: false }.with(Fault::Delay(0, Duration::from_secs(50))),
+        ],
+        // The only manager is being demoted, and should become a worker.
+        vec![
+            Command::Swap { managers: 1, workers: 2 }.into(),
+            Apply { managers: 3, workers: 1 }.into(),
+            Command::Create.with(Lose(0)),
+            Command::Node { machine: 1, change: Change::Leave }.with(Lose(1)),
+        ],
+        // A manager learns of its demotion when the quorum returns.
+        vec![
+            Apply { managers: 3, workers: 1 }.into(),
+            Command::Node { machine: 0, change: Change::Demote }.into(),
+            Command::Create.with(Prune(1)),
+        ],
+        // A node that is not on record yet has the name of a stale one.
+        vec![
+            Up { managers: 2, workers: 0 }.into(),
+            Remove { machine: 0, force: false }.with(Fault::Silence(1)),
+            Apply { managers: 1, workers: 1 }.with(Kill(32)),
+        ],
+        // A node stops right after its demotion.
+        vec![
+            Up { managers: 2, workers: 0 }.into(),
+            Command::Node { machine: 1, change: Change::Demote }.into(),
+            Command::Power { machine: 1, power: Power::Off, force: false }.into(),
+            Command::Power { machine: 1, power: Power::On, force: false }.into(),
+        ],
+        // The same after a demotion with the docker CLI.
+        vec![
+            Up { managers: 2, workers: 0 }.into(),
+            Command::Docker { machine: 1, change: Change::Demote }.into(),
+            Command::Power { machine: 1, power: Power::Again, force: false }.into(),
+        ],
+        // A node stops right after its promotion.
+        vec![
+            Up { managers: 1, workers: 1 }.into(),
+            Command::Docker { machine: 1, change: Change::Promote }.into(),
+            Command::Power { machine: 1, power: Power::Off, force: false }
+                .with(Fault::Delay(1, Duration::from_millis(400))),
+        ],
+        // The quorum needs a manager that is off, and that the plan removes.
+        vec![
+            Up { managers: 3, workers: 1 }.into(),
+            Command::Node { machine: 0, change: Change::Demote }.into(),
+            Command::Create.with(Cut(2)),
+        ],
+        // A machine that the plan removes is outside of the swarm, while others join.
+        vec![
+            Up { managers: 1, workers: 2 }.into(),
+            Command::Dissolve.into(),
+            Apply { managers: 1, workers: 1 }.into(),
+        ],
+        // A machine that the plan removes is off, while another one is created.
+        vec![
+            Up { managers: 1, workers: 1 }.into(),
+            Command::Power { machine: 1, power: Power::Off, force: false }.into(),
+            Apply { managers: 2, workers: 0 }.into(),
+        ],
+        // A machine has missed a CA certificate, which restarts its engine in the next `up`.
+        vec![
+            Up { managers: 1, workers: 1 }.into(),
+            Command::Edit(Edit::Certificate(true)).with(Fault::Silence(1)),
+            Up { managers: 1, workers: 1 }.into(),
+        ],
+        // An engine has its new certificate, but was not restarted.
+        vec![
+            Up { managers: 3, workers: 0 }.into(),
+            Command::Deploy { replicas: 2 }.into(),
+            Apply { managers: 2, workers: 0 }.into(),
+            Command::Node { machine: 2, change: Change::Demote }.into(),
+            Command::Roll(MachineAction::RenewCertificates { client: false }).with(Kill(15)),
+        ],
+        // The manager that is queried is demoted with the docker CLI, while the other one is drained for its removal.
+        vec![
+            Up { managers: 1, workers: 2 }.into(),
+            Command::Deploy { replicas: 4 }.into(),
+            Command::Node { machine: 2, change: Change::Promote }.into(),
+            Remove { machine: 0, force: false }.with(Fault::Beside(
+                Command::Docker { machine: 2, change: Change::Demote },
+                Duration::from_millis(512),
+            )),
+        ],
+        // A machine that runs has missed a CA certificate, and is started.
+        vec![
+            Up { managers: 2, workers: 0 }.into(),
+            Command::Trust { drain: false }.with(Fault::Silence(0)),
+            Command::Start.into(),
+            Command::Power { machine: 0, power: Power::On, force: false }.into(),
+        ],
+    ];
+    check_histories(&histories);
+}
