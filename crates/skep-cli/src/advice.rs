@@ -15,20 +15,20 @@ pub(crate) use self::{flags::Flags, selectors::Selectors};
 use crate::persona::Persona;
 
 /// Advice as text, with commands.
-pub(crate) fn words(advice: &Advice, persona: Persona) -> String {
-    Selectors::of_this_command().add_to(&phrase(advice, persona, Flags::of_this_command()).1)
+pub(crate) fn format_advice(advice: &Advice, persona: Persona) -> String {
+    Selectors::of_this_command().add_to(&advice_phrase(advice, persona, Flags::of_this_command()).1)
 }
 
 /// The error with its fix, in one sentence.
-pub(crate) fn worded(reason: &Reason, persona: Persona) -> String {
-    after(&reason.text, reason.advice.as_deref(), persona)
+pub(crate) fn format_reason(reason: &Reason, persona: Persona) -> String {
+    append_advice(&reason.text, reason.advice.as_deref(), persona)
 }
 
 /// Appends advice to a text.
-pub(crate) fn after(text: &str, advice: Option<&Advice>, persona: Persona) -> String {
+pub(crate) fn append_advice(text: &str, advice: Option<&Advice>, persona: Persona) -> String {
     let text = match advice {
         Some(advice) => {
-            let (between, words) = phrase(advice, persona, Flags::of_this_command());
+            let (between, words) = advice_phrase(advice, persona, Flags::of_this_command());
             format!("{text}{between}{words}")
         }
         None => text.to_owned(),
@@ -37,15 +37,17 @@ pub(crate) fn after(text: &str, advice: Option<&Advice>, persona: Persona) -> St
 }
 
 /// An error's own text, without its causes, and its advice.
-pub(crate) fn of(error: &(dyn Error + 'static)) -> Reason {
-    fn known<E: Error + Advise + 'static>(error: &(dyn Error + 'static)) -> Option<Reason> {
+pub(crate) fn reason_of(error: &(dyn Error + 'static)) -> Reason {
+    fn downcast_reason<E: Error + Advise + 'static>(
+        error: &(dyn Error + 'static),
+    ) -> Option<Reason> {
         error.downcast_ref::<E>().map(Reason::of)
     }
-    known::<ClusterError>(error)
-        .or_else(|| known::<MachineError>(error))
-        .or_else(|| known::<AdoptError>(error))
-        .or_else(|| known::<OsError>(error))
-        .or_else(|| known::<ImportError>(error))
+    downcast_reason::<ClusterError>(error)
+        .or_else(|| downcast_reason::<MachineError>(error))
+        .or_else(|| downcast_reason::<AdoptError>(error))
+        .or_else(|| downcast_reason::<OsError>(error))
+        .or_else(|| downcast_reason::<ImportError>(error))
         .unwrap_or_else(|| format!("{error:#}").into())
 }
 
@@ -56,7 +58,7 @@ fn with_flags(text: &str, settings: &[Setting], flags: &Flags) -> String {
 /// How the user sets this option: with a flag of the running command, the cluster file, or another
 /// command.
 fn set_by(setting: Setting, flags: &Flags) -> String {
-    let flag = flag(setting);
+    let flag = flag_for(setting);
     if flags.take(flag) {
         return flag.to_owned();
     }
@@ -81,7 +83,7 @@ fn set_by(setting: Setting, flags: &Flags) -> String {
 }
 
 /// The flag that sets it.
-fn flag(setting: Setting) -> &'static str {
+fn flag_for(setting: Setting) -> &'static str {
     match setting {
         Setting::Cluster => "--name",
         Setting::Managers => "--managers",
@@ -121,10 +123,10 @@ fn taking_over(machine: &str, flags: &Flags) -> String {
 const ANOTHER: &str = "`skep up --workers COUNT` or `skep up --managers COUNT` creates another one";
 
 /// The separator between an error and its advice, and the advice's text.
-fn phrase(advice: &Advice, persona: Persona, flags: &Flags) -> (&'static str, String) {
+fn advice_phrase(advice: &Advice, persona: Persona, flags: &Flags) -> (&'static str, String) {
     let machine = persona.verbs();
     let all = |list: &[Advice], between: &str| {
-        let words = list.iter().map(|one| phrase(one, persona, flags).1);
+        let words = list.iter().map(|one| advice_phrase(one, persona, flags).1);
         words.collect::<Vec<_>>().join(between)
     };
     let forced = |text: &str| if flags.take("--force") { text.to_owned() } else { String::new() };
@@ -455,7 +457,7 @@ mod tests {
             let about_up =
                 |one: &&Advice| matches!(one, Advice::UpWith(_) | Advice::KeepMachines(..));
             for advice in every.iter().filter(|one| command == "up" || !about_up(one)) {
-                let text = phrase(advice, Persona::Skep, &flags).1;
+                let text = advice_phrase(advice, Persona::Skep, &flags).1;
                 // Between the marks are other commands, with their own flags.
                 let own = text.split('`').step_by(2).flat_map(str::split_whitespace);
                 let mut named = own.filter(|word| word.starts_with("--"));
@@ -463,7 +465,7 @@ mod tests {
                 assert_eq!(wrong, None, "`skep {command}`: {text}");
             }
         }
-        let as_a = |persona| every.iter().map(move |one| after("it", Some(one), persona));
+        let as_a = |persona| every.iter().map(move |one| append_advice("it", Some(one), persona));
         insta::assert_snapshot!(as_a(Persona::Skep).collect::<Vec<_>>().join("\n"));
         let differs = as_a(Persona::DockerMachine).filter(|text| text.contains("docker-machine"));
         insta::assert_snapshot!(differs.collect::<Vec<_>>().join("\n"));

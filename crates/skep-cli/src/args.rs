@@ -1,6 +1,7 @@
 //! The command line: what may be written, and nothing about what it does.
 
 pub mod cert;
+pub(crate) mod deprecated;
 pub mod docker;
 pub mod file;
 pub mod format;
@@ -11,15 +12,17 @@ pub mod machine;
 pub mod network;
 pub mod node;
 pub mod objects;
-pub(crate) mod older;
+pub mod recovery;
 pub mod registry;
 pub mod service;
 pub mod snapshot;
 pub mod stack;
 pub mod swarm;
 pub mod tree;
+pub(crate) mod variables;
 pub mod verbs;
 pub mod view;
+pub mod volume;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -30,14 +33,13 @@ use ipnet::Ipv4Net;
 use skep_model::{Bytes, ClusterName, Mount, Port, Role};
 use skep_os::import::{Digest, Name, Origin};
 use skep_swarm::Availability;
+use skep_terminal::progress::Progress;
 
 pub use self::cert::{Cert, Target};
 use self::format::InspectFormat;
 pub use self::node::{DrainArgs, Node, NodeLsArgs, Nodes};
 use self::verbs::{Deferred, Eager, Verbs};
-pub use snapshot::Snapshot;
-
-use crate::progress::Progress;
+pub use snapshot::{Clone, Snapshot};
 
 const ABOUT: &str = "Create and manage Docker Swarm clusters";
 const FIRST_STEP: &str = "Start with `skep up`: it creates one manager and three workers.";
@@ -97,7 +99,7 @@ pub struct Global {
     #[arg(long, global = true, hide_short_help = true, value_name = "DIRECTORY")]
     pub home: Option<PathBuf>,
     /// Progress output on standard error
-    #[arg(long, global = true, hide_short_help = true, value_parser = progress(), default_value = "auto", value_name = "STYLE")]
+    #[arg(long, global = true, hide_short_help = true, value_parser = progress_parser(), default_value = "auto", value_name = "STYLE")]
     pub progress: Progress,
     /// When to use colors
     #[arg(
@@ -113,7 +115,7 @@ pub struct Global {
 
 /// The cluster, for commands in which `--name` or `-n` has docker's meaning.
 // An argument with the ID of a global one takes its place.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub struct OtherName {
     /// Cluster to use [env: SKEP_CLUSTER]
     ///
@@ -184,11 +186,11 @@ pub enum Command<V: Verbs = Eager> {
     /// Stop all machines
     Stop(DryRun),
     /// Start all machines and wait for the swarm
-    Start(Wake),
+    Start(StartArgs),
     /// Suspend all machines to disk (qemu)
     Suspend(DryRun),
     /// Resume a suspended cluster
-    Resume(Wake),
+    Resume(StartArgs),
     /// Save and restore cluster snapshots (qemu)
     #[command(subcommand, after_help = "Example: skep snapshot save good")]
     Snapshot(V::Of<Snapshot>),
@@ -265,6 +267,9 @@ pub enum Command<V: Verbs = Eager> {
     /// Manage stacks (Compose files)
     #[command(subcommand, after_help = "Example: skep stack deploy -c compose.yaml shop")]
     Stack(V::Of<stack::Stack>),
+    /// Manage the volumes of all nodes
+    #[command(subcommand, after_help = "Example: skep volume export shop_data -o data.tar")]
+    Volume(V::Of<volume::Volume>),
     /// Manage the cluster's registry
     #[command(subcommand, after_help = "Example: skep registry create")]
     Registry(V::Of<registry::Registry>),
@@ -301,10 +306,10 @@ pub struct MachineOptions {
     #[command(flatten)]
     pub given: given::Given,
     /// Number of managers [default: 1, or unchanged]
-    #[arg(long, value_name = "N", value_parser = count, allow_negative_numbers = true)]
+    #[arg(long, value_name = "N", value_parser = parse_count, allow_negative_numbers = true)]
     pub managers: Option<usize>,
     /// Number of workers [default: 3, or unchanged]
-    #[arg(long, value_name = "N", value_parser = count, allow_negative_numbers = true)]
+    #[arg(long, value_name = "N", value_parser = parse_count, allow_negative_numbers = true)]
     pub workers: Option<usize>,
     /// Machine driver: auto, container, qemu or virtualbox
     #[arg(long, default_value = "auto")]
@@ -312,7 +317,7 @@ pub struct MachineOptions {
     /// Machines' subnet [default: a free one in 192.168.0.0/16]
     #[arg(long, value_name = "CIDR")]
     pub subnet: Option<Ipv4Net>,
-    /// Forward a port to every machine (repeatable)
+    /// Open a port of 127.0.0.1 to the cluster (repeatable)
     #[arg(long, short, value_name = "[HOST:]PORT[/udp]")]
     pub publish: Vec<Port>,
     /// Memory per machine, in MB or with a unit [default: qemu 1G, container no limit]
@@ -363,7 +368,7 @@ pub struct Down {
 #[derive(Debug, Args)]
 pub struct Up {
     #[command(flatten)]
-    pub which: file::Which,
+    pub which: file::FileSelection,
     /// Preview the changes without making them
     #[arg(long, conflicts_with = "from")]
     pub dry_run: bool,
@@ -378,14 +383,22 @@ pub struct Up {
     #[arg(long = "ca-certificate", value_name = "FILE")]
     pub ca_certificates: Vec<PathBuf>,
     /// Timeout for machines to become ready
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE, hide_env_values = true)]
+    #[arg(long, value_parser = parse_timeout, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
     /// Create a registry, as `skep registry create` does
     #[arg(long)]
     pub registry: bool,
-    /// Build the guest system instead of downloading it
+    /// Also build the services that have an image
+    ///
+    /// Without any service to build, the same as --build-guest.
     #[arg(long)]
     pub build: bool,
+    /// Build the guest system instead of downloading it
+    #[arg(long)]
+    pub build_guest: bool,
+    /// Apply changed files and print logs until Ctrl-C
+    #[arg(long, conflicts_with_all = ["dry_run", "new_swarm"])]
+    pub watch: bool,
     /// Create a new cluster from a snapshot
     ///
     /// CLUSTER/SNAPSHOT copies a snapshot of another cluster.
@@ -405,11 +418,11 @@ pub struct Up {
 
 /// `skep start`, `skep resume`
 #[derive(Debug, Args)]
-pub struct Wake {
+pub struct StartArgs {
     #[command(flatten)]
     pub dry: DryRun,
     /// Timeout for machines to become ready
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE, hide_env_values = true)]
+    #[arg(long, value_parser = parse_timeout, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
 }
 
@@ -463,40 +476,20 @@ pub struct Dminit {
 }
 
 /// A role on the command line.
-fn role() -> impl TypedValueParser<Value = Role> {
+fn role_parser() -> impl TypedValueParser<Value = Role> {
     let words = ["worker", "manager"].map(|word| PossibleValue::new(word).help(word));
     PossibleValuesParser::new(words)
         .map(|word| if word == "manager" { Role::Manager } else { Role::Worker })
 }
 
 /// An availability on the command line.
-fn availability() -> impl TypedValueParser<Value = Availability> {
+fn availability_parser() -> impl TypedValueParser<Value = Availability> {
     PossibleValuesParser::new([
         PossibleValue::new("active").help("Accept new tasks"),
         PossibleValue::new("pause").help("Keep running tasks, accept no new ones"),
         PossibleValue::new("drain").help("Move running tasks to other nodes"),
     ])
     .map(|word| word.to_ascii_lowercase().into())
-}
-
-/// `skep clone`
-#[derive(Debug, Args)]
-pub struct Clone {
-    /// Name of the copy; a prefix with --count
-    #[arg(value_name = "NEW")]
-    pub new: ClusterName,
-    /// Snapshot to copy [default: the current state]
-    #[arg(long, value_name = "SNAPSHOT")]
-    pub from: Option<String>,
-    /// Number of copies: NEW1, NEW2, …
-    #[arg(long, short, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=100))]
-    pub count: Option<u32>,
-    /// Keep the original's keys, certificates and join tokens
-    #[arg(long)]
-    pub same_identity: bool,
-    /// Timeout for machines to become ready
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE, hide_env_values = true)]
-    pub timeout: Duration,
 }
 
 /// `skep os …`
@@ -551,11 +544,11 @@ pub enum Os {
     },
 }
 
-fn progress() -> impl TypedValueParser<Value = Progress> {
+fn progress_parser() -> impl TypedValueParser<Value = Progress> {
     PossibleValuesParser::new(Progress::WORDS).try_map(|word| word.parse::<Progress>())
 }
 
-fn count(text: &str) -> Result<usize, String> {
+fn parse_count(text: &str) -> Result<usize, String> {
     text.parse().map_err(|_| "use a number of machines: 0, 1, 2, …".to_owned())
 }
 
@@ -566,7 +559,7 @@ pub(crate) const MOST_SECONDS: u64 = 366 * 24 * 3600;
 pub(crate) const TIMEOUT_VARIABLE: &str = "SKEP_TIMEOUT";
 
 /// Parses a timeout.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_timeout(text: &str) -> Result<Duration, String> {
     let duration = humantime::parse_duration(text)
         .map_err(|error| format!("{error}: use a form like 90s, 5m or 1h"))?;
     match duration {
@@ -586,9 +579,9 @@ mod tests {
 
     #[test]
     fn a_time_is_more_than_none_and_less_than_for_ever() {
-        assert_eq!(duration("90s"), Ok(Duration::from_secs(90)));
+        assert_eq!(parse_timeout("90s"), Ok(Duration::from_secs(90)));
         for wrong in ["0", "0s", "0ms", "-1s", "5", "", "500y", "99999999999999999999s"] {
-            let said = duration(wrong).unwrap_err();
+            let said = parse_timeout(wrong).unwrap_err();
             assert!(said.ends_with("use a form like 90s, 5m or 1h"), "{wrong}: {said}");
         }
     }

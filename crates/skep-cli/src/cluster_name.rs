@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    path::Path,
+    path::PathBuf,
     sync::{Mutex, OnceLock, PoisonError},
 };
 
@@ -25,15 +25,18 @@ static OF_SESSION: OnceLock<ClusterName> = OnceLock::new();
 /// The clusters that this command uses.
 static WORKED_ON: Mutex<BTreeSet<ClusterName>> = Mutex::new(BTreeSet::new());
 
+/// The cluster file in the current directory, or the nearest one above.
+pub(crate) fn find_file() -> Option<PathBuf> {
+    file::find_nearest(&std::env::current_dir().ok()?)
+}
+
 /// The cluster of the current directory's file, if there is one, or the reason why it is unknown.
 pub(crate) fn cluster_here() -> Result<Option<ClusterName>, String> {
     static HERE: OnceLock<Result<Option<ClusterName>, String>> = OnceLock::new();
     let read = || {
-        if !Path::new(file::NAME).exists() {
-            return Ok(None);
-        }
-        let wrong = |why: &dyn std::fmt::Display| format!("cannot read {}: {why}", file::NAME);
-        let text = skep_read::text(Path::new(file::NAME), limit::RECORD);
+        let Some(path) = find_file() else { return Ok(None) };
+        let wrong = |why: &dyn std::fmt::Display| format!("cannot read {}: {why}", path.display());
+        let text = skep_read::text(&path, limit::RECORD);
         let name = File::name_in(&text.map_err(|error| wrong(&error))?);
         name.map_err(|error| wrong(&error))
     };

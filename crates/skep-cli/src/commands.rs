@@ -1,8 +1,10 @@
 //! The commands: each calls the libraries and prints the result.
 
 mod cert;
+mod check;
 mod clone;
 mod clusters;
+mod confirmation;
 mod dashboard;
 mod doctor;
 mod dry_run;
@@ -11,7 +13,6 @@ mod file;
 mod image;
 mod inspect;
 mod interruptions;
-mod joining;
 mod lifecycle;
 mod live;
 mod machine;
@@ -20,22 +21,23 @@ mod network;
 mod node;
 mod objects;
 mod os;
-mod plan_text;
 mod registry;
-mod rest;
 mod service;
 mod snapshot;
 mod stack;
+mod standby;
 mod status;
 mod support;
 mod swarm;
 mod ui;
 mod version;
+mod volume;
+mod watch;
 
 use std::io::{self, IsTerminal as _, Write as _};
 
 use clap::CommandFactory;
-use skep_cluster::{Cluster, Home, machines::standby::Rest};
+use skep_cluster::{Cluster, Home, machines::standby::StandbyMode};
 use skep_model::ClusterName;
 use skep_process::Program;
 
@@ -56,46 +58,50 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
     Flags::note(&context.command_line);
     Selectors::note(&context.global, &command);
     match command {
+        Command::Up(args) if args.watch => Box::pin(watch::run(context, &args)).await,
         Command::Up(args) => lifecycle::up(context, args).await,
-        Command::Plan(args) => file::show(context, &args).await,
+        Command::Plan(args) => file::show_plan(context, &args).await,
         Command::File(command) => file::run(context, command).await,
         Command::Down(args) => lifecycle::down(context, &args).await,
-        Command::Stop(dry) => rest::rest(context, Rest::Stopped, dry).await,
+        Command::Stop(dry) => standby::stop_cluster(context, StandbyMode::Stopped, dry).await,
         Command::Snapshot(command) => snapshot::run(context, command).await,
         Command::Clone(args) => clone::run(context, args).await,
-        Command::Suspend(dry) => rest::rest(context, Rest::Suspended, dry).await,
-        Command::Start(args) | Command::Resume(args) => rest::wake(context, &args).await,
-        Command::Status(args) => status::status(context, args).await,
-        Command::Ui => ui::ui(context).await,
-        Command::Dashboard(args) => dashboard::dashboard(context, &args).await,
+        Command::Suspend(dry) => standby::stop_cluster(context, StandbyMode::Suspended, dry).await,
+        Command::Start(args) | Command::Resume(args) => {
+            standby::start_cluster(context, &args).await
+        }
+        Command::Status(args) => status::run(context, args).await,
+        Command::Ui => ui::run(context).await,
+        Command::Dashboard(args) => dashboard::run(context, &args).await,
         Command::Ls(listing) => clusters::ls(context, listing).await,
-        Command::Use { chosen } => clusters::choose(context, &chosen),
+        Command::Use { chosen } => clusters::set_default(context, &chosen),
         Command::Ssh(args) => {
             let ended = machine::remote::ssh(context, &args).await;
-            machine::named::or_service(context, args.machine.as_deref(), "exec", ended).await
+            machine::selection::or_service(context, args.machine.as_deref(), "exec", ended).await
         }
         Command::Logs { machine } => {
             let ended = machine::console::logs(context, machine.as_deref()).await;
-            machine::named::or_service(context, machine.as_deref(), "logs", ended).await
+            machine::selection::or_service(context, machine.as_deref(), "logs", ended).await
         }
-        Command::Doctor(args) => doctor::doctor(context, &args).await,
-        Command::Env(args) => env::env(context, &args).await,
+        Command::Doctor(args) => doctor::run(context, &args).await,
+        Command::Env(args) => env::print_env(context, &args).await,
         Command::ShellInit { shell } => env::shell_init(shell.as_deref()),
         Command::Machine(verb) => machine::run(context, verb).await,
         Command::Cert(command) => cert::run(context, command).await,
         Command::Swarm(command) => swarm::run(context, command).await,
         Command::Node(command) => node::run(context, command).await,
-        Command::Service(command) => service::run(context, command).await,
-        Command::Secret(command) => objects::secret(context, command).await,
-        Command::Config(command) => objects::config(context, command).await,
+        Command::Service(command) => Box::pin(service::run(context, command)).await,
+        Command::Secret(command) => objects::run_secret(context, command).await,
+        Command::Config(command) => objects::run_config(context, command).await,
         Command::Network(command) => network::run(context, command).await,
-        Command::Stack(command) => stack::run(context, command).await,
+        Command::Stack(command) => Box::pin(stack::run(context, command)).await,
+        Command::Volume(verb) => Box::pin(volume::run(context, verb)).await,
         Command::Registry(command) => registry::run(context, command).await,
         Command::Image(command) => image::run(context, command).await,
         Command::Version { format } => version::run(context, &format.unwrap_or_default()).await,
         Command::Os(command) => os::run(context, command).await,
-        Command::Support(args) => support::support(context, &args).await,
-        Command::Completions { shell } => hand_on(&completions(shell)),
+        Command::Support(args) => support::create_archive(context, &args).await,
+        Command::Completions { shell } => hand_on(&completion_script(shell)),
         Command::Man { dir: Some(dir) } => {
             std::fs::create_dir_all(&dir)?;
             Ok(clap_mangen::generate_to(Cli::command(), dir)?)
@@ -109,10 +115,10 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
 }
 
 /// A completion function that queries skep, or a static script for shells without support for one.
-fn completions(shell: clap_complete::Shell) -> String {
+fn completion_script(shell: clap_complete::Shell) -> String {
     let own = shell.to_string().parse().ok();
     let another = context::has_other_docker_machine();
-    own.and_then(|own| shell::completion(own, another)).unwrap_or_else(|| {
+    own.and_then(|own| shell::completion_function(own, another)).unwrap_or_else(|| {
         let mut text = Vec::new();
         clap_complete::generate(shell, &mut Cli::command(), "skep", &mut text);
         String::from_utf8_lossy(&text).into_owned()
@@ -122,7 +128,7 @@ fn completions(shell: clap_complete::Shell) -> String {
 /// Whether docker-machine's progress goes to standard output. It does not if the command prints
 /// data there.
 pub(crate) fn tells_steps(command: &Command) -> bool {
-    matches!(command, Command::Machine(verb) if machine::changes(verb))
+    matches!(command, Command::Machine(verb) if machine::is_mutating(verb))
 }
 
 /// This program, to run other commands on the same store and cluster.
@@ -140,18 +146,18 @@ fn with_cluster(skep: Program, name: &ClusterName) -> Program {
 }
 
 /// Prints text to standard output. Control characters are escaped, even if it is not a terminal.
-pub(crate) fn print(text: &str) -> Result<(), Failure> {
-    write(&visible::text(text))
+pub(crate) fn print_text(text: &str) -> Result<(), Failure> {
+    write_stdout(&visible::text(text))
 }
 
 /// Prints data for other programs to standard output: template output, shell commands. Unchanged,
 /// except on a terminal, where control characters are escaped.
 pub(crate) fn hand_on(text: &str) -> Result<(), Failure> {
-    if io::stdout().is_terminal() { print(text) } else { write(text) }
+    if io::stdout().is_terminal() { print_text(text) } else { write_stdout(text) }
 }
 
 /// A closed pipe (`| head`) is not an error.
-fn write(text: &str) -> Result<(), Failure> {
+fn write_stdout(text: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -164,7 +170,7 @@ fn write(text: &str) -> Result<(), Failure> {
 pub(crate) fn print_lines(
     items: impl IntoIterator<Item = impl std::fmt::Display>,
 ) -> Result<(), Failure> {
-    print(&items.into_iter().map(|item| format!("{item}\n")).collect::<String>())
+    print_text(&items.into_iter().map(|item| format!("{item}\n")).collect::<String>())
 }
 
 /// Prints a list that docker has, too: a JSON document for `json`, else lines in docker's formats.
@@ -193,11 +199,11 @@ pub(crate) fn print_json_with(fields: serde_json::Value) -> Result<(), Failure> 
     if let (Some(all), serde_json::Value::Object(fields)) = (document.as_object_mut(), fields) {
         all.extend(fields);
     }
-    print(&visible::json(&format!("{document:#}\n")))
+    print_text(&visible::json(&format!("{document:#}\n")))
 }
 
 /// The plural ending for a number.
-fn plural(count: usize) -> &'static str {
+fn plural_suffix(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 

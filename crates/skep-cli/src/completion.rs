@@ -1,7 +1,7 @@
 //! Shell completion: commands, options, files, and names of existing objects.
 //!
 //! `skep completions` prints a shell function ([`crate::shell`]) that runs `skep __complete SHELL WORD…` with the
-//! words up to the cursor. [`answer`] prints the candidates, one per line, or [`FILES`] for the shell's own
+//! words up to the cursor. [`complete_words`] prints the candidates, one per line, or [`FILES`] for the shell's own
 //! completion.
 //!
 //! **Never here:** visible errors, noticeable delays, or the creation of a store.
@@ -28,12 +28,12 @@ const FILES: &str = ":files";
 
 /// The candidates for the last of `words`, which begin with the program's name: one line each, with
 /// a tab and the description if the shell shows one.
-pub(crate) fn answer(shell: &OsStr, words: &[OsString]) -> String {
+pub(crate) fn complete_words(shell: &OsStr, words: &[OsString]) -> String {
     let (words, kept) = match shell == "bash" {
-        true => rejoined(words),
+        true => rejoin_words(words),
         false => (words.to_vec(), 0),
     };
-    let mut found = candidates(words);
+    let mut found = find_candidates(words);
     if let Some(place) = found.iter().position(|one| one.get_value() == FILES) {
         // Complete only files, because any file may be meant.
         found = vec![found.swap_remove(place)];
@@ -48,7 +48,7 @@ pub(crate) fn answer(shell: &OsStr, words: &[OsString]) -> String {
     found.into_iter().filter_map(line).collect()
 }
 
-fn candidates(mut words: Vec<OsString>) -> Vec<CompletionCandidate> {
+fn find_candidates(mut words: Vec<OsString>) -> Vec<CompletionCandidate> {
     // Splits `--name=lab` into `--name lab`: clap completes the former only for an option's main
     // name.
     if let Some((option, value)) = words.last().and_then(|word| word.to_str()?.split_once('='))
@@ -57,7 +57,7 @@ fn candidates(mut words: Vec<OsString>) -> Vec<CompletionCandidate> {
         let (option, value) = (option.to_owned(), value.to_owned());
         words.pop();
         words.extend([option.clone().into(), value.into()]);
-        let found = candidates(words).into_iter();
+        let found = find_candidates(words).into_iter();
         let whole = |one: CompletionCandidate| match one.get_value() == FILES {
             true => one,
             false => one.add_prefix(format!("{option}=")),
@@ -68,7 +68,7 @@ fn candidates(mut words: Vec<OsString>) -> Vec<CompletionCandidate> {
     else {
         return Vec::new();
     };
-    let command = command(&before[0]);
+    let command = command_for(&before[0]);
     let names = Arc::new(Names::new(&command, before));
     let wants_option = current.as_encoded_bytes().starts_with(b"-");
     let index = words.len() - 1;
@@ -80,7 +80,7 @@ fn candidates(mut words: Vec<OsString>) -> Vec<CompletionCandidate> {
 }
 
 /// The command definition for a program name.
-fn command(program: &OsStr) -> Command {
+fn command_for(program: &OsStr) -> Command {
     match Path::new(program).file_stem().and_then(OsStr::to_str) {
         Some("docker-machine") => DockerMachine::command(),
         Some("dminit") => Dminit::command(),
@@ -116,12 +116,12 @@ fn with_name(arg: Arg, path: &[&str], names: &Arc<Names>) -> Arg {
 
 fn is_file(arg: &Arg) -> bool {
     let is_path = matches!(arg.get_value_hint(), ValueHint::AnyPath);
-    is_path || names::placeholder(arg).split('|').any(|word| ["FILE", "PATH"].contains(&word))
+    is_path || names::value_placeholder(arg).split('|').any(|word| ["FILE", "PATH"].contains(&word))
 }
 
 /// The words as typed, and the length of the last word's prefix that bash keeps. Bash splits
 /// `--name=lab` and `nginx:1.26` into three words each, and replaces only the third.
-fn rejoined(words: &[OsString]) -> (Vec<OsString>, usize) {
+fn rejoin_words(words: &[OsString]) -> (Vec<OsString>, usize) {
     let mut whole: Vec<OsString> = Vec::new();
     let (mut is_open, mut kept) = (false, 0);
     for word in words {
@@ -147,7 +147,7 @@ mod tests {
 
     fn rejoin(words: &[&str]) -> (Vec<String>, usize) {
         let words: Vec<_> = words.iter().map(OsString::from).collect();
-        let (whole, kept) = rejoined(&words);
+        let (whole, kept) = rejoin_words(&words);
         (whole.into_iter().map(|word| word.into_string().unwrap()).collect(), kept)
     }
 

@@ -1,20 +1,21 @@
-//! Reads the environment. No other module does.
+//! The context of a command, with everything that it reads from the environment.
 
-mod deletes;
+mod destructive;
 pub(crate) mod engine;
-mod which;
+mod selection;
 
 use std::{
     env,
-    ffi::{OsStr, OsString},
+    ffi::OsString,
     io::{self, Write as _},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
+    sync::atomic::AtomicU8,
     sync::{Mutex, Once, PoisonError},
     time::SystemTime,
 };
 
-use skep_cluster::{Home, Settings};
+use skep_cluster::{Cluster, Home, Settings, connect::nodes::SwarmAccess};
 use skep_engine::Engine;
 use skep_environment as environment;
 pub(crate) use skep_environment::{docker_config, path as variable_path, variable, variables};
@@ -29,6 +30,7 @@ use crate::{
     cluster_name::remember_chosen,
     failure::Failure,
     persona::Persona,
+    progress::{Progress, summary_line},
     visible,
 };
 
@@ -54,19 +56,10 @@ pub struct Context {
     builds: bool,
     /// Completed when the user has been told what the environment selects.
     shown: Once,
+    /// That of a task, with which skep ends.
+    pub(crate) exit_code: AtomicU8,
     /// The engine of `--engine`.
     engine: OnceCell<Engine>,
-}
-
-/// Whether a variable is set but empty, which counts as unset.
-#[expect(clippy::disallowed_methods, reason = "the binary is where the environment is read")]
-pub(crate) fn is_empty(name: &OsStr) -> bool {
-    env::var_os(name).is_some_and(|value| value.is_empty())
-}
-
-/// Whether any variable is set but empty.
-pub(crate) fn has_empty() -> bool {
-    env::vars_os().any(|(_, value)| value.is_empty())
 }
 
 /// The store for docker-machine, in the directory `named` or `$MACHINE_STORAGE_PATH`, where its
@@ -89,13 +82,13 @@ fn of_another_user(root: &Path, owner: u32, me: u32) -> Failure {
     let text = format!("the store {} belongs to another user (ID {owner})", root.display());
     Failure::usage(text).with_fix(match owner {
         // It was created with sudo in this user's home directory.
-        0 => format!("take ownership with `sudo chown -R {me} {}`", quoted(root)),
+        0 => format!("take ownership with `sudo chown -R {me} {}`", quote_path(root)),
         _ => "run skep as that user, because files of another user would lock them out".to_owned(),
     })
 }
 
 /// A path, quoted for a shell.
-fn quoted(path: &Path) -> String {
+fn quote_path(path: &Path) -> String {
     let text = path.display().to_string();
     let is_plain = |c: char| c.is_alphanumeric() || "/._-+".contains(c);
     if text.chars().all(is_plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
@@ -137,7 +130,7 @@ impl Global {
 
     /// The store's directory; `None` without a home directory.
     pub(crate) fn root(&self) -> Option<PathBuf> {
-        self.home.clone().or_else(environment::store)
+        self.home.clone().or_else(environment::store_dir)
     }
 }
 
@@ -165,6 +158,7 @@ impl Context {
             deletes: false,
             builds: false,
             shown: Once::new(),
+            exit_code: AtomicU8::new(0),
             engine: OnceCell::new(),
         }
     }
@@ -174,11 +168,11 @@ impl Context {
     #[must_use]
     pub fn of_command(self, command: &Command) -> Self {
         let builds = match command {
-            Command::Up(up) => up.build,
+            Command::Up(up) => up.build_guest,
             Command::Os(os) => matches!(os, Os::Build { .. }),
             _ => false,
         };
-        Self { deletes: deletes::deletes(command), builds, ..self }
+        Self { deletes: destructive::is_destructive(command), builds, ..self }
     }
 
     /// Shows a text to the user, on standard error, after everything else.
@@ -197,9 +191,15 @@ impl Context {
         }
     }
 
-    /// Returns the texts of [`Context::say`].
-    pub fn closing(self) -> String {
-        self.closing.into_inner().unwrap_or_else(PoisonError::into_inner)
+    /// Takes the texts of [`Context::say`].
+    pub fn closing(&self) -> String {
+        let text =
+            std::mem::take(&mut *self.closing.lock().unwrap_or_else(PoisonError::into_inner));
+        if self.global.progress == Progress::Json && !text.is_empty() {
+            summary_line(&text)
+        } else {
+            text
+        }
     }
 
     /// Opens the store.
@@ -262,6 +262,17 @@ impl Context {
                 self.engine.get_or_try_init(|| engine::connect(self, named)).await.cloned()
             }
         }
+    }
+
+    /// The command's cluster; `None` with `--engine`.
+    pub(crate) fn own_cluster(&self) -> Result<Option<Cluster>, Failure> {
+        self.global.engine.is_none().then(|| self.cluster()).transpose()
+    }
+
+    /// The engines of the cluster's nodes, or the one of `--engine`.
+    pub(crate) async fn reach_nodes(&self) -> Result<SwarmAccess, Failure> {
+        let manager = self.manager().await?;
+        Ok(SwarmAccess::connect(&manager, self.own_cluster()?.as_ref(), &self.cancel).await?)
     }
 
     /// As [`Context::manager`], for commands that show where services respond: their ports are open at this host from then
@@ -341,7 +352,7 @@ pub fn is_dumb_terminal() -> bool {
 }
 
 /// Whether to use colors on a stream.
-pub fn colors(choice: Color, terminal: bool) -> bool {
+pub fn use_colors(choice: Color, terminal: bool) -> bool {
     match choice {
         Color::Always => true,
         Color::Never => false,
@@ -370,8 +381,8 @@ mod tests {
 
     #[test]
     fn colours_follow_the_terminal_unless_told() {
-        assert!(colors(Color::Always, false));
-        assert!(!colors(Color::Never, true));
-        assert!(!colors(Color::Auto, false));
+        assert!(use_colors(Color::Always, false));
+        assert!(!use_colors(Color::Never, true));
+        assert!(!use_colors(Color::Auto, false));
     }
 }

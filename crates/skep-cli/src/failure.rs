@@ -1,25 +1,31 @@
 //! A command's error: what failed, why, the fix, and the exit code.
 
 mod causes;
-mod ways_out;
+mod fixes;
 
 use std::{error::Error, fmt::Write as _, path::Path};
 
 use self::{
-    causes::{Listed, causes, listed},
-    ways_out::several_swarms,
+    causes::{Listed, cause_chain, listed_errors},
+    fixes::several_swarms,
 };
 pub(crate) use self::{
     causes::{line_of, machine_line},
-    ways_out::{REPORT, of_cause, stays, way_out_of, way_out_of_broken_managers, without_managers},
+    fixes::{
+        REPORT, is_permanent, of_cause, of_recovery, way_out_of, way_out_of_broken_managers,
+        without_managers,
+    },
 };
 use crate::{advice, cluster_name::name_option, persona::Persona, visible};
-use skep_cluster::{ClusterError, MachineFailure, execute::Doubt, snapshots::SnapshotError};
+use skep_cluster::{
+    ClusterError, MachineFailure, execute::SwarmConflict, snapshots::SnapshotError,
+};
 use skep_machine::MachineError;
 use skep_model::{Advice, MachineName, Reason};
 use skep_service::{ServiceError, stack::StackError};
 use skep_store::{Damage, StoreError};
 use skep_swarm::{LocalNodeState, SwarmError};
+use skep_terminal::{filters::FilterError, screens::list::ListError};
 
 /// The exit codes, as `docs/exit-codes.md` publishes them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,13 +112,13 @@ impl Failure {
 
     /// Converts an error with its causes.
     pub(crate) fn of(exit: Exit, error: &(dyn Error + 'static)) -> Self {
-        let failure = Self::new(exit, advice::of(error));
-        let failure = match listed(error) {
+        let failure = Self::new(exit, advice::reason_of(error));
+        let failure = match listed_errors(error) {
             Some(Listed::Checks(all)) => failure.listing(all.iter().map(with_fix).collect()),
             Some(Listed::Others(all)) => failure.listing(all),
-            None => Self { causes: causes(error), ..failure },
+            None => Self { causes: cause_chain(error), ..failure },
         };
-        let fix = of_cause(error).or_else(|| ways_out::of_swarm(&failure));
+        let fix = of_cause(error).or_else(|| fixes::of_swarm(&failure));
         Self { fix: fix.map(Into::into), ..failure }
     }
 
@@ -142,18 +148,19 @@ impl Failure {
         if let Some(theirs) = &self.theirs {
             return format!("{}\n", visible::text(theirs));
         }
-        let shown =
-            |reason| visible::text(&advice::worded(reason, Persona::DockerMachine)).into_owned();
+        let shown = |reason| {
+            visible::text(&advice::format_reason(reason, Persona::DockerMachine)).into_owned()
+        };
         let mut text = shown(&self.message);
         for cause in &self.causes {
             let between = if self.several { "\n  " } else { ": " };
             let cause = shown(cause);
             text.push_str(between);
-            text.push_str(&if self.several { indent(&cause) } else { cause });
+            text.push_str(&if self.several { indent_lines(&cause) } else { cause });
         }
         text.push('\n');
         if let Some(fix) = &self.fix {
-            text.push_str(&visible::text(&advice::words(fix, Persona::DockerMachine)));
+            text.push_str(&visible::text(&advice::format_advice(fix, Persona::DockerMachine)));
             text.push('\n');
         }
         text
@@ -162,14 +169,15 @@ impl Failure {
     fn render_own(&self, color: bool) -> String {
         let (red, bold, off) =
             if color { ("\x1b[1;31m", "\x1b[1m", "\x1b[0m") } else { ("", "", "") };
-        let shown = |reason| visible::text(&advice::worded(reason, Persona::Skep)).into_owned();
+        let shown =
+            |reason| visible::text(&advice::format_reason(reason, Persona::Skep)).into_owned();
         let mut text = format!("{red}error:{off} {}\n", shown(&self.message));
         for cause in &self.causes {
             // Writing to a string cannot fail.
-            let _ = writeln!(text, "  {bold}because:{off} {}", indent(&shown(cause)));
+            let _ = writeln!(text, "  {bold}because:{off} {}", indent_lines(&shown(cause)));
         }
         if let Some(fix) = &self.fix {
-            let fix = advice::words(fix, Persona::Skep);
+            let fix = advice::format_advice(fix, Persona::Skep);
             let _ = writeln!(text, "  {bold}fix:{off} {}", visible::text(&fix));
         }
         text
@@ -179,20 +187,20 @@ impl Failure {
 impl Failure {
     /// The error as a JSON line, for `--progress json`.
     pub fn to_json(&self) -> String {
-        let worded = |reason| advice::worded(reason, Persona::Skep);
+        let worded = |reason| advice::format_reason(reason, Persona::Skep);
         let line = serde_json::json!({
             "schema": 1,
             "event": "error",
             "exit": self.exit as u8,
             "message": worded(&self.message),
             "causes": self.causes.iter().map(worded).collect::<Vec<_>>(),
-            "fix": self.fix.as_ref().map(|fix| advice::words(fix, Persona::Skep)),
+            "fix": self.fix.as_ref().map(|fix| advice::format_advice(fix, Persona::Skep)),
         });
         format!("{}\n", visible::json(&line.to_string()))
     }
 }
 
-fn indent(text: &str) -> String {
+fn indent_lines(text: &str) -> String {
     text.replace('\n', "\n  ")
 }
 
@@ -203,14 +211,16 @@ pub(crate) fn one_line(error: &(dyn Error + 'static)) -> String {
 
 /// An error with its causes, in one line, with the commands of a persona.
 pub(crate) fn one_line_as(error: &(dyn Error + 'static), persona: Persona) -> String {
-    advice::worded(&line_of(error), persona)
+    advice::format_reason(&line_of(error), persona)
 }
 
 /// A text, with its fix on the next line.
 fn with_fix(reason: &Reason) -> String {
     match &reason.advice {
         None => reason.text.clone(),
-        Some(fix) => format!("{}\n    fix: {}", reason.text, advice::words(fix, Persona::Skep)),
+        Some(fix) => {
+            format!("{}\n    fix: {}", reason.text, advice::format_advice(fix, Persona::Skep))
+        }
     }
 }
 
@@ -259,6 +269,9 @@ impl From<ClusterError> for Failure {
                 Failure::of(exit, &error)
                     .or_fix("`skep status` shows details, `skep up` repairs it")
             }
+            ClusterError::PlanChanged { .. } => {
+                Failure::of(Exit::Partly, &error).or_fix("run the command again to confirm them")
+            }
             ClusterError::Leftovers { .. } => {
                 Failure::of(Exit::Partly, &error).or_fix("run the command again to resume")
             }
@@ -306,6 +319,9 @@ impl From<ClusterError> for Failure {
                 };
                 Failure::of(Exit::Failed, &error).with_fix(fix)
             }
+            ClusterError::Recovery(refused) => {
+                Failure::of(Exit::Preflight, &error).with_fix(of_recovery(refused))
+            }
             // Only disk errors leave partial changes.
             ClusterError::Snapshot(refused) if !matches!(refused, SnapshotError::Io { .. }) => {
                 Failure::of(Exit::Preflight, &error)
@@ -335,7 +351,7 @@ fn no_manager_fix(tried: &[MachineFailure], option: &str) -> String {
     };
     let locked = with(LocalNodeState::Locked);
     if !locked.is_empty() {
-        return way_out_of(&Doubt::Locked(locked), option);
+        return way_out_of(&SwarmConflict::Locked(locked), option);
     }
     let states = tried.iter().filter_map(|failure| match &failure.error {
         ClusterError::NotManager { local, .. } => Some(&**local),
@@ -440,6 +456,24 @@ impl From<skep_os::OsError> for Failure {
 impl From<skep_guest::GuestError> for Failure {
     fn from(error: skep_guest::GuestError) -> Self {
         ClusterError::from(error).into()
+    }
+}
+
+impl From<FilterError> for Failure {
+    fn from(error: FilterError) -> Self {
+        Failure::usage(format!("--filter {error}")).with_fix(format!("use {}", error.expected))
+    }
+}
+
+impl From<ListError> for Failure {
+    fn from(error: ListError) -> Self {
+        match error {
+            ListError::RawUnsupported => Failure::usage("--format raw: not supported by this list"),
+            ListError::UnknownField { message, fields } => {
+                Failure::failed(message).with_fix(format!("the fields are {}", fields.join(", ")))
+            }
+            error => Failure::failed(error.to_string()),
+        }
     }
 }
 

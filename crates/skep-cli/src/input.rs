@@ -3,8 +3,13 @@
 //! Standard input may never end. So it is read in a separate thread that does not delay an
 //! interrupt, and only up to a limit.
 
-use std::{io, path::Path};
+use std::{
+    io::{self, IsTerminal as _, Write as _},
+    path::Path,
+};
 
+use rustix::termios::{self, LocalModes, OptionalActions, Termios};
+use secrecy::SecretString;
 use skep_read::{Refusal, limit, refusal};
 use tokio_util::sync::CancellationToken;
 
@@ -19,11 +24,11 @@ pub const STDIN: &str = "-";
 /// A usage [`Failure`] that names the file; an interrupt.
 pub async fn read(path: &Path, limit: u64, cancel: &CancellationToken) -> Result<Vec<u8>, Failure> {
     if path.as_os_str() == STDIN {
-        let read = interruptible(cancel, move || skep_read::to_end(io::stdin().lock(), limit));
-        return read.await?.map_err(|error| cannot(Path::new(STDIN), &error));
+        let read = run_interruptible(cancel, move || skep_read::to_end(io::stdin().lock(), limit));
+        return read.await?.map_err(|error| read_error(Path::new(STDIN), &error));
     }
     skep_read::bytes(path, limit).map_err(|error| {
-        let failure = cannot(path, &error);
+        let failure = read_error(path, &error);
         match refusal(&error) {
             Some(Refusal::NotRegular { .. }) => {
                 failure.with_fix(format!("use `{STDIN}` to read from standard input"))
@@ -34,23 +39,62 @@ pub async fn read(path: &Path, limit: u64, cancel: &CancellationToken) -> Result
 }
 
 /// An input cannot be read.
-pub fn cannot(path: &Path, error: &io::Error) -> Failure {
+pub fn read_error(path: &Path, error: &io::Error) -> Failure {
     let name = path.display().to_string();
     let name = if name == STDIN { "standard input" } else { &name };
     Failure::usage(format!("cannot read {name}: {error}"))
+}
+
+/// A line that a terminal asks for and does not show; empty at the end of the input.
+pub(crate) async fn read_hidden(
+    prompt: &str,
+    cancel: &CancellationToken,
+) -> Result<SecretString, Failure> {
+    // Restores the terminal after an interrupt, because it is dropped when the wait ends.
+    let _unseen = io::stdin().is_terminal().then(|| EchoGuard::begin(prompt));
+    Ok(read_answer(cancel).await?.unwrap_or_default().into())
+}
+
+/// Disables the terminal's echo until dropped.
+struct EchoGuard {
+    before: Option<Termios>,
+}
+
+impl EchoGuard {
+    fn begin(prompt: &str) -> Self {
+        let mut stderr = io::stderr().lock();
+        // Ignore errors: the prompt is optional.
+        let _ = stderr.write_all(prompt.as_bytes()).and_then(|()| stderr.flush());
+        let before = termios::tcgetattr(io::stdin()).ok();
+        if let Some(before) = &before {
+            let mut unseen = before.clone();
+            unseen.local_modes.remove(LocalModes::ECHO);
+            let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, &unseen);
+        }
+        Self { before }
+    }
+}
+
+impl Drop for EchoGuard {
+    fn drop(&mut self) {
+        if let Some(before) = &self.before {
+            let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, before);
+        }
+        let _ = io::stderr().lock().write_all(b"\n");
+    }
 }
 
 /// The user's answer; `None` at the end of the input.
 ///
 /// # Errors
 /// A [`Failure`] after an interrupt, or for an invalid answer.
-pub async fn answer(cancel: &CancellationToken) -> Result<Option<String>, Failure> {
-    let read = interruptible(cancel, || skep_read::line(io::stdin().lock(), limit::ANSWER));
-    read.await?.map_err(|error| cannot(Path::new(STDIN), &error))
+pub async fn read_answer(cancel: &CancellationToken) -> Result<Option<String>, Failure> {
+    let read = run_interruptible(cancel, || skep_read::line(io::stdin().lock(), limit::ANSWER));
+    read.await?.map_err(|error| read_error(Path::new(STDIN), &error))
 }
 
 /// Runs blocking work in a thread, until it ends or the command is interrupted.
-async fn interruptible<T: Send + 'static>(
+async fn run_interruptible<T: Send + 'static>(
     cancel: &CancellationToken,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
@@ -69,8 +113,9 @@ mod tests {
     async fn what_never_ends_can_be_interrupted() {
         let cancel = CancellationToken::new();
         let (_open, closed) = std::sync::mpsc::channel::<()>();
-        let reading =
-            interruptible(&cancel, move || closed.recv_timeout(std::time::Duration::from_secs(9)));
+        let reading = run_interruptible(&cancel, move || {
+            closed.recv_timeout(std::time::Duration::from_secs(9))
+        });
         cancel.cancel();
         assert_eq!(reading.await.unwrap_err().exit, Exit::Interrupted);
     }

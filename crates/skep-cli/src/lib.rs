@@ -1,4 +1,4 @@
-//! The `skep` command: arguments, rendering, exit codes, signals, and nothing else.
+//! The `skep` command: arguments, advice, exit codes, signals, and nothing else.
 //!
 //! ```
 //! let reference = skep_cli::reference::markdown();
@@ -19,24 +19,17 @@
 mod advice;
 pub mod args;
 mod cluster_name;
-mod columns;
 mod commands;
 mod completion;
 pub mod context;
 pub mod failure;
-pub mod filters;
 pub mod input;
 pub mod persona;
-mod picture;
 mod ports;
-pub mod progress;
 pub mod reference;
-pub mod screens;
 pub mod shell;
-pub mod table;
+mod suggestions;
 mod timeouts;
-mod tips;
-pub mod visible;
 
 use std::{
     ffi::OsString,
@@ -50,6 +43,7 @@ use std::{
 use clap::{CommandFactory, FromArgMatches, error::ErrorKind};
 use skep_model::{ClusterName, Events};
 use skep_store::Layout;
+pub use skep_terminal::{filters, progress, screens, table, visible};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -57,8 +51,9 @@ use crate::{
     args::{
         Cli, Command, Outline,
         machine::{DockerMachine, Machine},
+        variables::without_empty_variables,
     },
-    context::{Context, colors},
+    context::{Context, use_colors},
     failure::{Exit, Failure},
     persona::Persona,
     progress::{Display, Look, Mode, Progress, docker_machine, show, terminal_size},
@@ -72,45 +67,45 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         && verb == completion::VERB
     {
         // The shell may have closed the pipe already.
-        let _ = io::stdout().write_all(completion::answer(shell, words).as_bytes());
-        return code(Exit::Done);
+        let _ = io::stdout().write_all(completion::complete_words(shell, words).as_bytes());
+        return exit_code(Exit::Done);
     }
     // Before the command line is read, because some defaults depend on it.
     let scaled = timeouts::apply_variable();
     if let [_, verb, words @ ..] = args.as_slice()
         && verb == context::PORTS_VERB
     {
-        return code(ports::open(words).map_or_else(|failure| failure.exit, |()| Exit::Done));
+        return exit_code(ports::open(words).map_or_else(|failure| failure.exit, |()| Exit::Done));
     }
     let persona = args.first().map(|program| Persona::of_program(program)).unwrap_or_default();
-    let mut cli = match parse(persona, &args) {
+    let mut cli = match parse_command_line(persona, &args) {
         Ok(cli) => cli,
         Err(error) if persona == Persona::DockerMachine && is_unknown_verb(&error) => {
             let _ = writeln!(io::stderr(), "{}", visible::text(&unknown_verb(&error)));
-            return code(Exit::Failed);
+            return exit_code(Exit::Failed);
         }
         Err(mut error) => {
-            tips::keep_near(&mut error);
+            suggestions::keep_near(&mut error);
             // Requested help and versions go to standard output; other messages are usage errors.
             print_usage(&error);
-            return if error.use_stderr() { code(Exit::Usage) } else { code(Exit::Done) };
+            return if error.use_stderr() { exit_code(Exit::Usage) } else { exit_code(Exit::Done) };
         }
     };
-    let deprecated = args::older::requests(&mut cli, &args, exists);
+    let deprecated = args::deprecated::migrate_probe_requests(&mut cli, &args, cluster_exists);
     let terminal = io::stderr().is_terminal() && !context::is_dumb_terminal();
-    let colors = colors(cli.global.color, terminal);
+    let colors = use_colors(cli.global.color, terminal);
     let json = cli.global.progress == Progress::Json;
     let completed = scaled.and_then(|()| cli.global.complete());
     let command_line = command_line(persona, &args);
     match completed
         .and_then(|()| run_command(cli, persona, command_line, deprecated, terminal, colors))
     {
-        Ok(()) => code(Exit::Done),
+        Ok(code) => code,
         Err(failure) => {
             // If standard error is closed, the exit code still shows it.
             let text = if json { failure.to_json() } else { failure.render(persona, colors) };
             let _ = io::stderr().lock().write_all(text.as_bytes());
-            code(failure.exit)
+            exit_code(failure.exit)
         }
     }
 }
@@ -125,7 +120,7 @@ fn explain_panics() {
 }
 
 /// Whether the command line's store has a cluster.
-fn exists(cli: &Cli, name: &ClusterName) -> bool {
+fn cluster_exists(cli: &Cli, name: &ClusterName) -> bool {
     let mut global = cli.global.clone();
     global.name = None;
     // Ignore environment errors here; the command reports them.
@@ -145,11 +140,12 @@ fn print_usage(error: &clap::Error) {
 }
 
 /// Parses the command line, as skep or docker-machine.
-fn parse(persona: Persona, args: &[OsString]) -> Result<Cli, clap::Error> {
+fn parse_command_line(persona: Persona, args: &[OsString]) -> Result<Cli, clap::Error> {
     if persona == Persona::Skep {
-        return read(args, Outline::command);
+        return parse_with_docker_rules(args, Outline::command);
     }
-    let DockerMachine { mut global, old, verb } = read(args, DockerMachine::command)?;
+    let DockerMachine { mut global, old, verb } =
+        parse_with_docker_rules(args, DockerMachine::command)?;
     global.home = global.home.or_else(|| context::docker_machine_store(old.storage_path));
     let verb = match verb {
         _ if old.version => Machine::Version { machine: Vec::new() },
@@ -157,7 +153,7 @@ fn parse(persona: Persona, args: &[OsString]) -> Result<Cli, clap::Error> {
         None => {
             // Treated like requested help.
             let asked = [OsString::from(persona.name()), "-h".into()];
-            read::<DockerMachine>(&asked, DockerMachine::command)?;
+            parse_with_docker_rules::<DockerMachine>(&asked, DockerMachine::command)?;
             return Err(clap::Error::new(ErrorKind::MissingSubcommand));
         }
     };
@@ -166,7 +162,7 @@ fn parse(persona: Persona, args: &[OsString]) -> Result<Cli, clap::Error> {
 
 /// As [`Parser::try_parse_from`](clap::Parser::try_parse_from), with docker's rules, and without
 /// empty environment variables, which count as unset. `outline` is a definition of `T` that may defer its verbs.
-fn read<T: CommandFactory + FromArgMatches>(
+fn parse_with_docker_rules<T: CommandFactory + FromArgMatches>(
     args: &[OsString],
     outline: fn() -> clap::Command,
 ) -> Result<T, clap::Error> {
@@ -175,7 +171,7 @@ fn read<T: CommandFactory + FromArgMatches>(
     // Freeing the tree would take a tenth of a short command.
     let matches_of = |tree: clap::Command| ManuallyDrop::new(tree).try_get_matches_from_mut(args);
     // Each reading of the whole tree takes as long as a short command.
-    if let Some(words) = args::help::asked(args) {
+    if let Some(words) = args::help::help_target(args) {
         let tree = if words.is_empty() { outline() } else { command() };
         match matches_of(args::help::arrange_one(tree, &words)) {
             Err(error) if error.kind() == ErrorKind::DisplayHelp => return Err(error),
@@ -189,24 +185,12 @@ fn read<T: CommandFactory + FromArgMatches>(
             let shown = args::help::arrange(command());
             let plain = shown.clone().try_get_matches_from(args).err();
             let plain = plain.filter(|plain| plain.kind() == error.kind());
-            let other = || args::docker::reads(shown).try_get_matches_from(args).err();
+            let other = || args::docker::with_docker_rules(shown).try_get_matches_from(args).err();
             return Err(plain.or_else(other).unwrap_or(error));
         }
     };
     timeouts::apply_option(&matches);
     T::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command()))
-}
-
-fn without_empty_variables(command: clap::Command) -> clap::Command {
-    fn without(command: clap::Command) -> clap::Command {
-        let command = command.mut_args(|arg| match arg.get_env() {
-            // clap cannot remove an argument's variable, so use one that is never set.
-            Some(name) if context::is_empty(name) => arg.env("SKEP_NO_SUCH_VARIABLE"),
-            _ => arg,
-        });
-        command.mut_subcommands(without)
-    }
-    if context::has_empty() { without(command) } else { command }
 }
 
 fn is_unknown_verb(error: &clap::Error) -> bool {
@@ -225,7 +209,7 @@ fn unknown_verb(error: &clap::Error) -> String {
     )
 }
 
-fn code(exit: Exit) -> ExitCode {
+fn exit_code(exit: Exit) -> ExitCode {
     ExitCode::from(exit as u8)
 }
 
@@ -242,7 +226,7 @@ fn run_command(
     deprecated: Option<String>,
     terminal: bool,
     colors: bool,
-) -> Result<(), Failure> {
+) -> Result<ExitCode, Failure> {
     let look = Look { colors, size: || terminal_size(io::stderr()) };
     // docker-machine prints steps on standard output, among its messages and in their order.
     let on_stdout = persona == Persona::DockerMachine
@@ -250,17 +234,23 @@ fn run_command(
         && commands::tells_steps(&cli.command);
     let mode = match cli.global.progress.mode(terminal) {
         Mode::Live | Mode::Plain if persona == Persona::DockerMachine && !on_stdout => Mode::None,
+        // The live view would draw over the logs.
+        Mode::Live if matches!(&cli.command, Command::Up(up) if up.watch) => Mode::Plain,
         mode => mode,
     };
-    let mut display = Display::new(mode, look, io::stderr(), Instant::now());
+    let mut display = Display::new(mode, look, io::stderr(), Instant::now())
+        .with_advice(|text, advice| advice::append_advice(text, advice, Persona::Skep));
     if let Some(root) = cli.global.root() {
         display = display.with_times(Layout::new(root).times());
     }
     let shown = show(display)?;
     let events = if on_stdout {
         Events::new(|event| {
+            let event = progress::append_advice(&event, |text, advice| {
+                advice::append_advice(text, advice, Persona::DockerMachine)
+            });
             // A closed standard output must not stop the work.
-            let _ = io::stdout().write_all(docker_machine::line(&event).as_bytes());
+            let _ = io::stdout().write_all(docker_machine::event_line(&event).as_bytes());
         })
     } else {
         shown.events()
@@ -276,7 +266,7 @@ fn run_command(
         tokio::select! {
             biased;
             ended = commands::run(&context, cli.command) => ended,
-            () = interrupted(&cancel) => Err(Failure::new(Exit::Interrupted, "interrupted twice")
+            () = handle_signals(&cancel) => Err(Failure::new(Exit::Interrupted, "interrupted twice")
                 .with_fix("run the command again to resume")),
         }
     });
@@ -286,16 +276,12 @@ fn run_command(
         context.events.warn("", notice);
     }
     shown.finish();
-    let mut closing = context.closing();
-    if mode == Mode::Json && !closing.is_empty() {
-        closing = progress::summary_line(&closing);
-    }
-    let _ = io::stderr().lock().write_all(closing.as_bytes());
-    ended
+    let _ = io::stderr().lock().write_all(context.closing().as_bytes());
+    ended.map(|()| context.exit_code.into_inner().into())
 }
 
 /// The first signal requests a clean shutdown, the second exits immediately.
-async fn interrupted(cancel: &CancellationToken) {
+async fn handle_signals(cancel: &CancellationToken) {
     let (Ok(mut interrupt), Ok(mut terminate)) =
         (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
     else {

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Limit for everything, which includes waiting for another command, such as one that creates machines.
-const LIMIT: Duration = Duration::from_secs(600);
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Opens the ports. No user sees an error; the next command that shows a cluster's services tries again,
 /// and reports it.
@@ -35,8 +35,8 @@ pub(crate) fn open(words: &[OsString]) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let opened = runtime.block_on(async {
         let cluster = Cluster::open(&home, &name)?;
-        let opened = cluster.publish_from(&machine, context.operation().within(LIMIT));
-        match tokio::time::timeout(LIMIT, opened).await {
+        let opened = cluster.publish_from(&machine, context.operation().within(TOTAL_TIMEOUT));
+        match tokio::time::timeout(TOTAL_TIMEOUT, opened).await {
             Ok(opened) => Ok(opened?),
             Err(_) => Err(Failure::failed("the machine did not respond")),
         }

@@ -38,8 +38,8 @@ pub fn markdown() -> String {
     let mut root = Cli::command();
     root.build();
     let mut sections = Vec::new();
-    collect(&mut sections, &root, "skep");
-    let common = common(&sections);
+    collect_sections(&mut sections, &root, "skep");
+    let common = shared_options(&sections);
 
     let mut text = String::from(
         "# Command reference\n\n\
@@ -47,10 +47,10 @@ pub fn markdown() -> String {
          [environment variables](configuration.md#environment-variables).\n\n\
          ## Global options\n\n",
     );
-    let global = root.get_arguments().filter(|arg| arg.is_global_set()).filter_map(entry);
-    global.for_each(|entry| describe(&mut text, &entry));
+    let global = root.get_arguments().filter(|arg| arg.is_global_set()).filter_map(arg_entry);
+    global.for_each(|entry| write_entry(&mut text, &entry));
     text.push_str("\n## Common options\n\nCommands that take them list their names.\n\n");
-    common.values().for_each(|entry| describe(&mut text, entry));
+    common.values().for_each(|entry| write_entry(&mut text, entry));
     text.push_str("\n## Commands\n");
     for (place, section) in sections.iter().enumerate() {
         section.write(&mut text, &common, &sections[..place]);
@@ -59,7 +59,7 @@ pub fn markdown() -> String {
 }
 
 /// The shared options by flag. If several have the same flag, the most frequent one.
-fn common<'a>(sections: &'a [Section<'_>]) -> BTreeMap<&'a str, &'a Entry> {
+fn shared_options<'a>(sections: &'a [Section<'_>]) -> BTreeMap<&'a str, &'a Entry> {
     let mut uses: BTreeMap<&Entry, usize> = BTreeMap::new();
     for entry in sections.iter().flat_map(|section| &section.entries) {
         *uses.entry(entry).or_default() += 1;
@@ -70,16 +70,16 @@ fn common<'a>(sections: &'a [Section<'_>]) -> BTreeMap<&'a str, &'a Entry> {
 }
 
 /// All commands below one that can be run, in the order of `--help`.
-fn collect<'a>(sections: &mut Vec<Section<'a>>, command: &'a Command, name: &str) {
+fn collect_sections<'a>(sections: &mut Vec<Section<'a>>, command: &'a Command, name: &str) {
     let shown = |command: &&Command| command.get_name() != "help" && !command.is_hide_set();
     for below in command.get_subcommands().filter(shown) {
         let path = format!("{name} {}", below.get_name());
         if below.has_subcommands() {
-            collect(sections, below, &path);
+            collect_sections(sections, below, &path);
             continue;
         }
         let own = below.get_arguments().filter(|arg| !arg.is_global_set());
-        let entries = own.filter_map(entry).collect();
+        let entries = own.filter_map(arg_entry).collect();
         sections.push(Section { group: name.to_owned(), name: path, command: below, entries });
     }
 }
@@ -90,7 +90,7 @@ impl Section<'_> {
     fn write(&self, text: &mut String, common: &BTreeMap<&str, &Entry>, before: &[Self]) {
         let mut usage = self.name.clone();
         for arg in self.command.get_positionals() {
-            let _ = write!(usage, " {}", value(arg));
+            let _ = write!(usage, " {}", value_placeholder(arg));
         }
         let about = self.command.get_about().map(ToString::to_string).unwrap_or_default();
         let _ = write!(text, "\n### `{usage}`\n\n{}", about.trim_end_matches('.'));
@@ -131,7 +131,7 @@ impl Section<'_> {
             if let Some(heading) = heading {
                 let _ = write!(text, "{heading}:\n\n");
             }
-            entries.into_iter().for_each(|entry| describe(text, entry));
+            entries.into_iter().for_each(|entry| write_entry(text, entry));
         }
         for (place, flags) in named {
             let _ = write!(text, "\n{place}: `{}`\n", flags.join("` `"));
@@ -139,7 +139,7 @@ impl Section<'_> {
     }
 }
 
-fn describe(text: &mut String, entry: &Entry) {
+fn write_entry(text: &mut String, entry: &Entry) {
     let _ = write!(text, "- `{}`", entry.spelling);
     if !entry.description.is_empty() {
         let _ = write!(text, ": {}", entry.description);
@@ -148,7 +148,7 @@ fn describe(text: &mut String, entry: &Entry) {
 }
 
 /// An argument's description, with everything that `--help` adds.
-fn entry(arg: &Arg) -> Option<Entry> {
+fn arg_entry(arg: &Arg) -> Option<Entry> {
     if arg.is_hide_set() || ["help", "version"].contains(&arg.get_id().as_str()) {
         return None;
     }
@@ -162,24 +162,24 @@ fn entry(arg: &Arg) -> Option<Entry> {
         if values.iter().all(|value| description.contains(value)) {
             values.clear();
         }
-        note(&mut description, "", &values.join(", "));
+        append_note(&mut description, "", &values.join(", "));
     }
     if takes_value && !arg.is_hide_default_value_set() {
         let values = arg.get_default_values().iter();
         let values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
-        note(&mut description, "default: ", &values.join(", "));
+        append_note(&mut description, "default: ", &values.join(", "));
     }
     if let Some(name) = arg.get_env().filter(|_| !arg.is_hide_env_set()) {
-        note(&mut description, "env: ", &name.to_string_lossy());
+        append_note(&mut description, "env: ", &name.to_string_lossy());
     }
     let short = arg.get_visible_short_aliases().unwrap_or_default();
     let long = arg.get_visible_aliases().unwrap_or_default();
     let aliases = short.iter().map(|name| format!("-{name}"));
     let aliases: Vec<_> = aliases.chain(long.iter().map(|name| format!("--{name}"))).collect();
-    note(&mut description, "alias: ", &aliases.join(", "));
+    append_note(&mut description, "alias: ", &aliases.join(", "));
     let flag = arg.get_long().map(|long| format!("--{long}"));
     Some(Entry {
-        spelling: spelling(arg),
+        spelling: arg_spelling(arg),
         description: description.trim_start().to_owned(),
         flag: flag.or_else(|| arg.get_short().map(|short| format!("-{short}"))),
         heading: arg.get_help_heading().map(str::to_owned),
@@ -187,29 +187,29 @@ fn entry(arg: &Arg) -> Option<Entry> {
 }
 
 /// Adds the texts that `--help` shows in brackets.
-fn note(description: &mut String, label: &str, value: &str) {
+fn append_note(description: &mut String, label: &str, value: &str) {
     if !value.is_empty() {
         let _ = write!(description, " [{label}{value}]");
     }
 }
 
-fn spelling(arg: &Arg) -> String {
+fn arg_spelling(arg: &Arg) -> String {
     if arg.is_positional() {
-        return value(arg);
+        return value_placeholder(arg);
     }
     let short = arg.get_short().map(|short| format!("-{short}"));
     let long = arg.get_long().map(|long| format!("--{long}"));
     let names = short.into_iter().chain(long).collect::<Vec<_>>().join(", ");
     let value = match arg.get_action().takes_values() {
-        true if arg.is_require_equals_set() => format!("[={}]", value(arg)),
-        true => format!(" {}", value(arg)),
+        true if arg.is_require_equals_set() => format!("[={}]", value_placeholder(arg)),
+        true => format!(" {}", value_placeholder(arg)),
         false => String::new(),
     };
     format!("{names}{value}")
 }
 
 /// The placeholder of an argument's value, as in the usage line.
-fn value(arg: &Arg) -> String {
+fn value_placeholder(arg: &Arg) -> String {
     let names = arg.get_value_names().unwrap_or_default();
     let name =
         names.first().map_or_else(|| arg.get_id().as_str().to_uppercase(), ToString::to_string);

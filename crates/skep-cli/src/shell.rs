@@ -12,7 +12,7 @@ mod quote;
 
 use std::{fmt, fmt::Write as _, str::FromStr};
 
-pub(crate) use completion::completion;
+pub(crate) use completion::completion_function;
 pub use init::shell_init;
 
 /// A shell, or a program with its own syntax.
@@ -187,7 +187,7 @@ pub fn no_proxy(lower: Option<&str>, upper: Option<&str>, address: &str) -> Sett
     "the value of {name} contains the control character {character:?}, which cannot be passed to a \
      shell safely; choose another path with SKEP_HOME"
 )]
-pub struct Unsayable {
+pub struct UnquotableValue {
     pub name: String,
     pub character: char,
 }
@@ -197,15 +197,19 @@ pub struct Unsayable {
 /// `command_line` is the command as it was typed, for that comment: `skep env --shell fish web1`.
 ///
 /// # Errors
-/// [`Unsayable`] if a value has a control character.
-pub fn env(shell: Shell, settings: &[Setting], command_line: &str) -> Result<String, Unsayable> {
+/// [`UnquotableValue`] if a value has a control character.
+pub fn env(
+    shell: Shell,
+    settings: &[Setting],
+    command_line: &str,
+) -> Result<String, UnquotableValue> {
     let mut text = String::new();
     for setting in settings {
         let control = setting.value.iter().flat_map(|value| value.chars()).find(|c| c.is_control());
         if let Some(character) = control {
-            return Err(Unsayable { name: setting.name.clone(), character });
+            return Err(UnquotableValue { name: setting.name.clone(), character });
         }
-        line(&mut text, shell, setting);
+        write_setting(&mut text, shell, setting);
     }
     if shell == Shell::Nu {
         text = format!("{{\n{text}}}\n");
@@ -213,13 +217,13 @@ pub fn env(shell: Shell, settings: &[Setting], command_line: &str) -> Result<Str
     // Input must not end the comment.
     let command_line: String =
         command_line.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
-    hint(&mut text, shell, &command_line);
+    write_hint(&mut text, shell, &command_line);
     Ok(text)
 }
 
 #[expect(clippy::unwrap_used, reason = "writing to a String cannot fail")]
-fn line(text: &mut String, shell: Shell, Setting { name, value }: &Setting) {
-    let quoted = value.as_ref().map(|value| quote::quote(shell, value));
+fn write_setting(text: &mut String, shell: Shell, Setting { name, value }: &Setting) {
+    let quoted = value.as_ref().map(|value| quote::quote_word(shell, value));
     match (shell, quoted) {
         (Shell::Sh | Shell::Bash | Shell::Zsh, Some(v)) => writeln!(text, "export {name}={v}"),
         (Shell::Sh | Shell::Bash | Shell::Zsh, None) => writeln!(text, "unset {name}"),
@@ -241,12 +245,12 @@ fn line(text: &mut String, shell: Shell, Setting { name, value }: &Setting) {
     .unwrap();
 }
 
-fn hint(text: &mut String, shell: Shell, command: &str) {
+fn write_hint(text: &mut String, shell: Shell, command: &str) {
     let (comment, how) = match shell {
         Shell::Sh | Shell::Bash | Shell::Zsh => ("#", format!("eval $({command})")),
         Shell::Fish => ("#", format!("eval ({command})")),
         // `:` is a command, so quote its arguments to prevent expansion.
-        Shell::Tcsh => (":", quote::quote(shell, &format!("eval \"`{command}`\""))),
+        Shell::Tcsh => (":", quote::quote_word(shell, &format!("eval \"`{command}`\""))),
         Shell::PowerShell => ("#", format!("& {command} | Invoke-Expression")),
         Shell::Cmd => ("REM", format!("\t@FOR /f \"tokens=*\" %i IN ('{command}') DO @%i")),
         Shell::Nu => ("#", format!("load-env ({command} | from nuon)")),
@@ -254,7 +258,7 @@ fn hint(text: &mut String, shell: Shell, command: &str) {
             ";;",
             format!(
                 "(with-temp-buffer (shell-command {} (current-buffer)) (eval-buffer))",
-                quote::quote(shell, command)
+                quote::quote_word(shell, command)
             ),
         ),
     };

@@ -6,10 +6,20 @@ use clap::{ArgMatches, parser::ValueSource};
 use skep_context::scale_limits;
 
 use crate::{
-    args::{TIMEOUT_VARIABLE, duration},
+    args::{TIMEOUT_VARIABLE, parse_timeout},
     context::variable,
     failure::Failure,
 };
+
+/// Timeout for tasks to converge, as the default of `--timeout` for services.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// The timeout for tasks to converge in a command without `--timeout`.
+pub(crate) fn read_convergence_timeout() -> Duration {
+    variable(TIMEOUT_VARIABLE)
+        .and_then(|text| parse_timeout(&text).ok())
+        .unwrap_or(CONVERGENCE_TIMEOUT)
+}
 
 /// Applies `$SKEP_TIMEOUT`, which also works for commands without `--timeout`.
 ///
@@ -18,7 +28,7 @@ use crate::{
 pub(crate) fn apply_variable() -> Result<(), Failure> {
     let Some(text) = variable(TIMEOUT_VARIABLE) else { return Ok(()) };
     let invalid = |error| Failure::usage(format!("{TIMEOUT_VARIABLE}: {error}"));
-    duration(&text).map(scale_limits).map_err(invalid)
+    parse_timeout(&text).map(scale_limits).map_err(invalid)
 }
 
 /// Applies the command's `--timeout`. Its default does not count, because some commands have a longer one on all hosts.

@@ -2,6 +2,7 @@
 
 import { about } from "./about.js";
 import { prepare } from "./changes.js";
+import { checksPage } from "./checks.js";
 import { count, h, show } from "./dom.js";
 import { closeLog, logPage } from "./logs.js";
 import { nodePage } from "./node.js";
@@ -13,7 +14,7 @@ import { stackPage } from "./stack.js";
 import { swarmPage } from "./swarm.js";
 
 const place = (id) => document.getElementById(id);
-const PAGES = { "": swarmPage, service: servicePage, stack: stackPage, node: nodePage, logs: logPage, probe: probePage, report: reportPage, shell: shellPage };
+const PAGES = { "": swarmPage, service: servicePage, stack: stackPage, node: nodePage, logs: logPage, probe: probePage, report: reportPage, shell: shellPage, checks: checksPage };
 
 /** After this time without a timer, the computer was suspended, and connections may be dead. */
 const SUSPENDED = 5 * 60_000;
@@ -55,7 +56,8 @@ function showTrouble() {
   if (place("trouble").textContent !== text) place("trouble").textContent = text;
 }
 
-function summary({ nodes, services, waiting, managers, manager, crash_loops }) {
+function summary({ nodes, services, waiting, managers, manager, crash_loops, checks }) {
+  const problems = checks.filter((one) => one.problem).length;
   const ready = nodes.filter((node) => node.state === "ready").length;
   const tasks = services.reduce((sum, row) => sum + row.running, 0);
   const lost = managers.reachable < managers.needed;
@@ -69,6 +71,7 @@ function summary({ nodes, services, waiting, managers, manager, crash_loops }) {
     item(`${count(tasks, "running task")}`),
     crash_loops.length > 0 && item(`${count(crash_loops.length, "service")} failing`, "bad"),
     waiting.length > 0 && item(`${count(waiting.length, "pending task")}`, "warn"),
+    checks.length > 0 && item(h("a", { href: "#/checks" }, problems ? `${count(problems, "check")} failed` : "checks passed"), problems ? "bad" : "good"),
     manager && item(`data from ${manager}`, "quiet"),
   ];
 }

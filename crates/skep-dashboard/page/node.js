@@ -5,7 +5,7 @@ import { button } from "./changes.js";
 import { age, h } from "./dom.js";
 import { REPORTS } from "./report.js";
 import { facts } from "./service.js";
-import { labels } from "./swarm.js";
+import { color, labels } from "./swarm.js";
 
 export function nodePage(now, id) {
   const node = now.nodes.find((one) => one.id === id);
@@ -29,7 +29,7 @@ export function nodePage(now, id) {
     node.tasks.length === 0 ? h("p", { class: "quiet" }, "No tasks.") : h("table", { class: "services" },
       h("thead", null, h("tr", null, ["Task", "State", "Image", "Actions"].map((name) => h("th", { scope: "col" }, name)))),
       h("tbody", null, node.tasks.map((task) => h("tr", { "data-key": task.id },
-        h("th", { scope: "row" }, h("a", { href: `#/service/${now.services[task.service].id}`, class: `service c${task.service % 8}` }, task.name)),
+        h("th", { scope: "row" }, h("a", { href: `#/service/${now.services[task.service].id}`, class: `service ${color(now.services[task.service])}` }, task.name)),
         h("td", null, `${task.state}, ${age(task.since)}`, task.error && h("p", { class: "error" }, task.error)),
         h("td", { class: "image" }, task.image, task.is_old && h("span", { class: "label" }, "old")),
         h("td", null, h("a", { href: `#/logs/${task.id}`, "aria-label": `Log of ${task.name}` }, "Logs"),

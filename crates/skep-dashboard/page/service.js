@@ -3,24 +3,27 @@
 import { about } from "./about.js";
 import { button } from "./changes.js";
 import { age, h } from "./dom.js";
-import { crashLink, ports, progress } from "./swarm.js";
+import { color, crashLink, ports, progress } from "./swarm.js";
 
-/** The latest task history, valid until the swarm changes. */
-let latest = { now: null, id: "", slots: [] };
+/** The latest task history and details, valid until the swarm changes. */
+let latest = { now: null, id: "", slots: [], details: {} };
 
 export async function servicePage(now, id) {
   const place = now.services.findIndex((row) => row.id === id);
   if (place < 0) return { title: "Service not found", content: [h("h1", null, "Service not found")] };
   if (latest.now !== now || latest.id !== id) {
-    latest = { now, id, slots: await taskHistory(id) };
+    const [slots, details] = await Promise.all([load("slots", id, []), load("details", id, {})]);
+    latest = { now, id, slots, details };
   }
   const row = now.services[place];
+  const { health, mounts, secrets, configs } = latest.details;
   const content = [
     h("nav", { "aria-label": "Breadcrumb" }, h("a", { href: "#/" }, "Swarm"), " / services"),
-    h("h1", { class: `service c${place % 8}` }, row.name, row.update && h("span", { class: "label warn" }, row.update)),
+    h("h1", { class: `service ${color(row)}` }, row.name, row.update && h("span", { class: "label warn" }, row.update)),
     h("dl", { class: "facts" }, facts({
       Tasks: [progress(row), crashLink(now, row)], Image: row.image, Mode: row.mode, Ports: row.ports.length > 0 && ports(row),
       Update: row.update && row.message,
+      Health: health, Mounts: mounts?.join(", "), Secrets: secrets?.join(", "), Configs: configs?.join(", "),
     })),
     h("p", { class: "actions" },
       h("a", { class: "button", href: `#/logs/${id}` }, "Logs"),
@@ -36,15 +39,15 @@ export async function servicePage(now, id) {
   return { title: row.name, content };
 }
 
-/** The task history, or the known one while the dashboard does not respond. */
-async function taskHistory(id) {
+/** A part of the service, or the known one while the dashboard does not respond. */
+async function load(part, id, empty) {
   try {
-    const response = await fetch(`api/slots/${encodeURIComponent(id)}`);
+    const response = await fetch(`api/${part}/${encodeURIComponent(id)}`);
     if (response.ok) return await response.json();
   } catch {
     // The page says that the connection is lost.
   }
-  return latest.id === id ? latest.slots : [];
+  return latest.id === id ? latest[part] : empty;
 }
 
 /** Entries of a description list, without the empty ones. */

@@ -50,6 +50,9 @@ function column(node, now) {
       : h("p", { class: "quiet empty" }, "no tasks"));
 }
 
+/** The class for a service's color. It depends only on the name, so it stays when other services come and go. */
+export const color = ({ name }) => `c${[...name].reduce((hash, letter) => (hash * 31 + letter.codePointAt(0)) % 1021, 0) % 8}`;
+
 /** A task: the color is its service, the sign its state; hatching marks an old version. */
 export function box(task, now) {
   const service = now.services[task.service];
@@ -57,7 +60,7 @@ export function box(task, now) {
   const about = [task.name, state, task.is_old && "old", task.image, task.error].filter(Boolean).join(", ");
   return h("li", { "data-key": task.id, "data-task": task.name },
     h("a", {
-      class: `task c${task.service % 8} ${task.phase} ${task.is_old ? "old" : ""}`,
+      class: `task ${color(service)} ${task.phase} ${task.is_old ? "old" : ""}`,
       href: `#/service/${service.id}`, title: about, "aria-label": about,
     }, h("span", { class: "sign" }), h("span", { class: "name" }, task.name),
     task.is_old && h("span", { class: "version" }, "old")));
@@ -77,8 +80,8 @@ export function services(now, is_shown = () => true) {
   }
   return h("table", { class: "services" },
     h("thead", null, h("tr", null, ["Service", "Tasks", "Image", "Ports"].map((name) => h("th", { scope: "col" }, name)))),
-    h("tbody", null, now.services.map((row, place) => is_shown(row) && h("tr", { class: crash(now, row) && "failing", "data-key": row.id, "data-service": row.name },
-      h("th", { scope: "row" }, h("a", { href: `#/service/${row.id}`, class: `service c${place % 8}` }, row.name)),
+    h("tbody", null, now.services.map((row) => is_shown(row) && h("tr", { class: crash(now, row) && "failing", "data-key": row.id, "data-service": row.name },
+      h("th", { scope: "row" }, h("a", { href: `#/service/${row.id}`, class: `service ${color(row)}` }, row.name)),
       h("td", { class: "progress" }, progress(row), crashLink(now, row)),
       h("td", { class: "image" }, row.image, row.update && h("span", { class: "label warn" }, row.update)),
       h("td", { class: "quiet ports" }, ports(row))))));

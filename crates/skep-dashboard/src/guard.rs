@@ -52,7 +52,7 @@ const HEADERS: [(HeaderName, &str); 6] = [
 pub(crate) struct Secret(String);
 
 /// The SHA-256 of a text, in hexadecimal digits.
-fn digest(text: &str) -> String {
+fn sha256_hex(text: &str) -> String {
     Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -64,7 +64,7 @@ impl Secret {
     }
 
     pub(crate) fn digest(&self) -> String {
-        digest(&self.0)
+        sha256_hex(&self.0)
     }
 
     pub(crate) fn into_text(self) -> SecretString {
@@ -73,7 +73,7 @@ impl Secret {
 
     /// Compares digests, so that the duration says nothing about the secret.
     fn is(&self, text: &str) -> bool {
-        self.digest() == digest(text)
+        self.digest() == sha256_hex(text)
     }
 }
 
@@ -86,12 +86,12 @@ impl fmt::Debug for Secret {
 /// How clients authenticate.
 enum Access {
     /// With the address that the terminal shows, on this host.
-    Address(Address),
+    Address(AddressAccess),
     /// With a password, from any host. Contains its digest.
     Password(String),
 }
 
-struct Address {
+struct AddressAccess {
     port: u16,
     /// The token of the address in the terminal; replaced after each use.
     token: Mutex<Secret>,
@@ -117,7 +117,7 @@ impl Guard {
     /// Accepts browsers that open the printed address.
     pub(crate) fn with_address(port: u16) -> io::Result<Self> {
         let (token, next) = (Mutex::new(Secret::new()?), Arc::new(drop));
-        let address = Address { port, token, session: Secret::new()?, next };
+        let address = AddressAccess { port, token, session: Secret::new()?, next };
         Ok(Self { access: Access::Address(address), csrf_token: Secret::new()? })
     }
 
@@ -150,7 +150,7 @@ impl Guard {
     /// Whether a `Host` is the dashboard's. With a password every name is accepted: DNS rebinding
     /// fails at the certificate and the password.
     fn is_own_host(&self, host: &str) -> bool {
-        let Access::Address(Address { port, .. }) = &self.access else { return true };
+        let Access::Address(AddressAccess { port, .. }) = &self.access else { return true };
         // Browsers omit HTTP's default port.
         let is_own = |name: &str| host == format!("{name}:{port}") || (*port == 80 && host == name);
         ["127.0.0.1", "localhost"].into_iter().any(is_own)
@@ -191,7 +191,7 @@ impl Guard {
     }
 }
 
-impl Address {
+impl AddressAccess {
     fn text(&self) -> String {
         let token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
         format!("http://127.0.0.1:{}/?token={}", self.port, token.0)
@@ -228,7 +228,7 @@ impl Address {
         let query = request.uri().query().unwrap_or_default();
         let token = query.split('&').find_map(|pair| pair.strip_prefix("token="));
         if request.uri().path() != "/" || !token.is_some_and(|token| self.redeem(token)) {
-            return refuse(
+            return refusal_response(
                 StatusCode::UNAUTHORIZED,
                 "This address was already used, or is from an earlier run: open the latest one that skep printed.",
             );
@@ -250,19 +250,19 @@ fn has_password(headers: &HeaderMap, wanted: &str) -> bool {
     let given = given.and_then(|(_, text)| BASE64_STANDARD.decode(text.trim()).ok());
     let given = given.and_then(|bytes| String::from_utf8(bytes).ok());
     given.is_some_and(|text| {
-        text.split_once(':').is_some_and(|(_, password)| digest(password) == wanted)
+        text.split_once(':').is_some_and(|(_, password)| sha256_hex(password) == wanted)
     })
 }
 
 /// Passes authorized requests on, and refuses all others.
-pub(crate) async fn check(
+pub(crate) async fn authorize_request(
     Extract(state): Extract<Arc<State>>,
     request: Request,
     next: Next,
 ) -> Response {
     let guard = &state.guard;
     let mut response = match guard.refusal(request.method(), request.headers()) {
-        Some(reason) => refuse(StatusCode::FORBIDDEN, reason),
+        Some(reason) => refusal_response(StatusCode::FORBIDDEN, reason),
         None if guard.is_authenticated(request.headers()) => next.run(request).await,
         None if state.options.opens_metrics && request.uri().path() == "/metrics" => {
             next.run(request).await
@@ -271,7 +271,8 @@ pub(crate) async fn check(
             Access::Address(address) => address.start_session(&request),
             Access::Password(_) => {
                 let ask = [(header::WWW_AUTHENTICATE, "Basic realm=\"skep\"")];
-                (ask, refuse(StatusCode::UNAUTHORIZED, "Password required.")).into_response()
+                (ask, refusal_response(StatusCode::UNAUTHORIZED, "Password required."))
+                    .into_response()
             }
         },
     };
@@ -281,6 +282,6 @@ pub(crate) async fn check(
     response
 }
 
-fn refuse(status: StatusCode, reason: &'static str) -> Response {
+fn refusal_response(status: StatusCode, reason: &'static str) -> Response {
     (status, format!("{reason}\n")).into_response()
 }

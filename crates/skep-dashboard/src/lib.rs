@@ -31,7 +31,8 @@
 //! and, if it has an `Origin`, there too; changes also need a CSRF token. Without
 //! [`Options::allows_changes`] the dashboard is read-only.
 //!
-//! [`Dashboard::open_to_all`] serves other hosts: over TLS, with a password.
+//! [`Dashboard::open_to_all`] serves other hosts: over TLS, with a password. With the feature `deploy`, the
+//! module of that name runs it as a service of a cluster.
 //!
 //! The page is plain HTML, CSS and JavaScript in `page/`, embedded in the program, and loads
 //! nothing from other origins.
@@ -42,8 +43,10 @@
 //!
 //! **Start reading** at [`Dashboard`], then `guard`.
 
-mod answers;
+#[cfg(feature = "deploy")]
+pub mod deploy;
 mod guard;
+mod handlers;
 mod logs;
 mod page;
 mod ports;
@@ -68,7 +71,7 @@ pub use skep_process::Program;
 use skep_view::{
     Live,
     metrics::Lifetime,
-    probe::{Counts, Place},
+    probe::{Counts, NodePort},
 };
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
@@ -77,7 +80,7 @@ pub use self::remote_access::RemoteAccess;
 use self::{guard::Guard, programs::Shells};
 
 /// Returns the address at which this host reaches a port of a node, or the reason why it cannot.
-pub type Reach = dyn Fn(&Place, u16) -> Result<SocketAddr, Reason> + Send + Sync;
+pub type Reach = dyn Fn(&NodePort, u16) -> Result<SocketAddr, Reason> + Send + Sync;
 
 /// Output or shell that the page gets from a local program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -223,7 +226,7 @@ impl Dashboard {
     ) -> io::Result<()> {
         let Self { listener, remote_access, options, guard } = self;
         let state = State::new(live, options, guard.on_new_address(next), cancel);
-        let routes = routes(state.clone());
+        let routes = build_router(state.clone());
         let served = async {
             match remote_access {
                 None => axum::serve(listener, routes).await,
@@ -239,28 +242,29 @@ impl Dashboard {
     }
 }
 
-fn routes(state: Arc<State>) -> Router {
+fn build_router(state: Arc<State>) -> Router {
     let changes = match state.options.allows_changes {
         true => Router::new()
-            .route("/api/change", post(answers::change))
+            .route("/api/change", post(handlers::apply_change))
             .route("/api/shell/{place}", post(programs::open_shell))
             .route("/api/keys/{shell}", post(programs::type_keys)),
         false => Router::new(),
     };
     Router::new()
-        .route("/api/about", get(answers::about))
-        .route("/api/live", get(answers::live))
-        .route("/api/slots/{service}", get(answers::slots))
+        .route("/api/about", get(handlers::get_settings))
+        .route("/api/live", get(handlers::stream_state))
+        .route("/api/slots/{service}", get(handlers::get_slots))
+        .route("/api/details/{service}", get(handlers::get_details))
         .route("/api/logs/{source}", get(logs::follow))
         .route("/api/logs/{source}/{since}", get(logs::resume))
-        .route("/api/probe/{service}", get(probe::watch))
-        .route("/api/open/{service}/{port}", get(ports::open))
-        .route("/api/plan", get(programs::plan))
-        .route("/api/report/{node}/{report}", get(programs::report))
-        .route("/metrics", get(answers::metrics))
+        .route("/api/probe/{service}", get(probe::stream_probes))
+        .route("/api/open/{service}/{port}", get(ports::redirect_to_port))
+        .route("/api/plan", get(programs::get_plan))
+        .route("/api/report/{node}/{report}", get(programs::get_report))
+        .route("/metrics", get(handlers::get_metrics))
         .merge(changes)
-        .fallback(get(page::file))
-        .layer(middleware::from_fn_with_state(state.clone(), guard::check))
+        .fallback(get(page::serve_file))
+        .layer(middleware::from_fn_with_state(state.clone(), guard::authorize_request))
         .with_state(state)
 }
 

@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use skep_view::logs::{self, LogLine};
 use tokio::sync::mpsc::{self, Sender};
 
-use crate::{State, answers::line};
+use crate::{State, handlers::error_line};
 
 /// Lines of history for each task.
 const HISTORY: u64 = 200;
@@ -56,7 +56,7 @@ fn stream_log(state: &State, source: String, since: Option<Timestamp>) -> Respon
             None => logs::follow(engine, &source, HISTORY, &cancel, sink).await,
             Some(since) => logs::resume(engine, &source, since, RESUMED, &cancel, sink).await,
         };
-        let note = ended.map_or_else(|error| line(&error), |()| "End of log.".to_owned());
+        let note = ended.map_or_else(|error| error_line(&error), |()| "End of log.".to_owned());
         // After the buffered lines. Only fails if the browser has disconnected.
         let _ = sender.send(LogLine::note(note)).await;
     };

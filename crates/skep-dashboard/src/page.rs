@@ -6,12 +6,13 @@ use axum::{
 };
 
 /// Path, content type and content.
-const FILES: [(&str, &str, &str); 16] = [
+const FILES: [(&str, &str, &str); 17] = [
     ("/", "text/html; charset=utf-8", include_str!("../page/index.html")),
     ("/style.css", "text/css; charset=utf-8", include_str!("../page/style.css")),
     ("/icon.svg", "image/svg+xml", include_str!("../page/icon.svg")),
     ("/again.js", SCRIPT, include_str!("../page/again.js")),
     ("/main.js", SCRIPT, include_str!("../page/main.js")),
+    ("/checks.js", SCRIPT, include_str!("../page/checks.js")),
     ("/dom.js", SCRIPT, include_str!("../page/dom.js")),
     ("/swarm.js", SCRIPT, include_str!("../page/swarm.js")),
     ("/service.js", SCRIPT, include_str!("../page/service.js")),
@@ -28,7 +29,7 @@ const FILES: [(&str, &str, &str); 16] = [
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// Serves a static file.
-pub(crate) async fn file(address: Uri) -> Response {
+pub(crate) async fn serve_file(address: Uri) -> Response {
     match FILES.iter().find(|(path, ..)| *path == address.path()) {
         Some((_, kind, text)) => ([(header::CONTENT_TYPE, *kind)], *text).into_response(),
         None => (StatusCode::NOT_FOUND, "Page not found.\n").into_response(),

@@ -7,24 +7,25 @@ use axum::{
     http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
-use skep_view::{NodeColumn, Phase, Picture, probe::Place};
+use skep_view::{NodeColumn, Phase, Picture, probe::NodePort};
 
 use crate::State;
 
 /// Redirects to a published TCP port of a service, given by the service's ID.
 ///
 /// The page cannot know the address in advance: a port may be forwarded to this host at any time.
-pub(crate) async fn open(
+pub(crate) async fn redirect_to_port(
     Extract(state): Extract<Arc<State>>,
     Path((service, port)): Path<(String, u16)>,
 ) -> Response {
     let seen = state.live.now();
-    let (Some(reach), Some(scheme)) = (&state.options.reach, scheme(&seen.picture, &service, port))
+    let (Some(reach), Some(scheme)) =
+        (&state.options.reach, guess_scheme(&seen.picture, &service, port))
     else {
         return (StatusCode::NOT_FOUND, "Port not found.\n").into_response();
     };
     let mut reason = "No running task on a ready node.".to_owned();
-    for place in places(&seen.picture, &service, port) {
+    for place in serving_nodes(&seen.picture, &service, port) {
         match reach(&place, port) {
             Ok(address) => {
                 let location = [(header::LOCATION, format!("{scheme}://{address}/"))];
@@ -37,7 +38,7 @@ pub(crate) async fn open(
 }
 
 /// The scheme that a published port most likely speaks; `None` if the service does not publish it.
-fn scheme(picture: &Picture, service: &str, port: u16) -> Option<&'static str> {
+fn guess_scheme(picture: &Picture, service: &str, port: u16) -> Option<&'static str> {
     let row = picture.services.iter().find(|row| row.id.as_str() == service)?;
     let prefix = format!("{port}→");
     let target = row.ports.iter().find_map(|port| port.strip_prefix(&prefix)?.strip_suffix("/tcp"));
@@ -45,17 +46,17 @@ fn scheme(picture: &Picture, service: &str, port: u16) -> Option<&'static str> {
 }
 
 /// Ready nodes with a running task: without the routing mesh, the others do not answer.
-fn places<'a>(
+fn serving_nodes<'a>(
     picture: &'a Picture,
     service: &'a str,
     port: u16,
-) -> impl Iterator<Item = Place> + 'a {
+) -> impl Iterator<Item = NodePort> + 'a {
     let has_task = move |node: &&NodeColumn| {
         let mut running = node.tasks.iter().filter(|task| task.phase == Phase::Runs);
         running.any(|task| picture.services[task.service].id.as_str() == service)
     };
     let nodes = picture.nodes.iter().filter(|node| node.is_ready()).filter(has_task);
-    nodes.map(move |node| Place {
+    nodes.map(move |node| NodePort {
         node: node.name.clone(),
         address: node.address.clone(),
         port: Some(port),

@@ -17,29 +17,29 @@ use axum::{
 };
 use futures_util::{future::join_all, stream};
 use serde_json::json;
-use skep_view::probe::{self, Answers, Place};
+use skep_view::probe::{self, Answers, NodePort};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::{State, answers::line};
+use crate::{State, handlers::error_line};
 
 /// Interval between two rounds.
-const ROUND: Duration = Duration::from_secs(1);
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
-fn rounds() -> Interval {
-    let mut rounds = interval(ROUND);
+fn round_timer() -> Interval {
+    let mut rounds = interval(ROUND_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
     rounds
 }
 
 /// Streams the results of probes until the browser disconnects.
-pub(crate) async fn watch(
+pub(crate) async fn stream_probes(
     Extract(state): Extract<Arc<State>>,
     Path(service): Path<String>,
 ) -> Response {
     if state.options.reach.is_none() {
         return (StatusCode::NOT_FOUND, "Probes are disabled.\n").into_response();
     }
-    let events = stream::unfold(rounds(), move |mut rounds| {
+    let events = stream::unfold(round_timer(), move |mut rounds| {
         let (state, service) = (state.clone(), service.clone());
         async move {
             rounds.tick().await;
@@ -56,7 +56,7 @@ pub(crate) async fn watch(
 /// Probes the services of [`crate::Options::probed`] until the dashboard ends.
 pub(crate) async fn run_permanently(state: &State) {
     let each = state.options.probed.iter().map(|service| async move {
-        let mut rounds = rounds();
+        let mut rounds = round_timer();
         loop {
             rounds.tick().await;
             // A service may be created, or a manager return, later.
@@ -73,9 +73,9 @@ async fn send_round(state: &State, service: &str) -> Result<Vec<Answers>, String
     let (Some(manager), Some(reach)) = (&seen.manager, &state.options.reach) else {
         return Err("No manager is reachable.".into());
     };
-    let reach = |place: &Place, port| reach(place, port);
+    let reach = |place: &NodePort, port| reach(place, port);
     let round = probe::round(&manager.engine, service, reach, &state.cancel).await;
-    let round = round.map_err(|error| line(&error))?;
+    let round = round.map_err(|error| error_line(&error))?;
     let mut known = seen.picture.services.iter();
     let known = known.find(|row| row.id.as_str() == service).map_or(service, |row| &row.name);
     probe::add(&mut state.counts.lock().unwrap_or_else(PoisonError::into_inner), known, &round);

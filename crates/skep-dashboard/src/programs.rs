@@ -23,14 +23,14 @@ use skep_process::{Keys, Terminal};
 use skep_view::Picture;
 use tokio::time::{Instant, timeout_at};
 
-use crate::{Program, ProgramRequest, Report, State, answers::line, screen};
+use crate::{Program, ProgramRequest, Report, State, handlers::error_line, screen};
 
 /// Size of a shell's terminal.
 const ROWS: u16 = 30;
 const COLUMNS: u16 = 100;
 
 /// Output within this time is sent as one screen.
-const BATCH: Duration = Duration::from_millis(12);
+const BATCH_WINDOW: Duration = Duration::from_millis(12);
 
 const NOT_FOUND: (StatusCode, &str) =
     (StatusCode::NOT_FOUND, "Not found: it may have been removed.\n");
@@ -43,7 +43,7 @@ pub(crate) struct Shells {
 }
 
 /// Returns a report about a node's machine.
-pub(crate) async fn report(
+pub(crate) async fn get_report(
     Extract(state): Extract<Arc<State>>,
     Path((node, report)): Path<(String, Report)>,
 ) -> Response {
@@ -52,23 +52,23 @@ pub(crate) async fn report(
     else {
         return NOT_FOUND.into_response();
     };
-    output(&state, programs(ProgramRequest::Report(report, name))).await
+    run_to_response(&state, programs(ProgramRequest::Report(report, name))).await
 }
 
 /// Returns the changes that the cluster file would cause.
-pub(crate) async fn plan(Extract(state): Extract<Arc<State>>) -> Response {
+pub(crate) async fn get_plan(Extract(state): Extract<Arc<State>>) -> Response {
     match &state.options.programs {
         Some(programs) if state.options.has_plan => {
-            output(&state, programs(ProgramRequest::Plan)).await
+            run_to_response(&state, programs(ProgramRequest::Plan)).await
         }
         _ => NOT_FOUND.into_response(),
     }
 }
 
-async fn output(state: &State, program: Program) -> Response {
+async fn run_to_response(state: &State, program: Program) -> Response {
     match program.run(&state.cancel).await {
         Ok(output) => output.text().into_response(),
-        Err(error) => (StatusCode::BAD_GATEWAY, line(&error)).into_response(),
+        Err(error) => (StatusCode::BAD_GATEWAY, error_line(&error)).into_response(),
     }
 }
 
@@ -96,7 +96,7 @@ pub(crate) async fn open_shell(
     let program = programs(request).env("TERM", "xterm-256color");
     let terminal = match program.in_terminal(ROWS, COLUMNS) {
         Ok(terminal) => terminal,
-        Err(error) => return (StatusCode::BAD_GATEWAY, line(&error)).into_response(),
+        Err(error) => return (StatusCode::BAD_GATEWAY, error_line(&error)).into_response(),
     };
     let shell = Shell::new(state, terminal);
     let screens = stream::unfold(shell, async |mut shell| Some((shell.next().await?, shell)));
@@ -144,14 +144,14 @@ impl Shell {
             return None;
         }
         self.screen.process(&written);
-        let end = Instant::now() + BATCH;
+        let end = Instant::now() + BATCH_WINDOW;
         while let Ok(more) = timeout_at(end, self.terminal.read()).await {
             if more.is_empty() {
                 break;
             }
             self.screen.process(&more);
         }
-        Some(Ok(screen::line(self.number, self.screen.screen())))
+        Some(Ok(screen::to_json_line(self.number, self.screen.screen())))
     }
 }
 

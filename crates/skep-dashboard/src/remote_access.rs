@@ -20,7 +20,7 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use crate::guard::Secret;
 
 /// Time limit for a TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Certificate and password of a dashboard for other hosts. Its JSON contains the private key and
 /// must be kept secret; it contains only a digest of the password.
@@ -80,7 +80,7 @@ impl RemoteAccess {
     ///
     /// # Errors
     /// If the certificate or its key is invalid.
-    pub(crate) fn encrypt(&self, listener: TcpListener) -> io::Result<Encrypted> {
+    pub(crate) fn encrypt(&self, listener: TcpListener) -> io::Result<TlsListener> {
         let invalid = |_| io::Error::new(io::ErrorKind::InvalidData, "invalid certificate or key");
         let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes());
         let chain = chain.collect::<Result<Vec<_>, _>>().map_err(invalid)?;
@@ -89,17 +89,17 @@ impl RemoteAccess {
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
         let config = config.with_no_client_auth().with_single_cert(chain, key);
-        Encrypted::new(listener, config.map_err(io::Error::other)?)
+        TlsListener::new(listener, config.map_err(io::Error::other)?)
     }
 }
 
 /// A TLS listener. Handshakes run concurrently, so a slow client delays no other.
-pub(crate) struct Encrypted {
+pub(crate) struct TlsListener {
     ready: mpsc::Receiver<(TlsStream<TcpStream>, SocketAddr)>,
     address: SocketAddr,
 }
 
-impl Encrypted {
+impl TlsListener {
     fn new(mut listener: TcpListener, config: ServerConfig) -> io::Result<Self> {
         let (acceptor, address) = (TlsAcceptor::from(Arc::new(config)), listener.local_addr()?);
         let (send, ready) = mpsc::channel(1);
@@ -111,7 +111,7 @@ impl Encrypted {
                 };
                 let (handshake, send) = (acceptor.accept(stream), send.clone());
                 tokio::spawn(async move {
-                    if let Ok(Ok(stream)) = timeout(HANDSHAKE, handshake).await {
+                    if let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, handshake).await {
                         // The receiver is gone after shutdown.
                         let _ = send.send((stream, from)).await;
                     }
@@ -122,7 +122,7 @@ impl Encrypted {
     }
 }
 
-impl Listener for Encrypted {
+impl Listener for TlsListener {
     type Io = TlsStream<TcpStream>;
     type Addr = SocketAddr;
 

@@ -24,11 +24,11 @@ struct ScreenJson {
 #[derive(Serialize)]
 struct Span {
     text: String,
-    look: Look,
+    look: CellStyle,
 }
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
-struct Look {
+struct CellStyle {
     /// One of the 16 named colors.
     #[serde(skip_serializing_if = "Option::is_none")]
     color: Option<u8>,
@@ -38,17 +38,17 @@ struct Look {
 }
 
 /// The screen of a shell as a line of JSON.
-pub(crate) fn line(shell: u64, screen: &Screen) -> String {
+pub(crate) fn to_json_line(shell: u64, screen: &Screen) -> String {
     let (rows, columns) = screen.size();
     let cursor = (!screen.hide_cursor()).then(|| screen.cursor_position());
     let rows = (0..rows.get())
         .map(|row| {
             let cells = (0..columns.get()).filter_map(|column| {
                 let cell = screen.cell(row, column)?;
-                let look = look(cell, cursor == Some((row, column)));
+                let look = cell_style(cell, cursor == Some((row, column)));
                 (!cell.is_wide_continuation()).then_some((cell, look))
             });
-            spans(cells)
+            merge_spans(cells)
         })
         .collect();
     let shown = ScreenJson { shell, application: screen.application_cursor(), rows };
@@ -56,15 +56,15 @@ pub(crate) fn line(shell: u64, screen: &Screen) -> String {
     serde_json::to_string(&shown).unwrap_or_default() + "\n"
 }
 
-fn look(cell: &Cell, is_cursor: bool) -> Look {
+fn cell_style(cell: &Cell, is_cursor: bool) -> CellStyle {
     let color = match cell.fgcolor() {
         Color::Idx(index @ 0..=15) => Some(index),
         _ => None,
     };
-    Look { color, bold: cell.bold(), inverse: cell.inverse() != is_cursor }
+    CellStyle { color, bold: cell.bold(), inverse: cell.inverse() != is_cursor }
 }
 
-fn spans<'a>(cells: impl Iterator<Item = (&'a Cell, Look)>) -> Vec<Span> {
+fn merge_spans<'a>(cells: impl Iterator<Item = (&'a Cell, CellStyle)>) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     for (cell, look) in cells {
         let text = if cell.has_contents() { cell.contents() } else { " " };
@@ -86,7 +86,7 @@ mod tests {
     fn a_screen_has_its_text_colors_and_cursor() {
         let mut parser = new(2, 6);
         parser.process(b"\x1b[31mno\x1b[0m\r\nyes\x1b[?1h");
-        let shown: Value = serde_json::from_str(&line(3, parser.screen())).unwrap();
+        let shown: Value = serde_json::from_str(&to_json_line(3, parser.screen())).unwrap();
         let plain = json!({"bold": false, "inverse": false});
         let rows = json!([
             [{"text": "no", "look": {"color": 1, "bold": false, "inverse": false}}, {"text": "    ", "look": plain}],

@@ -29,7 +29,7 @@ impl Page {
 
     fn behind(guard: Guard, options: Options) -> Self {
         let state = State::new(&Live::default(), options, guard, &CancellationToken::new());
-        Self { routes: routes(state.clone()), state }
+        Self { routes: build_router(state.clone()), state }
     }
 
     /// Runs `then` while a manager reports a node `n1`, `worker1`.
@@ -379,7 +379,7 @@ async fn links_to_published_ports_lead_to_a_node_with_a_running_task() {
         ("GET /tasks", vec![Answer::Json(200, json!([task]))]),
     ];
     let fake = FakeEngine::with_empty_lists(script).await;
-    let reach = |place: &Place, port| match place.node.as_str() {
+    let reach = |place: &NodePort, port| match place.node.as_str() {
         "worker1" => Ok(SocketAddr::from(([192, 0, 2, 1], port))),
         other => Err(Reason::from(other)),
     };

@@ -3,14 +3,11 @@
 use std::path::Path;
 
 use skep_cluster::{
-    Cluster, ClusterError, ClusterSpec,
+    Cluster, ClusterError, ClusterSpec, change,
     connect::answers::{self, Scope},
     execute, images,
-    machines::{
-        down::down,
-        power::{Power, power},
-    },
-    plan::{Plan, plan},
+    machines::power::Power,
+    plan::{MachineAction, Plan, plan},
     state::status::{Status, status},
 };
 use skep_context::Context;
@@ -137,10 +134,12 @@ impl ClusterHandle {
     /// Starts, stops or restarts machines, or cuts their power. Refuses what would cost the quorum.
     ///
     /// # Errors
-    /// As [`power`].
+    /// As [`change::machines()`].
     pub async fn power(&self, machines: &[&str], change: Power) -> Result<(), ClusterError> {
         let names: Vec<String> = machines.iter().map(ToString::to_string).collect();
-        power(&self.open()?, &names, change, false, self.context()).await
+        change::machines(&self.open()?, &names, MachineAction::Power(change), false, self.context())
+            .execute()
+            .await
     }
 
     /// Copies images to all machines: of this host's engine, or archives.
@@ -151,7 +150,9 @@ impl ClusterHandle {
         let (context, cluster) = (self.context(), self.open()?);
         let names: Vec<String> = images.iter().map(ToString::to_string).collect();
         let sources = images::open(self.skep.home(), &names, context).await?;
-        let answers = images::load(Scope { cluster: &cluster, machines: &[], context }, &sources);
+        let answers =
+            change::load_images(Scope { cluster: &cluster, machines: &[], context }, &sources)
+                .execute();
         answers::all(answers.await?).map(drop)
     }
 
@@ -178,7 +179,7 @@ impl ClusterHandle {
     /// # Errors
     /// [`ClusterError::Leftovers`]. The same call continues.
     pub async fn down(&self) -> Result<(), ClusterError> {
-        down(self.skep.home(), &self.name, self.context()).await.map(drop)
+        change::down(self.skep.home(), &self.name, self.context()).execute().await.map(drop)
     }
 }
 

@@ -44,6 +44,8 @@
 #[cfg(feature = "ssh")]
 mod certificates;
 #[cfg(feature = "machines")]
+mod cluster_file;
+#[cfg(feature = "machines")]
 mod cluster_handle;
 #[cfg(feature = "ssh")]
 mod log_in;

@@ -124,7 +124,7 @@ impl IntoFuture for LogIn {
 fn directory_of(login: &str) -> PathBuf {
     let digest = Sha256::digest(login);
     let name: String = digest[..6].iter().map(|byte| format!("{byte:02x}")).collect();
-    environment::runtime().join(name)
+    environment::runtime_dir().join(name)
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -38,7 +38,7 @@ impl Skep {
     /// # Errors
     /// [`ClusterError::Store`]; [`ClusterError::Request`] without a home directory.
     pub fn open() -> Result<Self, ClusterError> {
-        let root = environment::path("SKEP_HOME").or_else(environment::store);
+        let root = environment::path("SKEP_HOME").or_else(environment::store_dir);
         let missing = || ClusterError::Request { reason: "HOME is not set".into() };
         Self::at(root.ok_or_else(missing)?)
     }

@@ -6,17 +6,17 @@ use clap::{
     Arg, ArgAction, Command,
     builder::{PossibleValue, PossibleValuesParser, TypedValueParser, ValueParser},
 };
-use skep_service::spec::value::truth;
+use skep_service::spec::value::parse_bool;
 
 /// Changes a command definition to docker's parsing rules: the last value of a repeated flag
 /// counts, switches accept `=false`, and the word after a flag is always its value.
 ///
 /// Help and errors show the original command: a switch is `--quiet`, not `--quiet[=<BOOL>]`.
-pub fn reads(command: Command) -> Command {
+pub fn with_docker_rules(command: Command) -> Command {
     reads_where(command, &|_| true)
 }
 
-/// As [`reads`], only for subcommands that are named in `words`. The whole tree takes 2 ms.
+/// As [`with_docker_rules`], only for subcommands that are named in `words`. The whole tree takes 2 ms.
 pub(crate) fn reads_named(command: Command, words: &[OsString]) -> Command {
     reads_where(command, &|below| {
         let mut names = below.get_all_aliases().chain([below.get_name()]);
@@ -26,15 +26,15 @@ pub(crate) fn reads_named(command: Command, words: &[OsString]) -> Command {
 
 fn reads_where(command: Command, is_needed: &dyn Fn(&Command) -> bool) -> Command {
     let below = |below| if is_needed(&below) { reads_where(below, is_needed) } else { below };
-    command.mut_args(arg).mut_subcommands(below).args_override_self(true)
+    command.mut_args(adapt_arg).mut_subcommands(below).args_override_self(true)
 }
 
-fn arg(arg: Arg) -> Arg {
+fn adapt_arg(arg: Arg) -> Arg {
     let takes_one = arg.get_num_args().is_none_or(|count| count == 1.into());
     match arg.get_action() {
         ArgAction::SetTrue => arg
             .action(ArgAction::Set)
-            .value_parser(ValueParser::from(truth))
+            .value_parser(ValueParser::from(parse_bool))
             .num_args(0..=1)
             .require_equals(true)
             .default_missing_value("true")
@@ -78,7 +78,8 @@ mod tests {
     fn read(line: &str) -> Result<Words, clap::Error> {
         let words = std::iter::once("x").chain(line.split(' '));
         Words::from_arg_matches(
-            &reads(<Words as clap::CommandFactory>::command()).try_get_matches_from(words)?,
+            &with_docker_rules(<Words as clap::CommandFactory>::command())
+                .try_get_matches_from(words)?,
         )
     }
 

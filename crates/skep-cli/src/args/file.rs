@@ -8,8 +8,8 @@ use super::Format;
 
 /// Which cluster file to use.
 #[derive(Debug, Clone, Default, Args)]
-pub struct Which {
-    /// Cluster file [default: ./skep.toml if it exists]
+pub struct FileSelection {
+    /// Cluster file [default: the nearest skep.toml]
     #[arg(long, short, value_name = "FILE")]
     pub file: Option<PathBuf>,
 }
@@ -17,7 +17,7 @@ pub struct Which {
 /// `skep file …`
 #[derive(Debug, Subcommand)]
 pub enum File {
-    /// Create a cluster file with comments
+    /// Create a cluster file, for the Compose file here
     Init {
         /// File to create [default: skep.toml]
         #[arg(value_name = "FILE")]
@@ -27,9 +27,9 @@ pub enum File {
         from_cluster: bool,
     },
     /// Print the file with every node expanded
-    Show(Which),
+    Show(FileSelection),
     /// Check the file and everything it refers to
-    Validate(Which),
+    Validate(FileSelection),
     /// Print the file's JSON schema, for editors
     Schema,
 }
@@ -38,7 +38,7 @@ pub enum File {
 #[derive(Debug, Args)]
 pub struct Plan {
     #[command(flatten)]
-    pub which: Which,
+    pub which: FileSelection,
     /// Output format
     #[arg(long, value_enum, default_value_t)]
     pub format: Format,

@@ -26,7 +26,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ),
     ("Machines", &["machine", "logs", "os"]),
     ("Swarm", &["swarm", "node", "network", "secret", "config"]),
-    ("Services", &["service", "stack"]),
+    ("Services", &["service", "stack", "volume"]),
     ("Images and certificates", &["image", "registry", "cert"]),
     ("Setup", &["doctor", "support", "shell-init", "completions", "man", "version", "help"]),
 ];
@@ -41,7 +41,7 @@ pub fn arrange(command: Command) -> Command {
 }
 
 /// The commands in a command line that consists of them and `--help`, or `-h`.
-pub(crate) fn asked(args: &[OsString]) -> Option<Vec<&str>> {
+pub(crate) fn help_target(args: &[OsString]) -> Option<Vec<&str>> {
     let words: Option<Vec<_>> = args.iter().skip(1).map(|word| word.to_str()).collect();
     let mut words = words?;
     let is_help = matches!(words.pop()?, "-h" | "--help");
@@ -50,14 +50,14 @@ pub(crate) fn asked(args: &[OsString]) -> Option<Vec<&str>> {
 
 /// As [`arrange`], only for the help of one command: the command tree is big.
 pub(crate) fn arrange_one(command: Command, words: &[&str]) -> Command {
-    fn pointed(command: Command, words: &[&str]) -> Command {
+    fn add_pointers(command: Command, words: &[&str]) -> Command {
         let below = words.first().and_then(|word| command.find_subcommand(word));
         match below.map(|below| below.get_name().to_owned()) {
-            Some(name) => command.mut_subcommand(name, |below| pointed(below, &words[1..])),
-            None => pointer(command),
+            Some(name) => command.mut_subcommand(name, |below| add_pointers(below, &words[1..])),
+            None => add_pointer(command),
         }
     }
-    let command = pointed(command, words);
+    let command = add_pointers(command, words);
     if !words.is_empty() {
         return command;
     }
@@ -69,7 +69,7 @@ fn with_groups(command: Command) -> Command {
     if command.get_name() != "skep" {
         return command;
     }
-    let groups = groups(&command);
+    let groups = format_groups(&command);
     let header = *command.get_styles().get_header();
     command.help_template(format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{groups}\n{header}Options:{header:#}\n{{options}}{{after-help}}"
@@ -77,11 +77,11 @@ fn with_groups(command: Command) -> Command {
 }
 
 fn point_to_global(command: Command) -> Command {
-    pointer(command).mut_subcommands(point_to_global)
+    add_pointer(command).mut_subcommands(point_to_global)
 }
 
 /// Adds the pointer to `-h`. `--help` shows the global options themselves.
-fn pointer(command: Command) -> Command {
+fn add_pointer(command: Command) -> Command {
     let example = command.get_after_help().map(ToString::to_string);
     match example {
         Some(example) => {
@@ -91,7 +91,7 @@ fn pointer(command: Command) -> Command {
     }
 }
 
-fn groups(command: &Command) -> String {
+fn format_groups(command: &Command) -> String {
     let header = command.get_styles().get_header();
     let literal = command.get_styles().get_literal();
     let all = || GROUPS.iter().flat_map(|(_, names)| names.iter());
@@ -165,7 +165,7 @@ mod tests {
             let args: Vec<_> = format!("skep {line}").split(' ').map(OsString::from).collect();
             let help =
                 |command: Command| command.try_get_matches_from(&args).unwrap_err().to_string();
-            let words = asked(&args).unwrap();
+            let words = help_target(&args).unwrap();
             let tree = if words.is_empty() { Outline::command() } else { Cli::command() };
             let one = arrange_one(tree, &words);
             assert_eq!(help(one), help(arrange(Cli::command())), "{line}");
@@ -173,7 +173,7 @@ mod tests {
         let others = ["up", "--name -h", "--name a up --help", "help up"];
         for line in others {
             let args: Vec<_> = format!("skep {line}").split(' ').map(OsString::from).collect();
-            assert_eq!(asked(&args), None, "{line}");
+            assert_eq!(help_target(&args), None, "{line}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use super::format::TemplateListing;
+use super::{DryRun, format::TemplateListing};
 
 /// `skep image …`
 #[derive(Debug, Subcommand)]
@@ -23,6 +23,8 @@ pub enum Image {
         /// Only on this machine (repeatable) [default: all]
         #[arg(long, value_name = "MACHINE")]
         machine: Vec<String>,
+        #[command(flatten)]
+        dry: DryRun,
     },
     /// List images and the machines that have them
     #[command(visible_alias = "list")]
@@ -46,6 +48,8 @@ pub enum Image {
         /// Only on this machine (repeatable) [default: all]
         #[arg(long, value_name = "MACHINE")]
         machine: Vec<String>,
+        #[command(flatten)]
+        dry: DryRun,
     },
     /// Remove images from the machines
     Rm {
@@ -58,6 +62,8 @@ pub enum Image {
         /// Only on this machine (repeatable) [default: all]
         #[arg(long, value_name = "MACHINE")]
         machine: Vec<String>,
+        #[command(flatten)]
+        dry: DryRun,
     },
     /// Remove unused images without a name
     ///
@@ -72,5 +78,7 @@ pub enum Image {
         /// Only on this machine (repeatable) [default: all]
         #[arg(long, value_name = "MACHINE")]
         machine: Vec<String>,
+        #[command(flatten)]
+        dry: DryRun,
     },
 }

@@ -6,7 +6,7 @@ use clap::{Args, Parser, Subcommand};
 use skep_context::scaled;
 use skep_model::{Bytes, MachineName, Port};
 
-use super::{DryRun, EnvArgs, Global, MOST_SECONDS, duration, given::Given};
+use super::{DryRun, EnvArgs, Global, MOST_SECONDS, given::Given, parse_timeout};
 
 /// The command line under the name `docker-machine`: its own global options, then its verbs.
 #[derive(Debug, Parser)]
@@ -92,7 +92,7 @@ pub enum Machine {
         machines: Vec<String>,
     },
     /// Power off machines without shutting them down
-    Kill(Take),
+    Kill(StopArgs),
     /// List machines
     Ls(Ls),
     /// Mount a machine's directory with sshfs
@@ -106,7 +106,7 @@ pub enum Machine {
         unmount: bool,
     },
     /// Re-provision machines
-    Provision(Take),
+    Provision(StopArgs),
     /// Renew the engines' TLS certificates
     RegenerateCerts {
         /// Machines [default: the one named "default"]
@@ -121,7 +121,7 @@ pub enum Machine {
         dry: DryRun,
     },
     /// Restart machines
-    Restart(Take),
+    Restart(StopArgs),
     /// Remove machines
     Rm {
         /// Machines
@@ -146,16 +146,16 @@ pub enum Machine {
     /// Log in to a machine or run a command on it
     Ssh(Ssh),
     /// Start machines and wait for their engines
-    Start(Switch),
+    Start(PowerArgs),
     /// Print a machine's state
     Status {
         /// Machine [default: the one named "default"]
         machine: Vec<String>,
     },
     /// Shut down machines
-    Stop(Take),
+    Stop(StopArgs),
     /// Upgrade the engines of machines
-    Upgrade(Take),
+    Upgrade(StopArgs),
     /// Print the URL of a machine's engine
     Url {
         /// Machine [default: the one named "default"]
@@ -176,7 +176,7 @@ pub enum Machine {
         /// Machines [default: all]
         machines: Vec<String>,
         /// Import a machine under another name (repeatable)
-        #[arg(id = "as", long = "as", value_name = "OLD=NEW", value_parser = renamed)]
+        #[arg(id = "as", long = "as", value_name = "OLD=NEW", value_parser = parse_rename)]
         renamed: Vec<(String, MachineName)>,
         /// Preview the changes without making them
         #[arg(long)]
@@ -216,11 +216,11 @@ pub struct Scp {
 
 /// Machines to start or stop.
 #[derive(Debug, Args)]
-pub struct Switch {
+pub struct PowerArgs {
     /// Machines [default: the one named "default"]
     pub machines: Vec<String>,
     /// Timeout for each machine
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
+    #[arg(long, value_parser = parse_timeout, default_value = "5m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
     #[command(flatten)]
     pub dry: DryRun,
@@ -228,9 +228,9 @@ pub struct Switch {
 
 /// Machines to take down, for a moment or until the next start.
 #[derive(Debug, Args)]
-pub struct Take {
+pub struct StopArgs {
     #[command(flatten)]
-    pub switch: Switch,
+    pub switch: PowerArgs,
     /// Allow losing the swarm's quorum
     #[arg(long)]
     pub force: bool,
@@ -291,7 +291,7 @@ pub struct Create {
     #[arg(long = "ca-certificate", value_name = "FILE")]
     pub ca_certificates: Vec<PathBuf>,
     /// Timeout for the machine to become ready
-    #[arg(long, value_parser = duration, default_value = "5m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
+    #[arg(long, value_parser = parse_timeout, default_value = "5m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
     #[command(flatten)]
     pub dry: DryRun,
@@ -366,7 +366,7 @@ pub struct Generic {
         visible_alias = "ssh-user",
         default_value = "root",
         value_name = "USER",
-        value_parser = user,
+        value_parser = parse_user,
         env = "GENERIC_SSH_USER"
     )]
     pub generic_ssh_user: String,
@@ -390,7 +390,7 @@ pub struct Generic {
     pub force: bool,
 }
 
-fn renamed(text: &str) -> Result<(String, MachineName), String> {
+fn parse_rename(text: &str) -> Result<(String, MachineName), String> {
     match text.split_once('=') {
         Some((old, new)) if !old.is_empty() => {
             let new = new.parse().map_err(|error: skep_model::NameError| error.to_string())?;
@@ -400,7 +400,7 @@ fn renamed(text: &str) -> Result<(String, MachineName), String> {
     }
 }
 
-fn user(text: &str) -> Result<String, skep_guest::GuestError> {
+fn parse_user(text: &str) -> Result<String, skep_guest::GuestError> {
     skep_guest::check_user(text).map(|()| text.to_owned())
 }
 

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use clap::{Args, Subcommand};
 use ipnet::IpNet;
-use skep_service::spec::{KeyValue, Label, value::truth};
+use skep_service::spec::{KeyValue, Label, value::parse_bool};
 
 use super::format::{InspectFormat, TemplateListing};
 
@@ -103,19 +103,19 @@ pub struct CreateNetwork {
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
     pub gateway: Vec<IpAddr>,
     /// Block access to other networks
-    #[arg(long, value_parser = truth, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", action = clap::ArgAction::Set, default_value = "false", hide_default_value = true)]
+    #[arg(long, value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", action = clap::ArgAction::Set, default_value = "false", hide_default_value = true)]
     pub internal: bool,
     /// Allow standalone containers to attach
-    #[arg(long, value_parser = truth, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", action = clap::ArgAction::Set, default_value = "false", hide_default_value = true)]
+    #[arg(long, value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", action = clap::ArgAction::Set, default_value = "false", hide_default_value = true)]
     pub attachable: bool,
     /// Create the routing mesh (ingress) network
-    #[arg(long, value_parser = truth, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", action = clap::ArgAction::Set, default_value = "false", hide_default_value = true)]
+    #[arg(long, value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", action = clap::ArgAction::Set, default_value = "false", hide_default_value = true)]
     pub ingress: bool,
     /// Enable IPv4 (engine 28 or newer) [default: true]
-    #[arg(long, value_parser = truth, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(long, value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub ipv4: Option<bool>,
     /// Enable IPv6
-    #[arg(long, value_parser = truth, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", action = clap::ArgAction::Set, default_value = "false", hide_default_value = true)]
+    #[arg(long, value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", action = clap::ArgAction::Set, default_value = "false", hide_default_value = true)]
     pub ipv6: bool,
     /// Scope: swarm or local [default: the driver's]
     #[arg(long, default_value = "", hide_default_value = true)]

@@ -7,9 +7,9 @@ use skep_model::Role;
 use skep_swarm::Availability;
 
 use super::{
-    DryRun, availability, duration,
+    DryRun, availability_parser,
     format::{Inspection, TemplateListing},
-    role, service,
+    parse_timeout, role_parser, service,
 };
 
 /// `skep node …`
@@ -33,10 +33,10 @@ pub enum Node {
         /// Node
         node: String,
         /// Availability for tasks
-        #[arg(long, value_parser = availability())]
+        #[arg(long, value_parser = availability_parser())]
         availability: Option<Availability>,
         /// New role
-        #[arg(long, value_parser = role())]
+        #[arg(long, value_parser = role_parser())]
         role: Option<Role>,
         /// Add or change a label (repeatable)
         #[arg(long, value_name = "KEY[=VALUE]")]
@@ -97,7 +97,12 @@ pub struct DrainArgs {
     /// Wait until all tasks run on other nodes
     #[arg(long)]
     pub wait: bool,
+    /// Move local volumes with their services
+    ///
+    /// For services with one task, which stop meanwhile. Implies --wait.
+    #[arg(long)]
+    pub move_volumes: bool,
     /// Timeout for --wait
-    #[arg(long, value_parser = duration, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
+    #[arg(long, value_parser = parse_timeout, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
 }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use super::{
-    Format, OtherName, duration,
+    Format, OtherName,
     format::{Inspection, TemplateListing},
+    parse_timeout,
 };
 
 pub mod create;
@@ -34,14 +35,38 @@ pub enum Service {
     Update(Box<UpdateArgs>),
     /// Roll back a service
     Rollback(RollbackArgs),
+    /// Replace the tasks of services
+    Restart(ServicesArgs),
     /// Spread a service's tasks evenly across nodes
-    Rebalance(RebalanceArgs),
+    Rebalance(ServicesArgs),
     /// Wait until a service has converged
     Watch(WatchArgs),
-    /// Print the logs of a service or task
+    /// Print the logs of services or tasks
     Logs(LogsArgs),
     /// Run a command in a task's container
     Exec(ExecArgs),
+    /// Run a command in a temporary task of a service
+    ///
+    /// The task has the service's image, networks, secrets and volumes, and no input. skep ends with its exit code.
+    Run(RunArgs),
+    /// Copy files between this host and tasks
+    ///
+    /// Copies to all tasks of a service, and from its first one.
+    Cp {
+        /// Local path, SERVICE:PATH or TASK:PATH
+        from: String,
+        /// Local path, SERVICE:PATH or TASK:PATH
+        to: String,
+    },
+    /// Forward a local TCP port to a task until Ctrl-C
+    Forward {
+        /// Task (web.3 or an ID), or a service for its first task
+        #[arg(value_name = "SERVICE|TASK")]
+        task: String,
+        /// Port of the task; LOCAL 0 chooses a free one
+        #[arg(value_name = "[LOCAL:]PORT", value_parser = parse_ports)]
+        ports: (u16, u16),
+    },
     /// Send requests to a service and measure responses
     ///
     /// Requests go to a published port on every machine.
@@ -65,13 +90,13 @@ pub struct Wait {
     #[arg(long, short)]
     pub quiet: bool,
     /// Timeout for the tasks to converge
-    #[arg(long, value_parser = duration, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
+    #[arg(long, value_parser = parse_timeout, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
 }
 
-/// `skep service rebalance`
+/// `skep service rebalance` and `restart`
 #[derive(Debug, Args)]
-pub struct RebalanceArgs {
+pub struct ServicesArgs {
     /// Service names or IDs
     #[arg(required = true, value_name = "SERVICE")]
     pub services: Vec<String>,
@@ -145,16 +170,23 @@ pub struct WatchArgs {
     #[arg(long, short)]
     pub quiet: bool,
     /// Timeout for the tasks to converge
-    #[arg(long, value_parser = duration, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
+    #[arg(long, value_parser = parse_timeout, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
 }
 
 /// `skep service logs`
 #[derive(Debug, Args)]
 pub struct LogsArgs {
-    /// Service or task, by name or ID
-    #[arg(value_name = "SERVICE|TASK")]
-    pub target: String,
+    /// Services or tasks, by name or ID
+    #[arg(required = true, value_name = "SERVICE|TASK")]
+    pub targets: Vec<String>,
+    #[command(flatten)]
+    pub options: LogOptions,
+}
+
+/// Which lines of logs are printed, and how.
+#[derive(Debug, Default, Args)]
+pub struct LogOptions {
     /// Print extra attributes of the logging driver
     #[arg(long)]
     pub details: bool,
@@ -177,7 +209,7 @@ pub struct LogsArgs {
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,
     /// Number of last lines per task, or all
-    #[arg(long, short = 'n', value_parser = tail, default_value = "all", value_name = "LINES")]
+    #[arg(long, short = 'n', value_parser = parse_tail, default_value = "all", value_name = "LINES")]
     pub tail: Tail,
     /// Print timestamps
     #[arg(long, short)]
@@ -187,10 +219,10 @@ pub struct LogsArgs {
 }
 
 /// Number of last lines; all without a value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Tail(pub Option<u64>);
 
-fn tail(text: &str) -> Result<Tail, String> {
+fn parse_tail(text: &str) -> Result<Tail, String> {
     match text {
         "all" => Ok(Tail(None)),
         number => number
@@ -200,9 +232,43 @@ fn tail(text: &str) -> Result<Tail, String> {
     }
 }
 
-/// `skep service exec`
+fn parse_ports(text: &str) -> Result<(u16, u16), String> {
+    let (local, port) = text.split_once(':').unwrap_or((text, text));
+    let ports = local.parse().ok().zip(port.parse().ok()).filter(|(_, port)| *port != 0);
+    ports.ok_or_else(|| "use a port such as 5432, or 15432:5432".into())
+}
+
+/// `skep service run`
 #[derive(Debug, Args)]
+pub struct RunArgs {
+    /// Timeout for the task to start
+    #[arg(long, value_parser = parse_timeout, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
+    pub timeout: Duration,
+    /// Service name or ID
+    pub service: String,
+    /// Command and arguments [default: the service's]
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    pub command: Vec<String>,
+}
+
+/// `skep service exec`
+#[derive(Debug, Default, Args)]
 pub struct ExecArgs {
+    /// Pass standard input [default without -t]
+    #[arg(long, short)]
+    pub interactive: bool,
+    /// Allocate a terminal [default on one, without -i]
+    #[arg(long, short)]
+    pub tty: bool,
+    /// User name or ID
+    #[arg(long, short, value_name = "USER[:GROUP]")]
+    pub user: Option<String>,
+    /// Set an environment variable (repeatable)
+    #[arg(long, short, value_name = "NAME[=VALUE]")]
+    pub env: Vec<String>,
+    /// Working directory in the container
+    #[arg(long, short, value_name = "PATH")]
+    pub workdir: Option<String>,
     /// Task (web.3 or an ID), or a service for its first task
     #[arg(value_name = "SERVICE|TASK")]
     pub task: String,
@@ -241,7 +307,7 @@ pub struct ProbeArgs {
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1000), value_name = "N", conflicts_with = "watch")]
     pub concurrency: u32,
     /// Timeout for connecting, waiting and reading, each
-    #[arg(long, value_parser = duration, default_value = "5s", value_name = "TIME")]
+    #[arg(long, value_parser = parse_timeout, default_value = "5s", value_name = "TIME")]
     pub timeout: Duration,
     /// Send requests at a steady rate and count failures
     ///
@@ -252,7 +318,7 @@ pub struct ProbeArgs {
     #[arg(long, requires = "watch", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000), value_name = "N")]
     pub rate: u32,
     /// Maximum duration
-    #[arg(long, requires = "watch", value_parser = duration, value_name = "TIME")]
+    #[arg(long, requires = "watch", value_parser = parse_timeout, value_name = "TIME")]
     pub duration: Option<Duration>,
     /// Output format
     #[arg(long, value_enum, default_value_t)]

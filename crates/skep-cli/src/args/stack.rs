@@ -6,9 +6,9 @@ use clap::{Args, Subcommand, ValueEnum};
 use skep_service::stack::{ResolveImage, Unsupported};
 
 use super::{
-    Format,
+    DryRun, Format,
     format::TemplateListing,
-    service::{TaskListing, Wait},
+    service::{LogOptions, TaskListing, Wait},
 };
 
 /// `skep stack …`
@@ -27,6 +27,8 @@ pub enum Stack {
         /// Do not substitute variables
         #[arg(long)]
         skip_interpolation: bool,
+        #[command(flatten)]
+        variables: VariableArgs,
         #[command(flatten)]
         unsupported: UnsupportedArg,
     },
@@ -49,6 +51,22 @@ pub enum Stack {
         filter: Vec<String>,
         #[command(flatten)]
         listing: TemplateListing,
+    },
+    /// Print the logs of a stack's services
+    Logs {
+        /// Stack
+        stack: String,
+        #[command(flatten)]
+        options: LogOptions,
+    },
+    /// Roll back the last deployment of a stack
+    Rollback {
+        /// Stack
+        stack: String,
+        #[command(flatten)]
+        dry: DryRun,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Remove stacks
     #[command(visible_aliases = ["down", "remove"])]
@@ -78,12 +96,22 @@ pub struct DeployArgs {
     #[arg(long, value_enum, default_value_t, requires = "dry_run")]
     pub format: Format,
     #[command(flatten)]
+    pub variables: VariableArgs,
+    #[command(flatten)]
     pub unsupported: UnsupportedArg,
     /// Remove services that are no longer in the files
     ///
     /// Once the others have converged; immediately with --detach.
     #[arg(long)]
     pub prune: bool,
+    /// Also build the services that have an image
+    #[arg(long)]
+    pub build: bool,
+    /// Keep services on the nodes of their local volumes
+    ///
+    /// For services with one task. Later deployments keep the pins.
+    #[arg(long)]
+    pub pin_volumes: bool,
     /// Send registry credentials to the nodes
     ///
     /// From docker's configuration and its credential helpers.
@@ -94,6 +122,19 @@ pub struct DeployArgs {
     pub resolve_image: ResolveImageArg,
     #[command(flatten)]
     pub wait: Wait,
+}
+
+/// The variables and profiles for Compose files.
+#[derive(Debug, Args)]
+pub struct VariableArgs {
+    /// File with variables, such as .env (repeatable)
+    ///
+    /// The environment takes precedence.
+    #[arg(long = "env-file", value_name = "FILE")]
+    pub env_files: Vec<PathBuf>,
+    /// Activate a profile; * for all (repeatable)
+    #[arg(long = "profile", value_name = "NAME")]
+    pub profiles: Vec<String>,
 }
 
 /// How keys are treated that swarm services do not support.

@@ -8,7 +8,11 @@ use skep_model::Role;
 use skep_service::spec::value::PositiveSpan;
 use skep_swarm::{Availability, NodeAddress};
 
-use super::{Format, Listing, availability, role};
+use super::{
+    DryRun, Format, Listing, availability_parser,
+    recovery::{BackupArgs, RecoverArgs, RestoreArgs},
+    role_parser,
+};
 
 /// `skep swarm …`
 #[derive(Debug, Subcommand)]
@@ -20,7 +24,7 @@ pub enum Swarm {
     /// Print the join command or token
     JoinToken {
         /// Role of the new node
-        #[arg(value_parser = role())]
+        #[arg(value_parser = role_parser())]
         role: Role,
         /// Replace the token; the old one becomes invalid
         #[arg(long)]
@@ -31,6 +35,8 @@ pub enum Swarm {
         /// Output format
         #[arg(long, value_enum, default_value_t)]
         format: Format,
+        #[command(flatten)]
+        dry: DryRun,
     },
     /// Leave the swarm
     Leave {
@@ -40,15 +46,27 @@ pub enum Swarm {
         /// Allow losing the quorum or the last manager
         #[arg(long, short)]
         force: bool,
+        #[command(flatten)]
+        dry: DryRun,
     },
     /// Show the state of the managers and the quorum
     Status(Listing),
+    /// Save the swarm's state and volumes to a file
+    Backup(BackupArgs),
+    /// Restore a backup on these machines, or on new ones
+    Restore(RestoreArgs),
+    /// Bring back a swarm whose managers do not work
+    ///
+    /// Repairs a lost quorum, expired certificates, a damaged Raft log and changed addresses.
+    Recover(RecoverArgs),
     /// Unlock locked managers
     ///
     /// The key is read from the terminal or standard input.
     Unlock {
         /// Machines [default: all locked managers]
         machines: Vec<String>,
+        #[command(flatten)]
+        dry: DryRun,
     },
     /// Print or replace the unlock key
     UnlockKey {
@@ -60,15 +78,19 @@ pub enum Swarm {
         /// Only print the key
         #[arg(long, short)]
         quiet: bool,
+        #[command(flatten)]
+        dry: DryRun,
     },
     /// Change the swarm's settings
     #[command(arg_required_else_help = true)]
     Update {
         /// Lock managers after a restart, until unlocked
-        #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "TRUE|FALSE", value_parser = skep_service::spec::value::truth)]
+        #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "TRUE|FALSE", value_parser = skep_service::spec::value::parse_bool)]
         autolock: Option<bool>,
         #[command(flatten)]
         settings: Settings,
+        #[command(flatten)]
+        dry: DryRun,
     },
     /// Print or replace the swarm's root CA
     Ca(CaArgs),
@@ -86,7 +108,7 @@ pub struct InitArgs {
     #[arg(long)]
     pub autolock: bool,
     /// Availability of the node
-    #[arg(long, value_parser = availability(), ignore_case = true, default_value = "active")]
+    #[arg(long, value_parser = availability_parser(), ignore_case = true, default_value = "active")]
     pub availability: Availability,
     /// Address for overlay traffic [default: the advertised one]
     #[arg(long, value_name = "IP|INTERFACE", value_parser = without_port)]
@@ -115,6 +137,8 @@ pub struct InitArgs {
     pub listen_addr: Option<NodeAddress>,
     #[command(flatten)]
     pub settings: Settings,
+    #[command(flatten)]
+    pub dry: DryRun,
 }
 
 /// `skep swarm join`
@@ -130,7 +154,7 @@ pub struct JoinArgs {
     #[arg(long, value_name = "IP|INTERFACE[:PORT]")]
     pub advertise_addr: Option<NodeAddress>,
     /// Availability of the node
-    #[arg(long, value_parser = availability(), ignore_case = true, default_value = "active")]
+    #[arg(long, value_parser = availability_parser(), ignore_case = true, default_value = "active")]
     pub availability: Availability,
     /// Address for overlay traffic [default: the advertised one]
     #[arg(long, value_name = "IP|INTERFACE", value_parser = without_port)]
@@ -138,16 +162,18 @@ pub struct JoinArgs {
     /// Listen address as a manager [default: 0.0.0.0:2377]
     #[arg(long, value_name = "IP|INTERFACE[:PORT]")]
     pub listen_addr: Option<NodeAddress>,
+    #[command(flatten)]
+    pub dry: DryRun,
 }
 
 /// Settings of a swarm, except autolock.
 #[derive(Debug, Args)]
 pub struct Settings {
     /// Validity of node certificates [default: 2160h]
-    #[arg(long, value_name = "TIME", value_parser = span)]
+    #[arg(long, value_name = "TIME", value_parser = parse_span)]
     pub cert_expiry: Option<Duration>,
     /// Heartbeat period of the nodes [default: 5s]
-    #[arg(long, value_name = "TIME", value_parser = span)]
+    #[arg(long, value_name = "TIME", value_parser = parse_span)]
     pub dispatcher_heartbeat: Option<Duration>,
     /// External certificate authority (repeatable)
     ///
@@ -180,7 +206,7 @@ pub struct CaArgs {
     #[arg(long, value_name = "FILE")]
     pub ca_key: Option<PathBuf>,
     /// Validity of node certificates [default: 2160h]
-    #[arg(long, value_name = "TIME", value_parser = span)]
+    #[arg(long, value_name = "TIME", value_parser = parse_span)]
     pub cert_expiry: Option<Duration>,
     /// Do not wait for the nodes
     #[arg(long, short)]
@@ -193,9 +219,11 @@ pub struct CaArgs {
     /// Hide progress
     #[arg(long, short)]
     pub quiet: bool,
+    #[command(flatten)]
+    pub dry: DryRun,
 }
 
-fn span(text: &str) -> Result<Duration, String> {
+fn parse_span(text: &str) -> Result<Duration, String> {
     let span: PositiveSpan = text.parse().map_err(|error| format!("{error}"))?;
     let nanoseconds = u64::try_from(span.0.as_nanoseconds()).unwrap_or_default();
     Ok(Duration::from_nanos(nanoseconds))

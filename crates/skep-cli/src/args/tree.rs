@@ -20,15 +20,15 @@ use super::{Cli, docker, machine::DockerMachine};
 /// - `*`: the global flags, which are in the first line of their program
 pub fn text() -> String {
     let mut text = String::new();
-    for root in roots() {
-        let all = commands(root);
+    for root in root_commands() {
+        let all = all_commands(root);
         let is_global = |arg: &&Arg| arg.is_global_set();
         let (program, root) = &all[0];
         let global: Vec<_> =
-            root.get_arguments().filter(is_global).flat_map(|arg| flag(arg, 0)).collect();
+            root.get_arguments().filter(is_global).flat_map(|arg| flag_words(arg, 0)).collect();
         text.push_str(&format!("{program} *: {}\n", global.join(" ")));
         for (path, command) in &all {
-            let mut words = words(command, 0);
+            let mut words = argument_words(command, 0);
             if global.iter().all(|word| words.contains(word)) {
                 words.retain(|word| !global.contains(word));
                 words.insert(0, "*".into());
@@ -39,48 +39,48 @@ pub fn text() -> String {
     text
 }
 
-fn roots() -> [Command; 2] {
-    [Cli::command(), DockerMachine::command()].map(docker::reads)
+fn root_commands() -> [Command; 2] {
+    [Cli::command(), DockerMachine::command()].map(docker::with_docker_rules)
 }
 
 /// A command and all below it, by their whole names.
-fn commands(mut root: Command) -> Vec<(String, Command)> {
-    fn add(all: &mut Vec<(String, Command)>, above: &str, command: &Command) {
+fn all_commands(mut root: Command) -> Vec<(String, Command)> {
+    fn collect_commands(all: &mut Vec<(String, Command)>, above: &str, command: &Command) {
         let path = format!("{above} {}", command.get_name()).trim_start().to_owned();
         all.push((path.clone(), command.clone()));
         for below in command.get_subcommands().filter(|command| command.get_name() != "help") {
-            add(all, &path, below);
+            collect_commands(all, &path, below);
         }
     }
     root.build();
     let mut all = Vec::new();
-    add(&mut all, "", &root);
+    collect_commands(&mut all, "", &root);
     all
 }
 
 /// What a command takes, with the name of each flag that is at `place` among its names.
-fn words(command: &Command, place: usize) -> Vec<String> {
+fn argument_words(command: &Command, place: usize) -> Vec<String> {
     let aliases = command.get_all_aliases().map(|alias| format!("={alias}"));
     let positionals = (1..).zip(command.get_positionals());
-    let positionals = positionals.map(|(number, arg)| format!("{number}/{}", values(arg)));
+    let positionals = positionals.map(|(number, arg)| format!("{number}/{}", value_counts(arg)));
     let flags = command.get_arguments().filter(|arg| !arg.is_positional());
-    aliases.chain(positionals).chain(flags.flat_map(|arg| flag(arg, place))).collect()
+    aliases.chain(positionals).chain(flags.flat_map(|arg| flag_words(arg, place))).collect()
 }
 
-fn flag(arg: &Arg, place: usize) -> Vec<String> {
-    let names = names(arg);
+fn flag_words(arg: &Arg, place: usize) -> Vec<String> {
+    let names = flag_names(arg);
     let Some(name) = names.get(place) else { return Vec::new() };
     let others = names.iter().filter(|other| *other != name);
     let values_taken = arg.get_possible_values();
     let values_taken = values_taken.iter().filter(|_| arg.get_action().takes_values());
-    std::iter::once(format!("{name}/{}", values(arg)))
+    std::iter::once(format!("{name}/{}", value_counts(arg)))
         .chain(others.map(|other| format!("{other}={name}")))
         .chain(values_taken.map(|value| format!("{name}:{}", value.get_name())))
-        .chain(variable(arg).map(|variable| format!("${variable}={name}")))
+        .chain(env_variable(arg).map(|variable| format!("${variable}={name}")))
         .collect()
 }
 
-fn names(arg: &Arg) -> Vec<String> {
+fn flag_names(arg: &Arg) -> Vec<String> {
     let long = arg.get_long().into_iter().chain(arg.get_all_aliases().unwrap_or_default());
     let short = arg.get_short().into_iter().chain(arg.get_all_short_aliases().unwrap_or_default());
     let long = long.map(|name| format!("--{name}"));
@@ -88,7 +88,7 @@ fn names(arg: &Arg) -> Vec<String> {
 }
 
 /// How many values an argument takes, with a `+` where several of it count.
-fn values(arg: &Arg) -> String {
+fn value_counts(arg: &Arg) -> String {
     let range = arg.get_num_args().unwrap_or_default();
     let is_optional = arg.is_positional() && !arg.is_required_set();
     let (least, most) = match arg.get_action() {
@@ -106,7 +106,7 @@ fn values(arg: &Arg) -> String {
 }
 
 /// The variable of an argument: clap's, or one that only its help names.
-fn variable(arg: &Arg) -> Option<String> {
+fn env_variable(arg: &Arg) -> Option<String> {
     let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
     let in_help = help.split_once("[env: ").and_then(|(_, rest)| rest.split_once(']'));
     let own = arg.get_env().map(|name| name.to_string_lossy().into_owned());
@@ -115,7 +115,7 @@ fn variable(arg: &Arg) -> Option<String> {
 
 /// What a tree of an earlier release has and this one has not, each as `COMMAND: WORD`.
 pub fn missing(earlier: &str) -> Vec<String> {
-    let now: Vec<_> = roots().into_iter().flat_map(commands).collect();
+    let now: Vec<_> = root_commands().into_iter().flat_map(all_commands).collect();
     let mut global = Vec::new();
     let mut missing = Vec::new();
     for (command, words_then) in earlier.lines().filter_map(|line| line.split_once(": ")) {
@@ -129,7 +129,8 @@ pub fn missing(earlier: &str) -> Vec<String> {
             continue;
         };
         // Whichever name of a flag came first then.
-        let words_now: BTreeSet<_> = (0..6).flat_map(|place| words(found, place)).collect();
+        let words_now: BTreeSet<_> =
+            (0..6).flat_map(|place| argument_words(found, place)).collect();
         let words_then = words_then.flat_map(|word| match word {
             "*" => global.clone(),
             word => vec![word],
@@ -151,7 +152,7 @@ fn is_taken(word: &str, now: &BTreeSet<String>) -> bool {
     };
     if let Some((name, values)) = word.split_once('/') {
         return of(name, "/").is_some_and(|values_now| {
-            let (now, then) = (bounds(&values_now), bounds(values));
+            let (now, then) = (parse_bounds(&values_now), parse_bounds(values));
             now.0 <= then.0 && now.1 >= then.1 && (now.2 || !then.2)
         });
     }
@@ -161,7 +162,7 @@ fn is_taken(word: &str, now: &BTreeSet<String>) -> bool {
 }
 
 /// The least and the most values, and whether several count.
-fn bounds(values: &str) -> (usize, usize, bool) {
+fn parse_bounds(values: &str) -> (usize, usize, bool) {
     let plain = values.trim_end_matches('+');
     let (least, most) = plain.split_once("..").unwrap_or((plain, plain));
     let least = least.parse().unwrap_or_default();

@@ -1,13 +1,13 @@
 //! When the verbs of a noun, such as `service`, are defined. Defining all of them takes half of a short command's time.
 //!
-//! `#[command(defer = true)]` would hide their arguments from [`docker::reads`], completions and manual pages.
+//! `#[command(defer = true)]` would hide their arguments from [`docker::with_docker_rules`], completions and manual
+//! pages.
 
 use std::fmt::Debug;
 
 use clap::{ArgMatches, Command, Error, FromArgMatches, Subcommand};
 
-use super::docker;
-use crate::without_empty_variables;
+use super::{docker, variables::without_empty_variables};
 
 /// Selects the type that a noun has for its verbs.
 pub trait Verbs {
@@ -33,7 +33,9 @@ impl Verbs for Deferred {
 
 impl<T: Subcommand> Subcommand for Deferred<T> {
     fn augment_subcommands(noun: Command) -> Command {
-        noun.defer(|noun| docker::reads(without_empty_variables(T::augment_subcommands(noun))))
+        noun.defer(|noun| {
+            docker::with_docker_rules(without_empty_variables(T::augment_subcommands(noun)))
+        })
     }
 
     fn augment_subcommands_for_update(noun: Command) -> Command {
@@ -77,7 +79,7 @@ mod tests {
         let outline = Outline::command();
         assert!(!outline.find_subcommand("service").unwrap().has_subcommands());
         let [deferred, eager] = [outline, Cli::command()].map(|command| {
-            let mut command = docker::reads(command).disable_help_subcommand(true);
+            let mut command = docker::with_docker_rules(command).disable_help_subcommand(true);
             command.build();
             describe(&command)
         });

@@ -16,6 +16,12 @@ pub struct Status {
     /// Monitor continuously, as `skep ui` does
     #[arg(long, conflicts_with_all = ["format", "quiet"])]
     pub watch: bool,
+    /// Also check certificates, disks, services and backups
+    #[arg(long, conflicts_with = "watch")]
+    pub check: bool,
+    /// Fail if the last backup is older
+    #[arg(long, value_name = "DURATION", requires = "check", value_parser = humantime::parse_duration)]
+    pub max_backup_age: Option<std::time::Duration>,
 }
 
 /// Output format of the status.

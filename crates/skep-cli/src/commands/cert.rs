@@ -14,34 +14,37 @@ use skep_cluster::{
 use skep_guest::certificate::{Handshake, Verification};
 use skep_model::{MachineName, MachineState};
 use skep_pki::{CaCertificate, CaCertificates, MAX_FILE, Purpose, Registry, Server};
+use skep_terminal::cluster::certificates::{
+    InstalledCertificate, installed_to_json, render_installed, render_verifications,
+    verifications_to_json,
+};
 
-use super::{dry_run, print, print_json, print_lines};
+use super::{dry_run, print_json, print_lines, print_text};
 use crate::{
     args::{Cert, DryRun, Format, Listing, Target},
     cluster_name::name_option,
     context::Context,
     failure::Failure,
     input::{self, STDIN},
-    table::Table,
 };
 
 pub(super) async fn run(context: &Context, command: Cert) -> Result<(), Failure> {
     match command {
         Cert::Install { files, target, drain, dry } => {
-            install(context, &files, &target, drain, dry).await
+            install_certificates(context, &files, &target, drain, dry).await
         }
-        Cert::Ls { target, listing } => ls(context, &target, listing).await,
+        Cert::Ls { target, listing } => list_certificates(context, &target, listing).await,
         Cert::Verify { files, server, machine, listing } => {
-            verify(context, &files, &server, &machine, listing).await
+            verify_server(context, &files, &server, &machine, listing).await
         }
         Cert::Rm { certificates, target, drain, dry } => {
-            rm(context, &certificates, &target, drain, dry).await
+            remove_certificates(context, &certificates, &target, drain, dry).await
         }
     }
 }
 
 /// Reads and validates certificates before any change.
-pub(super) async fn read(
+pub(super) async fn read_certificates(
     context: &Context,
     home: &Home,
     files: &[PathBuf],
@@ -65,12 +68,16 @@ pub(super) async fn read(
     Ok(read.certificates)
 }
 
-fn registry(target: &Target) -> Result<Option<Registry>, Failure> {
+fn parse_registry(target: &Target) -> Result<Option<Registry>, Failure> {
     let parsed = target.registry.as_deref().map(str::parse::<Registry>).transpose();
     parsed.map_err(|error| Failure::usage(error.to_string()))
 }
 
-fn scope<'a>(context: &'a Context, cluster: &'a Cluster, machines: &'a [String]) -> Scope<'a> {
+fn machine_scope<'a>(
+    context: &'a Context,
+    cluster: &'a Cluster,
+    machines: &'a [String],
+) -> Scope<'a> {
     Scope { cluster, machines, context: context.operation() }
 }
 
@@ -93,7 +100,7 @@ fn say_behind(context: &Context, cluster: &Cluster, off: &[(MachineName, Machine
         let state = state.to_string().to_lowercase();
         context.events.warn(machine, format!("is {state} and was skipped"));
     }
-    for behind in trust::behind(cluster.home(), cluster.record()) {
+    for behind in trust::outdated_machines(cluster.home(), cluster.record()) {
         let name = &behind.machine;
         if off.contains(&(name.clone(), MachineState::Absent)) {
             continue;
@@ -107,7 +114,7 @@ fn say_behind(context: &Context, cluster: &Cluster, off: &[(MachineName, Machine
     }
 }
 
-async fn install(
+async fn install_certificates(
     context: &Context,
     files: &[PathBuf],
     target: &Target,
@@ -115,11 +122,11 @@ async fn install(
     dry: DryRun,
 ) -> Result<(), Failure> {
     let home = context.home()?;
-    let registry = registry(target)?;
+    let registry = parse_registry(target)?;
     let purpose = if registry.is_some() { Purpose::Registry } else { Purpose::System };
-    let roots = read(context, &home, files, purpose).await?;
+    let roots = read_certificates(context, &home, files, purpose).await?;
     let cluster = context.cluster_with(&target.machine)?;
-    let scope = scope(context, &cluster, &target.machine);
+    let scope = machine_scope(context, &cluster, &target.machine);
     let change = change::install_certificates(scope, &roots, registry.as_ref(), drain);
     if dry.dry_run {
         return dry_run::show(context, &change.plan().await?);
@@ -139,10 +146,14 @@ async fn install(
     Ok(())
 }
 
-async fn ls(context: &Context, target: &Target, listing: Listing) -> Result<(), Failure> {
-    let wanted = registry(target)?.map(|registry| registry.to_string());
+async fn list_certificates(
+    context: &Context,
+    target: &Target,
+    listing: Listing,
+) -> Result<(), Failure> {
+    let wanted = parse_registry(target)?.map(|registry| registry.to_string());
     let cluster = context.cluster_with(&target.machine)?;
-    let scope = scope(context, &cluster, &target.machine);
+    let scope = machine_scope(context, &cluster, &target.machine);
     let mut lines = Vec::new();
     // An unresponsive machine must not hide the others' results.
     let listed = certificates::list(scope).await?;
@@ -157,47 +168,24 @@ async fn ls(context: &Context, target: &Target, listing: Listing) -> Result<(), 
                 continue;
             };
             if wanted.is_none() || place == wanted {
-                lines.push((machine.clone(), place, root));
+                let machine = machine.clone();
+                lines.push(InstalledCertificate { machine, registry: place, certificate: root });
             }
         }
     }
     if listing.quiet {
-        let prints: BTreeSet<_> = lines.iter().map(|(_, _, root)| root.fingerprint()).collect();
+        let prints: BTreeSet<_> = lines.iter().map(|line| line.certificate.fingerprint()).collect();
         print_lines(prints)?;
         return Ok(failed?);
     }
     match listing.format {
-        Format::Table => {
-            let mut table =
-                Table::new(["MACHINE", "FINGERPRINT", "REGISTRY", "EXPIRES", "SUBJECT"]);
-            for (machine, place, root) in lines {
-                table.row([
-                    machine.to_string(),
-                    root.short_fingerprint().to_owned(),
-                    place.unwrap_or_else(|| "all".into()),
-                    root.expiry(),
-                    root.subject().to_owned(),
-                ]);
-            }
-            print(&table.to_string())?;
-        }
-        Format::Json => {
-            let value = |(machine, place, root): &(MachineName, Option<String>, CaCertificate)| {
-                serde_json::json!({
-                    "machine": machine,
-                    "fingerprint": root.fingerprint(),
-                    "registry": place,
-                    "expires": humantime::format_rfc3339_seconds(root.not_after()).to_string(),
-                    "subject": root.subject(),
-                })
-            };
-            print_json("certificates", lines.iter().map(value).collect::<Vec<_>>())?;
-        }
+        Format::Table => print_text(&render_installed(&lines))?,
+        Format::Json => print_json("certificates", installed_to_json(&lines))?,
     }
     Ok(failed?)
 }
 
-async fn verify(
+async fn verify_server(
     context: &Context,
     files: &[PathBuf],
     server: &str,
@@ -206,11 +194,11 @@ async fn verify(
 ) -> Result<(), Failure> {
     let server: Server = server.parse().map_err(|error| Failure::usage(format!("{error}")))?;
     let cluster = context.cluster_with(machines)?;
-    let scope = scope(context, &cluster, machines);
+    let scope = machine_scope(context, &cluster, machines);
     let roots = if files.is_empty() {
         cluster.record().ca_certificates.clone()
     } else {
-        read(context, cluster.home(), files, Purpose::Registry).await?
+        read_certificates(context, cluster.home(), files, Purpose::Registry).await?
     };
     let registry = Some(&server);
     let verified = certificates::verify(scope, &server, &roots, registry).await?;
@@ -220,14 +208,7 @@ async fn verify(
         return Err(Failure::failed("no machine is running to check from")
             .with_fix("start one with `skep machine start`"));
     }
-    let mut table = Table::new(["MACHINE", "SERVER", "HANDSHAKE", "ROOT"]);
     for (machine, verification) in &answers {
-        table.row([
-            machine.to_string(),
-            verification.server.clone(),
-            outcome(&verification.machine).to_owned(),
-            proof(verification),
-        ]);
         if verification.restart_due {
             let text = "its engine has not loaded the latest root certificates: run `skep cert \
                         install` again, or restart the engine";
@@ -239,18 +220,9 @@ async fn verify(
         let trusting = answers.iter().filter(|(_, verification)| verification.passed());
         print_lines(trusting.map(|(machine, _)| machine))?;
     } else if listing.format == Format::Json {
-        let value = |(machine, verification): &(MachineName, Verification)| {
-            serde_json::json!({
-                "machine": machine,
-                "server": verification.server,
-                "handshake": outcome(&verification.machine),
-                "proof": proof(verification),
-                "passed": verification.passed(),
-            })
-        };
-        print_json("verifications", answers.iter().map(value).collect::<Vec<_>>())?;
+        print_json("verifications", verifications_to_json(&answers))?;
     } else {
-        print(&table.to_string())?;
+        print_text(&render_verifications(&answers))?;
     }
     if proven {
         return Ok(());
@@ -267,37 +239,7 @@ async fn verify(
     ))
 }
 
-/// The result of a handshake, in one word.
-fn outcome(handshake: &Handshake) -> &'static str {
-    match handshake {
-        Handshake::Trusted { .. } => "trusted",
-        Handshake::Unreachable { .. } => "unreachable",
-        Handshake::Failed { .. } => "failed",
-        Handshake::Untrusted { .. } => "untrusted",
-        Handshake::WrongName { .. } => "wrong name",
-    }
-}
-
-/// The root certificate of a chain, or the reason why there is none.
-fn proof(verification: &Verification) -> String {
-    match (&verification.machine, &verification.roots) {
-        (
-            Handshake::Unreachable { reason }
-            | Handshake::Failed { reason }
-            | Handshake::Untrusted { reason }
-            | Handshake::WrongName { reason },
-            _,
-        ) => reason.clone(),
-        (_, Some(Handshake::Trusted { root })) => root.clone(),
-        (Handshake::Trusted { root }, None) => root.clone(),
-        (Handshake::Trusted { root }, Some(_)) => format!(
-            "{root}, which is not one of the given \
-                                                           certificates"
-        ),
-    }
-}
-
-async fn rm(
+async fn remove_certificates(
     context: &Context,
     certificates: &[String],
     target: &Target,
@@ -309,15 +251,16 @@ async fn rm(
     let mut selectors = Vec::new();
     for text in certificates {
         if Path::new(text).is_file() {
-            let roots = read(context, &home, &[PathBuf::from(text)], Purpose::Naming).await?;
+            let roots =
+                read_certificates(context, &home, &[PathBuf::from(text)], Purpose::Naming).await?;
             selectors.extend(roots.iter().map(|root| root.fingerprint().to_owned()));
         } else {
             selectors.push(text.clone());
         }
     }
-    let registry = registry(target)?;
+    let registry = parse_registry(target)?;
     let cluster = context.cluster_with(&target.machine)?;
-    let scope = scope(context, &cluster, &target.machine);
+    let scope = machine_scope(context, &cluster, &target.machine);
     let missing = || {
         let text = format!("no machine has a CA certificate {}", certificates.join(", "));
         Failure::failed(text)

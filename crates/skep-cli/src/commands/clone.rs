@@ -1,17 +1,8 @@
-//! `skep clone`, and `skep up --from`: copies of clusters.
+//! `skep clone`: copies of clusters.
 
-use skep_cluster::{
-    Cluster, ClusterError, ClusterSpec, Home,
-    execute::Report,
-    snapshots::{
-        self,
-        clones::{self, Identity},
-    },
-};
-use skep_context::Context as Operation;
-use skep_model::ClusterName;
+use skep_cluster::{change, snapshots::clones::Identity};
 
-use super::{plural, snapshot::seconds};
+use super::{dry_run, plural_suffix};
 use crate::{args, cluster_name::name_option, context::Context, failure::Failure};
 
 pub(super) async fn run(context: &Context, args: args::Clone) -> Result<(), Failure> {
@@ -26,13 +17,9 @@ pub(super) async fn run(context: &Context, args: args::Clone) -> Result<(), Fail
     };
     let identity = if args.same_identity { Identity::Same } else { Identity::New };
     let operation = context.operation().within(args.timeout);
-    let made = match &args.from {
-        Some(from) => clones::clone(&home, &of, from, &names, identity, operation).await?,
-        None => {
-            let cluster = Cluster::open(&home, &of)?;
-            clones::clone_now(&cluster, &names, identity, seconds(context), operation).await?
-        }
-    };
+    let clone =
+        change::clone_cluster(&home, &of, args.from.as_deref(), &names, identity, operation);
+    let Some(made) = dry_run::execute(context, args.dry, clone).await? else { return Ok(()) };
     let machines: usize =
         made.awake.iter().chain(&made.at_rest).map(|cluster| cluster.record().machines.len()).sum();
     let (names, first) = (names.iter().map(ToString::to_string).collect::<Vec<_>>(), &names[0]);
@@ -43,7 +30,7 @@ pub(super) async fn run(context: &Context, args: args::Clone) -> Result<(), Fail
         "{what} {} {are} of {of}: {machines} machine{}.\nShow its status:    skep \
          status{option}\nDelete it:          skep down{option}",
         names.join(", "),
-        plural(machines),
+        plural_suffix(machines),
     ));
     if let Some(next) = made.at_rest.first() {
         let names = made.at_rest.iter().map(|cluster| cluster.record().name.as_str());
@@ -55,47 +42,4 @@ pub(super) async fn run(context: &Context, args: args::Clone) -> Result<(), Fail
         ));
     }
     Ok(())
-}
-
-/// Creates a cluster from a snapshot, its own or `CLUSTER/SNAPSHOT`, unless the cluster exists.
-pub(super) async fn start_from(
-    context: &Context,
-    home: &Home,
-    name: &ClusterName,
-    from: &str,
-    spec: &ClusterSpec,
-    operation: Operation<'_>,
-) -> Result<Option<Report>, Failure> {
-    if home.layout().cluster(name).directory().exists() {
-        return Ok(None);
-    }
-    let (of, snapshot) = match from.split_once('/') {
-        None => (name.clone(), from),
-        Some((of, snapshot)) => {
-            let wrong = |error: skep_model::NameError| Failure::usage(error.to_string());
-            (of.parse().map_err(wrong)?, snapshot)
-        }
-    };
-    // Reject conflicting options before creating machines.
-    let saved = snapshots::record(home, &of, snapshot)?;
-    let machines = saved.machines.iter().map(|machine| machine.name.clone()).collect();
-    let mut wanted = saved.clone();
-    spec.apply_to(&mut wanted, &machines).map_err(ClusterError::from)?;
-    // Its swarm is ready then, and needs no second look.
-    let is_complete =
-        wanted == saved && spec.registry.is_none_or(|has| has == saved.registry.is_some());
-    if of == *name {
-        snapshots::restore(home, name, snapshot, false, seconds(context), operation).await?;
-    } else {
-        let names = [name.clone()];
-        clones::clone(home, &of, snapshot, &names, Identity::New, operation).await?;
-    }
-    if !is_complete {
-        return Ok(None);
-    }
-    let record = Cluster::open(home, name)?.record().clone();
-    let joined = record.machines.iter().filter(|machine| machine.role.is_some());
-    let joined: Vec<_> = joined.map(|machine| machine.name.clone()).collect();
-    let created = record.machines.iter().map(|machine| machine.name.clone()).collect();
-    Ok(Some(Report { record, created, started: Vec::new(), resumed: false, joined }))
 }

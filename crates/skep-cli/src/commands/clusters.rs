@@ -3,21 +3,17 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use serde_json::{Value, json};
 use skep_cluster::{Cluster, connect::find::everything, file::NAME, state::status::states};
-use skep_model::{ClusterName, MachineState};
+use skep_model::ClusterName;
+use skep_terminal::cluster::cluster_ls::{StateCounts, render_table, to_json};
 
-use super::{print, print_json, print_lines};
+use super::{print_json, print_lines, print_text};
 use crate::{
     args::{Format, Listing},
     cluster_name::cluster_here,
     context::Context,
     failure::{Failure, one_line},
-    table::Table,
 };
-
-/// The number of machines in each state, or the reason why it is unknown.
-type States = Result<BTreeMap<String, usize>, String>;
 
 pub(super) async fn ls(context: &Context, listing: Listing) -> Result<(), Failure> {
     let home = context.home()?;
@@ -26,24 +22,11 @@ pub(super) async fn ls(context: &Context, listing: Listing) -> Result<(), Failur
         return print_lines(all.clusters.iter().map(|cluster| &cluster.record().name));
     }
     let meant = context.cluster_name(&home).ok();
-    let asked = all.clusters.iter().map(async |cluster| (cluster, counted(cluster).await));
+    let asked = all.clusters.iter().map(async |cluster| (cluster, count_states(cluster).await));
     let found = join_all(asked).await;
     match listing.format {
-        Format::Table => print(&table(&found, meant.as_ref()))?,
-        Format::Json => {
-            let value = |(cluster, states): &(&Cluster, States)| {
-                let record = cluster.record();
-                json!({
-                    "name": record.name,
-                    "driver": record.driver,
-                    "machines": record.machines.len(),
-                    "states": states.as_ref().ok(),
-                    "problem": states.as_ref().err(),
-                    "default": meant.as_ref() == Some(&record.name),
-                })
-            };
-            print_json("clusters", found.iter().map(value).collect::<Vec<Value>>())?;
-        }
+        Format::Table => print_text(&render_table(&found, meant.as_ref()))?,
+        Format::Json => print_json("clusters", to_json(&found, meant.as_ref()))?,
     }
     if context.global.named_by_environment
         && let Some(name) = &context.global.name
@@ -56,7 +39,7 @@ pub(super) async fn ls(context: &Context, listing: Listing) -> Result<(), Failur
     }
 }
 
-async fn counted(cluster: &Cluster) -> States {
+async fn count_states(cluster: &Cluster) -> StateCounts {
     let states = states(cluster).await.map_err(|error| one_line(&error))?;
     let mut counts = BTreeMap::new();
     for (_, state) in states {
@@ -65,35 +48,7 @@ async fn counted(cluster: &Cluster) -> States {
     Ok(counts)
 }
 
-/// The default cluster is marked with a star, like docker's current context.
-fn table(found: &[(&Cluster, States)], meant: Option<&ClusterName>) -> String {
-    let mut table = Table::new(["CLUSTER", "DRIVER", "MACHINES", "STATE"]);
-    for (cluster, states) in found {
-        let record = cluster.record();
-        let star = if meant == Some(&record.name) { " *" } else { "" };
-        table.row([
-            format!("{}{star}", record.name),
-            record.driver.to_string(),
-            record.machines.len().to_string(),
-            summary(states),
-        ]);
-    }
-    table.to_string()
-}
-
-/// `Running` if all machines run, else `1 Running, 2 Stopped`.
-fn summary(states: &States) -> String {
-    match states {
-        Err(_) => MachineState::Failed.to_string(),
-        Ok(counts) if counts.len() == 1 => counts.keys().next().cloned().unwrap_or_default(),
-        Ok(counts) => {
-            let parts = counts.iter().map(|(state, count)| format!("{count} {state}"));
-            parts.collect::<Vec<_>>().join(", ")
-        }
-    }
-}
-
-pub(super) fn choose(context: &Context, name: &ClusterName) -> Result<(), Failure> {
+pub(super) fn set_default(context: &Context, name: &ClusterName) -> Result<(), Failure> {
     let home = context.home()?;
     Cluster::open(&home, name)?;
     home.choose(name)?;

@@ -12,10 +12,10 @@ use std::{
 use skep_cluster::{Cluster, file};
 use skep_dashboard::{Dashboard, Options, ProgramRequest, Programs, RemoteAccess, Report};
 use skep_read::limit;
-use skep_view::{Live, metrics::Lifetime, probe::Place};
+use skep_view::{Live, metrics::Lifetime, probe::NodePort};
 use tokio::{sync::watch, time::sleep};
 
-use super::{live, print, service::probe::address, this_program};
+use super::{live, print_text, service::probe::node_address, this_program};
 use crate::{
     args::view,
     context::Context,
@@ -23,15 +23,15 @@ use crate::{
     input,
 };
 
-/// Interval for reading the machines' certificates.
-const INTERVAL: Duration = Duration::from_secs(3600);
+/// Interval for reading what only the machines know.
+const READING_INTERVAL: Duration = Duration::from_secs(120);
 
-pub(super) async fn dashboard(context: &Context, args: &view::Dashboard) -> Result<(), Failure> {
+pub(super) async fn run(context: &Context, args: &view::Dashboard) -> Result<(), Failure> {
     if args.deploy {
-        return Box::pin(deploy::deploy(context, args)).await;
+        return Box::pin(deploy::deploy_dashboard(context, args)).await;
     }
     if args.remove {
-        return deploy::remove(context).await;
+        return deploy::remove_dashboard(context).await;
     }
     // Fail here, not in the browser, if the cluster does not exist.
     context.manager().await?;
@@ -41,15 +41,15 @@ pub(super) async fn dashboard(context: &Context, args: &view::Dashboard) -> Resu
     };
     let programs = cluster.as_ref().map(own_program).transpose()?;
     let has_plan = cluster.as_ref().is_some_and(super::file::is_about);
-    let reach = move |place: &Place, port| {
+    let reach = move |place: &NodePort, port| {
         // Machines and forwarded ports may have changed since the dashboard started.
         let open = |cluster: &Cluster| Cluster::open(cluster.home(), &cluster.record().name);
         let cluster = cluster.as_ref().map(open).transpose().map_err(|error| line_of(&error))?;
-        address(cluster.as_ref(), place, port)
+        node_address(cluster.as_ref(), place, port)
     };
     let (sender, certificates) = watch::channel(Vec::new());
     let options = Options {
-        title: args.title.clone().map_or_else(|| live::title(context), Ok)?,
+        title: args.title.clone().map_or_else(|| live::view_title(context), Ok)?,
         allows_changes: args.allow_changes,
         opens_metrics: args.open_metrics,
         reach: Some(Arc::new(reach)),
@@ -65,7 +65,7 @@ pub(super) async fn dashboard(context: &Context, args: &view::Dashboard) -> Resu
     };
     let dashboard = opened.map_err(|error| cannot_listen(port, &error))?;
     if let Some(address) = dashboard.address() {
-        print(&format!("{address}\n"))?;
+        print_text(&format!("{address}\n"))?;
     }
     if io::stderr().is_terminal() {
         // This is only a hint.
@@ -73,25 +73,32 @@ pub(super) async fn dashboard(context: &Context, args: &view::Dashboard) -> Resu
     }
     let shown = Live::default();
     // Each address is valid for one browser.
-    let next = |address: String| drop(print(&format!("{address}\n")));
+    let next = |address: String| drop(print_text(&format!("{address}\n")));
     let served = dashboard.serve(&shown, next, &context.cancel);
-    let kept = shown.keep(async || live::find(context).await, || now(context), &context.cancel);
+    let kept = shown.keep(
+        async || live::find_manager(context).await,
+        || current_timestamp(context),
+        &context.cancel,
+    );
     let kept = Box::pin(kept);
-    let looked = Box::pin(context.cancel.run_until_cancelled(read_certificates(context, &sender)));
+    let looked =
+        Box::pin(context.cancel.run_until_cancelled(read_machines(context, &shown, &sender)));
     let (served, (), _) = tokio::join!(served, kept, looked);
     Ok(served?)
 }
 
-/// Reads the lifetimes of the machines' certificates regularly.
-async fn read_certificates(context: &Context, sender: &watch::Sender<Vec<Lifetime>>) {
+/// Takes the readings and reads the lifetimes of the certificates, regularly.
+async fn read_machines(context: &Context, shown: &Live, sender: &watch::Sender<Vec<Lifetime>>) {
     loop {
-        sender.send_replace(live::certificates(context).await);
-        sleep(INTERVAL).await;
+        sender.send_replace(live::certificate_lifetimes(context).await);
+        shown.set_readings(live::read_cluster(context).await);
+        sleep(READING_INTERVAL).await;
     }
 }
 
 fn remote_access(file: &Path) -> Result<RemoteAccess, Failure> {
-    let text = skep_read::text(file, limit::RECORD).map_err(|error| input::cannot(file, &error))?;
+    let text =
+        skep_read::text(file, limit::RECORD).map_err(|error| input::read_error(file, &error))?;
     RemoteAccess::from_json(&text)
         .map_err(|error| Failure::usage(format!("{}: {error}", file.display())))
 }
@@ -117,7 +124,7 @@ fn own_program(cluster: &Cluster) -> Result<Arc<Programs>, Failure> {
     }))
 }
 
-pub(super) fn now(context: &Context) -> jiff::Timestamp {
+pub(super) fn current_timestamp(context: &Context) -> jiff::Timestamp {
     jiff::Timestamp::try_from(context.now()).unwrap_or_default()
 }
 

@@ -1,16 +1,18 @@
 //! `skep doctor`: prints all checks that `up` makes before its first change.
 
-use std::{collections::BTreeSet, path::Path};
+use std::collections::BTreeSet;
 
 use skep_cluster::{Choice, ClusterError, ClusterRecord, choose, file::NAME};
 use skep_machine::{DriverKind, Request, subnet::overlay_pools};
-use skep_model::{Check, Verdict};
+use skep_model::Advice;
+use skep_terminal::cluster::checks::{is_usable, render_checks, to_json};
 
-use super::{machine_options, print, print_json_with};
+use super::{machine_options, print_json_with, print_text};
 use crate::{
     advice,
     args::{DoctorArgs, Format},
     cluster_name::default_cluster,
+    cluster_name::find_file,
     context::Context,
     failure::{Exit, Failure},
     persona::Persona,
@@ -18,8 +20,8 @@ use crate::{
 
 /// Prints the checks of all drivers for the requested cluster, and the choice of `auto`; or only
 /// the checks of a named driver.
-pub(super) async fn doctor(context: &Context, args: &DoctorArgs) -> Result<(), Failure> {
-    let spec = machine_options::spec(&args.machines)?;
+pub(super) async fn run(context: &Context, args: &DoctorArgs) -> Result<(), Failure> {
+    let spec = machine_options::to_spec(&args.machines)?;
     let named = spec.driver;
     let home = context.home()?;
     if let Some(driver) = named {
@@ -44,7 +46,7 @@ pub(super) async fn doctor(context: &Context, args: &DoctorArgs) -> Result<(), F
         Some(kind) => {
             let driver = home.provider(request.options.clone());
             let checks = driver.preflight(&request, context.operation()).await;
-            let driver = works(&checks).then_some(kind);
+            let driver = is_usable(&checks).then_some(kind);
             let reason = if driver.is_some() {
                 "selected with --driver"
             } else {
@@ -62,10 +64,10 @@ pub(super) async fn doctor(context: &Context, args: &DoctorArgs) -> Result<(), F
         checks.extend(pool.clone());
     }
     match args.format {
-        Format::Table => print(&text(&choice))?,
-        Format::Json => print_json_with(json(&choice))?,
+        Format::Table => print_text(&render_choice(&choice))?,
+        Format::Json => print_json_with(to_json(&choice, word_fix))?,
     }
-    if Path::new(NAME).exists() {
+    if find_file().is_some() {
         let text = format!("{NAME} was not checked: run `skep plan`.");
         context.say(&text);
     }
@@ -78,71 +80,19 @@ pub(super) async fn doctor(context: &Context, args: &DoctorArgs) -> Result<(), F
     }
 }
 
-fn works(checks: &[Check]) -> bool {
-    checks.iter().all(|check| check.verdict != Verdict::Fail)
-}
-
-fn json(choice: &Choice) -> serde_json::Value {
-    let check = |check: &Check| {
-        let fix = advice::words(&check.fix, Persona::Skep);
-        serde_json::json!({ "what": check.what, "verdict": check.verdict, "found": check.found, "fix": fix })
-    };
-    let driver = |(kind, checks): &(DriverKind, Vec<Check>)| {
-        let all: Vec<_> = checks.iter().map(check).collect();
-        serde_json::json!({ "driver": kind, "usable": works(checks), "checks": all })
-    };
-    let drivers: Vec<_> = choice.checks.iter().map(driver).collect();
-    serde_json::json!({ "drivers": drivers, "driver": choice.driver, "reason": choice.reason })
+fn word_fix(fix: &Advice) -> String {
+    advice::format_advice(fix, Persona::Skep)
 }
 
 /// The checks of each driver, and the selected driver.
-fn text(choice: &Choice) -> String {
+fn render_choice(choice: &Choice) -> String {
     let mut text = String::new();
     for (kind, checks) in &choice.checks {
-        text.push_str(&format!("{kind}\n{}\n", lines(checks)));
+        text.push_str(&format!("{kind}\n{}\n", render_checks(checks, word_fix)));
     }
     match choice.driver {
         Some(driver) => text.push_str(&format!("skep up uses {driver}: {}\n", choice.reason)),
         None => text.push_str(&format!("skep up cannot work: {}\n", choice.reason)),
     }
     text
-}
-
-/// One line per check, with its fix below. The texts are too long for columns.
-fn lines(checks: &[Check]) -> String {
-    let mut text = String::new();
-    for check in checks {
-        let verdict = match check.verdict {
-            Verdict::Pass => "ok",
-            Verdict::Warn => "warning",
-            Verdict::Fail => "FAILED",
-        };
-        text.push_str(&format!("  {verdict:<9}{}: {}\n", check.what, check.found));
-        if !check.fix.is_empty() {
-            let fix = advice::words(&check.fix, Persona::Skep);
-            text.push_str(&format!("  {:<9}fix: {fix}\n", ""));
-        }
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_check_is_a_line_and_its_fix_the_next() {
-        let checks = [
-            Check::pass("Docker Engine", "28.2.2 (API 1.50)"),
-            Check::warn("IPVS in the kernel", "none", "use another kernel"),
-            Check::fail("disk space", "12 MB free at /", "free some space: 900 MB needed"),
-        ];
-        insta::assert_snapshot!(lines(&checks), @r"
-        ok       Docker Engine: 28.2.2 (API 1.50)
-        warning  IPVS in the kernel: none
-                 fix: use another kernel
-        FAILED   disk space: 12 MB free at /
-                 fix: free some space: 900 MB needed
-        ");
-    }
 }

@@ -4,8 +4,8 @@ use skep_cluster::connect::environment::{make_context, refused_by_cli};
 
 use super::{
     hand_on,
-    machine::{facts::Found, named::named_one, where_is::no_swarm_master},
-    print,
+    machine::{info::no_swarm_master, lookup::ClusterMachine, selection::named_one},
+    print_text,
 };
 use crate::{
     args::EnvArgs,
@@ -14,19 +14,19 @@ use crate::{
     shell::{self, Endpoint, Shell},
 };
 
-pub(super) async fn env(context: &Context, args: &EnvArgs) -> Result<(), Failure> {
+pub(super) async fn print_env(context: &Context, args: &EnvArgs) -> Result<(), Failure> {
     if args.unset && !args.machine.is_empty() {
         return Err(Failure::failed("--unset needs no machine")
             .with_theirs("Error: Expected no machine name when the -u flag is present"));
     }
     let found = match args.unset {
         true => None,
-        false => Some(Found::of(context, &named_one(context, &args.machine)?)?),
+        false => Some(ClusterMachine::of(context, &named_one(context, &args.machine)?)?),
     };
-    if let (true, Some(Found { cluster, machine })) = (args.context, &found) {
+    if let (true, Some(ClusterMachine { cluster, machine })) = (args.context, &found) {
         let made = make_context(cluster, machine, &context.cancel).await?;
         context.say(&format!("Use it:  docker --context {made} node ls"));
-        return print(&format!("{made}\n"));
+        return print_text(&format!("{made}\n"));
     }
     if let (true, Some(found)) = (args.swarm, &found) {
         return Err(no_swarm_master(found, "Error checking TLS connection"));
@@ -49,7 +49,7 @@ pub(super) async fn env(context: &Context, args: &EnvArgs) -> Result<(), Failure
             }
             let endpoint = Endpoint {
                 host: access.host,
-                cert_path: text(access.certificates)?,
+                cert_path: path_to_string(access.certificates)?,
                 machine: found.machine.name.to_string(),
             };
             endpoint.settings(no_proxy(&access.address))
@@ -66,7 +66,7 @@ pub(super) fn shell_init(shell: Option<&str>) -> Result<(), Failure> {
 }
 
 /// A path as text; other paths cannot be passed to a shell.
-fn text(path: std::path::PathBuf) -> Result<String, Failure> {
+fn path_to_string(path: std::path::PathBuf) -> Result<String, Failure> {
     path.into_os_string().into_string().map_err(|path| {
         let path = path.display().to_string();
         Failure::usage(format!("the store's path {path} is not valid UTF-8: move it with --home"))

@@ -8,20 +8,20 @@ use std::{
 use secrecy::SecretString;
 use serde_json::{Value, json};
 use skep_cluster::{
-    Cluster, ClusterError,
+    Cluster, ClusterError, change,
     connect::answers::{self, Answer, Scope},
-    images::{self, ImageOutcome, Put},
+    images::{self, ImageOutcome, LoadedImage},
 };
 use skep_engine::{Engine, image::ImageSummary};
 use skep_model::{MachineName, natural};
 
 use super::{
-    machine::keep::{ask, unanswered},
-    print, print_list,
-    service::make::credentials,
+    confirmation::{ask_yes_no, no_answer_error},
+    dry_run, print_list, print_text,
+    service::change::registry_credentials,
 };
 use crate::{
-    args::{format::TemplateListing, image::Image},
+    args::{DryRun, format::TemplateListing, image::Image},
     context::Context,
     failure::{Exit, Failure, machine_line},
     input::STDIN,
@@ -31,26 +31,37 @@ use crate::{
 
 pub(super) async fn run(context: &Context, command: Image) -> Result<(), Failure> {
     match command {
-        Image::Load { sources, input, machine } => {
-            load(context, &wanted(sources, input)?, &machine).await
+        Image::Load { sources, input, machine, dry } => {
+            load_images(context, &sources_or_stdin(sources, input)?, &machine, dry).await
         }
-        Image::Ls { machine, size: true, .. } => sizes(context, &machine).await,
-        Image::Ls { machine, listing, .. } => ls(context, &machine, &listing).await,
-        Image::Pull { images, machine } => pull(context, &images, &machine).await,
-        Image::Rm { images, force, machine } => rm(context, &images, force, &machine).await,
-        Image::Prune { all, force, machine } => prune(context, all, force, &machine).await,
+        Image::Ls { machine, size: true, .. } => print_sizes(context, &machine).await,
+        Image::Ls { machine, listing, .. } => list_images(context, &machine, &listing).await,
+        Image::Pull { images, machine, dry } => pull_images(context, &images, &machine, dry).await,
+        Image::Rm { images, force, machine, dry } => {
+            remove_images(context, &images, force, &machine, dry).await
+        }
+        Image::Prune { all, force, machine, dry } => {
+            prune_images(context, all, force, &machine, dry).await
+        }
     }
 }
 
 /// `{}`, encoded as credentials for an engine.
 const NO_CREDENTIALS: &str = "e30=";
 
-fn scope<'a>(context: &'a Context, cluster: &'a Cluster, machines: &'a [String]) -> Scope<'a> {
+fn machine_scope<'a>(
+    context: &'a Context,
+    cluster: &'a Cluster,
+    machines: &'a [String],
+) -> Scope<'a> {
     Scope { cluster, machines, context: context.operation() }
 }
 
 /// The images to load; by default standard input, unless it is a terminal.
-fn wanted(mut sources: Vec<String>, input: Option<String>) -> Result<Vec<String>, Failure> {
+fn sources_or_stdin(
+    mut sources: Vec<String>,
+    input: Option<String>,
+) -> Result<Vec<String>, Failure> {
     sources.extend(input);
     if sources.is_empty() {
         if io::stdin().is_terminal() {
@@ -63,12 +74,18 @@ fn wanted(mut sources: Vec<String>, input: Option<String>) -> Result<Vec<String>
     Ok(sources)
 }
 
-async fn load(context: &Context, sources: &[String], machines: &[String]) -> Result<(), Failure> {
+async fn load_images(
+    context: &Context,
+    sources: &[String],
+    machines: &[String],
+    dry: DryRun,
+) -> Result<(), Failure> {
     let home = context.home()?;
     let sources = images::open(&home, sources, context.operation()).await?;
     let cluster = context.cluster_with(machines)?;
-    let answers = images::load(scope(context, &cluster, machines), &sources).await?;
-    let (puts, failed) = sort(answers, "images are missing");
+    let load = change::load_images(machine_scope(context, &cluster, machines), &sources);
+    let Some(answers) = dry_run::execute(context, dry, load).await? else { return Ok(()) };
+    let (puts, failed) = split_results(answers, "images are missing");
     for line in load_lines(&puts) {
         context.say(&line);
     }
@@ -76,7 +93,7 @@ async fn load(context: &Context, sources: &[String], machines: &[String]) -> Res
 }
 
 /// Prints the results, and returns an error if machines failed.
-pub(super) fn sort<T>(
+pub(super) fn split_results<T>(
     answers: Vec<Answer<T>>,
     what: &str,
 ) -> (Vec<(MachineName, T)>, Result<(), Failure>) {
@@ -96,16 +113,16 @@ pub(super) fn sort<T>(
 }
 
 /// One line per image: the machines that it was copied to, and those that already had it.
-fn load_lines(answers: &[(MachineName, Vec<Put>)]) -> Vec<String> {
-    let mut images: Vec<&Put> = Vec::new();
+fn load_lines(answers: &[(MachineName, Vec<LoadedImage>)]) -> Vec<String> {
+    let mut images: Vec<&LoadedImage> = Vec::new();
     for put in answers.iter().flat_map(|(_, puts)| puts) {
         if !images.iter().any(|other| (&other.image, &other.id) == (&put.image, &put.id)) {
             images.push(put);
         }
     }
-    let line = |image: &&Put| {
+    let line = |image: &&LoadedImage| {
         let with = |outcome: ImageOutcome| {
-            let here = |put: &&Put| {
+            let here = |put: &&LoadedImage| {
                 put.outcome == outcome && put.image == image.image && put.id == image.id
             };
             let machines = answers.iter().filter(|(_, puts)| puts.iter().any(|put| here(&put)));
@@ -119,26 +136,38 @@ fn load_lines(answers: &[(MachineName, Vec<Put>)]) -> Vec<String> {
     images.iter().map(line).collect()
 }
 
-async fn pull(context: &Context, images: &[String], machines: &[String]) -> Result<(), Failure> {
+async fn pull_images(
+    context: &Context,
+    images: &[String],
+    machines: &[String],
+    dry: DryRun,
+) -> Result<(), Failure> {
     let cluster = context.cluster_with(machines)?;
-    let scope = scope(context, &cluster, machines);
+    let scope = machine_scope(context, &cluster, machines);
+    if dry.dry_run {
+        let pull = |image: &String| change::pull_image(scope, image, NO_CREDENTIALS.into());
+        return dry_run::show_all(
+            context,
+            Default::default(),
+            &Vec::from_iter(images.iter().map(pull)),
+        )
+        .await;
+    }
     for (place, image) in images.iter().enumerate() {
-        let auth = login(context, skep_service::spec::image::registry(image)).await?;
-        let step = format!("pulling {image}");
-        let pull = async |engine: &Engine| {
-            engine.with_registry_auth(&auth).pull_image(image, &context.cancel).await
-        };
-        let (_, pulled) = sort(scope.engines(&step, pull).await?, &format!("cannot pull {image}"));
+        let auth =
+            optional_credentials(context, skep_service::spec::image::registry(image)).await?;
+        let answers = change::pull_image(scope, image, auth).execute().await?;
+        let (_, pulled) = split_results(answers, &format!("cannot pull {image}"));
         pulled.map_err(|failure| Failure::partly(failure, place))?;
-        print(&format!("{image}\n"))?;
+        print_text(&format!("{image}\n"))?;
     }
     Ok(())
 }
 
 /// The credentials for a registry; none if they cannot be read, because most images are public.
 /// docker continues without them, too.
-async fn login(context: &Context, registry: &str) -> Result<SecretString, Failure> {
-    match credentials(context, registry).await {
+async fn optional_credentials(context: &Context, registry: &str) -> Result<SecretString, Failure> {
+    match registry_credentials(context, registry).await {
         Err(failure) if failure.exit != Exit::Interrupted => {
             let reasons = std::iter::once(&failure.message).chain(&failure.causes);
             let reasons: Vec<_> = reasons.map(|reason| reason.text.as_str()).collect();
@@ -150,25 +179,28 @@ async fn login(context: &Context, registry: &str) -> Result<SecretString, Failur
     }
 }
 
-async fn rm(
+async fn remove_images(
     context: &Context,
     images: &[String],
     force: bool,
     machines: &[String],
+    dry: DryRun,
 ) -> Result<(), Failure> {
     let cluster = context.cluster_with(machines)?;
-    let scope = scope(context, &cluster, machines);
+    let scope = machine_scope(context, &cluster, machines);
+    let removals: Vec<_> =
+        images.iter().map(|image| change::remove_image(scope, image, force)).collect();
+    if dry.dry_run {
+        return dry_run::show_all(context, Default::default(), &removals).await;
+    }
     let (mut removed, mut absent) = (0, Vec::new());
-    for image in images {
-        let step = format!("removing {image}");
-        let remove =
-            async |engine: &Engine| engine.remove_image(image, force, &context.cancel).await;
+    for (image, removal) in images.iter().zip(removals) {
         let (there, failed) =
-            sort(scope.engines(&step, remove).await?, &format!("cannot remove {image}"));
+            split_results(removal.execute().await?, &format!("cannot remove {image}"));
         failed.map_err(|failure| Failure::partly(failure, removed))?;
         if there.iter().any(|(_, was_there)| *was_there) {
             removed += 1;
-            print(&format!("{image}\n"))?;
+            print_text(&format!("{image}\n"))?;
         } else {
             absent.push(image.as_str());
         }
@@ -180,30 +212,40 @@ async fn rm(
     Err(Failure::partly(missing, removed))
 }
 
-async fn prune(
+async fn prune_images(
     context: &Context,
     all: bool,
     force: bool,
     machines: &[String],
+    dry: DryRun,
 ) -> Result<(), Failure> {
     let cluster = context.cluster_with(machines)?;
+    let prune = change::prune_images(machine_scope(context, &cluster, machines), all);
+    if dry.dry_run {
+        return dry_run::show(context, &prune.plan().await?);
+    }
     let which = if all { "all images" } else { "all untagged images" };
     let question = format!("Remove {which} that no container or service uses? [y/N] ");
-    match force || ask(context, &question).await?.ok_or_else(|| unanswered("removed", "--force"))? {
+    match force
+        || ask_yes_no(context, &question)
+            .await?
+            .ok_or_else(|| no_answer_error("removed", "--force"))?
+    {
         true => {}
         false => return Ok(()),
     }
-    let scope = scope(context, &cluster, machines);
-    let (pruned, failed) = sort(images::prune(scope, all).await?, "cannot prune images");
+    let (pruned, failed) = split_results(prune.execute().await?, "cannot prune images");
     let mut table = Table::new(["MACHINE", "RECLAIMED"]);
-    pruned.iter().for_each(|(machine, bytes)| table.row([machine.to_string(), human(*bytes)]));
-    print(&table.to_string())?;
+    pruned
+        .iter()
+        .for_each(|(machine, bytes)| table.row([machine.to_string(), format_size(*bytes)]));
+    print_text(&table.to_string())?;
     failed
 }
 
-async fn sizes(context: &Context, machines: &[String]) -> Result<(), Failure> {
+async fn print_sizes(context: &Context, machines: &[String]) -> Result<(), Failure> {
     let cluster = context.cluster_with(machines)?;
-    let scope = scope(context, &cluster, machines);
+    let scope = machine_scope(context, &cluster, machines);
     let size = async |engine: &Engine| {
         let (images, size) = tokio::try_join!(
             engine.images(&context.cancel),
@@ -212,12 +254,12 @@ async fn sizes(context: &Context, machines: &[String]) -> Result<(), Failure> {
         Ok((images.len(), size))
     };
     let (sizes, failed) =
-        sort(scope.engines("calculating disk usage", size).await?, "cannot list images");
+        split_results(scope.engines("calculating disk usage", size).await?, "cannot list images");
     let mut table = Table::new(["MACHINE", "IMAGES", "SIZE"]);
     for (machine, (images, size)) in &sizes {
-        table.row([machine.to_string(), images.to_string(), human(*size)]);
+        table.row([machine.to_string(), images.to_string(), format_size(*size)]);
     }
-    print(&table.to_string())?;
+    print_text(&table.to_string())?;
     failed
 }
 
@@ -229,19 +271,19 @@ struct Row {
     machines: Vec<MachineName>,
 }
 
-async fn ls(
+async fn list_images(
     context: &Context,
     machines: &[String],
     listing: &TemplateListing,
 ) -> Result<(), Failure> {
     let cluster = context.cluster_with(machines)?;
-    let answers = images::list(scope(context, &cluster, machines)).await?;
+    let answers = images::list(machine_scope(context, &cluster, machines)).await?;
     let asked = answers.len();
     // An unresponsive machine must not hide the others' results.
-    let (lists, failed) = sort(answers, "cannot list images");
-    let rows = rows(lists);
-    let fields = |row: &Row| fields(row, asked);
-    print_list(&IMAGES, listing, &rows, fields, json)?;
+    let (lists, failed) = split_results(answers, "cannot list images");
+    let rows = build_rows(lists);
+    let fields = |row: &Row| row_fields(row, asked);
+    print_list(&IMAGES, listing, &rows, fields, row_json)?;
     failed
 }
 
@@ -261,7 +303,7 @@ const IMAGES: List = List {
     raw: &[],
 };
 
-fn rows(lists: Vec<(MachineName, Vec<ImageSummary>)>) -> Vec<Row> {
+fn build_rows(lists: Vec<(MachineName, Vec<ImageSummary>)>) -> Vec<Row> {
     let mut rows: BTreeMap<(String, String), (u64, Vec<MachineName>)> = BTreeMap::new();
     for (machine, images) in lists {
         for image in images {
@@ -283,32 +325,32 @@ fn rows(lists: Vec<(MachineName, Vec<ImageSummary>)>) -> Vec<Row> {
 }
 
 /// The fields of a line; `of` machines were queried.
-fn fields(row: &Row, of: usize) -> Value {
+fn row_fields(row: &Row, of: usize) -> Value {
     let names: Vec<_> = row.machines.iter().map(MachineName::as_str).collect();
     let (repository, tag) = row.name.rsplit_once(':').unwrap_or((&row.name, ""));
     json!({
-        "ID": short(&row.id),
+        "ID": short_id(&row.id),
         "Image": row.name,
         "Repository": repository,
         "Tag": tag,
-        "Size": human(row.size),
+        "Size": format_size(row.size),
         "Machines": if names.len() == of { "all".to_owned() } else { names.join(", ") },
     })
 }
 
 /// A line as JSON.
-fn json(row: &Row) -> Value {
+fn row_json(row: &Row) -> Value {
     json!({"image": row.name, "id": row.id, "size": row.size, "machines": row.machines})
 }
 
 /// The first 12 digits of an ID, as in docker's lists.
-fn short(id: &str) -> &str {
+fn short_id(id: &str) -> &str {
     let digits = id.strip_prefix("sha256:").unwrap_or(id);
     digits.get(..12).unwrap_or(digits)
 }
 
 /// A size with three digits and decimal units, as in docker's lists.
-fn human(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     let mut size = bytes as f64;
     for unit in ["B", "kB", "MB", "GB"] {
         if size < 999.5 {
@@ -336,7 +378,7 @@ mod tests {
 
     #[test]
     fn sizes_are_dockers() {
-        let shown = [0, 999, 2_020_000, 18_800_000, 187_654_321, 1_500_000_000].map(human);
+        let shown = [0, 999, 2_020_000, 18_800_000, 187_654_321, 1_500_000_000].map(format_size);
         assert_eq!(shown, ["0B", "999B", "2.02MB", "18.8MB", "188MB", "1.5GB"]);
     }
 
@@ -352,13 +394,14 @@ mod tests {
             (machine("worker1"), vec![image("nginx:1.26", "aa"), image("", "cc")]),
             (machine("worker2"), vec![image("nginx:1.26", "dd"), image("nginx:1.9", "bb")]),
         ];
-        let lines: Vec<_> = rows(lists).iter().map(|row| fields(row, 3)).collect();
+        let lines: Vec<_> = build_rows(lists).iter().map(|row| row_fields(row, 3)).collect();
         insta::assert_snapshot!(IMAGES.table(&lines));
     }
 
     #[test]
     fn what_became_of_an_image_is_one_line() {
-        let put = |image: &str, outcome| Put { image: image.into(), id: "i".into(), outcome };
+        let put =
+            |image: &str, outcome| LoadedImage { image: image.into(), id: "i".into(), outcome };
         let answers = [
             (
                 machine("manager1"),
@@ -390,7 +433,7 @@ mod tests {
         let reason = "its engine accepted no data for 60 s".into();
         let bad =
             Answer { machine: machine("worker1"), result: Err(ClusterError::Request { reason }) };
-        let (done, failed) = sort(vec![fine, bad], "images are missing");
+        let (done, failed) = split_results(vec![fine, bad], "images are missing");
         assert_eq!(done.len(), 1);
         let failure = failed.unwrap_err();
         assert_eq!(failure.exit, Exit::Partly);

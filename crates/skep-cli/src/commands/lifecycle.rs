@@ -1,21 +1,22 @@
 //! `skep up`, `skep down`.
 
 use skep_cluster::{
-    ClusterError, ClusterRecord, Home, change,
-    execute::{Doubt, Report, up as bring_up},
+    Cluster, ClusterError, ClusterRecord, Home, change, create_from_snapshot,
+    execute::{Report, SwarmConflict, up as bring_up},
     machines::down::Removed,
-    plan::{ActionPlan, preview},
+    plan::{Operation, preview},
     snapshots,
     spec::Certificates,
 };
 use skep_model::{ClusterName, Role};
 use skep_pki::Purpose;
 use skep_service::Services;
-use skep_swarm::{SwarmError, quorum};
+use skep_swarm::{Swarm, SwarmError, quorum};
+use skep_terminal::cluster::plan::render_plan;
 
 use super::{
-    clone, dry_run, machine::keep::may_go, machine_options, plan_text::screen, plural, print,
-    print_lines,
+    confirmation::may_go, dry_run, interruptions, machine_options, plural_suffix, print_lines,
+    print_text,
 };
 use crate::{
     args::{Down, Up},
@@ -29,10 +30,10 @@ pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
     if Box::pin(super::file::up(context, &args)).await? {
         return Ok(());
     }
-    let mut spec = machine_options::spec(&args.machines)?;
+    let mut spec = machine_options::to_spec(&args.machines)?;
     (spec.replace_swarm, spec.remove_failed) = (args.new_swarm, !args.keep_failed);
     spec.registry = args.registry.then_some(true);
-    let home = context.home()?;
+    let home = if args.build { context.home()?.with_build() } else { context.home()? };
     let name = context.cluster_name(&home)?;
     let before = ClusterRecord::load(&home, &name).ok().flatten();
     // With `--driver auto`, the driver of a new cluster is only known afterwards.
@@ -41,7 +42,8 @@ pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
         machine_options::warn_of_ignored(context, driver, &args.machines);
     }
     let certificates =
-        super::cert::read(context, &home, &args.ca_certificates, Purpose::System).await?;
+        super::cert::read_certificates(context, &home, &args.ca_certificates, Purpose::System)
+            .await?;
     spec.certificates = Certificates::Including(certificates);
     if let Some(advice) = args.machines.managers.filter(|&count| count > 0).and_then(quorum::advice)
     {
@@ -51,13 +53,12 @@ pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
     if args.dry_run {
         let preview = preview(&home, &name, &spec, operation).await?;
         preview.warnings.into_iter().for_each(|warning| context.events.warn("", warning));
-        return print(&screen(&preview.plan, &[], ""));
+        return print_text(&render_plan(&preview.plan, &preview.additional, &[], ""));
     }
     if let Some(from) = &args.from
-        && let Some(report) =
-            clone::start_from(context, &home, &name, from, &spec, operation).await?
+        && let Some(report) = create_from_snapshot(&home, &name, from, &spec, operation).await?
     {
-        context.say(&summary(&home, &report));
+        context.say(&format_summary(&home, &report));
         return Ok(());
     }
     let report = bring_up(&home, &name, &spec, operation).await.map_err(|error| {
@@ -66,31 +67,31 @@ pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
                 error,
                 ClusterError::Partly { .. }
                     | ClusterError::Swarm(SwarmError::NotReady { .. })
-                    | ClusterError::NoSwarm { doubt: Doubt::NoManager, .. }
+                    | ClusterError::NoSwarm { doubt: SwarmConflict::NoManager, .. }
             );
         let resumable = resumable && of_cause(&error).is_none();
         let failure = Failure::from(error);
-        if resumable { failure.with_fix(resume(&name)) } else { failure }
+        if resumable { failure.with_fix(resume_hint(&name)) } else { failure }
     })?;
     if driver.is_none() {
         machine_options::warn_of_ignored(context, report.record.driver, &args.machines);
     }
-    context.say(&summary(&home, &report));
+    context.say(&format_summary(&home, &report));
     let had_registry = before.is_some_and(|record| record.registry.is_some());
     if let Some(own) = report.record.registry.as_ref().filter(|_| !had_registry) {
-        super::registry::announce(context, &name, own);
+        super::registry::print_usage(context, &name, own);
     }
     Ok(())
 }
 
 /// The commands to resume and to abandon the run.
-fn resume(name: &ClusterName) -> String {
+fn resume_hint(name: &ClusterName) -> String {
     let option = name_option(name);
     format!("resume with `skep up{option}`, or delete the cluster with `skep down{option}`")
 }
 
 /// The result, and the next commands.
-fn summary(home: &Home, report: &Report) -> String {
+fn format_summary(home: &Home, report: &Report) -> String {
     let record = &report.record;
     let option = name_option(&record.name);
     let count = |role| record.machines.iter().filter(|machine| machine.role == Some(role)).count();
@@ -115,13 +116,13 @@ fn summary(home: &Home, report: &Report) -> String {
          ls{option}\nConnect docker:     eval \"$(skep env{option} {manager})\"\nLog in:             \
          skep machine ssh{option} {manager}\nDelete the cluster: skep down{option}",
         record.name,
-        plural(managers),
-        plural(workers),
+        plural_suffix(managers),
+        plural_suffix(workers),
     )
 }
 
 /// The confirmation of `down`; `None` without a cluster.
-fn question(home: &Home, name: &ClusterName, args: &Down) -> Option<String> {
+fn down_question(home: &Home, name: &ClusterName, args: &Down) -> Option<String> {
     let record = match ClusterRecord::load(home, name) {
         Ok(record) => record.filter(|record| !record.machines.is_empty())?,
         Err(error) => {
@@ -144,13 +145,7 @@ fn question(home: &Home, name: &ClusterName, args: &Down) -> Option<String> {
 async fn remove_services(context: &Context, args: &Down) -> Result<(), Failure> {
     let services = Services::new(&context.manager().await?);
     let all = services.list(&context.cancel).await?;
-    if args.dry.dry_run {
-        let mut plan = ActionPlan::default();
-        plan.steps
-            .extend(all.iter().map(|one| (format!("- remove service {}", one.spec.name), "")));
-        return dry_run::show(context, &plan);
-    }
-    if !args.yes && !all.is_empty() {
+    if !args.yes && !args.dry.dry_run && !all.is_empty() {
         let names: Vec<_> = all.iter().map(|service| service.spec.name.as_str()).collect();
         let whose = match &context.global.engine {
             Some(engine) => format!("the swarm of {engine}"),
@@ -161,12 +156,13 @@ async fn remove_services(context: &Context, args: &Down) -> Result<(), Failure> 
             return Ok(());
         }
     }
-    for (place, service) in all.iter().enumerate() {
-        let removed = services.remove(&service.id, &context.cancel).await;
-        removed.map_err(|error| Failure::partly(error, place))?;
-        print(&format!("{}\n", service.spec.name))?;
-    }
-    Ok(())
+    let removal =
+        change::remove_services(&Swarm::new(services.engine()), &all, context.operation());
+    let line = |operation: &Operation, _| match operation {
+        Operation::RemoveService { name, .. } => Some(name.clone()),
+        _ => None,
+    };
+    dry_run::execute_and_print(context, args.dry, removal, line).await.map(drop)
 }
 
 pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> {
@@ -177,6 +173,11 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
     let name = context.cluster_name(&home)?;
     let dissolve = change::dissolve(&home, &name, context.operation());
     let down = change::down(&home, &name, context.operation());
+    if let Some(cluster) = Cluster::open(&home, &name).ok().filter(|_| !args.keep_machines) {
+        let machines: Vec<_> =
+            cluster.record().machines.iter().map(|machine| machine.name.clone()).collect();
+        interruptions::warn_of_volumes(context, &cluster, &machines).await;
+    }
     if args.dry.dry_run {
         if !home.clusters()?.contains(&name) {
             return print_lines([nothing_to_remove(&home, &name)]);
@@ -184,7 +185,11 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
         let plan = if args.keep_machines { dissolve.plan().await } else { down.plan().await };
         return dry_run::show(context, &plan?);
     }
-    if let Some(question) = question(&home, &name, args).filter(|_| !args.yes)
+    if !args.yes && !args.keep_machines {
+        // Machines that are created after the question are then not deleted. A damaged record has no plan.
+        let _ = down.plan().await;
+    }
+    if let Some(question) = down_question(&home, &name, args).filter(|_| !args.yes)
         && !may_go(context, &question).await?
     {
         return Ok(());
@@ -195,7 +200,7 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
         context.say(&format!(
             "Removed the swarm of cluster {name}; its {count} machine{} remain{}.\nCreate a new \
              one:   skep up{option}\nDelete the cluster: skep down{option}",
-            plural(count),
+            plural_suffix(count),
             if count == 1 { "s" } else { "" },
         ));
         return Ok(());
@@ -213,7 +218,7 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
         Removed::Nothing => nothing_to_remove(&home, &name),
         Removed::Machines(count) => {
             let mut text =
-                format!("Deleted cluster {name}: {count} machine{} removed.", plural(count));
+                format!("Deleted cluster {name}: {count} machine{} removed.", plural_suffix(count));
             let kept = snapshots::list(&home, &name).unwrap_or_default();
             let names: Vec<_> = kept.iter().map(|snapshot| snapshot.name.as_str()).collect();
             if !names.is_empty() {

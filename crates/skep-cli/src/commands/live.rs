@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use skep_cluster::certificates::lifetimes::{self, lifetimes};
+use skep_cluster::{
+    certificates::lifetimes::{self, lifetimes},
+    state::readings::take_readings,
+};
+use skep_model::Reading;
 use skep_service::Services;
 use skep_view::{
     Manager, Picture,
@@ -10,7 +14,7 @@ use skep_view::{
     svg,
 };
 
-use super::{hand_on, print};
+use super::{hand_on, print_text};
 use crate::{
     args::view::StatusFormat,
     context::{Context, engine::connect},
@@ -18,7 +22,7 @@ use crate::{
 };
 
 /// The title of a view: the name of the cluster, or of the engine given with `--engine`.
-pub(super) fn title(context: &Context) -> Result<String, Failure> {
+pub(super) fn view_title(context: &Context) -> Result<String, Failure> {
     match &context.global.engine {
         Some(engine) => Ok(engine.clone()),
         None => Ok(context.cluster()?.record().name.to_string()),
@@ -26,7 +30,7 @@ pub(super) fn title(context: &Context) -> Result<String, Failure> {
 }
 
 /// Connects to a manager. The error is a single line.
-pub(super) async fn find(context: &Context) -> Result<Manager, String> {
+pub(super) async fn find_manager(context: &Context) -> Result<Manager, String> {
     if let Some(named) = &context.global.engine {
         // A new connection, because one over SSH may have ended.
         let engine = connect(context, named).await.map_err(|failure| failure.message.text)?;
@@ -39,7 +43,7 @@ pub(super) async fn find(context: &Context) -> Result<Manager, String> {
 }
 
 /// Remaining lifetimes of the machines' certificates; empty with `--engine`.
-pub(super) async fn certificates(context: &Context) -> Vec<Lifetime> {
+pub(super) async fn certificate_lifetimes(context: &Context) -> Vec<Lifetime> {
     if context.global.engine.is_some() {
         return Vec::new();
     }
@@ -54,6 +58,12 @@ pub(super) async fn certificates(context: &Context) -> Vec<Lifetime> {
     all.into_iter().map(lifetime).collect()
 }
 
+/// The readings of the cluster; none with `--engine`.
+pub(super) async fn read_cluster(context: &Context) -> Vec<Reading> {
+    let Ok(Some(cluster)) = context.own_cluster() else { return Vec::new() };
+    Box::pin(take_readings(&cluster, None, &context.cancel)).await
+}
+
 /// Prints the current state as an SVG document or metrics.
 pub(super) async fn print_picture(context: &Context, format: StatusFormat) -> Result<(), Failure> {
     let services = Services::new(&context.manager().await?);
@@ -66,10 +76,11 @@ pub(super) async fn print_picture(context: &Context, format: StatusFormat) -> Re
     let picture = Picture::of(&nodes, &all, &tasks);
     match format {
         StatusFormat::Openmetrics => {
-            let certificates = certificates(context).await;
+            let (certificates, readings) =
+                tokio::join!(certificate_lifetimes(context), read_cluster(context));
             let extra = ExtraMetrics { certificates, ..ExtraMetrics::default() };
-            hand_on(&metrics::text(&picture, &extra))
+            hand_on(&metrics::text_with_readings(&picture, &extra, &readings))
         }
-        _ => print(&svg::document(&picture, &title(context)?)),
+        _ => print_text(&svg::document(&picture, &view_title(context)?)),
     }
 }

@@ -5,15 +5,15 @@
 
 pub(super) mod console;
 mod create;
-pub(crate) mod facts;
 mod flags;
+pub(super) mod info;
 mod inspect;
-pub(super) mod keep;
+pub(crate) mod lookup;
 mod ls;
-pub(super) mod named;
+pub(super) mod maintenance;
 mod power;
 pub(super) mod remote;
-pub(super) mod where_is;
+pub(super) mod selection;
 
 use skep_cluster::{
     machines::power::Power::{Again, Cut, Off, On},
@@ -23,7 +23,7 @@ use skep_cluster::{
 use crate::{args::machine::Machine, context::Context, failure::Failure};
 
 /// Whether a command changes machines and therefore reports progress.
-pub(super) fn changes(verb: &Machine) -> bool {
+pub(super) fn is_mutating(verb: &Machine) -> bool {
     matches!(
         verb,
         Machine::Create(_)
@@ -42,42 +42,46 @@ pub(super) fn changes(verb: &Machine) -> bool {
 pub(super) async fn run(context: &Context, verb: Machine) -> Result<(), Failure> {
     context.needs_no_engine()?;
     match verb {
-        Machine::Active { timeout } => where_is::active(context, timeout).await,
-        Machine::Config { machine, swarm } => where_is::config(context, &machine, swarm).await,
-        Machine::Create(args) => Box::pin(create::create(context, *args)).await,
-        Machine::Env(args) => super::env::env(context, &args).await,
+        Machine::Active { timeout } => info::print_active(context, timeout).await,
+        Machine::Config { machine, swarm } => info::print_config(context, &machine, swarm).await,
+        Machine::Create(args) => Box::pin(create::create_machine(context, *args)).await,
+        Machine::Env(args) => super::env::print_env(context, &args).await,
         Machine::Inspect { machines, format } => {
-            inspect::inspect(context, &machines, format.as_deref()).await
+            inspect::inspect_machines(context, &machines, format.as_deref()).await
         }
-        Machine::Ip { machines } => where_is::ip(context, &machines).await,
+        Machine::Ip { machines } => info::print_ip(context, &machines).await,
         Machine::Kill(args) => power::switch(context, &args.switch, Cut, args.force).await,
-        Machine::Ls(args) => ls::ls(context, &args).await,
+        Machine::Ls(args) => ls::list_machines(context, &args).await,
         Machine::Mount { source, mountpoint, unmount } => {
             remote::mount(context, &source, mountpoint.as_deref(), unmount).await
         }
         Machine::Provision(args) => {
-            keep::change(context, &args.switch, MachineAction::Provision, args.force).await
+            maintenance::run_action(context, &args.switch, MachineAction::Provision, args.force)
+                .await
         }
         Machine::RegenerateCerts { machines, force, client_certs, dry } => {
-            keep::regenerate(context, &machines, force, client_certs, dry).await
+            maintenance::regenerate_certs(context, &machines, force, client_certs, dry).await
         }
         Machine::Restart(args) => power::switch(context, &args.switch, Again, args.force).await,
         Machine::Rm { machines, force, dry, .. } if dry.dry_run => {
-            keep::preview(context, &machines, MachineAction::Remove, force).await
+            maintenance::preview_action(context, &machines, MachineAction::Remove, force).await
         }
-        Machine::Rm { machines, force, yes, .. } => keep::rm(context, &machines, force, yes).await,
+        Machine::Rm { machines, force, yes, .. } => {
+            maintenance::remove_machines(context, &machines, force, yes).await
+        }
         Machine::Scp(args) => remote::scp(context, &args).await,
         Machine::Ssh(args) => remote::ssh(context, &args).await,
         Machine::Start(args) => power::switch(context, &args, On, false).await,
-        Machine::Status { machine } => where_is::status(context, &machine).await,
+        Machine::Status { machine } => info::print_status(context, &machine).await,
         Machine::Stop(args) => power::switch(context, &args.switch, Off, args.force).await,
         Machine::Upgrade(args) => {
-            keep::change(context, &args.switch, MachineAction::Upgrade, args.force).await
+            maintenance::run_action(context, &args.switch, MachineAction::Upgrade, args.force).await
         }
-        Machine::Url { machine } => where_is::url(context, &machine).await,
-        Machine::Version { machine } => where_is::version(context, &machine).await,
+        Machine::Url { machine } => info::print_url(context, &machine).await,
+        Machine::Version { machine } => info::print_version(context, &machine).await,
         Machine::Import { from, machines, renamed, dry_run } => {
-            keep::import(context, from.as_deref(), &machines, &renamed, dry_run).await
+            maintenance::import_machines(context, from.as_deref(), &machines, &renamed, dry_run)
+                .await
         }
     }
 }

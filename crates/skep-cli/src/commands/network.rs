@@ -9,7 +9,7 @@ use skep_service::{
     objects::network::{Attachment, Network as Found, NewNetwork},
 };
 
-use super::{inspect::Inspected, print, print_list};
+use super::{inspect::Inspected, print_list, print_text};
 use crate::{
     args::{
         format::InspectFormat,
@@ -23,30 +23,32 @@ use crate::{
 
 pub(super) async fn run(context: &Context, command: Network) -> Result<(), Failure> {
     match command {
-        Network::Create(args) => create(context, *args).await,
-        Network::Ls(args) => ls(context, &args).await,
+        Network::Create(args) => create_network(context, *args).await,
+        Network::Ls(args) => list_networks(context, &args).await,
         Network::Inspect { networks, format, verbose } => {
-            inspect(context, &networks, &format.unwrap_or_default(), verbose).await
+            inspect_networks(context, &networks, &format.unwrap_or_default(), verbose).await
         }
-        Network::Connect(args) => connect(context, *args).await,
+        Network::Connect(args) => connect_container(context, *args).await,
         Network::Disconnect { network, container, force } => {
             let services = Services::new(&context.manager().await?);
-            let network = one(context, &services, network).await?;
+            let network = find_network(context, &services, network).await?;
             Ok(services.disconnect(&network, &container, force, &context.cancel).await?)
         }
-        Network::Prune { filter, force: _ } => prune(context, &filter).await,
-        Network::Rm { networks, force, ingress } => rm(context, &networks, force, ingress).await,
+        Network::Prune { filter, force: _ } => prune_networks(context, &filter).await,
+        Network::Rm { networks, force, ingress } => {
+            remove_networks(context, &networks, force, ingress).await
+        }
     }
 }
 
 /// Finds a network by name or ID.
-async fn one(context: &Context, services: &Services, name: String) -> Result<Id, Failure> {
+async fn find_network(context: &Context, services: &Services, name: String) -> Result<Id, Failure> {
     let found = services.find_networks(std::slice::from_ref(&name), &context.cancel).await?;
     let unknown = || ServiceError::Unknown { kind: Kind::Network, name };
     Ok(found.into_iter().next().ok_or_else(unknown)?.id)
 }
 
-async fn inspect(
+async fn inspect_networks(
     context: &Context,
     names: &[String],
     format: &InspectFormat,
@@ -67,7 +69,7 @@ async fn inspect(
     inspected.print(format, &go_types::NETWORK, docker_json)
 }
 
-async fn connect(context: &Context, args: ConnectArgs) -> Result<(), Failure> {
+async fn connect_container(context: &Context, args: ConnectArgs) -> Result<(), Failure> {
     let attachment = Attachment {
         aliases: args.alias,
         driver_options: args.driver_opt,
@@ -78,23 +80,23 @@ async fn connect(context: &Context, args: ConnectArgs) -> Result<(), Failure> {
         gateway_priority: args.gw_priority,
     };
     let services = Services::new(&context.manager().await?);
-    known(&services, "--gw-priority", args.gw_priority.is_some())?;
-    let network = one(context, &services, args.network).await?;
+    require_flag_support(&services, "--gw-priority", args.gw_priority.is_some())?;
+    let network = find_network(context, &services, args.network).await?;
     Ok(services.connect(&network, &args.container, &attachment, &context.cancel).await?)
 }
 
-async fn prune(context: &Context, filter: &[String]) -> Result<(), Failure> {
-    let filters = filters::pruned(filter)?;
+async fn prune_networks(context: &Context, filter: &[String]) -> Result<(), Failure> {
+    let filters = filters::parse_for_prune(filter)?;
     let services = Services::new(&context.manager().await?);
     let removed = services.prune_networks(&filters, &context.cancel).await?;
     if removed.is_empty() {
         return Ok(());
     }
-    print(&format!("Deleted Networks:\n{}\n\n", removed.join("\n")))
+    print_text(&format!("Deleted Networks:\n{}\n\n", removed.join("\n")))
 }
 
 /// Rejects flags of Docker 28 that older engines silently ignore.
-fn known(services: &Services, flag: &str, is_given: bool) -> Result<(), Failure> {
+fn require_flag_support(services: &Services, flag: &str, is_given: bool) -> Result<(), Failure> {
     const SINCE: ApiVersion = ApiVersion { major: 1, minor: 48 };
     let found = services.engine().api_version();
     if !is_given || found >= SINCE {
@@ -103,7 +105,7 @@ fn known(services: &Services, flag: &str, is_given: bool) -> Result<(), Failure>
     Err(Failure::usage(format!("{flag} needs engine API {SINCE}; this engine has {found}")))
 }
 
-async fn create(context: &Context, args: CreateNetwork) -> Result<(), Failure> {
+async fn create_network(context: &Context, args: CreateNetwork) -> Result<(), Failure> {
     let new = NewNetwork {
         name: args.name,
         driver: args.driver,
@@ -126,12 +128,12 @@ async fn create(context: &Context, args: CreateNetwork) -> Result<(), Failure> {
     };
     let json = new.to_json().map_err(|error| Failure::usage(error.to_string()))?;
     let services = Services::new(&context.manager().await?);
-    known(&services, "--ipv4", args.ipv4.is_some())?;
+    require_flag_support(&services, "--ipv4", args.ipv4.is_some())?;
     let id = services.create_network(&json, &context.cancel).await?;
-    print(&format!("{id}\n"))
+    print_text(&format!("{id}\n"))
 }
 
-async fn ls(context: &Context, args: &LsNetworks) -> Result<(), Failure> {
+async fn list_networks(context: &Context, args: &LsNetworks) -> Result<(), Failure> {
     let filters = filters::parse(&args.filter, &filters::NETWORKS)?;
     let services = Services::new(&context.manager().await?);
     let mut all = services.networks(&filters, &context.cancel).await?;
@@ -140,7 +142,7 @@ async fn ls(context: &Context, args: &LsNetworks) -> Result<(), Failure> {
     print_list(&objects_ls::NETWORKS, &args.listing, &all, fields, objects_ls::network_json)
 }
 
-async fn rm(
+async fn remove_networks(
     context: &Context,
     names: &[String],
     force: bool,
@@ -166,7 +168,7 @@ async fn rm(
     for (place, (network, name)) in targets.iter().enumerate() {
         let removed = services.remove_network(&network.id, &context.cancel).await;
         removed.map_err(|error| Failure::partly(error, place))?;
-        print(&format!("{name}\n"))?;
+        print_text(&format!("{name}\n"))?;
     }
     Ok(())
 }

@@ -6,11 +6,11 @@ mod drain;
 use skep_service::Services;
 use skep_swarm::{NodeId, NodeUpdate, Selector, Swarm, SwarmError};
 
-use self::change::{change, rm};
+use self::change::{remove_nodes, update_nodes};
 use super::{
     inspect::Inspected,
     print_list,
-    service::view::{names, print_tasks},
+    service::view::{name_mode, print_tasks},
 };
 use crate::{
     args::{Node, NodeLsArgs, Nodes, format::Inspection, service::NodePsArgs},
@@ -22,9 +22,9 @@ use crate::{
 
 pub(super) async fn run(context: &Context, command: Node) -> Result<(), Failure> {
     match command {
-        Node::Ls(args) => ls(context, &args).await,
-        Node::Inspect { nodes, how } => inspect(context, &nodes, &how).await,
-        Node::Ps(args) => ps(context, &args).await,
+        Node::Ls(args) => list_nodes(context, &args).await,
+        Node::Inspect { nodes, how } => inspect_nodes(context, &nodes, &how).await,
+        Node::Ps(args) => list_tasks(context, &args).await,
         Node::Update { node, availability, role, label_add, label_rm, force, dry } => {
             let update = NodeUpdate {
                 availability,
@@ -33,17 +33,23 @@ pub(super) async fn run(context: &Context, command: Node) -> Result<(), Failure>
                 label_rm: label_rm.into_iter().collect(),
             };
             let nodes = Nodes { nodes: vec![node], force, dry };
-            change(context, &nodes, &update, |name, _, _| name.to_owned()).await
+            update_nodes(context, &nodes, &update, |name, _, _| name.to_owned()).await
         }
-        Node::Drain(args) => drain::drain(context, &args).await,
-        Node::Activate(nodes) => change(context, &nodes, &NodeUpdate::activate(), activated).await,
-        Node::Promote(nodes) => change(context, &nodes, &NodeUpdate::promote(), promoted).await,
-        Node::Demote(nodes) => change(context, &nodes, &NodeUpdate::demote(), demoted).await,
-        Node::Rm(nodes) => rm(context, &nodes).await,
+        Node::Drain(args) => drain::drain_nodes(context, &args).await,
+        Node::Activate(nodes) => {
+            update_nodes(context, &nodes, &NodeUpdate::activate(), activated_line).await
+        }
+        Node::Promote(nodes) => {
+            update_nodes(context, &nodes, &NodeUpdate::promote(), promoted_line).await
+        }
+        Node::Demote(nodes) => {
+            update_nodes(context, &nodes, &NodeUpdate::demote(), demoted_line).await
+        }
+        Node::Rm(nodes) => remove_nodes(context, &nodes).await,
     }
 }
 
-fn activated(name: &str, _: &NodeId, changed: bool) -> String {
+fn activated_line(name: &str, _: &NodeId, changed: bool) -> String {
     if changed {
         format!("Node {name} is active.")
     } else {
@@ -52,7 +58,7 @@ fn activated(name: &str, _: &NodeId, changed: bool) -> String {
 }
 
 /// The output of `docker node promote`.
-fn promoted(name: &str, id: &NodeId, changed: bool) -> String {
+fn promoted_line(name: &str, id: &NodeId, changed: bool) -> String {
     match changed {
         true => format!("Node {name} promoted to a manager in the swarm."),
         false => format!("Node {id} is already a manager."),
@@ -60,7 +66,7 @@ fn promoted(name: &str, id: &NodeId, changed: bool) -> String {
 }
 
 /// The output of `docker node demote`.
-fn demoted(name: &str, id: &NodeId, changed: bool) -> String {
+fn demoted_line(name: &str, id: &NodeId, changed: bool) -> String {
     match changed {
         true => format!("Manager {name} demoted in the swarm."),
         false => format!("Node {id} is already a worker."),
@@ -73,26 +79,31 @@ fn split_label(label: &str) -> (String, String) {
     (key.to_owned(), value.to_owned())
 }
 
-async fn ls(context: &Context, args: &NodeLsArgs) -> Result<(), Failure> {
+async fn list_nodes(context: &Context, args: &NodeLsArgs) -> Result<(), Failure> {
     let filters = filters::parse(&args.filter, &filters::NODES)?;
     let rows = Swarm::new(&context.manager().await?).rows_of(&filters, &context.cancel).await?;
-    print_list(&node_ls::LIST, &args.listing, &rows, node_ls::fields, node_ls::json)
+    print_list(&node_ls::LIST, &args.listing, &rows, node_ls::row_fields, node_ls::row_json)
 }
 
-async fn inspect(context: &Context, nodes: &[String], how: &Inspection) -> Result<(), Failure> {
+async fn inspect_nodes(
+    context: &Context,
+    nodes: &[String],
+    how: &Inspection,
+) -> Result<(), Failure> {
     let swarm = Swarm::new(&context.manager().await?);
     let mut inspected = Inspected::default();
     for node in nodes {
-        match swarm.node(&selector(node), &context.cancel).await {
+        match swarm.node(&parse_selector(node), &context.cancel).await {
             Ok(node) => inspected.found.push(swarm.inspect(&node.id, &context.cancel).await?),
             Err(error) => inspected.missing.push(not_there(error)?),
         }
     }
-    inspected
-        .print(&how.format(), &go_types::NODE, |all| all.iter().map(node_pretty::screen).collect())
+    inspected.print(&how.format(), &go_types::NODE, |all| {
+        all.iter().map(node_pretty::format_node).collect()
+    })
 }
 
-async fn ps(context: &Context, args: &NodePsArgs) -> Result<(), Failure> {
+async fn list_tasks(context: &Context, args: &NodePsArgs) -> Result<(), Failure> {
     let mut filters = filters::parse(&args.tasks.filter, &filters::NODE_TASKS)?;
     let engine = context.manager().await?;
     let swarm = Swarm::new(&engine);
@@ -100,7 +111,7 @@ async fn ps(context: &Context, args: &NodePsArgs) -> Result<(), Failure> {
     let nodes = if args.nodes.is_empty() { &own[..] } else { &args.nodes };
     let (mut found, mut unknown) = (Vec::new(), Vec::new());
     for node in nodes {
-        match swarm.node(&selector(node), &context.cancel).await {
+        match swarm.node(&parse_selector(node), &context.cancel).await {
             Ok(node) => found.push(node.id),
             Err(error) => unknown.push(not_there(error)?),
         }
@@ -108,7 +119,7 @@ async fn ps(context: &Context, args: &NodePsArgs) -> Result<(), Failure> {
     if !found.is_empty() {
         filters.extend(found.iter().map(|node| ("node", node.as_str())));
         let services = Services::new(&engine);
-        let rows = services.task_rows(&filters, names(&args.tasks), &context.cancel).await?;
+        let rows = services.task_rows(&filters, name_mode(&args.tasks), &context.cancel).await?;
         print_tasks(context, &rows, &args.tasks, args.tasks.no_trunc)?;
     }
     all_there(unknown)
@@ -126,7 +137,7 @@ fn all_there(unknown: Vec<String>) -> Result<(), Failure> {
     if unknown.is_empty() { Ok(()) } else { Err(Failure::failed(unknown.join("\n"))) }
 }
 
-fn selector(text: &str) -> Selector {
+fn parse_selector(text: &str) -> Selector {
     let Ok(selector) = text.parse();
     selector
 }

@@ -12,7 +12,7 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{inspect::Inspected, print, print_list};
+use super::{inspect::Inspected, print_list, print_text};
 use crate::{
     args::objects::{Config, CreateObject, InspectObjects, LsObjects, Objects, Secret},
     context::Context,
@@ -21,34 +21,34 @@ use crate::{
     screens::{go_types, object_pretty, objects_ls},
 };
 
-pub(super) async fn secret(context: &Context, command: Secret) -> Result<(), Failure> {
+pub(super) async fn run_secret(context: &Context, command: Secret) -> Result<(), Failure> {
     let kind = ObjectKind::Secret;
     match command {
-        Secret::Create { create: new, driver } => create(context, kind, new, driver).await,
-        Secret::Ls(args) => ls(context, kind, &args).await,
-        Secret::Inspect(args) => inspect(context, kind, &args).await,
-        Secret::Rm(names) => rm(context, kind, &names).await,
+        Secret::Create { create: new, driver } => create_object(context, kind, new, driver).await,
+        Secret::Ls(args) => list_objects(context, kind, &args).await,
+        Secret::Inspect(args) => inspect_objects(context, kind, &args).await,
+        Secret::Rm(names) => remove_objects(context, kind, &names).await,
     }
 }
 
-pub(super) async fn config(context: &Context, command: Config) -> Result<(), Failure> {
+pub(super) async fn run_config(context: &Context, command: Config) -> Result<(), Failure> {
     let kind = ObjectKind::Config;
     match command {
-        Config::Create { create: new } => create(context, kind, new, None).await,
-        Config::Ls(args) => ls(context, kind, &args).await,
-        Config::Inspect(args) => inspect(context, kind, &args).await,
-        Config::Rm(names) => rm(context, kind, &names).await,
+        Config::Create { create: new } => create_object(context, kind, new, None).await,
+        Config::Ls(args) => list_objects(context, kind, &args).await,
+        Config::Inspect(args) => inspect_objects(context, kind, &args).await,
+        Config::Rm(names) => remove_objects(context, kind, &names).await,
     }
 }
 
-async fn create(
+async fn create_object(
     context: &Context,
     kind: ObjectKind,
     args: CreateObject,
     driver: Option<String>,
 ) -> Result<(), Failure> {
     let data = match &args.file {
-        Some(file) => content(file, kind, &context.cancel).await?,
+        Some(file) => read_content(file, kind, &context.cancel).await?,
         None if driver.is_some() => SecretSlice::from(Vec::new()),
         None => {
             return Err(Failure::usage(format!(
@@ -68,11 +68,11 @@ async fn create(
     };
     let services = Services::new(&context.manager().await?);
     let id = services.create_object(kind, &new, &context.cancel).await?;
-    print(&format!("{id}\n"))
+    print_text(&format!("{id}\n"))
 }
 
 /// Content from a file or standard input, up to the swarm's limit.
-async fn content(
+async fn read_content(
     file: &Path,
     kind: ObjectKind,
     cancel: &CancellationToken,
@@ -88,7 +88,11 @@ async fn content(
     Ok(SecretSlice::from(bytes))
 }
 
-async fn ls(context: &Context, kind: ObjectKind, args: &LsObjects) -> Result<(), Failure> {
+async fn list_objects(
+    context: &Context,
+    kind: ObjectKind,
+    args: &LsObjects,
+) -> Result<(), Failure> {
     let filters = filters::parse(&args.filter, &filters::OBJECTS)?;
     let services = Services::new(&context.manager().await?);
     let mut all = services.objects(kind, &filters, &context.cancel).await?;
@@ -98,11 +102,11 @@ async fn ls(context: &Context, kind: ObjectKind, args: &LsObjects) -> Result<(),
         ObjectKind::Config => &objects_ls::CONFIGS,
     };
     let now = context.now();
-    let fields = |one: &Object| objects_ls::fields(one, kind, now);
-    print_list(list, &args.listing, &all, fields, |one| objects_ls::json(one, kind))
+    let fields = |one: &Object| objects_ls::row_fields(one, kind, now);
+    print_list(list, &args.listing, &all, fields, |one| objects_ls::row_json(one, kind))
 }
 
-async fn inspect(
+async fn inspect_objects(
     context: &Context,
     kind: ObjectKind,
     args: &InspectObjects,
@@ -124,17 +128,21 @@ async fn inspect(
         ObjectKind::Config => &go_types::CONFIG,
     };
     inspected.print(&args.how.format(), of, |all| {
-        all.iter().map(|object| object_pretty::screen(object, kind)).collect()
+        all.iter().map(|object| object_pretty::format_object(object, kind)).collect()
     })
 }
 
-async fn rm(context: &Context, kind: ObjectKind, names: &Objects) -> Result<(), Failure> {
+async fn remove_objects(
+    context: &Context,
+    kind: ObjectKind,
+    names: &Objects,
+) -> Result<(), Failure> {
     let services = Services::new(&context.manager().await?);
     let targets = services.find_objects(kind, &names.names, &context.cancel).await?;
     for (place, (one, name)) in targets.iter().zip(&names.names).enumerate() {
         let removed = services.remove_object(kind, &one.id, &context.cancel).await;
         removed.map_err(|error| Failure::partly(error, place))?;
-        print(&format!("{name}\n"))?;
+        print_text(&format!("{name}\n"))?;
     }
     Ok(())
 }
@@ -151,11 +159,11 @@ mod tests {
         let file = directory.path().join("data");
         std::fs::write(&file, "").unwrap();
         let (secret, config) = (ObjectKind::Secret, ObjectKind::Config);
-        let error = content(&file, secret, &cancel).await.unwrap_err();
+        let error = read_content(&file, secret, &cancel).await.unwrap_err();
         assert!(error.message.text.ends_with("empty content"), "{error:?}");
         for (kind, most) in [(secret, 511_999), (config, 1_023_999)] {
             std::fs::write(&file, vec![b'x'; most + 1]).unwrap();
-            let error = content(&file, kind, &cancel).await.unwrap_err();
+            let error = read_content(&file, kind, &cancel).await.unwrap_err();
             assert!(
                 error
                     .message
@@ -163,9 +171,9 @@ mod tests {
                     .contains(&format!("has {} bytes; the limit is {most}", most + 1))
             );
             std::fs::write(&file, vec![b'x'; most]).unwrap();
-            assert!(content(&file, kind, &cancel).await.is_ok());
+            assert!(read_content(&file, kind, &cancel).await.is_ok());
         }
-        let missing = content(&directory.path().join("none"), secret, &cancel).await;
+        let missing = read_content(&directory.path().join("none"), secret, &cancel).await;
         assert_eq!(missing.unwrap_err().exit, Exit::Usage);
     }
 }

@@ -1,32 +1,26 @@
 //! `skep os …`: guest systems of the machines.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::Path,
-};
+use std::collections::BTreeSet;
 
 use skep_cluster::{
     Home,
     snapshots::guest_systems::{User, users},
 };
-use skep_machine::{
-    MachineError,
-    container::{GuestImage, images, remove_image},
-};
+use skep_machine::{MachineError, container::GuestImage};
 use skep_os::{
     Entry, Import, OsError,
     archive::Kind,
     cache,
-    import::{self, ImportError, Imported, Item},
+    import::{self, ImportError},
 };
+use skep_terminal::cluster::guest_systems::{GuestSystemRow, render_table, summarize_users};
 
-use super::{print, print_json, print_lines};
+use super::{print_json, print_lines, print_text};
 use crate::{
     args::{Format, Listing, Os},
     cluster_name::name_option,
     context::Context,
     failure::{Exit, Failure},
-    table::Table,
 };
 
 pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
@@ -51,14 +45,16 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
             });
             let current = current.unwrap_or_default();
             let built = cache::list(&directory)?;
-            let imported = import::list(&directory).map_err(failure)?;
-            let others = others(context, &built).await;
+            let imported = import::list(&directory).map_err(import_failure)?;
+            let others = engine_only_images(context, &built).await;
             // Errors here must not prevent the listing.
             let users = users(&home, &built).unwrap_or_default();
-            let built = built.iter().map(|entry| Row::built(entry, &current, &users));
-            let imported = imported.iter().map(Row::imported);
-            let rows: Vec<_> = built.chain(imported).chain(others.iter().map(Row::other)).collect();
-            ls(&rows, listing)
+            let built = built.iter().map(|entry| GuestSystemRow::built(entry, &current, &users));
+            let imported = imported.iter().map(GuestSystemRow::imported);
+            let others =
+                others.iter().map(|image| GuestSystemRow::foreign(&image.digest, image.size));
+            let rows: Vec<_> = built.chain(imported).chain(others).collect();
+            print_rows(&rows, listing)
         }
         Os::Export { vm, iso, file } => {
             let kind = match (vm, iso) {
@@ -68,7 +64,7 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
             };
             let os = home.os()?;
             let exported = os.export(kind, &file, &context.events, &context.cancel).await?;
-            print(&format!("{}\n", exported.sha256))
+            print_text(&format!("{}\n", exported.sha256))
         }
         Os::Import { origin, sha256, name } => {
             let import = Import::new(directory, origin)
@@ -76,17 +72,18 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
                 .with_name(name)
                 .with_network(context.network())
                 .with_netrc(context.read_netrc());
-            let taken = import.take(&context.events, &context.cancel).await.map_err(failure)?;
-            print(&format!("{}\n", taken.digest()))
+            let taken =
+                import.take(&context.events, &context.cancel).await.map_err(import_failure)?;
+            print_text(&format!("{}\n", taken.digest()))
         }
         Os::Rm { systems } => {
-            for (place, system) in removable(&home, systems)?.iter().enumerate() {
+            for (place, system) in removal_order(&home, systems)?.iter().enumerate() {
                 let removed = match import::remove(&directory, system) {
                     Err(ImportError::NotFound(_)) => remove_built(context, system).await,
-                    other => other.map_err(failure),
+                    other => other.map_err(import_failure),
                 };
                 let digest = removed.map_err(|error| Failure::partly(error, place))?;
-                print(&format!("{digest}\n"))?;
+                print_text(&format!("{digest}\n"))?;
             }
             Ok(())
         }
@@ -97,7 +94,7 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
 ///
 /// # Errors
 /// If a machine, a snapshot or a remaining template uses one. Nothing is removed then.
-fn removable(home: &Home, mut systems: Vec<String>) -> Result<Vec<String>, Failure> {
+fn removal_order(home: &Home, mut systems: Vec<String>) -> Result<Vec<String>, Failure> {
     let built = cache::list(&home.layout().os())?;
     let users = users(home, &built)?;
     let is_named = |digest: &str| systems.iter().any(|system| digest.starts_with(&**system));
@@ -111,9 +108,10 @@ fn removable(home: &Home, mut systems: Vec<String>) -> Result<Vec<String>, Failu
         let users = users.get(entry.digest()).into_iter().flatten();
         let users: Vec<_> = users.filter(stay).collect();
         if !users.is_empty() {
-            let digest = short(entry.digest());
-            let text = format!("the guest system {digest} is in use by {}", listed(&users));
-            let commands: BTreeSet<_> = users.iter().map(|user| removal(user)).collect();
+            let digest = short_digest(entry.digest());
+            let text =
+                format!("the guest system {digest} is in use by {}", summarize_users(&users));
+            let commands: BTreeSet<_> = users.iter().map(|user| removal_command(user)).collect();
             let commands = commands.into_iter().collect::<Vec<_>>().join(", ");
             return Err(Failure::preflight(text).with_fix(format!("remove first: {commands}")));
         }
@@ -127,35 +125,25 @@ fn removable(home: &Home, mut systems: Vec<String>) -> Result<Vec<String>, Failu
 }
 
 /// The command that removes the user of a guest system.
-fn removal(user: &User) -> String {
+fn removal_command(user: &User) -> String {
     match user {
         User::Machine(id) => format!("`skep down{}`", name_option(&id.cluster)),
         User::Snapshot { cluster, name } => {
             format!("`skep snapshot rm{} {name}`", name_option(cluster))
         }
-        User::Template(digest) => format!("`skep os rm {}`", short(digest)),
+        User::Template(digest) => format!("`skep os rm {}`", short_digest(digest)),
     }
 }
 
-/// The first users of a guest system, and the number of the others.
-fn listed(users: &[&User]) -> String {
-    const SHOWN: usize = 3;
-    let names = users.iter().take(SHOWN).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    match users.len().saturating_sub(SHOWN) {
-        0 => names,
-        more => format!("{names} and {more} more"),
-    }
-}
-
-fn short(digest: &str) -> &str {
+fn short_digest(digest: &str) -> &str {
     digest.get(..12).unwrap_or(digest)
 }
 
 /// Guest systems that exist only as images of the Docker Engine: those of other or deleted stores.
 /// Empty without an engine.
-async fn others(context: &Context, built: &[Entry]) -> Vec<GuestImage> {
+async fn engine_only_images(context: &Context, built: &[Entry]) -> Vec<GuestImage> {
     let Ok(home) = context.home() else { return Vec::new() };
-    let found = images(&home.settings().docker_socket, &context.cancel).await;
+    let found = home.engine().list_guest_images(&context.cancel).await;
     let mut found = found.unwrap_or_default();
     found.retain(|image| !built.iter().any(|entry| entry.digest().starts_with(&image.digest)));
     found
@@ -164,14 +152,14 @@ async fn others(context: &Context, built: &[Entry]) -> Vec<GuestImage> {
 /// Removes a built guest system, and its image from the engine.
 async fn remove_built(context: &Context, prefix: &str) -> Result<String, Failure> {
     let home = context.home()?;
-    let socket = &home.settings().docker_socket;
+    let engine = home.engine();
     let digest = match cache::remove(&home.layout().os(), prefix) {
         Err(OsError::NotFound(_)) => {
-            let others = others(context, &[]).await;
+            let others = engine_only_images(context, &[]).await;
             let mut matching = others.iter().filter(|image| image.digest.starts_with(prefix));
             return match (prefix.is_empty(), matching.next(), matching.next()) {
                 (false, Some(image), None) => {
-                    let removed = remove_image(socket, &image.digest, &context.cancel).await;
+                    let removed = engine.remove_guest_image(&image.digest, &context.cancel).await;
                     removed.map_err(skep_cluster::ClusterError::from)?;
                     Ok(image.digest.clone())
                 }
@@ -184,7 +172,7 @@ async fn remove_built(context: &Context, prefix: &str) -> Result<String, Failure
         }
         other => other?,
     };
-    let removed = remove_image(socket, &digest, &context.cancel).await;
+    let removed = engine.remove_guest_image(&digest, &context.cancel).await;
     if let Err(MachineError::Shared { action, source }) = removed
         && let Some((_, reason)) = source.api()
     {
@@ -193,7 +181,7 @@ async fn remove_built(context: &Context, prefix: &str) -> Result<String, Failure
     Ok(digest)
 }
 
-fn failure(error: ImportError) -> Failure {
+fn import_failure(error: ImportError) -> Failure {
     let exit = match &error {
         ImportError::Cancelled => Exit::Interrupted,
         _ => Exit::Failed,
@@ -201,120 +189,14 @@ fn failure(error: ImportError) -> Failure {
     Failure::of(exit, &error)
 }
 
-#[derive(Debug)]
-struct Row<'a> {
-    digest: &'a str,
-    kind: &'static str,
-    name: Option<&'a str>,
-    size: Option<u64>,
-    state: &'static str,
-    users: Vec<&'a User>,
-    origin: Option<&'a str>,
-    path: Option<&'a Path>,
-}
-
-impl<'a> Row<'a> {
-    fn built(entry: &'a Entry, current: &[String], users: &'a BTreeMap<String, Vec<User>>) -> Self {
-        let (kind, release, size, path) = match entry {
-            Entry::Whole(image) => ("rootfs", &image.release, image.size, &image.rootfs),
-            Entry::Vm(image) => ("vm", &image.release, image.size, &image.base),
-            Entry::Iso(image) => ("iso", &image.release, image.size, &image.iso),
-            Entry::Template(made) => ("template", &made.name, made.size, &made.memory),
-            Entry::Unfinished { digest, .. } => return Self::unfinished(digest, "built"),
-        };
-        let of = match entry {
-            Entry::Template(made) => &made.image,
-            other => other.digest(),
-        };
-        let is_current = current.iter().any(|digest| digest == of);
-        let users: Vec<_> = users.get(entry.digest()).into_iter().flatten().collect();
-        Self {
-            kind,
-            name: Some(release),
-            size: Some(size),
-            state: match (is_current, users.is_empty()) {
-                (true, _) => "current",
-                (false, true) => "superseded",
-                (false, false) => "in use",
-            },
-            users,
-            path: Some(path),
-            ..Self::unfinished(entry.digest(), kind)
-        }
-    }
-
-    fn unfinished(digest: &'a str, kind: &'static str) -> Self {
-        let (name, size, state, users) = (None, None, "unfinished", Vec::new());
-        Self { digest, kind, name, size, state, users, origin: None, path: None }
-    }
-
-    fn other(image: &'a GuestImage) -> Self {
-        let size = Some(image.size);
-        Self { size, state: "another store's", ..Self::unfinished(&image.digest, "image") }
-    }
-
-    fn imported(item: &'a Item) -> Self {
-        match item {
-            Item::Whole(Imported { digest, name, size, origin, iso, .. }) => Self {
-                digest,
-                kind: "imported",
-                name: Some(name),
-                size: Some(*size),
-                state: "whole",
-                users: Vec::new(),
-                origin: Some(origin),
-                path: Some(iso),
-            },
-            Item::Unfinished { key, size, origin } => Self {
-                size: Some(*size),
-                origin: origin.as_deref(),
-                ..Self::unfinished(key, "imported")
-            },
-        }
-    }
-
-    /// The state and the users.
-    fn standing(&self) -> String {
-        match (self.users.is_empty(), self.state) {
-            (true, state) => state.to_owned(),
-            (false, "in use") => format!("in use by {}", listed(&self.users)),
-            (false, state) => format!("{state}, in use by {}", listed(&self.users)),
-        }
-    }
-
-    fn json(&self) -> serde_json::Value {
-        serde_json::json!({
-            "digest": self.digest,
-            "kind": self.kind,
-            // For compatibility: `release` existed before imported systems did.
-            "release": self.name.filter(|_| self.kind != "imported"),
-            "name": self.name,
-            "size": self.size,
-            "state": self.state,
-            "current": self.state == "current",
-            "used_by": self.users.iter().map(ToString::to_string).collect::<Vec<_>>(),
-            "origin": self.origin,
-            "path": self.path,
-        })
-    }
-}
-
-fn ls(rows: &[Row<'_>], listing: Listing) -> Result<(), Failure> {
+fn print_rows(rows: &[GuestSystemRow<'_>], listing: Listing) -> Result<(), Failure> {
     if listing.quiet {
         return print_lines(rows.iter().map(|row| row.digest));
     }
     match listing.format {
-        Format::Table => {
-            let mut table = Table::new(["DIGEST", "NAME", "SIZE", "KIND", "STATE"]);
-            for row in rows {
-                let size =
-                    row.size.map_or_else(String::new, |size| format!("{} MB", size / 1_000_000));
-                let digest = row.digest.chars().take(12).collect();
-                let name = row.name.unwrap_or_default().to_owned();
-                table.row([digest, name, size, row.kind.to_owned(), row.standing()]);
-            }
-            print(&table.to_string())
+        Format::Table => print_text(&render_table(rows)),
+        Format::Json => {
+            print_json("systems", rows.iter().map(GuestSystemRow::to_json).collect::<Vec<_>>())
         }
-        Format::Json => print_json("systems", rows.iter().map(Row::json).collect::<Vec<_>>()),
     }
 }

@@ -10,7 +10,7 @@ use skep_engine::registry_auth;
 use skep_guest::registry::{Pushed, Upstream};
 use skep_model::ClusterName;
 
-use super::{dry_run, machine::keep::ask, print, print_json, print_lines};
+use super::{confirmation::ask_yes_no, dry_run, print_json, print_lines, print_text};
 use crate::{
     args::{self, DryRun, Format, Listing},
     cluster_name::name_option,
@@ -27,7 +27,7 @@ pub(super) async fn run(
     match command {
         Verb::Create { port, machine, mirror, dry } => {
             let upstream = match mirror {
-                Some(url) => Some(upstream(context, url).await?),
+                Some(url) => Some(resolve_upstream(context, url).await?),
                 None => None,
             };
             let cluster = context.cluster()?;
@@ -36,25 +36,25 @@ pub(super) async fn run(
             if dry.dry_run {
                 return dry_run::show(context, &change.plan().await?);
             }
-            announce(context, &cluster.record().name, &change.execute().await?);
+            print_usage(context, &cluster.record().name, &change.execute().await?);
             Ok(())
         }
-        Verb::Ls(listing) => ls(context, listing).await,
+        Verb::Ls(listing) => list_images(context, listing).await,
         Verb::Push { images } => {
             let cluster = context.cluster()?;
             for (place, image) in images.iter().enumerate() {
                 let pushed = registry::push(&cluster, image, context.operation()).await;
                 let name = pushed.map_err(|error| Failure::partly(error, place))?;
-                print(&format!("{name}\n"))?;
+                print_text(&format!("{name}\n"))?;
             }
             Ok(())
         }
-        Verb::Rm { force, dry } => rm(context, force, dry).await,
+        Verb::Rm { force, dry } => remove_registry(context, force, dry).await,
     }
 }
 
 /// The registry to mirror, with its credentials from docker's configuration.
-async fn upstream(context: &Context, url: String) -> Result<Upstream, Failure> {
+async fn resolve_upstream(context: &Context, url: String) -> Result<Upstream, Failure> {
     let host = url.split_once("://").map(|(_, rest)| rest.split('/').next().unwrap_or(rest));
     let Some(host) = host.filter(|host| !host.is_empty() && url.starts_with("http")) else {
         return Err(Failure::usage(format!("invalid registry URL `{url}`"))
@@ -70,7 +70,7 @@ async fn upstream(context: &Context, url: String) -> Result<Upstream, Failure> {
 }
 
 /// Prints how to use a new registry.
-pub(super) fn announce(context: &Context, cluster: &ClusterName, own: &Registry) {
+pub(super) fn print_usage(context: &Context, cluster: &ClusterName, own: &Registry) {
     let (address, option) = (own.address(), name_option(cluster));
     // In `service create`, `--name` is the service's name.
     let of_service = option.replace("--name", "--cluster");
@@ -83,7 +83,7 @@ pub(super) fn announce(context: &Context, cluster: &ClusterName, own: &Registry)
     ));
 }
 
-async fn ls(context: &Context, listing: Listing) -> Result<(), Failure> {
+async fn list_images(context: &Context, listing: Listing) -> Result<(), Failure> {
     let images = registry::list(&context.cluster()?, &context.cancel).await?;
     if listing.quiet {
         return print_lines(images.iter().map(|image| &image.name));
@@ -94,7 +94,7 @@ async fn ls(context: &Context, listing: Listing) -> Result<(), Failure> {
             for Pushed { name, digest } in images {
                 table.row([name, digest]);
             }
-            print(&table.to_string())
+            print_text(&table.to_string())
         }
         Format::Json => {
             let json =
@@ -104,7 +104,7 @@ async fn ls(context: &Context, listing: Listing) -> Result<(), Failure> {
     }
 }
 
-async fn rm(context: &Context, force: bool, dry: DryRun) -> Result<(), Failure> {
+async fn remove_registry(context: &Context, force: bool, dry: DryRun) -> Result<(), Failure> {
     let cluster = context.cluster()?;
     let change = change::remove_registry(&cluster, force, context.operation()).await?;
     if dry.dry_run {
@@ -114,7 +114,7 @@ async fn rm(context: &Context, force: bool, dry: DryRun) -> Result<(), Failure> 
         let images = registry::list(&cluster, &context.cancel).await?;
         let names: Vec<_> = images.iter().map(|image| image.name.as_str()).collect();
         let question = format!("Remove the registry with its images: {}? [y/N] ", names.join(", "));
-        if !names.is_empty() && !ask(context, &question).await?.unwrap_or_default() {
+        if !names.is_empty() && !ask_yes_no(context, &question).await?.unwrap_or_default() {
             return Ok(());
         }
     }

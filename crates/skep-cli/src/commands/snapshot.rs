@@ -1,20 +1,21 @@
 //! `skep snapshot …`: snapshots of all machines of a cluster.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use skep_cluster::{
-    ClusterError,
+    ClusterError, change,
+    plan::Operation,
     snapshots::{self, BEFORE, Snapshot, SnapshotError},
 };
 use skep_context::scaled;
 
 use super::{
-    machine::keep::{ask, unanswered},
-    plural, print, print_json, print_lines,
+    confirmation::{ask_yes_no, no_answer_error},
+    dry_run, plural_suffix, print_json, print_lines, print_text,
 };
 use crate::{
-    args::{self, Format, Listing},
+    args::{self, DryRun, Format, Listing},
     cluster_name::name_option,
     context::Context,
     failure::Failure,
@@ -24,67 +25,71 @@ use crate::{
 
 pub(super) async fn run(context: &Context, command: args::Snapshot) -> Result<(), Failure> {
     match command {
-        args::Snapshot::Save { snapshot } => save(context, &snapshot).await,
-        args::Snapshot::Ls(listing) => ls(context, listing),
-        args::Snapshot::Restore { snapshot, undo, yes } => {
+        args::Snapshot::Save { snapshot, dry } => save_snapshot(context, &snapshot, dry).await,
+        args::Snapshot::Ls(listing) => list_snapshots(context, listing),
+        args::Snapshot::Restore { snapshot, undo, yes, dry } => {
             let name = if undo { Some(BEFORE.to_owned()) } else { snapshot };
-            restore(context, &name.unwrap_or_default(), yes).await
+            restore_snapshot(context, &name.unwrap_or_default(), yes, dry).await
         }
-        args::Snapshot::Rm { snapshots } => {
+        args::Snapshot::Rm { snapshots, dry } => {
             let home = context.home()?;
             let cluster = context.cluster_name(&home)?;
-            // Check that all exist before removing any.
-            for name in &snapshots {
-                snapshots::find(&home, &cluster, name)?;
-            }
-            for (place, name) in snapshots.iter().enumerate() {
-                let removed = snapshots::remove(&home, &cluster, name);
-                removed.map_err(|error| Failure::partly(error, place))?;
-                print(&format!("{name}\n"))?;
-            }
-            Ok(())
+            let removal =
+                change::remove_snapshots(&home, &cluster, &snapshots, context.operation());
+            let line = |operation: &Operation, _| match operation {
+                Operation::RemoveSnapshot { name } => Some(name.clone()),
+                _ => None,
+            };
+            dry_run::execute_and_print(context, dry, removal, line).await.map(drop)
         }
     }
 }
 
 /// Timeout for the machines of a restored cluster.
-const READY: Duration = Duration::from_secs(5 * 60);
+const READY_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
-pub(super) fn seconds(context: &Context) -> u64 {
-    context.now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
-}
-
-async fn save(context: &Context, name: &str) -> Result<(), Failure> {
+async fn save_snapshot(context: &Context, name: &str, dry: DryRun) -> Result<(), Failure> {
     let cluster = context.cluster()?;
-    let saved = snapshots::save(&cluster, name, seconds(context), context.operation()).await?;
+    let save = change::save_snapshot(&cluster, name, context.operation());
+    let Some(saved) = dry_run::execute(context, dry, save).await? else { return Ok(()) };
     let option = name_option(&cluster.record().name);
     context.say(&format!(
         "Saved snapshot {name} of cluster {}: {} machine{}, {} MB.\nRestore it:         skep \
          snapshot restore{option} {name}",
         cluster.record().name,
         saved.machines.len(),
-        plural(saved.machines.len()),
+        plural_suffix(saved.machines.len()),
         saved.size / 1_000_000,
     ));
     Ok(())
 }
 
-async fn restore(context: &Context, name: &str, yes: bool) -> Result<(), Failure> {
+async fn restore_snapshot(
+    context: &Context,
+    name: &str,
+    yes: bool,
+    dry: DryRun,
+) -> Result<(), Failure> {
     let home = context.home()?;
     let cluster = context.cluster_name(&home)?;
-    let (now, operation) = (seconds(context), context.operation().within(scaled(READY)));
-    let mut restored = snapshots::restore(&home, &cluster, name, yes, now, operation).await;
+    let operation = context.operation().within(scaled(READY_TIMEOUT));
+    let restore =
+        |running_too| change::restore_snapshot(&home, &cluster, name, running_too, operation);
+    if dry.dry_run {
+        return dry_run::show(context, &restore(true).plan().await?);
+    }
+    let mut restored = restore(yes).execute().await;
     if let Err(ClusterError::Snapshot(SnapshotError::Runs { .. })) = &restored {
         let question = format!(
             "Cluster {cluster} is running. Replace its current state, and keep a copy as {BEFORE}? \
              [y/N] "
         );
-        match ask(context, &question).await? {
+        match ask_yes_no(context, &question).await? {
             Some(true) => {}
             Some(false) => return Ok(()),
-            None => return Err(unanswered("restored", "-y")),
+            None => return Err(no_answer_error("restored", "-y")),
         }
-        restored = snapshots::restore(&home, &cluster, name, true, now, operation).await;
+        restored = restore(true).execute().await;
     }
     let record = restored?.record().clone();
     let option = name_option(&cluster);
@@ -92,12 +97,12 @@ async fn restore(context: &Context, name: &str, yes: bool) -> Result<(), Failure
         "Restored cluster {cluster} to {name}: {} machine{}.\nShow its status:    skep \
          status{option}\nUndo:               skep snapshot restore{option} --undo",
         record.machines.len(),
-        plural(record.machines.len()),
+        plural_suffix(record.machines.len()),
     ));
     Ok(())
 }
 
-fn ls(context: &Context, listing: Listing) -> Result<(), Failure> {
+fn list_snapshots(context: &Context, listing: Listing) -> Result<(), Failure> {
     let home = context.home()?;
     let cluster = context.cluster_name(&home)?;
     let found = snapshots::list(&home, &cluster)?;
@@ -110,23 +115,23 @@ fn ls(context: &Context, listing: Listing) -> Result<(), Failure> {
             for Snapshot { name, made, machines, running, size } in &found {
                 table.row([
                     name.clone(),
-                    format!("{} ago", ago(instant(*made), context.now())),
+                    format!("{} ago", ago(to_timestamp(*made), context.now())),
                     machines.len().to_string(),
                     running.len().to_string(),
                     format!("{} MB", size / 1_000_000),
                 ]);
             }
-            print(&table.to_string())
+            print_text(&table.to_string())
         }
-        Format::Json => print_json("snapshots", found.iter().map(json).collect::<Vec<_>>()),
+        Format::Json => print_json("snapshots", found.iter().map(to_json).collect::<Vec<_>>()),
     }
 }
 
-fn instant(made: u64) -> Option<Timestamp> {
+fn to_timestamp(made: u64) -> Option<Timestamp> {
     i64::try_from(made).ok().and_then(|made| Timestamp::from_second(made).ok())
 }
 
-fn json(snapshot: &Snapshot) -> serde_json::Value {
+fn to_json(snapshot: &Snapshot) -> serde_json::Value {
     let Snapshot { name, made, machines, running, size } = snapshot;
     serde_json::json!({
         "name": name, "created": made, "machines": machines, "running": running, "size": size,

@@ -1,44 +1,48 @@
 //! `skep stack …`: as `docker stack`, with a preview before and a wait after the deployment.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io::{self, IsTerminal as _, Write as _},
     path::{Path, PathBuf},
 };
 
 use serde_json::json;
+use skep_cluster::{
+    Cluster, change,
+    deployment::{Deployment, plan_rollback, remove_old_images},
+    plan::Operation,
+};
 use skep_model::natural;
 use skep_read::limit;
 use skep_service::{
     Kind, Services,
-    api::{Id, Service},
     spec::image,
     stack::{
-        self, Action, ComposeFile, Deployed, NAMESPACE_LABEL, Plan, Project, Stacks, Step,
-        Unsupported, Variables, check_name,
+        self, Action, ComposeFile, LoadOptions, NAMESPACE_LABEL, Plan, Project, StackError, Stacks,
+        Step, Unsupported, Variables, Workflow, check_name,
     },
 };
 
 use super::{
-    hand_on, print, print_json, print_list,
+    hand_on, print_json_with, print_lines, print_list, print_text,
     service::{
-        make::{credentials, forward},
-        view, watch,
+        change::{forward_ports, registry_credentials},
+        logs, view, watch,
     },
 };
 use crate::{
     args::{
-        Format,
+        DryRun, Format,
         format::{ListFormat, TemplateListing},
-        service::{TaskListing, Wait},
-        stack::{DeployArgs, Stack},
+        service::{LogOptions, TaskListing, Wait},
+        stack::{DeployArgs, Stack, VariableArgs},
     },
     context::{self, Context},
     failure::Failure,
     filters,
     input::{self, STDIN},
     progress::Progress,
-    screens::{list::List, service_ls, stack_plan},
+    screens::{service_ls, stack_ls, stack_plan},
     visible,
 };
 
@@ -47,21 +51,30 @@ const SHOWN: usize = 60;
 
 pub(super) async fn run(context: &Context, command: Stack) -> Result<(), Failure> {
     match command {
-        Stack::Deploy(args) => deploy(context, &args).await,
-        Stack::Config { compose_files, skip_interpolation, unsupported } => {
-            config(context, &compose_files, skip_interpolation, unsupported.into()).await
+        Stack::Deploy(args) => deploy_stack(context, &args).await,
+        Stack::Config { compose_files, skip_interpolation, variables, unsupported } => {
+            print_config(
+                context,
+                &compose_files,
+                &variables,
+                skip_interpolation,
+                unsupported.into(),
+            )
+            .await
         }
-        Stack::Ls(how) => ls(context, &how).await,
-        Stack::Ps { stack, tasks } => ps(context, &stack, &tasks).await,
+        Stack::Ls(how) => list_stacks(context, &how).await,
+        Stack::Ps { stack, tasks } => list_tasks(context, &stack, &tasks).await,
         Stack::Services { stack, filter, listing } => {
-            services(context, &stack, &filter, &listing).await
+            list_services(context, &stack, &filter, &listing).await
         }
-        Stack::Rm { stacks, wait } => rm(context, &stacks, &wait).await,
+        Stack::Logs { stack, options } => print_logs(context, stack, &options).await,
+        Stack::Rollback { stack, dry, wait } => roll_back(context, &stack, dry, &wait).await,
+        Stack::Rm { stacks, wait } => remove_stacks(context, &stacks, &wait).await,
     }
 }
 
 /// The files, and the base directory for relative paths: the first file's.
-pub(super) async fn read(
+async fn read_compose_files(
     context: &Context,
     files: &[PathBuf],
 ) -> Result<(Vec<ComposeFile>, PathBuf), Failure> {
@@ -69,7 +82,7 @@ pub(super) async fn read(
     for file in files {
         let name = file.display().to_string();
         let bytes = input::read(file, limit::COMPOSE_FILE, &context.cancel).await?;
-        let text = skep_read::utf8(bytes).map_err(|error| input::cannot(file, &error))?;
+        let text = skep_read::utf8(bytes).map_err(|error| input::read_error(file, &error))?;
         sources.push(ComposeFile { name: if name == STDIN { "stdin".into() } else { name }, text });
     }
     let first = files.iter().find(|file| file.as_os_str() != STDIN).or(files.first());
@@ -81,75 +94,173 @@ pub(super) async fn read(
     Ok((sources, directory.map_err(nowhere)?))
 }
 
-async fn config(
+fn read_variables(
+    context: &Context,
+    args: &VariableArgs,
+) -> Result<BTreeMap<String, String>, Failure> {
+    let (variables, warnings) =
+        stack::collect_variables(&context::variables(), &args.env_files, &args.profiles)?;
+    for warning in warnings {
+        context.events.warn("", warning);
+    }
+    Ok(variables)
+}
+
+async fn print_config(
     context: &Context,
     files: &[PathBuf],
+    variables: &VariableArgs,
     skip: bool,
     unsupported: Unsupported,
 ) -> Result<(), Failure> {
-    let (sources, directory) = read(context, files).await?;
+    let (sources, directory) = read_compose_files(context, files).await?;
+    let environment = read_variables(context, variables)?;
     let variables = if skip { Variables::Kept } else { Variables::Replaced };
     let (text, warnings) =
-        stack::config_with(&sources, &directory, &context::variables(), variables, unsupported)?;
+        stack::config_with(&sources, &directory, &environment, variables, unsupported)?;
     for warning in &warnings {
         context.events.warn("", warning.as_str());
     }
     hand_on(&text)
 }
 
-async fn deploy(context: &Context, args: &DeployArgs) -> Result<(), Failure> {
-    let (sources, directory) = read(context, &args.compose_files).await?;
-    let project = Project::load_with(
+async fn deploy_stack(context: &Context, args: &DeployArgs) -> Result<(), Failure> {
+    let (sources, directory) = read_compose_files(context, &args.compose_files).await?;
+    let mut options = LoadOptions::default();
+    (options.unsupported, options.builds_all) = (args.unsupported.into(), args.build);
+    let (project, workflow) = Project::load_with_workflow(
         &args.stack,
         &sources,
         &directory,
-        &context::variables(),
-        args.unsupported.into(),
+        &read_variables(context, &args.variables)?,
+        options,
     )?;
     for warning in &project.warnings {
         context.events.warn("", warning.as_str());
     }
-    let stacks = Stacks::new(&context.manager().await?).with_pruning(args.prune);
+    let (access, host) = (context.reach_nodes().await?, skep_environment::host_engine());
+    let stacks = Stacks::new(access.services().engine()).with_pruning(args.prune);
     let stacks = match args.with_registry_auth {
-        true => authorised(context, stacks, &project).await?,
+        true => with_credentials(context, stacks, &project).await?,
         false => stacks,
     };
-    let plan = stacks.plan(&project, args.resolve_image.into(), &context.cancel).await?;
+    let (mut deployment, operation) = (Deployment::new(project, workflow), context.operation());
+    (deployment.resolve, deployment.pins_volumes) = (args.resolve_image.into(), args.pin_volumes);
+    let (plan, needs) = if args.dry_run {
+        deployment.plan(&stacks, &access, &host, &[], operation).await?
+    } else {
+        change::build_images(&deployment, &host, Some(&access), operation).execute().await?;
+        change::prepare_stack(&deployment, &stacks, &access, &host, operation).await?
+    };
+    for (services, volumes) in &needs.unpinned {
+        let text = format!(
+            "{services} may move to another node, and start there without the data of {volumes}; --pin-volumes prevents that"
+        );
+        context.events.warn("", text);
+    }
     for warning in &plan.warnings {
         context.events.warn("", warning.trim_end());
     }
+    let preparations: Vec<_> = Operation::of_preparations(&needs)
+        .iter()
+        .flat_map(Operation::steps)
+        .map(|(step, _)| step)
+        .collect();
     if args.dry_run && args.format == Format::Json {
-        return print_json("steps", stack_plan::json(&plan, args.prune));
+        return print_json_with(
+            json!({"steps": stack_plan::to_json(&plan, args.prune), "preparations": preparations}),
+        );
     }
     if args.dry_run {
-        return print(&stack_plan::screen(&plan, true, args.prune));
+        print_lines(preparations)?;
+        return print_text(&stack_plan::format_plan(&plan, true, args.prune));
     }
     // Programs that read JSON lines get the plan with --dry-run.
     if !args.wait.quiet && matches!(context.global.progress, Progress::Auto | Progress::Plain) {
-        let plan = shortened(&stack_plan::screen(&plan, false, args.prune));
+        let plan = truncate_plan(&stack_plan::format_plan(&plan, false, args.prune));
         // A closed standard error must not stop the deployment.
         let _ = io::stderr().lock().write_all(visible::text(&plan).as_bytes());
     }
-    apply(context, &stacks, &plan, args).await
+    apply_plan(context, &stacks, &plan, deployment.workflow(), args).await?;
+    remove_old_images(&access, &plan, &context.cancel).await?;
+    if let Some(cluster) = context.own_cluster()?.filter(|_| !args.wait.detach && !args.wait.quiet)
+    {
+        say_urls(context, &cluster, &[&args.stack]).await;
+    }
+    Ok(())
+}
+
+/// Ends the command with the URLs of stacks that answer. It has succeeded, also if they are unknown.
+pub(super) async fn say_urls(context: &Context, cluster: &Cluster, stacks: &[&str]) {
+    if stacks.is_empty() {
+        return;
+    }
+    for (service, url) in
+        Box::pin(cluster.find_urls(stacks, &context.cancel)).await.unwrap_or_default()
+    {
+        context.say(&format!("{:19} {url}", format!("{service}:")));
+    }
+}
+
+async fn print_logs(context: &Context, stack: String, options: &LogOptions) -> Result<(), Failure> {
+    let services = Services::new(&context.manager().await?);
+    match &logs::list_of_stacks(context, &services, std::slice::from_ref(&stack)).await?[..] {
+        [] => Err(Failure::failed(format!("nothing found in stack: {stack}"))),
+        sources => logs::print_sources(context, &services, sources, options).await,
+    }
+}
+
+async fn roll_back(
+    context: &Context,
+    stack: &str,
+    dry: DryRun,
+    wait: &Wait,
+) -> Result<(), Failure> {
+    let services = Services::new(&context.manager().await?);
+    let due =
+        plan_rollback(context.own_cluster()?.as_ref(), services.engine(), stack, &context.cancel)
+            .await?;
+    if due.is_empty() {
+        let text = format!(
+            "the last deployment of {stack} has updated no service, or they have changed since"
+        );
+        return Err(Failure::preflight(text)
+            .with_fix("`skep service rollback SERVICE` undoes the last change of one"));
+    }
+    if dry.dry_run {
+        return print_lines(due.iter().map(|(name, _)| format!("~ roll back service {name}")));
+    }
+    let mut ids = Vec::new();
+    for (name, id) in due {
+        print_text(&format!("Rolling back service {name}\n"))?;
+        services
+            .roll_back(&id, &context.cancel)
+            .await
+            .map_err(|error| Failure::partly(error, ids.len()))?;
+        ids.push(id);
+    }
+    watch::all_converged(context, &services, &ids, wait).await
 }
 
 /// The same stacks, with credentials for the images' registries.
-async fn authorised(
+async fn with_credentials(
     context: &Context,
     mut stacks: Stacks,
     project: &Project,
 ) -> Result<Stacks, Failure> {
     let images = project.services.iter().map(|wanted| image::registry(&wanted.image));
     for registry in images.collect::<BTreeSet<_>>() {
-        stacks = stacks.with_registry_auth(registry, &credentials(context, registry).await?);
+        stacks =
+            stacks.with_registry_auth(registry, &registry_credentials(context, registry).await?);
     }
     Ok(stacks)
 }
 
-async fn apply(
+async fn apply_plan(
     context: &Context,
     stacks: &Stacks,
     plan: &Plan,
+    workflow: &Workflow,
     args: &DeployArgs,
 ) -> Result<(), Failure> {
     // Scripts get docker's line for each object.
@@ -157,16 +268,36 @@ async fn apply(
     let mut said = Ok(());
     let mut say = |step: &Step| {
         if said.is_ok() && (!is_summarized || matches!(step.action, Action::Prune)) {
-            said = print(&doing(step));
+            said = print_text(&stack_plan::describe_step(step));
         }
     };
     let warn = |text: String| context.events.warn("", text);
-    let deployed = stacks.apply(plan, &mut say, warn, &context.cancel).await?;
-    if is_summarized {
-        print(&summary(plan.steps.iter().map(|step| &step.action)))?;
+    let deployed = match args.wait.detach {
+        true => stacks.apply(plan, &mut say, warn, &context.cancel).await,
+        false => {
+            stacks
+                .apply_in_order(
+                    plan,
+                    workflow,
+                    &mut say,
+                    context.operation().within(args.wait.timeout),
+                )
+                .await
+        }
+    };
+    if let Err(error @ StackError::Dependency { short, .. }) = &deployed {
+        warn(error.to_string());
+        return Err(watch::fallen_short(context, stacks.services(), short).await);
     }
-    forward(context, stacks.services(), deployed.iter().map(|service| &service.id)).await;
-    let changing = changing(context, stacks.services(), plan, &deployed, &args.wait).await?;
+    let deployed = deployed?;
+    if is_summarized {
+        print_text(&stack_plan::summarize_actions(plan.steps.iter().map(|step| &step.action)))?;
+    }
+    forward_ports(context, stacks.services(), deployed.iter().map(|service| &service.id)).await;
+    let changing = match args.wait.detach {
+        true => Vec::new(),
+        false => stacks.list_unsettled(plan, &deployed, context.now(), &context.cancel).await?,
+    };
     if let Err(mut failure) =
         watch::all_converged(context, stacks.services(), &changing, &args.wait).await
     {
@@ -186,31 +317,12 @@ async fn apply(
     if args.prune {
         stacks.prune(plan, &mut say, &context.cancel).await?;
     }
+    stacks.remove_old_versions(plan, &mut say, &context.cancel).await?;
     said
 }
 
-/// The services to wait for. Unchanged ones that run need no wait, and one request is enough for all of them.
-async fn changing(
-    context: &Context,
-    services: &Services,
-    plan: &Plan,
-    deployed: &[Deployed],
-    wait: &Wait,
-) -> Result<Vec<Id>, Failure> {
-    if wait.detach {
-        return Ok(Vec::new());
-    }
-    let kept = plan.steps.iter().filter(|step| matches!(step.action, Action::Keep));
-    let kept: BTreeSet<&Id> = kept.filter_map(|step| step.id.as_ref()).collect();
-    let is_kept = |service: &Service| kept.contains(&service.id);
-    let unhealthy = services.unhealthy(is_kept, context.now(), &context.cancel).await?;
-    let unhealthy: BTreeSet<&Id> = unhealthy.iter().map(|one| &one.service.id).collect();
-    let ids = deployed.iter().map(|service| &service.id);
-    Ok(ids.filter(|id| !kept.contains(*id) || unhealthy.contains(*id)).cloned().collect())
-}
-
 /// The first lines of a plan, and how many follow.
-fn shortened(plan: &str) -> String {
+fn truncate_plan(plan: &str) -> String {
     let more = plan.lines().count().saturating_sub(SHOWN);
     if more < 2 {
         return plan.to_owned();
@@ -219,63 +331,25 @@ fn shortened(plan: &str) -> String {
     format!("{shown}… and {more} more lines; `--dry-run` shows all\n")
 }
 
-/// The numbers of deployed objects. Removed ones are always named.
-fn summary<'a>(actions: impl Iterator<Item = &'a Action>) -> String {
-    let (mut created, mut updated, mut unchanged) = (0, 0, 0);
-    for action in actions {
-        match action {
-            Action::Create => created += 1,
-            Action::Update(_) => updated += 1,
-            Action::Keep => unchanged += 1,
-            Action::Prune => {}
-        }
-    }
-    format!("{created} created, {updated} updated, {unchanged} unchanged\n")
-}
-
-/// docker's line for a step.
-fn doing(step: &Step) -> String {
-    let Step { kind, name, action, id, .. } = step;
-    let id = id.as_ref().map(|id| format!(" (id: {id})")).unwrap_or_default();
-    match action {
-        Action::Create => format!("Creating {kind} {name}\n"),
-        Action::Update(_) => format!("Updating {kind} {name}{id}\n"),
-        Action::Keep => format!("Unchanged {kind} {name}{id}\n"),
-        Action::Prune => format!("Removing {kind} {name}\n"),
-    }
-}
-
-async fn ls(context: &Context, how: &TemplateListing) -> Result<(), Failure> {
+async fn list_stacks(context: &Context, how: &TemplateListing) -> Result<(), Failure> {
     let stacks = Stacks::new(&context.manager().await?).list(&context.cancel).await?;
     let mut stacks: Vec<_> = stacks.into_iter().collect();
     stacks.sort_by(|(one, _), (other, _)| natural(one, other));
-    let fields =
-        |(name, count): &(String, usize)| json!({"Name": name, "Services": count.to_string()});
-    let json = |(name, count): &(String, usize)| json!({"name": name, "services": count});
-    print_list(&STACKS, how, &stacks, fields, json)
+    print_list(&stack_ls::LIST, how, &stacks, stack_ls::fields, stack_ls::json)
 }
 
-/// The list of stacks.
-const STACKS: List = List {
-    name: "stacks",
-    of: "*formatter.stackContext",
-    fields: &[("Name", "NAME"), ("Services", "SERVICES")],
-    table: "{{.Name}}\t{{.Services}}",
-    raw: &[],
-};
-
 /// The label of a stack's objects.
-fn label(stack: &str) -> Result<String, Failure> {
+fn stack_label(stack: &str) -> Result<String, Failure> {
     check_name(stack)?;
     Ok(format!("{NAMESPACE_LABEL}={stack}"))
 }
 
-async fn ps(context: &Context, stack: &str, how: &TaskListing) -> Result<(), Failure> {
-    let label = label(stack)?;
+async fn list_tasks(context: &Context, stack: &str, how: &TaskListing) -> Result<(), Failure> {
+    let label = stack_label(stack)?;
     let mut filters = filters::parse(&how.filter, &filters::TASKS)?;
     filters.push(("label", &label));
     let stacks = Stacks::new(&context.manager().await?);
-    let names = view::names(how);
+    let names = view::name_mode(how);
     let rows = stacks.services().task_rows(&filters, names, &context.cancel).await?;
     if rows.is_empty() {
         return Err(Failure::failed(format!("nothing found in stack: {stack}")));
@@ -283,13 +357,13 @@ async fn ps(context: &Context, stack: &str, how: &TaskListing) -> Result<(), Fai
     view::print_tasks(context, &rows, how, how.no_trunc)
 }
 
-async fn services(
+async fn list_services(
     context: &Context,
     stack: &str,
     filter: &[String],
     listing: &TemplateListing,
 ) -> Result<(), Failure> {
-    let label = label(stack)?;
+    let label = stack_label(stack)?;
     let mut filters = filters::parse(filter, &filters::SERVICES)?;
     filters.push(("label", &label));
     let stacks = Stacks::new(&context.manager_with_ports().await?);
@@ -298,10 +372,10 @@ async fn services(
         let _ = writeln!(io::stderr(), "Nothing found in stack: {stack}");
         return Ok(());
     }
-    print_list(&service_ls::LIST, listing, &rows, service_ls::fields, service_ls::json)
+    print_list(&service_ls::LIST, listing, &rows, service_ls::row_fields, service_ls::row_json)
 }
 
-async fn rm(context: &Context, names: &[String], wait: &Wait) -> Result<(), Failure> {
+async fn remove_stacks(context: &Context, names: &[String], wait: &Wait) -> Result<(), Failure> {
     // Resolve all names before removing anything.
     names.iter().try_for_each(|name| check_name(name))?;
     let stacks = Stacks::new(&context.manager().await?);
@@ -315,7 +389,7 @@ async fn rm(context: &Context, names: &[String], wait: &Wait) -> Result<(), Fail
         }
         let tell = |kind: Kind, name: &str| {
             // Removal continues even if the output is closed.
-            let _ = print(&format!("Removing {kind} {name}\n"));
+            let _ = print_text(&format!("Removing {kind} {name}\n"));
         };
         let wait = (!wait.detach).then_some(wait.timeout);
         match stacks.remove(name, &parts, wait, tell, &context.cancel).await {

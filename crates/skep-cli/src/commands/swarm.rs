@@ -3,48 +3,56 @@
 mod authority;
 mod init;
 mod lock;
+mod recovery;
 mod settings;
 mod status;
 
 use secrecy::ExposeSecret as _;
 use serde_json::json;
 use skep_cluster::{
-    Cluster, ClusterError, MachineRecord, guard::guard_leaving, state::survey::remember,
+    Cluster, ClusterError, MachineRecord,
+    change::{self, JoinRequest},
+    connect::engines::swarm_part,
+    plan::Operation,
 };
 use skep_model::Role;
-use skep_swarm::{JoinOptions, LocalNodeState, LocalState, Swarm as Member, options::MANAGER_PORT};
+use skep_swarm::{LocalNodeState, LocalState, Swarm as Member, options::MANAGER_PORT};
 
-use super::{joining, print, print_json_with};
+use super::{dry_run, print_json_with, print_text};
 use crate::{
     args::{
-        Format,
+        DryRun, Format,
         swarm::{JoinArgs, Swarm},
     },
-    cluster_name::name_option,
     context::Context,
     failure::{Exit, Failure},
 };
 
 pub(super) async fn run(context: &Context, command: Swarm) -> Result<(), Failure> {
     match command {
-        Swarm::Init(args) => init::init(context, &args).await,
-        Swarm::Join(args) => join(context, &args).await,
-        Swarm::JoinToken { role, rotate, quiet, format } => {
-            join_token(context, role, rotate, quiet, format).await
+        Swarm::Init(args) => init::init_swarm(context, &args).await,
+        Swarm::Join(args) => join_swarm(context, &args).await,
+        Swarm::JoinToken { role, rotate, quiet, format, dry } => {
+            join_token(context, role, rotate.then_some(dry), quiet, format).await
         }
-        Swarm::Leave { machines, force } => leave(context, &machines, force).await,
-        Swarm::Status(listing) => status::status(context, listing).await,
-        Swarm::Unlock { machines } => lock::unlock(context, &machines).await,
-        Swarm::UnlockKey { rotate, quiet } => lock::unlock_key(context, rotate, quiet).await,
-        Swarm::Update { autolock, settings } => {
-            settings::update(context, autolock, &settings).await
+        Swarm::Leave { machines, force, dry } => leave_swarm(context, &machines, force, dry).await,
+        Swarm::Status(listing) => status::print_status(context, listing).await,
+        Swarm::Unlock { machines, dry } => lock::unlock_nodes(context, &machines, dry).await,
+        Swarm::UnlockKey { rotate, quiet, dry } => {
+            lock::unlock_key(context, rotate.then_some(dry), quiet).await
         }
-        Swarm::Ca(args) => authority::ca(context, &args).await,
+        Swarm::Update { autolock, settings, dry } => {
+            settings::update_swarm(context, autolock, &settings, dry).await
+        }
+        Swarm::Backup(args) => Box::pin(recovery::back_up_swarm(context, &args)).await,
+        Swarm::Restore(args) => Box::pin(recovery::restore_swarm(context, &args)).await,
+        Swarm::Recover(args) => Box::pin(recovery::recover_swarm(context, &args)).await,
+        Swarm::Ca(args) => authority::run(context, &args).await,
     }
 }
 
 /// The named machines, with their cluster.
-fn named(context: &Context, names: &[String]) -> Result<Cluster, Failure> {
+fn cluster_of(context: &Context, names: &[String]) -> Result<Cluster, Failure> {
     let cluster = match names.first() {
         Some(machine) => context.cluster_of(machine)?,
         None => context.cluster()?,
@@ -56,7 +64,7 @@ fn named(context: &Context, names: &[String]) -> Result<Cluster, Failure> {
     Ok(cluster)
 }
 
-async fn member(
+async fn connect_member(
     context: &Context,
     cluster: &Cluster,
     machine: &MachineRecord,
@@ -64,7 +72,7 @@ async fn member(
     Ok(Member::new(&cluster.engine(machine, &context.cancel).await?))
 }
 
-async fn join(context: &Context, args: &JoinArgs) -> Result<(), Failure> {
+async fn join_swarm(context: &Context, args: &JoinArgs) -> Result<(), Failure> {
     for (flag, address) in [
         ("--advertise-addr", &args.advertise_addr),
         ("--data-path-addr", &args.data_path_addr),
@@ -78,47 +86,31 @@ async fn join(context: &Context, args: &JoinArgs) -> Result<(), Failure> {
             )));
         }
     }
-    let cluster = named(context, &args.machines)?;
-    let (engine, leader) = cluster.manager(&context.cancel).await?;
-    let swarm = Member::new(&engine);
-    let remote = std::net::SocketAddr::new(cluster.address(leader)?, MANAGER_PORT);
-    let tokens = swarm.tokens(&context.cancel).await?;
-    let nodes: Vec<_> =
-        swarm.nodes(&context.cancel).await?.into_iter().map(|node| node.id).collect();
+    let cluster = cluster_of(context, &args.machines)?;
     let role = if args.manager { Role::Manager } else { Role::Worker };
-    // The swarm assigns tasks to a node as soon as it has joined.
-    let names = args.machines.iter().map(|name| Ok(cluster.machine(name)?.name.clone()));
-    let names: Vec<_> = names.collect::<Result<_, ClusterError>>()?;
-    joining::copy_images(&cluster, &names, context.operation()).await?;
-    let (mut workers, mut changed) = (Vec::new(), 0);
-    let joining = async {
-        for name in &args.machines {
-            let machine = cluster.machine(name)?;
-            let member = member(context, &cluster, machine).await?;
-            let mut options =
-                JoinOptions::new(remote, tokens.of(role).clone(), cluster.address(machine)?);
-            options.availability = args.availability.clone();
-            options.addresses = options.addresses.with(
-                args.advertise_addr.as_ref(),
-                args.data_path_addr.as_ref(),
-                args.listen_addr.as_ref(),
-            );
-            options.members = Some(nodes.clone());
-            let joined = member.join(&options, &context.cancel).await?;
-            changed += usize::from(!joined.already);
-            print(&match joined.already {
-                true => format!("{} is in the swarm already.\n", machine.name),
-                false => format!("{} joined the swarm as a {role}.\n", machine.name),
-            })?;
-            if joined.already && args.manager && !member.local(&context.cancel).await?.is_manager {
-                workers.push(machine.name.as_str());
-            }
-            let (own, operation) = (&joined.node, context.operation());
-            cluster.replace_former_nodes(&swarm, &machine.name, own, operation).await?;
+    let mut request = JoinRequest::new(role);
+    request.availability = args.availability.clone();
+    request.advertise.clone_from(&args.advertise_addr);
+    request.data_path.clone_from(&args.data_path_addr);
+    request.listen.clone_from(&args.listen_addr);
+    let join = change::join_swarm(&cluster, &args.machines, &request, context.operation());
+    let line = |operation: &Operation, is_new| match operation {
+        Operation::JoinSwarm { machine, .. } if is_new => {
+            Some(format!("{machine} joined the swarm as a {role}."))
         }
-        Ok::<_, Failure>(remember(&cluster, &context.cancel).await?)
+        Operation::JoinSwarm { machine, .. } => Some(format!("{machine} is in the swarm already.")),
+        _ => None,
     };
-    joining.await.map_err(|failure| Failure::partly(failure, changed))?;
+    if dry_run::execute_and_print(context, args.dry, join, line).await?.is_none() || !args.manager {
+        return Ok(());
+    }
+    let mut workers = Vec::new();
+    for name in &args.machines {
+        let local = swarm_part(&cluster, name, &context.cancel).await?;
+        workers.extend(
+            (local.state == LocalNodeState::Active && !local.is_manager).then_some(name.as_str()),
+        );
+    }
     if workers.is_empty() {
         return Ok(());
     }
@@ -130,28 +122,37 @@ async fn join(context: &Context, args: &JoinArgs) -> Result<(), Failure> {
 async fn join_token(
     context: &Context,
     role: Role,
-    rotate: bool,
+    rotate: Option<DryRun>,
     quiet: bool,
     format: Format,
 ) -> Result<(), Failure> {
     let swarm = Member::new(&context.manager().await?);
     let tokens = match rotate {
-        true => swarm.rotate(role, &context.cancel).await?,
-        false => swarm.tokens(&context.cancel).await?,
+        Some(dry) => {
+            let rotation = change::rotate_join_token(&swarm, role, context.operation());
+            let Some(tokens) = dry_run::execute(context, dry, rotation).await? else {
+                return Ok(());
+            };
+            tokens
+        }
+        None => swarm.tokens(&context.cancel).await?,
     };
     // The only command that prints the token, on request.
     let token = tokens.of(role).expose_secret();
     if quiet {
-        return print(&format!("{token}\n"));
+        return print_text(&format!("{token}\n"));
     }
-    let rotated =
-        if rotate { format!("Successfully rotated {role} join token.\n\n") } else { String::new() };
+    let rotated = if rotate.is_some() {
+        format!("Successfully rotated {role} join token.\n\n")
+    } else {
+        String::new()
+    };
     let local = swarm.local(&context.cancel).await?;
     if format == Format::Json {
         let address = manager_address(&local);
         return print_json_with(json!({ "role": role, "token": token, "address": address }));
     }
-    print(&format!(
+    print_text(&format!(
         "{rotated}To add a {role} to this swarm, run the following command:\n\n    \
          docker swarm join --token {token} {}\n\n",
         manager_address(&local),
@@ -165,58 +166,18 @@ fn manager_address(local: &LocalState) -> String {
     own.map_or_else(|| format!("{}:{MANAGER_PORT}", local.address), |own| own.address.clone())
 }
 
-async fn leave(context: &Context, names: &[String], force: bool) -> Result<(), Failure> {
-    let cluster = named(context, names)?;
-    let mut members = Vec::new();
-    for name in names {
-        let machine = cluster.machine(name)?;
-        let member = member(context, &cluster, machine).await?;
-        let local = member.local(&context.cancel).await?;
-        members.push((machine, member, local));
-    }
-    // The engine lets a node in state `error` leave without --force, even if it has the only copy
-    // of the swarm's state.
-    for (machine, _, local) in &members {
-        if local.state != LocalNodeState::Active && local.may_be_manager() && !force {
-            return Err(keeps(&cluster, machine, local));
-        }
-    }
-    guard_leaving(&cluster, &cluster.machine_names(names)?, force, context.operation()).await?;
-    let mut changed = 0;
-    for (machine, member, _) in members {
-        let left = member.leave(force, &context.cancel).await;
-        let left = left.map_err(|error| Failure::partly(error, changed))?;
-        changed += usize::from(left);
-        print(&match left {
-            true => format!("{} left the swarm.\n", machine.name),
-            false => format!("{} is in no swarm.\n", machine.name),
-        })?;
-    }
-    Ok(())
-}
-
-/// The error for a node that may have the latest state of its swarm.
-fn keeps(cluster: &Cluster, machine: &MachineRecord, local: &LocalState) -> Failure {
-    let (name, option) = (&machine.name, name_option(&cluster.record().name));
-    let (is, first) = match local.state {
-        LocalNodeState::Locked => (
-            "is locked, so it is a manager".to_owned(),
-            format!("unlock it with `skep swarm unlock{option} {name}`"),
-        ),
-        state => {
-            let error = match local.problem().as_str() {
-                "" => String::new(),
-                error => format!(": {error}"),
-            };
-            (
-                format!("may be a manager (state {state}{error})"),
-                format!("`skep status{option}` shows details"),
-            )
-        }
+async fn leave_swarm(
+    context: &Context,
+    names: &[String],
+    force: bool,
+    dry: DryRun,
+) -> Result<(), Failure> {
+    let cluster = cluster_of(context, names)?;
+    let leave = change::leave_swarm(&cluster, names, force, context.operation());
+    let line = |operation: &Operation, was_node| match operation {
+        Operation::LeaveSwarm { machine } if was_node => Some(format!("{machine} left the swarm.")),
+        Operation::LeaveSwarm { machine } => Some(format!("{machine} is in no swarm.")),
+        _ => None,
     };
-    Failure::new(
-        Exit::Preflight,
-        format!("{name} {is}; its copy of the swarm's state would be lost"),
-    )
-    .with_fix(format!("{first}, or use --force to proceed anyway"))
+    dry_run::execute_and_print(context, dry, leave, line).await.map(drop)
 }

@@ -7,7 +7,7 @@ use skep_cluster::connect::find::everything;
 use skep_engine::{ApiVersion, version::MAXIMUM};
 use skep_template::Type;
 
-use super::{hand_on, print};
+use super::{hand_on, print_text};
 use crate::{
     args::format::InspectFormat,
     context::Context,
@@ -17,7 +17,7 @@ use crate::{
 
 pub(super) async fn run(context: &Context, format: &InspectFormat) -> Result<(), Failure> {
     // As docker does: without an answer, print the client's part, then fail.
-    let (server, answered) = match server(context).await {
+    let (server, answered) = match server_versions(context).await {
         Ok(server) => (server, Ok(())),
         Err(failure) => (None, Err(failure)),
     };
@@ -39,20 +39,24 @@ pub(super) async fn run(context: &Context, format: &InspectFormat) -> Result<(),
         "Server": server,
     });
     let printed = match format {
-        InspectFormat::Line => print(&(skep_template::escaped(&versions.to_string()) + "\n")),
+        InspectFormat::Line => {
+            print_text(&(skep_template::escape_json(&versions.to_string()) + "\n"))
+        }
         InspectFormat::Each(template) => {
             let text = template.render(&versions, Type::Struct(&go_types::VERSIONS));
             let text = text.map_err(|error| Failure::failed(error.to_string()));
             text.and_then(|text| hand_on(&(text + "\n")))
         }
-        InspectFormat::Indented | InspectFormat::Pretty => print(&version::screen(&versions)),
+        InspectFormat::Indented | InspectFormat::Pretty => {
+            print_text(&version::format_versions(&versions))
+        }
     };
     // A template may fail because of the missing answer, which is the cause then.
     answered.and(printed)
 }
 
 /// The API version in use and the versions of a manager's engine; `None` without a cluster.
-async fn server(context: &Context) -> Result<Option<(ApiVersion, Value)>, Failure> {
+async fn server_versions(context: &Context) -> Result<Option<(ApiVersion, Value)>, Failure> {
     if !has_engine(context)? {
         return Ok(None);
     }

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Timeout for querying a swarm, so that completion never hangs on a dead manager.
-const PATIENCE: Duration = Duration::from_secs(1);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The kind of object that an argument names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) enum Kind {
 }
 
 /// The placeholder of an argument's value.
-pub(super) fn placeholder(arg: &Arg) -> String {
+pub(super) fn value_placeholder(arg: &Arg) -> String {
     let name = arg.get_value_names().and_then(<[_]>::first);
     name.map_or_else(|| arg.get_id().as_str().to_uppercase(), ToString::to_string)
 }
@@ -59,7 +59,7 @@ impl Kind {
             [verb] => ("", *verb),
             [group, verb, ..] => (*group, *verb),
         };
-        Some(match placeholder(arg).as_str() {
+        Some(match value_placeholder(arg).as_str() {
             "CLUSTER" => Self::Cluster,
             "CONFIG" => Self::Config,
             "DRIVER" if ["up", "doctor"].contains(&verb) => Self::ClusterDriver,
@@ -98,9 +98,9 @@ impl Names {
     pub(super) fn new(command: &Command, words: &[OsString]) -> Self {
         let matches = command.clone().ignore_errors(true).try_get_matches_from(words);
         let matches = matches.unwrap_or_default();
-        let mut global = global(&matches);
+        let mut global = global_options(&matches);
         if command.get_name() == Persona::DockerMachine.name() {
-            let named = given(&matches, "storage_path");
+            let named = option_value(&matches, "storage_path");
             global.home = global.home.or_else(|| context::docker_machine_store(named));
         }
         // Ignore invalid variables, because errors cannot be shown here.
@@ -113,12 +113,14 @@ impl Names {
     pub(super) fn all(&self, kind: Kind) -> Vec<CompletionCandidate> {
         let plain = |names: Vec<String>| names.into_iter().map(CompletionCandidate::new).collect();
         match kind {
-            Kind::ClusterDriver => plain(words(["auto", "container", "qemu", "virtualbox"])),
+            Kind::ClusterDriver => plain(to_strings(["auto", "container", "qemu", "virtualbox"])),
             Kind::Driver => {
-                plain(words(["auto", "container", "qemu", "virtualbox", "ssh", "none"]))
+                plain(to_strings(["auto", "container", "qemu", "virtualbox", "ssh", "none"]))
             }
-            Kind::Shell => plain(words(Shell::ALL.map(Shell::name))),
-            Kind::Cluster => plain(words(self.clusters().iter().map(|one| &one.record().name))),
+            Kind::Shell => plain(to_strings(Shell::ALL.map(Shell::name))),
+            Kind::Cluster => {
+                plain(to_strings(self.clusters().iter().map(|one| &one.record().name)))
+            }
             Kind::Machine => self.machines(""),
             Kind::MachinePath => self.machines(":"),
             Kind::Snapshot => plain(self.snapshots().unwrap_or_default()),
@@ -169,7 +171,7 @@ impl Names {
             self.context.existing_home()?;
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-        let asked = async { tokio::time::timeout(PATIENCE, self.ask(kind)).await.ok()? };
+        let asked = async { tokio::time::timeout(QUERY_TIMEOUT, self.ask(kind)).await.ok()? };
         let names = runtime.block_on(asked);
         runtime.shutdown_background();
         names
@@ -180,10 +182,14 @@ impl Names {
         let engine = self.context.manager().await.ok()?;
         let services = Services::new(&engine);
         Some(match kind {
-            Kind::Config => named(&services.objects(ObjectKind::Config, &[], cancel).await.ok()?),
-            Kind::Secret => named(&services.objects(ObjectKind::Secret, &[], cancel).await.ok()?),
-            Kind::Network => named(&services.networks(&[], cancel).await.ok()?),
-            Kind::Service | Kind::ServiceCount => named(&services.list(cancel).await.ok()?),
+            Kind::Config => {
+                names_of(&services.objects(ObjectKind::Config, &[], cancel).await.ok()?)
+            }
+            Kind::Secret => {
+                names_of(&services.objects(ObjectKind::Secret, &[], cancel).await.ok()?)
+            }
+            Kind::Network => names_of(&services.networks(&[], cancel).await.ok()?),
+            Kind::Service | Kind::ServiceCount => names_of(&services.list(cancel).await.ok()?),
             Kind::Stack => Stacks::new(&engine).list(cancel).await.ok()?.into_keys().collect(),
             Kind::Node => {
                 let nodes = services.nodes(cancel).await.ok()?;
@@ -199,26 +205,26 @@ impl Names {
     }
 }
 
-fn words(all: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
+fn to_strings(all: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
     all.into_iter().map(|one| one.to_string()).collect()
 }
 
-fn named(all: &[impl Named]) -> Vec<String> {
+fn names_of(all: &[impl Named]) -> Vec<String> {
     all.iter().map(|one| one.name().to_owned()).collect()
 }
 
 /// The global options in the words so far.
-fn global(matches: &ArgMatches) -> Global {
+fn global_options(matches: &ArgMatches) -> Global {
     Global {
-        name: given(matches, "cluster"),
-        engine: given(matches, "engine"),
-        home: given(matches, "home"),
+        name: option_value(matches, "cluster"),
+        engine: option_value(matches, "engine"),
+        home: option_value(matches, "home"),
         ..Global::default()
     }
 }
 
 /// An option's value, at any position.
-fn given<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, id: &str) -> Option<T> {
-    let below = matches.subcommand().and_then(|(_, below)| given(below, id));
+fn option_value<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, id: &str) -> Option<T> {
+    let below = matches.subcommand().and_then(|(_, below)| option_value(below, id));
     below.or_else(|| matches.try_get_one::<T>(id).ok().flatten().cloned())
 }

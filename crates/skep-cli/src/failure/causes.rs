@@ -18,13 +18,13 @@ pub(super) enum Listed {
 }
 
 /// Calls `ask` for an error, its causes and the errors that it lists, until one has a result.
-pub(super) fn find<T>(
+pub(super) fn find_in_causes<T>(
     error: &(dyn Error + 'static),
     ask: fn(&(dyn Error + 'static)) -> Option<T>,
 ) -> Option<T> {
     let of_machines = || {
-        let failures = error.downcast_ref().and_then(machines)?;
-        failures.iter().find_map(|failure| find(&failure.error, ask))
+        let failures = error.downcast_ref().and_then(machine_failures)?;
+        failures.iter().find_map(|failure| find_in_causes(&failure.error, ask))
     };
     // A transparent error has the sources of the inner one.
     let shown = || match error.downcast_ref()? {
@@ -34,11 +34,11 @@ pub(super) fn find<T>(
         ClusterError::Stack(error) => ask(error),
         _ => None,
     };
-    ask(error).or_else(shown).or_else(|| find(error.source()?, ask)).or_else(of_machines)
+    ask(error).or_else(shown).or_else(|| find_in_causes(error.source()?, ask)).or_else(of_machines)
 }
 
 /// The machines that an error lists.
-fn machines(error: &ClusterError) -> Option<&[MachineFailure]> {
+fn machine_failures(error: &ClusterError) -> Option<&[MachineFailure]> {
     match error {
         ClusterError::Partly { failures, .. }
         | ClusterError::NotRemoved { failures, .. }
@@ -49,12 +49,12 @@ fn machines(error: &ClusterError) -> Option<&[MachineFailure]> {
 }
 
 /// The errors in a list; `None` for other errors.
-pub(super) fn listed(error: &(dyn Error + 'static)) -> Option<Listed> {
+pub(super) fn listed_errors(error: &(dyn Error + 'static)) -> Option<Listed> {
     if let Some(error) = error.downcast_ref::<StackError>() {
         return listed_by_stack(error);
     }
     let error: &ClusterError = error.downcast_ref()?;
-    if let Some(failures) = machines(error) {
+    if let Some(failures) = machine_failures(error) {
         return Some(Listed::Others(failures.iter().map(machine_line).collect()));
     }
     Some(match error {
@@ -89,7 +89,7 @@ fn listed_by_stack(error: &StackError) -> Option<Listed> {
 }
 
 /// The chain of causes below an error, without those its own text already ends with.
-pub(super) fn causes(error: &(dyn Error + 'static)) -> Vec<Reason> {
+pub(super) fn cause_chain(error: &(dyn Error + 'static)) -> Vec<Reason> {
     let mut said = format!("{error:#}");
     let mut causes = Vec::new();
     let mut next = error.source();
@@ -106,8 +106,8 @@ pub(super) fn causes(error: &(dyn Error + 'static)) -> Vec<Reason> {
 
 /// An error without its sources, with listed errors in the same line.
 fn with_list(error: &(dyn Error + 'static)) -> Reason {
-    let own = advice::of(error);
-    let Some(Listed::Checks(mut list) | Listed::Others(mut list)) = listed(error) else {
+    let own = advice::reason_of(error);
+    let Some(Listed::Checks(mut list) | Listed::Others(mut list)) = listed_errors(error) else {
         return own;
     };
     let all = match list.len() {
@@ -115,7 +115,7 @@ fn with_list(error: &(dyn Error + 'static)) -> Reason {
         1 => list.swap_remove(0),
         // Each error is followed by its own advice.
         _ => {
-            let each = list.iter().map(|one| advice::worded(one, Persona::Skep));
+            let each = list.iter().map(|one| advice::format_reason(one, Persona::Skep));
             each.collect::<Vec<_>>().join("; ").into()
         }
     };
@@ -135,7 +135,7 @@ pub(crate) fn line_of(error: &(dyn Error + 'static)) -> Reason {
         text: format!("{}: {}", whole.text, next.text),
         advice: next.advice.or(whole.advice),
     };
-    causes(error).into_iter().fold(with_list(error), join)
+    cause_chain(error).into_iter().fold(with_list(error), join)
 }
 
 /// A machine's failure in one line, with its causes.

@@ -6,6 +6,18 @@ use skep_model::Check;
 use super::*;
 
 #[test]
+fn an_invalid_filter_is_named_with_its_flag() {
+    let filters = ["size=9".to_owned()];
+    let error = crate::filters::parse(&filters, &crate::filters::OBJECTS).unwrap_err();
+    let failure = Failure::from(error);
+    assert_eq!(failure.exit, Exit::Usage);
+    assert_eq!(
+        failure.render(Persona::Skep, false),
+        "error: --filter size=9: unknown filter\n  fix: use KEY=VALUE with one of id, label, name\n"
+    );
+}
+
+#[test]
 fn a_failure_says_what_why_and_what_to_do() {
     let failures = vec![MachineFailure {
         machine: "worker1".parse().unwrap(),
@@ -141,7 +153,7 @@ fn no_advice_for_a_manager_that_cannot_be_asked_lets_it_go() {
       fix: start the swarm's other managers with `skep machine start`; `skep status --name lab` shows the state of each machine
     error: no manager of cluster lab responds
       because: manager1 failed to take part in its swarm: the node's certificates have expired
-      fix: to keep the swarm, renew the certificates as the manual describes (troubleshooting.md#no-manager-starts); `skep up --name lab --new-swarm` replaces it with an empty one
+      fix: to keep the swarm, renew the certificates with `skep swarm recover --name lab`; `skep up --name lab --new-swarm` replaces it with an empty one
     ");
 }
 

@@ -1,20 +1,22 @@
 //! Output of `skep shell-init SHELL` for a shell's startup file.
 
-use super::{Shell, quote::quote};
+use super::{Shell, quote::quote_word};
 
 /// Defines the function `dminit NAME`, which evaluates `skep env NAME`, and loads skep's
 /// completions if the shell supports them.
 ///
 /// `program` is skep's name or path.
 pub fn shell_init(shell: Shell, program: &str) -> String {
-    let skep = quote(shell, program);
+    let skep = quote_word(shell, program);
     match shell {
-        Shell::Sh => posix(&skep, shell),
-        Shell::Bash => format!("{}eval \"$({skep} completions bash)\"\n", posix(&skep, shell)),
+        Shell::Sh => posix_script(&skep, shell),
+        Shell::Bash => {
+            format!("{}eval \"$({skep} completions bash)\"\n", posix_script(&skep, shell))
+        }
         Shell::Zsh => format!(
             "{}(( $+functions[compdef] )) || {{ autoload -Uz compinit && compinit }}\n\
              eval \"$({skep} completions zsh)\"\n",
-            posix(&skep, shell)
+            posix_script(&skep, shell)
         ),
         Shell::Fish => format!(
             "function dminit --description 'Connect docker to a skep machine'\n    \
@@ -57,7 +59,7 @@ pub fn shell_init(shell: Shell, program: &str) -> String {
 }
 
 /// Evaluate the script only if skep succeeds, so that an error stays visible.
-fn posix(skep: &str, shell: Shell) -> String {
+fn posix_script(skep: &str, shell: Shell) -> String {
     format!(
         "dminit() {{\n    \
              skep_script=$({skep} env --shell {shell} \"$@\") && eval \"$skep_script\"\n\

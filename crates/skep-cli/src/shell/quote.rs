@@ -4,22 +4,22 @@
 use super::Shell;
 
 /// Quotes `text` as one word of `shell`. It must not contain control characters.
-pub(super) fn quote(shell: Shell, text: &str) -> String {
+pub(super) fn quote_word(shell: Shell, text: &str) -> String {
     match shell {
-        Shell::Sh | Shell::Bash | Shell::Zsh => posix(text),
+        Shell::Sh | Shell::Bash | Shell::Zsh => quote_posix(text),
         // A backslash escapes special characters in double quotes.
-        Shell::Fish => escaped(text, '\\', |c| matches!(c, '"' | '$' | '\\')),
-        Shell::Nu | Shell::Emacs => escaped(text, '\\', |c| matches!(c, '"' | '\\')),
+        Shell::Fish => double_quote(text, '\\', |c| matches!(c, '"' | '$' | '\\')),
+        Shell::Nu | Shell::Emacs => double_quote(text, '\\', |c| matches!(c, '"' | '\\')),
         // PowerShell treats typographic quotes like ASCII quotes.
-        Shell::PowerShell => escaped(text, '`', |c| {
+        Shell::PowerShell => double_quote(text, '`', |c| {
             matches!(c, '"' | '$' | '`' | '\u{201c}' | '\u{201d}' | '\u{201e}')
         }),
-        Shell::Tcsh => tcsh(text),
-        Shell::Cmd => cmd(text),
+        Shell::Tcsh => quote_tcsh(text),
+        Shell::Cmd => quote_cmd(text),
     }
 }
 
-fn escaped(text: &str, escape: char, special: impl Fn(char) -> bool) -> String {
+fn double_quote(text: &str, escape: char, special: impl Fn(char) -> bool) -> String {
     let mut word = String::from('"');
     for c in text.chars() {
         if special(c) {
@@ -33,8 +33,8 @@ fn escaped(text: &str, escape: char, special: impl Fn(char) -> bool) -> String {
 
 /// Uses double quotes. Users write `eval $(…)` without quotes around it, which reduces several
 /// spaces to one. An empty `""` between two spaces prevents that.
-fn posix(text: &str) -> String {
-    let word = escaped(text, '\\', |c| matches!(c, '"' | '$' | '\\' | '`'));
+fn quote_posix(text: &str) -> String {
+    let word = double_quote(text, '\\', |c| matches!(c, '"' | '$' | '\\' | '`'));
     let mut apart = String::new();
     for c in word.chars() {
         if c == ' ' && apart.ends_with(' ') {
@@ -47,7 +47,7 @@ fn posix(text: &str) -> String {
 
 /// Uses double quotes if they contain no special characters, else single quotes, in which only the
 /// history character is special. A single quote is written outside them.
-fn tcsh(text: &str) -> String {
+fn quote_tcsh(text: &str) -> String {
     if !text.contains(['"', '$', '`', '\\', '!']) {
         return format!("\"{text}\"");
     }
@@ -65,7 +65,7 @@ fn tcsh(text: &str) -> String {
 
 /// Unquoted, as in docker-machine. If a character would end the command, quotes enclose the whole
 /// `NAME=value`.
-fn cmd(text: &str) -> String {
+fn quote_cmd(text: &str) -> String {
     if text.contains(['&', '|', '<', '>', '^', '(', ')']) {
         format!("\"{text}\"")
     } else {

@@ -94,7 +94,7 @@ fn what_cannot_be_said_is_refused() {
         for shell in Shell::ALL {
             let path = format!("/a{character}b");
             let error = env(shell, &endpoint(&path).settings(None), "skep env").unwrap_err();
-            assert_eq!(error, Unsayable { name: "DOCKER_CERT_PATH".into(), character });
+            assert_eq!(error, UnquotableValue { name: "DOCKER_CERT_PATH".into(), character });
         }
     }
 }

@@ -7,7 +7,7 @@ use skep_service::{
         Cpus, CredentialSpec, Health, KeyValue, Memory, Options, PositiveSpan, Ratio, Resources,
         Restart, Rollout, Span, Swap, Swapping, ValueError, Words,
         number::{count, signed},
-        value::{any_ratio, truth},
+        value::{any_ratio, parse_bool},
     },
 };
 
@@ -45,13 +45,13 @@ pub struct ContainerFlags {
     #[arg(long, value_name = "NAME")]
     pub hostname: Option<String>,
     /// Run an init that forwards signals and reaps processes
-    #[arg(long, value_parser = truth, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(long, value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub init: Option<bool>,
     /// Allocate a terminal
-    #[arg(long, short, value_parser = truth, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(long, short, value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub tty: Option<bool>,
     /// Mount the root file system read-only
-    #[arg(long, value_parser = truth, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(long, value_parser = parse_bool, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub read_only: Option<bool>,
     /// OOM score adjustment
     #[arg(long, value_name = "-1000..1000", value_parser = clap::value_parser!(i64).range(-1000..=1000), allow_negative_numbers = true)]
@@ -191,7 +191,7 @@ pub struct HealthFlags {
     #[arg(long, value_name = "TIME")]
     pub health_timeout: Option<PositiveSpan>,
     /// Consecutive failures until unhealthy
-    #[arg(long, value_parser = retries, value_name = "N")]
+    #[arg(long, value_parser = parse_retries, value_name = "N")]
     pub health_retries: Option<u64>,
     /// Time after a start in which failures do not count
     #[arg(long, value_name = "TIME")]
@@ -219,7 +219,7 @@ pub struct RegistryFlags {
 }
 
 /// With docker this number has a sign.
-fn retries(text: &str) -> Result<u64, ValueError> {
+fn parse_retries(text: &str) -> Result<u64, ValueError> {
     count(text.strip_prefix('+').unwrap_or(text))
 }
 

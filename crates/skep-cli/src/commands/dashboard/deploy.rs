@@ -1,110 +1,59 @@
 //! `skep dashboard --deploy`: the dashboard as a service of the swarm, also for other hosts.
 
-use std::{env, time::UNIX_EPOCH};
+use std::env;
 
-use clap::{Args as _, FromArgMatches as _};
 use secrecy::ExposeSecret as _;
-use skep_cluster::{Cluster, connect::answers::Scope, images};
-use skep_dashboard::RemoteAccess;
-use skep_model::Role;
-use skep_service::{
-    Services,
-    make::Resolve,
-    objects::{NewObject, Object, ObjectKind::Secret},
+use skep_cluster::Cluster;
+use skep_dashboard::deploy::{
+    self, ACCESS_FILE, CONTAINER_PORT, DeployError, Deployment, ENGINE_SOCKET,
 };
+use skep_service::Services;
 
 use crate::{
-    args::{service::CreateArgs, view},
-    commands::{
-        image, print,
-        service::{make::forward, watch::until_converged},
-    },
+    args::{service::Wait, view},
+    commands::{image, print_text, service::watch::until_converged},
     context::Context,
     failure::Failure,
+    timeouts::read_convergence_timeout,
 };
 
-/// The service's name.
-const NAME: &str = "skep-dashboard";
-
-/// Label of the service and its secret.
-const LABEL: &str = "skep.dashboard";
-
-/// The default port.
-const PORT: u16 = 8443;
-
 /// Creates the service, and replaces an earlier one.
-pub(super) async fn deploy(context: &Context, args: &view::Dashboard) -> Result<(), Failure> {
+pub(super) async fn deploy_dashboard(
+    context: &Context,
+    args: &view::Dashboard,
+) -> Result<(), Failure> {
     let cluster = own_cluster(context)?;
     let services = Services::new(&context.manager().await?);
-    let machines = cluster.record().machines.iter();
-    let managers: Vec<_> = machines.filter(|one| one.role == Some(Role::Manager)).collect();
-    let names: Vec<String> = managers.iter().map(|one| one.name.to_string()).collect();
-    let image = format!("skep:{}", env!("CARGO_PKG_VERSION"));
-    let program = env::current_exe()?;
-    let source = images::of_program(cluster.home(), &program, &image, context.operation()).await?;
-    let scope = Scope { cluster: &cluster, machines: &names, context: context.operation() };
-    image::sort(images::load(scope, &[source]).await?, "skep's image is missing").1?;
+    let (image, operation) = (format!("skep:{}", env!("CARGO_PKG_VERSION")), context.operation());
+    let loaded = deploy::load_image(&cluster, &env::current_exe()?, &image, operation).await?;
+    image::split_results(loaded, "skep's image is missing").1?;
 
-    let issued = cluster.certify()?;
-    let (entry, password) = RemoteAccess::new(issued.certificate_pem, &issued.key_pem)?;
-    let old = secrets(context, &services).await?;
-    let now = context.now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let secret = NewObject {
-        name: format!("{NAME}-{now}"),
-        labels: vec![LABEL.parse().map_err(|error| Failure::failed(format!("{error}")))?],
-        data: entry.to_json()?.expose_secret().as_bytes().to_vec().into(),
-        driver: None,
-        template_driver: None,
-    };
-    services.create_object(Secret, &secret, &context.cancel).await?;
-
-    let has_mesh = match managers.first() {
-        Some(machine) => cluster.has_ipvs(machine, &context.cancel).await?,
-        None => true,
-    };
-    let port = args.port.unwrap_or(PORT);
-    let arguments =
-        arguments(args, &secret.name, &image, port, has_mesh, cluster.record().name.as_str());
-    let command = CreateArgs::augment_args(clap::Command::new("create").no_binary_name(true));
-    let created = command.try_get_matches_from(arguments);
-    let created = created.and_then(|matches| CreateArgs::from_arg_matches(&matches));
-    let created = created.map_err(|error| Failure::usage(error.to_string()))?;
-    let (service, _, wait) = created.service(Vec::new());
-    remove_service(context, &services).await?;
-    let made = services.create(&service, Resolve::Never, &context.cancel).await?;
-    forward(context, &services, [&made.id]).await;
+    let port = args.port.unwrap_or(CONTAINER_PORT);
+    let args = build_container_args(args, cluster.record().name.as_str());
+    let deployment = Deployment { image, args, port };
+    let deployed =
+        deploy::deploy(&cluster, &services, deployment, context.now(), operation).await?;
     // Before anything else can fail, because only the password's digest is stored.
-    let addresses = addresses(context, &names, port);
-    let lines = addresses.as_deref().unwrap_or_default();
-    print(&format!("{lines}Password: {}\n", password.expose_secret()))?;
+    let addresses = deploy::list_addresses(&cluster, port);
+    let lines: String = addresses.iter().flatten().map(|one| format!("https://{one}\n")).collect();
+    print_text(&format!("{lines}Password: {}\n", deployed.password.expose_secret()))?;
     context.say(
         "Log in with any user name. The password is shown only once; run --deploy again to replace it.\n\
          The certificate is signed by skep's own CA: `skep env` shows the path of its ca.pem.",
     );
     addresses?;
-    until_converged(context, &services, &made.id, &wait).await?;
-    remove_secrets(context, &services, &old).await
-}
-
-/// The dashboard's address on each manager, one per line.
-fn addresses(context: &Context, managers: &[String], port: u16) -> Result<String, Failure> {
-    // `forward` has changed the record: read the ports from the new one.
-    let cluster = context.cluster()?;
-    let line = |name: &String| {
-        let address = cluster.published_address(cluster.machine(name)?, port)?;
-        Ok(format!("https://{address}\n"))
-    };
-    managers.iter().map(line).collect()
+    let wait = Wait { detach: false, quiet: true, timeout: read_convergence_timeout() };
+    until_converged(context, &services, &deployed.service, &wait).await?;
+    Ok(deployed.remove_old_secrets(&services, &context.cancel).await?)
 }
 
 /// Removes the service and its secrets.
-pub(super) async fn remove(context: &Context) -> Result<(), Failure> {
+pub(super) async fn remove_dashboard(context: &Context) -> Result<(), Failure> {
     let services = Services::new(&context.manager().await?);
-    let old = secrets(context, &services).await?;
-    if !remove_service(context, &services).await? {
+    if !deploy::remove(&services, &context.cancel).await? {
         context.say("No deployed dashboard found.");
     }
-    remove_secrets(context, &services, &old).await
+    Ok(())
 }
 
 fn own_cluster(context: &Context) -> Result<Cluster, Failure> {
@@ -115,51 +64,44 @@ fn own_cluster(context: &Context) -> Result<Cluster, Failure> {
     }
 }
 
-/// Arguments for `skep service create`. Without a routing mesh, the service runs on each manager.
-fn arguments(
-    args: &view::Dashboard,
-    secret: &str,
-    image: &str,
-    port: u16,
-    has_mesh: bool,
-    title: &str,
-) -> Vec<String> {
-    let (mode, publish) = if has_mesh { ("replicated", "ingress") } else { ("global", "host") };
-    let mut arguments = format!(
-        "--quiet --name {NAME} --label {LABEL} --constraint node.role==manager --mode {mode} \
-         --publish mode={publish},published={port},target={PORT} --secret source={secret},target=entry \
-         --mount type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock {image} \
-         --engine unix:///var/run/docker.sock dashboard --entry /run/secrets/entry --port {PORT} --title {title}"
-    );
-    if args.allow_changes {
-        arguments.push_str(" --allow-changes");
-    }
-    let probes = args.probe.iter().flat_map(|service| ["--probe".to_owned(), service.clone()]);
-    arguments.split_whitespace().map(str::to_owned).chain(probes).collect()
+/// The command line of this program in the service's container.
+fn build_container_args(args: &view::Dashboard, title: &str) -> Vec<String> {
+    let (engine, port) = (format!("unix://{ENGINE_SOCKET}"), CONTAINER_PORT.to_string());
+    let mut words = vec!["--engine", &engine, "dashboard", "--entry", ACCESS_FILE];
+    words.extend(["--port", &port, "--title", title]);
+    words.extend(args.allow_changes.then_some("--allow-changes"));
+    words.extend(args.probe.iter().flat_map(|service| ["--probe", service]));
+    words.into_iter().map(str::to_owned).collect()
 }
 
-async fn secrets(context: &Context, services: &Services) -> Result<Vec<Object>, Failure> {
-    Ok(services.objects(Secret, &[("label", LABEL)], &context.cancel).await?)
+impl From<DeployError> for Failure {
+    fn from(error: DeployError) -> Self {
+        match error {
+            DeployError::Cluster(error) => error.into(),
+            DeployError::Service(error) => error.into(),
+            DeployError::Password(error) => error.into(),
+            error => Failure::usage(error.to_string()),
+        }
+    }
 }
 
-async fn remove_secrets(
-    context: &Context,
-    services: &Services,
-    all: &[Object],
-) -> Result<(), Failure> {
-    for secret in all {
-        services.remove_object(Secret, &secret.id, &context.cancel).await?;
-    }
-    Ok(())
-}
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
 
-/// Removes the service, and returns whether it existed. A service of that name without our label
-/// stays.
-async fn remove_service(context: &Context, services: &Services) -> Result<bool, Failure> {
-    let all = services.list(&context.cancel).await?;
-    let own = all.iter().find(|one| one.spec.name == NAME && one.spec.labels.contains_key(LABEL));
-    if let Some(service) = own {
-        services.remove(&service.id, &context.cancel).await?;
+    use super::*;
+    use crate::args::{Cli, Command};
+
+    #[test]
+    fn the_container_gets_the_options_of_the_command() {
+        let typed = ["skep", "dashboard", "--deploy", "--allow-changes", "--probe", "web"];
+        let Command::Dashboard(args) = Cli::parse_from(typed).command else { panic!() };
+        let words = build_container_args(&args, "lab");
+        assert_eq!(
+            words.join(" "),
+            "--engine unix:///var/run/docker.sock dashboard --entry /run/secrets/entry --port 8443 \
+             --title lab --allow-changes --probe web"
+        );
+        Cli::try_parse_from(["skep".to_owned()].into_iter().chain(words)).unwrap();
     }
-    Ok(own.is_some())
 }

@@ -22,41 +22,41 @@ use crate::{
     advice,
     args::machine::{ClassicSwarm, Create, EngineFlags, Generic, VirtualBox},
     cluster_name::default_cluster,
-    commands::{cert, dry_run, joining, machine_options, print_lines},
+    commands::{cert, dry_run, machine_options, print_lines},
     context::{Context, variable, variable_path},
     failure::{Exit, Failure, one_line_as},
     persona::Persona,
 };
 
-pub(super) async fn create(context: &Context, args: Create) -> Result<(), Failure> {
+pub(super) async fn create_machine(context: &Context, args: Create) -> Result<(), Failure> {
     refuse_classic_swarm(&args.swarm)?;
-    let name = name(&args)?;
-    let driver = driver(context, &args)?;
+    let name = machine_name(&args)?;
+    let driver = select_driver(context, &args)?;
     let home = context.home()?;
-    check_name(&home, &name).map_err(failure)?;
+    check_name(&home, &name).map_err(creation_failure)?;
     let ca_certificates =
-        cert::read(context, &home, &args.ca_certificates, Purpose::System).await?;
+        cert::read_certificates(context, &home, &args.ca_certificates, Purpose::System).await?;
     let others = flags::of_others(driver, &args)?;
     for ignored in others.ignored {
         context.events.warn(&name, ignored);
     }
     let timeout = args.timeout;
     let (options, size) = match driver {
-        Some(DriverKind::None) => (Some(none(&args)?), Size::default()),
-        Some(DriverKind::Ssh) => (Some(host(&args.generic).await?), Size::default()),
+        Some(DriverKind::None) => (Some(none_options(&args)?), Size::default()),
+        Some(DriverKind::Ssh) => (Some(ssh_options(&args.generic).await?), Size::default()),
         Some(DriverKind::Virtualbox) => {
-            let (mut options, own) = virtualbox(context, &home, &args.virtualbox).await?;
+            let (mut options, own) = virtualbox_options(context, &home, &args.virtualbox).await?;
             // A stock VirtualBox does not allow docker-machine's default.
             if !args.given.has("virtualbox_hostonly_cidr") {
                 options.host_only = VirtualBoxOptions::ANY_NETWORK;
             }
             let options = DriverOptions::Virtualbox(Some(Box::new(options)));
-            (Some(options), size(&args).or(own))
+            (Some(options), machine_size(&args).or(own))
         }
-        other => (other.map(Into::into), size(&args).or(others.size)),
+        other => (other.map(Into::into), machine_size(&args).or(others.size)),
     };
     let key = match driver {
-        Some(DriverKind::Ssh) => key(&args.generic),
+        Some(DriverKind::Ssh) => private_key_path(&args.generic),
         _ => None,
     };
     let machine = NewMachine {
@@ -65,7 +65,7 @@ pub(super) async fn create(context: &Context, args: Create) -> Result<(), Failur
         default_cluster: default_cluster(),
         driver: options,
         size,
-        engine: engine(args.engine, args.tls_san),
+        engine: engine_options(args.engine, args.tls_san),
         publish: if flags::makes_machines(driver) { args.publish } else { Vec::new() },
         ca_certificates,
         key,
@@ -83,10 +83,9 @@ pub(super) async fn create(context: &Context, args: Create) -> Result<(), Failur
     let operation = context.operation().within(timeout);
     let change = change::create_machine(&home, &machine, on_stage, operation);
     if args.dry.dry_run {
-        return dry_run::show(context, &change.plan().await.map_err(failure)?);
+        return dry_run::show(context, &change.plan().await.map_err(creation_failure)?);
     }
-    let cluster = change.execute().await.map_err(failure)?;
-    joining::copy_images(&cluster, std::slice::from_ref(&name), operation).await?;
+    change.execute().await.map_err(creation_failure)?;
     context.message(format_args!(
         "To see how to connect your Docker Client to the Docker Engine running on this virtual \
          machine, run: docker-machine env {name}"
@@ -101,7 +100,7 @@ pub(super) async fn create(context: &Context, args: Create) -> Result<(), Failur
 }
 
 /// The error of a failed creation, with docker-machine's message.
-fn failure(error: ClusterError) -> Failure {
+fn creation_failure(error: ClusterError) -> Failure {
     let theirs = match &error {
         _ if error.is_cancelled() => None,
         ClusterError::MachineExists { machine, .. } => {
@@ -112,7 +111,7 @@ fn failure(error: ClusterError) -> Failure {
             let line = |check: &skep_model::Check| {
                 let text =
                     format!("Error with pre-create check: \"{}: {}\"", check.what, check.found);
-                let fix = advice::words(&check.fix, Persona::DockerMachine);
+                let fix = advice::format_advice(&check.fix, Persona::DockerMachine);
                 if fix.is_empty() { text } else { format!("{text}\n{fix}") }
             };
             Some(failed.map(line).collect::<Vec<_>>().join("\n"))
@@ -128,7 +127,7 @@ fn failure(error: ClusterError) -> Failure {
     }
 }
 
-fn name(args: &Create) -> Result<MachineName, Failure> {
+fn machine_name(args: &Create) -> Result<MachineName, Failure> {
     let Some(name) = &args.name else {
         return Err(Failure::usage("missing machine name")
             .with_fix("`skep machine create NAME`")
@@ -167,16 +166,16 @@ fn refuse_classic_swarm(swarm: &ClassicSwarm) -> Result<(), Failure> {
 }
 
 /// The driver of the command line, else of the environment, else the default.
-fn driver(context: &Context, args: &Create) -> Result<Option<DriverKind>, Failure> {
+fn select_driver(context: &Context, args: &Create) -> Result<Option<DriverKind>, Failure> {
     let named = args.driver.clone().or_else(|| variable("MACHINE_DRIVER"));
     let default = match context.persona {
         Persona::Skep => "auto",
         Persona::DockerMachine => "virtualbox",
     };
-    machine_options::driver(named.as_deref().unwrap_or(default))
+    machine_options::parse_driver(named.as_deref().unwrap_or(default))
 }
 
-fn size(args: &Create) -> Size {
+fn machine_size(args: &Create) -> Size {
     Size {
         memory: args.memory.map(|bytes| bytes.0),
         cpus: args.cpus,
@@ -184,7 +183,7 @@ fn size(args: &Create) -> Size {
     }
 }
 
-fn engine(flags: EngineFlags, tls_sans: Vec<String>) -> EngineOptions {
+fn engine_options(flags: EngineFlags, tls_sans: Vec<String>) -> EngineOptions {
     EngineOptions {
         env: flags.engine_env,
         insecure_registries: flags.engine_insecure_registry,
@@ -202,7 +201,7 @@ fn engine(flags: EngineFlags, tls_sans: Vec<String>) -> EngineOptions {
     }
 }
 
-fn none(args: &Create) -> Result<DriverOptions, Failure> {
+fn none_options(args: &Create) -> Result<DriverOptions, Failure> {
     let url = args.url.clone().or_else(|| variable("MACHINE_URL"));
     let url = url.filter(|url| !url.is_empty()).ok_or_else(|| {
         Failure::usage("driver none needs the URL of an engine: use --url")
@@ -219,7 +218,7 @@ fn none(args: &Create) -> Result<DriverOptions, Failure> {
     Ok(DriverOptions::None(Some(url)))
 }
 
-async fn host(generic: &Generic) -> Result<DriverOptions, Failure> {
+async fn ssh_options(generic: &Generic) -> Result<DriverOptions, Failure> {
     let address = generic.generic_ip_address.as_deref().filter(|address| !address.is_empty());
     let address = address.ok_or_else(|| {
         Failure::usage("driver ssh needs a host: use --ssh-host").with_theirs(
@@ -242,13 +241,13 @@ async fn host(generic: &Generic) -> Result<DriverOptions, Failure> {
 
 /// The private key for a host: the given one, else the first in `~/.ssh`. `None` if only an SSH
 /// agent may have one.
-fn key(generic: &Generic) -> Option<PathBuf> {
+fn private_key_path(generic: &Generic) -> Option<PathBuf> {
     let named = generic.generic_ssh_key.clone().filter(|key| !key.as_os_str().is_empty());
     named.or_else(|| own_key(&variable_path("HOME")?.join(".ssh")))
 }
 
 /// VirtualBox's options, and the machine's size from its flags.
-async fn virtualbox(
+async fn virtualbox_options(
     context: &Context,
     home: &Home,
     flags: &VirtualBox,
@@ -282,7 +281,7 @@ async fn virtualbox(
     };
     let iso = match given(&flags.virtualbox_boot2docker_url) {
         None => Iso::Skep,
-        Some(url) => Iso::Boot2docker(boot2docker(context, home, &url).await?),
+        Some(url) => Iso::Boot2docker(import_boot2docker(context, home, &url).await?),
     };
     let options = VirtualBoxOptions {
         iso,
@@ -303,7 +302,7 @@ async fn virtualbox(
 }
 
 /// Imports a boot2docker.iso from a path or URL into the cache.
-async fn boot2docker(context: &Context, home: &Home, url: &str) -> Result<PathBuf, Failure> {
+async fn import_boot2docker(context: &Context, home: &Home, url: &str) -> Result<PathBuf, Failure> {
     // docker-machine expects `file://` URLs for files.
     let text = url.strip_prefix("file://").unwrap_or(url);
     let origin: Origin = text

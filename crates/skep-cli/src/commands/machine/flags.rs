@@ -11,7 +11,7 @@ const MEGABYTE: u64 = 1 << 20;
 
 /// The result of another driver's flags.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Others {
+pub(super) struct ForeignFlags {
     /// Options with an equivalent in the selected driver.
     pub(super) size: Size,
     /// A warning for each option without an equivalent.
@@ -23,8 +23,11 @@ pub(super) struct Others {
 ///
 /// # Errors
 /// A usage [`Failure`] for an invalid value.
-pub(super) fn of_others(driver: Option<DriverKind>, args: &Create) -> Result<Others, Failure> {
-    let mut others = Others::default();
+pub(super) fn of_others(
+    driver: Option<DriverKind>,
+    args: &Create,
+) -> Result<ForeignFlags, Failure> {
+    let mut others = ForeignFlags::default();
     let named = driver.map_or_else(|| "that is selected".into(), |driver| driver.to_string());
     for id in args.given.ids() {
         let Some(flag) = Flag::of(id) else { continue };
@@ -146,7 +149,7 @@ mod tests {
         }
     }
 
-    fn sorted(driver: Option<DriverKind>, flags: &[&str]) -> Others {
+    fn sorted(driver: Option<DriverKind>, flags: &[&str]) -> ForeignFlags {
         of_others(driver, &create(flags)).unwrap()
     }
 
@@ -163,20 +166,20 @@ mod tests {
     fn what_means_the_same_is_taken_as_it_is_meant() {
         let (memory, cpus, disk) = (Some(2 << 30), Some(2), Some(4 << 30));
         let qemu = sorted(Some(DriverKind::Qemu), &VIRTUALBOX);
-        assert_eq!(qemu, Others { size: Size { memory, cpus, disk }, ignored: Vec::new() });
+        assert_eq!(qemu, ForeignFlags { size: Size { memory, cpus, disk }, ignored: Vec::new() });
         for driver in [Some(DriverKind::Container), None] {
             let others = sorted(driver, &VIRTUALBOX);
             assert_eq!(others.size, Size { memory, cpus, disk: None }, "{driver:?}");
             assert_eq!(others.ignored.len(), 1, "{others:?}");
             assert!(others.ignored[0].starts_with("--virtualbox-disk-size is ignored"));
         }
-        assert_eq!(sorted(Some(DriverKind::Virtualbox), &VIRTUALBOX), Others::default());
+        assert_eq!(sorted(Some(DriverKind::Virtualbox), &VIRTUALBOX), ForeignFlags::default());
     }
 
     #[test]
     fn a_default_is_not_given() {
         for driver in [DriverKind::Container, DriverKind::Ssh, DriverKind::None] {
-            assert_eq!(sorted(Some(driver), &[]), Others::default());
+            assert_eq!(sorted(Some(driver), &[]), ForeignFlags::default());
         }
     }
 

@@ -1,76 +1,72 @@
 //! `machine ls`: docker-machine's list, with its filters and formats.
 
-mod filter;
-mod item;
-
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use skep_cluster::{Cluster, ClusterError, connect::find::everything, state::status::states};
-use skep_model::{ClusterName, MachineState, natural};
-use skep_template::{ExecutionError, Template, Type};
-use tokio::time::{Instant, timeout};
-
-use self::{
-    filter::Filters,
-    item::{FIELDS, Item, TABLE, TIMEOUT, headers},
+use skep_cluster::{
+    Cluster, ClusterError,
+    connect::{engines::EngineQuery, environment, find::everything},
+    state::status::states,
 };
-use super::{facts::Found, inspect::misuse};
+use skep_model::{ClusterName, MachineState, natural};
+use skep_terminal::{
+    cluster::machine_ls::{MachineFilters, MachineRow, TIMEOUT_STATE, parse_format, render},
+    format::ListFormat,
+    screens::list::ListError,
+};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::{info::version_error, inspect::usage_exit, lookup::driver_name};
 use crate::{
-    args::{format::ListFormat, machine::Ls},
-    columns::{DOCKER_MACHINE, aligned},
+    advice::format_reason,
+    args::machine::Ls,
     commands::{hand_on, print_json, print_lines},
-    context::Context,
+    context::{Context, variable},
     failure::Failure,
     persona::Persona,
 };
 
-#[derive(Debug)]
-enum Form {
-    /// Aligned columns with a header.
-    Table(Template),
-    /// One template output per machine.
-    Each(Template),
-    Json,
-}
-
 /// Lists the machines of one cluster, or of all if none is named.
-pub(super) async fn ls(context: &Context, listing: &Ls) -> Result<(), Failure> {
-    let filters = Filters::parse(&listing.filter)?;
-    let form = form(context.persona, &listing.format)?;
-    let (clusters, damaged) = clusters(context)?;
+pub(super) async fn list_machines(context: &Context, listing: &Ls) -> Result<(), Failure> {
+    let filters = MachineFilters::parse(&listing.filter)?;
+    let format = check_format(context.persona, &listing.format)?;
+    let (clusters, damaged) = open_clusters(context)?;
     let mut broken = Vec::new();
     for (name, error) in &damaged {
-        broken.extend(Item::damaged(context, name, error));
+        broken.extend(list_damaged(context, name, error));
     }
     let quick = listing.quiet && !filters.need_states() && !filters.need_roles();
-    let patience = Duration::from_secs(listing.timeout);
-    let asked = clusters.into_iter().map(|cluster| machines(context, cluster, patience, quick));
-    let mut items: Vec<Item> = join_all(asked).await.into_iter().flatten().chain(broken).collect();
+    let limit = Duration::from_secs(listing.timeout);
+    let asked = clusters.into_iter().map(|cluster| query_states(context, cluster, limit, quick));
+    let mut rows: Vec<MachineRow> =
+        join_all(asked).await.into_iter().flatten().chain(broken).collect();
     // skep queries the engines for swarm membership. docker-machine's list shows its records
     // instead.
     let roles = context.persona == Persona::Skep;
-    let early = roles && filters.need_roles() || filters.need_answers();
+    let early = roles && filters.need_roles() || filters.need_engines();
     if early {
-        ask_engines(context, &mut items, patience, roles).await;
+        query_engines(context, &mut rows, limit, roles).await;
     }
-    items.retain(|item| filters.let_through(item));
-    items.sort_by(|a, b| {
-        let lower = |item: &Item| item.name.to_lowercase();
+    rows.retain(|row| filters.matches(row));
+    rows.sort_by(|a, b| {
+        let lower = |row: &MachineRow| row.name.to_lowercase();
         natural(&lower(a), &lower(b)).then_with(|| natural(&a.name, &b.name))
     });
     if !listing.quiet && !early {
-        ask_engines(context, &mut items, patience, roles).await;
+        query_engines(context, &mut rows, limit, roles).await;
         // An unresponsive engine overrides the driver's state.
-        items.retain(|item| filters.let_through(item));
+        rows.retain(|row| filters.matches(row));
     }
     if context.cancel.is_cancelled() {
         return Err(ClusterError::Cancelled.into());
     }
     if listing.quiet {
-        print_lines(items.iter().map(|item| &item.name))?;
+        print_lines(rows.iter().map(|row| &row.name))?;
+    } else if let Some(text) = render(&format, &rows)? {
+        hand_on(&text)?;
     } else {
-        show(&form, &items)?;
+        print_json("machines", rows.iter().map(MachineRow::to_json).collect::<Vec<_>>())?;
     }
     match damaged.into_iter().next() {
         // docker-machine shows the error in the last column.
@@ -80,9 +76,9 @@ pub(super) async fn ls(context: &Context, listing: &Ls) -> Result<(), Failure> {
 }
 
 /// All clusters, and the names of those with an unreadable record.
-type Read = (Vec<Cluster>, Vec<(ClusterName, Failure)>);
+type LoadedClusters = (Vec<Cluster>, Vec<(ClusterName, Failure)>);
 
-fn clusters(context: &Context) -> Result<Read, Failure> {
+fn open_clusters(context: &Context) -> Result<LoadedClusters, Failure> {
     let home = context.home()?;
     if let Some(name) = &context.global.name {
         return Ok((vec![Cluster::open(&home, name)?], Vec::new()));
@@ -93,14 +89,14 @@ fn clusters(context: &Context) -> Result<Read, Failure> {
 }
 
 /// A cluster's machines with their states, queried from the driver in parallel.
-async fn machines(
+async fn query_states(
     context: &Context,
     cluster: Cluster,
-    patience: Duration,
+    limit: Duration,
     quick: bool,
-) -> Vec<Item> {
+) -> Vec<MachineRow> {
     let start = Instant::now();
-    let known = if quick { Ok(Ok(Vec::new())) } else { timeout(patience, states(&cluster)).await };
+    let known = if quick { Ok(Ok(Vec::new())) } else { timeout(limit, states(&cluster)).await };
     let took = start.elapsed();
     let machines = cluster.record().machines.clone().into_iter().map(|machine| {
         let (state, error) = match &known {
@@ -111,72 +107,87 @@ async fn machines(
             Ok(Err(error)) => {
                 (MachineState::Failed.to_string(), Some(crate::failure::one_line(error)))
             }
-            Err(_) => (TIMEOUT.to_owned(), None),
+            Err(_) => (TIMEOUT_STATE.to_owned(), None),
         };
-        Item::new(context, Found { cluster: cluster.clone(), machine }, state, error, took)
+        let url = environment::url(&cluster, &machine).ok();
+        MachineRow {
+            name: machine.name.to_string(),
+            state,
+            driver: driver_name(context.persona, cluster.record().driver),
+            is_active: url.is_some() && url == variable("DOCKER_HOST"),
+            url,
+            role: machine.role,
+            record: Some((cluster.clone(), machine)),
+            error,
+            response_time: took,
+            ..MachineRow::default()
+        }
     });
     machines.collect()
 }
 
-/// Queries the engines of running machines in parallel for their versions and roles.
-async fn ask_engines(context: &Context, items: &mut [Item], patience: Duration, roles: bool) {
-    let asked = items.iter_mut().map(|item| item.ask_engine(patience, roles, &context.cancel));
-    join_all(asked).await;
-}
-
-fn form(persona: Persona, format: &str) -> Result<Form, Failure> {
-    // The line end is part of the template, so that errors have the same line number as
-    // docker-machine's.
-    let refused = |error| Failure::new(misuse(persona), error);
-    match ListFormat::parse(format, "\n").map_err(refused)? {
-        ListFormat::Table(None) => {
-            let template = Template::parse(&format!("{TABLE}\n"));
-            template.map(Form::Table).map_err(|error| refused(error.to_string()))
-        }
-        ListFormat::Table(Some(template)) => Ok(Form::Table(template)),
-        ListFormat::Each(template) => Ok(Form::Each(template)),
-        ListFormat::Json => Ok(Form::Json),
-        ListFormat::Raw => Err(Failure::usage("--format raw: not supported by this list")),
-    }
-}
-
-fn show(form: &Form, items: &[Item]) -> Result<(), Failure> {
-    let lines = |template: &Template| {
-        let line = |item: &Item| {
-            template.render(&item.fields(), Type::Record(item::TYPE)).map_err(wrong_field)
-        };
-        items.iter().map(line).collect::<Result<String, Failure>>()
+/// The machines of a cluster with a damaged record, by their directories, or the cluster itself
+/// if there are none.
+fn list_damaged(context: &Context, cluster: &ClusterName, failure: &Failure) -> Vec<MachineRow> {
+    let names = || {
+        let names = context.home().ok()?.layout().cluster(cluster).machine_names().ok()?;
+        (!names.is_empty()).then(|| names.iter().map(ToString::to_string).collect())
     };
-    match form {
-        Form::Each(template) => hand_on(&lines(template)?),
-        Form::Table(template) => {
-            // Nested fields have no header.
-            let header = match template.render(&headers(), Type::Record(item::TYPE)) {
-                Ok(header) => header,
-                Err(error)
-                    if error
-                        .missing
-                        .as_deref()
-                        .is_some_and(|name| FIELDS.iter().all(|(field, _)| *field != name)) =>
-                {
-                    lines(template)?;
-                    String::new()
-                }
-                Err(error) => return Err(wrong_field(error)),
-            };
-            hand_on(&aligned(&(header + &lines(template)?), DOCKER_MACHINE))
-        }
-        Form::Json => print_json("machines", items.iter().map(Item::document).collect::<Vec<_>>()),
-    }
+    let names = names().unwrap_or_else(|| vec![cluster.to_string()]);
+    let row = |name| MachineRow {
+        name,
+        state: MachineState::Failed.to_string(),
+        damaged_cluster: Some(cluster.to_string()),
+        driver: "not found".to_owned(),
+        error: Some(format_reason(&failure.message, Persona::Skep)),
+        ..MachineRow::default()
+    };
+    names.into_iter().map(row).collect()
 }
 
-/// The error for an unknown field lists the existing ones.
-fn wrong_field(error: ExecutionError) -> Failure {
-    let failure = Failure::failed(error.to_string());
-    match error.missing {
-        Some(_) => failure
-            .with_fix(format!("the fields are {}", FIELDS.map(|(field, _)| field).join(", "))),
-        None => failure,
+/// Queries the engines of running machines in parallel for their versions and roles.
+async fn query_engines(context: &Context, rows: &mut [MachineRow], limit: Duration, roles: bool) {
+    join_all(rows.iter_mut().map(|row| query_engine(row, limit, roles, &context.cancel))).await;
+}
+
+/// Queries the engine's version if the machine runs, and with `roles` its swarm membership.
+async fn query_engine(
+    row: &mut MachineRow,
+    limit: Duration,
+    roles: bool,
+    cancel: &CancellationToken,
+) {
+    let Some((cluster, machine)) = row.record.as_ref().filter(|_| row.is_running()) else { return };
+    let start = Instant::now();
+    let left = limit.saturating_sub(row.response_time);
+    let query = EngineQuery::new(cluster, machine);
+    let release = timeout(left, query.release(cancel));
+    let role = async {
+        match roles {
+            true => timeout(left, query.role(cancel)).await.ok()?.ok(),
+            false => None,
+        }
+    };
+    let (release, role) = tokio::join!(release, role);
+    match release {
+        Ok(Ok(release)) => row.release = Some(release),
+        Ok(Err(error)) => row.error = Some(version_error(&error)),
+        Err(_) => {
+            row.state = TIMEOUT_STATE.to_owned();
+            let seconds = limit.as_secs_f32();
+            row.error =
+                Some(format!("Unable to query docker version: no answer within {seconds} s"));
+        }
+    }
+    row.role = role.unwrap_or(row.role);
+    row.response_time += start.elapsed();
+}
+
+/// Rejects an unusable format before any query.
+fn check_format(persona: Persona, format: &str) -> Result<ListFormat, Failure> {
+    match parse_format(format).map_err(|error| Failure::new(usage_exit(persona), error))? {
+        ListFormat::Raw => Err(ListError::RawUnsupported.into()),
+        format => Ok(format),
     }
 }
 
@@ -186,26 +197,18 @@ mod tests {
     use crate::failure::Exit;
 
     fn refused(format: &str) -> Failure {
-        form(Persona::Skep, format).unwrap_err()
+        check_format(Persona::Skep, format).unwrap_err()
     }
 
     #[test]
     fn a_format_is_a_table_json_or_a_template() {
-        assert!(matches!(form(Persona::Skep, "table"), Ok(Form::Table(_))));
-        assert!(matches!(form(Persona::Skep, "table {{.Name}}"), Ok(Form::Table(_))));
-        assert!(matches!(form(Persona::Skep, "json"), Ok(Form::Json)));
-        assert!(matches!(form(Persona::Skep, "{{.Name}}"), Ok(Form::Each(_))));
+        assert!(matches!(check_format(Persona::Skep, "table"), Ok(ListFormat::Table(_))));
+        assert!(matches!(check_format(Persona::Skep, "table {{.Name}}"), Ok(ListFormat::Table(_))));
+        assert!(matches!(check_format(Persona::Skep, "json"), Ok(ListFormat::Json)));
+        assert!(matches!(check_format(Persona::Skep, "{{.Name}}"), Ok(ListFormat::Each(_))));
+        assert_eq!(refused("raw").exit, Exit::Usage);
         assert_eq!(refused("yaml").exit, Exit::Usage);
         assert_eq!(refused("{{.Name").exit, Exit::Usage);
-        assert_eq!(form(Persona::DockerMachine, "{{.Name").unwrap_err().exit, Exit::Failed);
-    }
-
-    #[test]
-    fn the_header_of_the_table_is_docker_machines() {
-        let Ok(Form::Table(template)) = form(Persona::Skep, "table") else { panic!("a table") };
-        let header = template.render(&headers(), Type::Record(item::TYPE)).unwrap();
-        let header = aligned(&header, DOCKER_MACHINE);
-        assert_eq!(header, "NAME   ACTIVE   DRIVER   STATE   URL   SWARM   DOCKER   ERRORS\n");
-        assert_eq!(headers().as_object().unwrap().len(), FIELDS.len());
+        assert_eq!(check_format(Persona::DockerMachine, "{{.Name").unwrap_err().exit, Exit::Failed);
     }
 }

@@ -7,17 +7,17 @@ use skep_cluster::{
 use skep_machine::MachineError;
 use skep_model::MachineState;
 
-use super::named::named;
+use super::selection::named_or_default;
 use crate::{
-    advice::worded,
-    args::machine::Switch,
+    advice::format_reason,
+    args::machine::PowerArgs,
     context::Context,
     failure::{Exit, Failure, one_line},
     persona::Persona,
 };
 
 /// docker-machine's message at the start.
-fn begins(power: Power) -> &'static str {
+fn start_message(power: Power) -> &'static str {
     match power {
         Power::On => "Starting",
         Power::Off => "Stopping",
@@ -27,7 +27,7 @@ fn begins(power: Power) -> &'static str {
 }
 
 /// docker-machine's message for a completed machine.
-fn ended(power: Power) -> Option<&'static str> {
+fn end_message(power: Power) -> Option<&'static str> {
     match power {
         Power::On => Some("started"),
         Power::Off => Some("stopped"),
@@ -37,7 +37,7 @@ fn ended(power: Power) -> Option<&'static str> {
 }
 
 /// The state in which docker-machine has nothing to do, and its word for this state.
-fn already(power: Power) -> Option<(MachineState, &'static str)> {
+fn unchanged_state(power: Power) -> Option<(MachineState, &'static str)> {
     match power {
         Power::On => Some((MachineState::Running, "running")),
         Power::Off | Power::Cut => Some((MachineState::Stopped, "stopped")),
@@ -48,15 +48,15 @@ fn already(power: Power) -> Option<(MachineState, &'static str)> {
 /// Starts, stops or restarts machines. As docker-machine, fails if one is already in the requested state.
 pub(super) async fn switch(
     context: &Context,
-    args: &Switch,
+    args: &PowerArgs,
     power: Power,
     force: bool,
 ) -> Result<(), Failure> {
     let action = MachineAction::Power(power);
     if context.persona == Persona::Skep || args.dry.dry_run {
-        return super::keep::change(context, args, action, force).await;
+        return super::maintenance::run_action(context, args, action, force).await;
     }
-    let clusters = &context.clusters_of(&named(context, &args.machines)?)?;
+    let clusters = &context.clusters_of(&named_or_default(context, &args.machines)?)?;
     let operation = context.operation().within(args.timeout);
     let mut wrong = Vec::new();
     for (cluster, names) in clusters {
@@ -67,8 +67,8 @@ pub(super) async fn switch(
         };
         let mut meant = Vec::new();
         for name in names {
-            context.message(format_args!("{} \"{name}\"...", begins(power)));
-            match already(power) {
+            context.message(format_args!("{} \"{name}\"...", start_message(power)));
+            match unchanged_state(power) {
                 Some((already, word)) if state(name) == already => {
                     wrong.push(format!("Machine \"{name}\" is already {word}."));
                 }
@@ -84,7 +84,7 @@ pub(super) async fn switch(
         };
         let failed = |name: &String| failures.iter().any(|one| one.machine.as_str() == name);
         for name in meant.iter().filter(|name| !failed(name)) {
-            if let Some(ended) = ended(power) {
+            if let Some(ended) = end_message(power) {
                 context.message(format_args!("Machine \"{name}\" was {ended}."));
             }
         }
@@ -92,10 +92,10 @@ pub(super) async fn switch(
             context.message(format_args!(
                 "{}ed machines may have new IP addresses. You may need to re-run the \
                  `docker-machine env` command.",
-                begins(power).trim_end_matches("ing")
+                start_message(power).trim_end_matches("ing")
             ));
         }
-        wrong.extend(failures.iter().map(|failure| reason(cluster, failure, power)));
+        wrong.extend(failures.iter().map(|failure| failure_reason(cluster, failure, power)));
     }
     if wrong.is_empty() {
         return Ok(());
@@ -104,14 +104,14 @@ pub(super) async fn switch(
 }
 
 /// The reason why a machine failed, with docker-machine's message if it has one.
-fn reason(cluster: &Cluster, failure: &MachineFailure, power: Power) -> String {
+fn failure_reason(cluster: &Cluster, failure: &MachineFailure, power: Power) -> String {
     let has_login = cluster.record().driver.features().system.has_login();
     match &failure.error {
         _ if !has_login && power == Power::Again => {
             "hosts without a driver cannot be restarted".into()
         }
         ClusterError::Machine(MachineError::Driver { reason, .. }) if !has_login => {
-            worded(reason, Persona::DockerMachine)
+            format_reason(reason, Persona::DockerMachine)
         }
         other => one_line(other),
     }

@@ -14,7 +14,7 @@ use skep_guest::{
 use skep_machine::System;
 use skep_model::MachineState;
 
-use super::{facts::Found, named::named_one, where_is::is_url};
+use super::{info::is_url, lookup::ClusterMachine, selection::named_one};
 use crate::{
     args::machine::{Scp, Ssh},
     context::Context,
@@ -26,8 +26,8 @@ use crate::{
 pub(in crate::commands) async fn ssh(context: &Context, args: &Ssh) -> Result<(), Failure> {
     let command = args.command.as_slice();
     let names: Vec<String> = args.machine.iter().cloned().collect();
-    let found = Found::of(context, &named_one(context, &names)?)?;
-    let access = login(context, &found).await;
+    let found = ClusterMachine::of(context, &named_one(context, &names)?)?;
+    let access = machine_access(context, &found).await;
     // An existing SSH master proves that it runs; otherwise the driver is queried, which is much
     // faster than a connection timeout.
     let logged_in = access.as_ref().is_ok_and(|access| access.control.exists());
@@ -51,9 +51,9 @@ pub(in crate::commands) async fn ssh(context: &Context, args: &Ssh) -> Result<()
 }
 
 /// The connection options for a machine. Fetches a host's key first if it is unknown.
-pub(in crate::commands) async fn login(
+pub(in crate::commands) async fn machine_access(
     context: &Context,
-    found: &Found,
+    found: &ClusterMachine,
 ) -> Result<Access, Failure> {
     if is_url(found) {
         let name = &found.machine.name;
@@ -81,7 +81,12 @@ pub(in crate::commands) fn become_program(argv: &[OsString], install: &str) -> R
 }
 
 /// Checks that a program exists before any other check, as docker-machine does.
-fn find(context: &Context, program: &str, purpose: &str, install: &str) -> Result<(), Failure> {
+fn require_program(
+    context: &Context,
+    program: &str,
+    purpose: &str,
+    install: &str,
+) -> Result<(), Failure> {
     let path = context.environment("PATH").unwrap_or_default();
     if std::env::split_paths(&path).any(|directory| directory.join(program).is_file()) {
         return Ok(());
@@ -93,9 +98,10 @@ fn find(context: &Context, program: &str, purpose: &str, install: &str) -> Resul
 /// Copies between this host and machines.
 pub(super) async fn scp(context: &Context, args: &Scp) -> Result<(), Failure> {
     if args.delta {
-        find(context, "rsync", "--delta option", "apt install rsync")?;
+        require_program(context, "rsync", "--delta option", "apt install rsync")?;
     }
-    let (source, destination) = (Place::parse(&args.source), Place::parse(&args.destination));
+    let (source, destination) =
+        (CopyEndpoint::parse(&args.source), CopyEndpoint::parse(&args.destination));
     let (way_from, way_to) = (source.way(context).await?, destination.way(context).await?);
     let from = source.end(&args.source, way_from.as_ref());
     let to = destination.end(&args.destination, way_to.as_ref());
@@ -112,12 +118,12 @@ pub(super) async fn scp(context: &Context, args: &Scp) -> Result<(), Failure> {
 
 /// The source or destination of a copy: `[[USER@]MACHINE:]PATH`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place<'a> {
+enum CopyEndpoint<'a> {
     Here,
     There { user: Option<&'a str>, machine: &'a str, path: &'a str },
 }
 
-impl<'a> Place<'a> {
+impl<'a> CopyEndpoint<'a> {
     fn parse(text: &'a OsStr) -> Self {
         let there = text.to_str().and_then(|text| text.split_once(':'));
         match there {
@@ -129,33 +135,35 @@ impl<'a> Place<'a> {
                 // docker-machine uses this name for the local host, but takes the whole text as the
                 // path.
                 if machine == "localhost" {
-                    return Place::Here;
+                    return CopyEndpoint::Here;
                 }
-                Place::There { user, machine, path }
+                CopyEndpoint::There { user, machine, path }
             }
-            _ => Place::Here,
+            _ => CopyEndpoint::Here,
         }
     }
 
     async fn way(self, context: &Context) -> Result<Option<Access>, Failure> {
         match self {
-            Place::Here => Ok(None),
-            Place::There { machine, .. } => {
-                login(context, &Found::of(context, machine)?).await.map(Some)
+            CopyEndpoint::Here => Ok(None),
+            CopyEndpoint::There { machine, .. } => {
+                machine_access(context, &ClusterMachine::of(context, machine)?).await.map(Some)
             }
         }
     }
 
     fn end(self, text: &'a OsStr, way: Option<&'a Access>) -> End<'a> {
         match (self, way) {
-            (Place::There { user, path, .. }, Some(access)) => End::There { access, user, path },
-            _ => End::Here(local(text)),
+            (CopyEndpoint::There { user, path, .. }, Some(access)) => {
+                End::There { access, user, path }
+            }
+            _ => End::Here(local_path(text)),
         }
     }
 }
 
 /// A local path, without docker-machine's prefix `localhost:`.
-fn local(text: &OsStr) -> &OsStr {
+fn local_path(text: &OsStr) -> &OsStr {
     text.as_bytes().strip_prefix(b"localhost:").map_or(text, OsStr::from_bytes)
 }
 
@@ -166,23 +174,23 @@ pub(super) async fn mount(
     mountpoint: Option<&Path>,
     unmount: bool,
 ) -> Result<(), Failure> {
-    let place = Place::parse(OsStr::new(source));
+    let place = CopyEndpoint::parse(OsStr::new(source));
     if unmount {
-        find(context, "fusermount", "unmount option", "apt install fuse3")?;
+        require_program(context, "fusermount", "unmount option", "apt install fuse3")?;
         let where_to = match (mountpoint, place) {
             (Some(mountpoint), _) => mountpoint,
-            (None, Place::There { path, .. }) => Path::new(path),
-            (None, Place::Here) => Path::new(source),
+            (None, CopyEndpoint::There { path, .. }) => Path::new(path),
+            (None, CopyEndpoint::Here) => Path::new(source),
         };
         let argv = ["fusermount".into(), "-u".into(), plain(where_to.as_os_str())];
         return become_program(&argv, "apt install fuse3");
     }
-    find(context, "sshfs", "mount feature", "apt install sshfs")?;
-    let Place::There { user, machine, path } = place else {
+    require_program(context, "sshfs", "mount feature", "apt install sshfs")?;
+    let CopyEndpoint::There { user, machine, path } = place else {
         return Err(Failure::usage(format!("`{source}` does not name a machine"))
             .with_fix("write MACHINE:PATH"));
     };
-    let access = login(context, &Found::of(context, machine)?).await?;
+    let access = machine_access(context, &ClusterMachine::of(context, machine)?).await?;
     let mountpoint = mountpoint.unwrap_or(Path::new(path));
     become_program(&sshfs(&access, user, path, mountpoint.as_os_str())?, "apt install sshfs")
 }
@@ -193,13 +201,13 @@ mod tests {
 
     #[test]
     fn a_machine_stands_before_the_colon() {
-        let parse = |text| Place::parse(OsStr::new(text));
-        let there = |user, machine, path| Place::There { user, machine, path };
+        let parse = |text| CopyEndpoint::parse(OsStr::new(text));
+        let there = |user, machine, path| CopyEndpoint::There { user, machine, path };
         assert_eq!(parse("web1:/etc/hosts"), there(None, "web1", "/etc/hosts"));
         assert_eq!(parse("root@web1:"), there(Some("root"), "web1", ""));
         for here in ["/etc/hosts", "./a:b", "/a:b", "localhost:/a", ":x", "x"] {
-            assert_eq!(parse(here), Place::Here, "{here}");
+            assert_eq!(parse(here), CopyEndpoint::Here, "{here}");
         }
-        assert_eq!(local(OsStr::new("localhost:/a")), "/a");
+        assert_eq!(local_path(OsStr::new("localhost:/a")), "/a");
     }
 }

@@ -1,14 +1,11 @@
 //! Commands that change nodes, with the output of `docker node`.
 
-use skep_cluster::{
-    change::{Change, SelectedNodes},
-    plan::ActionPlan,
-};
-use skep_swarm::{NodeId, NodeUpdate, Swarm};
+use skep_cluster::change::{Change, SelectedNodes};
+use skep_swarm::{Availability, NodeId, NodeUpdate, Swarm};
 
 use crate::{
     args::{DryRun, Nodes},
-    commands::{dry_run, print_lines},
+    commands::{dry_run, interruptions, print_lines},
     context::Context,
     failure::Failure,
 };
@@ -16,7 +13,10 @@ use crate::{
 /// The line for a node: from its name as given, its ID, and the result of its change.
 type Line<T> = fn(&str, &NodeId, T) -> String;
 
-pub(super) async fn select(context: &Context, args: &Nodes) -> Result<SelectedNodes, Failure> {
+pub(super) async fn select_nodes(
+    context: &Context,
+    args: &Nodes,
+) -> Result<SelectedNodes, Failure> {
     let (names, operation) = (&args.nodes, context.operation());
     Ok(match context.global.engine {
         None => SelectedNodes::of_cluster(&context.cluster()?, names, operation).await?,
@@ -26,13 +26,13 @@ pub(super) async fn select(context: &Context, args: &Nodes) -> Result<SelectedNo
     })
 }
 
-pub(super) async fn change(
+pub(super) async fn update_nodes(
     context: &Context,
     args: &Nodes,
     update: &NodeUpdate,
     line: Line<bool>,
 ) -> Result<(), Failure> {
-    let selected = select(context, args).await?;
+    let selected = select_nodes(context, args).await?;
     let changes = selected.update(update, args.force, context.operation())?;
     for (_, node) in selected.nodes() {
         let is_there =
@@ -41,17 +41,21 @@ pub(super) async fn change(
             return Err(Failure::failed(format!("key {key} doesn't exist in node's labels")));
         }
     }
-    execute(context, &selected, changes, args.dry, line).await
+    if update.availability == Some(Availability::Drain) {
+        let nodes: Vec<_> = selected.nodes().iter().map(|(_, node)| node.called()).collect();
+        interruptions::warn_of_stranded(context, &context.reach_nodes().await?, &nodes, &[]).await;
+    }
+    execute_changes(context, &selected, changes, args.dry, line).await
 }
 
-pub(super) async fn rm(context: &Context, args: &Nodes) -> Result<(), Failure> {
-    let selected = select(context, args).await?;
+pub(super) async fn remove_nodes(context: &Context, args: &Nodes) -> Result<(), Failure> {
+    let selected = select_nodes(context, args).await?;
     let changes = selected.remove(args.force, context.operation())?;
-    execute(context, &selected, changes, args.dry, |name, _, ()| name.to_owned()).await
+    execute_changes(context, &selected, changes, args.dry, |name, _, ()| name.to_owned()).await
 }
 
 /// Previews the changes, or executes them. As docker does, prints each node's line right after its change.
-pub(super) async fn execute<T>(
+pub(super) async fn execute_changes<T>(
     context: &Context,
     selected: &SelectedNodes,
     changes: Vec<Change<'_, T>>,
@@ -59,11 +63,7 @@ pub(super) async fn execute<T>(
     line: Line<T>,
 ) -> Result<(), Failure> {
     if dry.dry_run {
-        let mut plan = ActionPlan::default();
-        for change in changes {
-            plan.steps.extend(change.plan().await?.steps);
-        }
-        return dry_run::show(context, &plan);
+        return dry_run::show_all(context, Default::default(), &changes).await;
     }
     for (place, ((name, node), change)) in selected.nodes().iter().zip(changes).enumerate() {
         let result = change.execute().await.map_err(|error| Failure::partly(error, place))?;

@@ -1,34 +1,78 @@
 //! `skep node drain`: as docker's `node update --availability drain`, with a warning about
 //! interrupted services, and with `--wait`.
 
+use skep_cluster::{
+    change,
+    connect::nodes::SwarmAccess,
+    plan::{ActionPlan, Operation},
+};
 use skep_service::{Services, api::Id, drain::DrainOutcome};
 use skep_swarm::{NodeId, NodeUpdate};
 
-use super::change::{execute, select};
+use super::change::{execute_changes, select_nodes};
 use crate::{
-    args::DrainArgs,
-    commands::{interruptions, service::watch::options},
+    args::{DrainArgs, service::Wait},
+    commands::{
+        dry_run, interruptions,
+        service::watch::{all_converged, selecting_options},
+    },
     context::Context,
     failure::{Exit, Failure},
 };
 
-pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Failure> {
-    let (selected, update) = (select(context, &args.nodes).await?, NodeUpdate::drain());
+pub(super) async fn drain_nodes(context: &Context, args: &DrainArgs) -> Result<(), Failure> {
+    let (selected, update) = (select_nodes(context, &args.nodes).await?, NodeUpdate::drain());
     let services = Services::new(selected.swarm().engine());
     let targets: Vec<_> =
         selected.nodes().iter().map(|(_, one)| Id::new(one.id.as_str())).collect();
-    let (plan, before) = services.before_drain(&targets, &context.cancel).await?;
-    interruptions::warn(context, &plan);
+    let (mut plan, before) = services.before_drain(&targets, &context.cancel).await?;
     let changes = selected.update(&update, args.nodes.force, context.operation())?;
-    execute(context, &selected, changes, args.nodes.dry, drained).await?;
-    if !args.wait || args.nodes.dry.dry_run {
+    let access =
+        SwarmAccess::connect(services.engine(), context.own_cluster()?.as_ref(), &context.cancel)
+            .await?;
+    let moving =
+        change::move_volumes_from(&access, &targets, context.operation().within(args.timeout));
+    let moves = if args.move_volumes { moving.plan().await? } else { ActionPlan::default() };
+    let groups = moves.operations.iter().filter_map(|operation| match operation {
+        Operation::MoveVolumes(one) => Some(&one.group),
+        _ => None,
+    });
+    let moved: Vec<_> = groups.clone().flat_map(|group| &group.services).collect();
+    plan.unplaceable.retain(|one| moved.iter().all(|service| service.spec.name != one.service));
+    interruptions::warn(context, &plan);
+    let nodes: Vec<_> = selected.nodes().iter().map(|(_, node)| node.called()).collect();
+    interruptions::warn_of_stranded(
+        context,
+        &access,
+        &nodes,
+        &groups.flat_map(|group| &group.volumes).collect::<Vec<_>>(),
+    )
+    .await;
+    if args.nodes.dry.dry_run {
+        return dry_run::show_all(context, moves, &changes).await;
+    }
+    // Before the drain, so that the services return if a copy fails.
+    if args.move_volumes {
+        moving.execute().await?;
+    }
+    execute_changes(context, &selected, changes, args.nodes.dry, drained_line).await?;
+    if !args.wait && !args.move_volumes {
         return Ok(());
     }
     let watched = services.until_drained(&before, context.operation().within(args.timeout)).await;
     let names = args.nodes.nodes.join(" ");
-    let option = options(context);
+    let option = selecting_options(context);
     match watched {
-        Ok(DrainOutcome::Drained) => Ok(()),
+        Ok(DrainOutcome::Drained) => {
+            let ids: Vec<_> = moved.iter().map(|service| service.id.clone()).collect();
+            all_converged(
+                context,
+                &services,
+                &ids,
+                &Wait { detach: false, quiet: false, timeout: args.timeout },
+            )
+            .await
+        }
         Ok(DrainOutcome::NotDrained(stuck)) => {
             let text = format!("{names}: drained, but some tasks were not placed on other nodes");
             let mut failure = Failure::new(Exit::NotConverged, text);
@@ -50,7 +94,7 @@ pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Fai
     }
 }
 
-fn drained(name: &str, _: &NodeId, changed: bool) -> String {
+fn drained_line(name: &str, _: &NodeId, changed: bool) -> String {
     if changed {
         format!("Node {name} is drained.")
     } else {

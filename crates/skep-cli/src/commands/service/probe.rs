@@ -1,29 +1,27 @@
 //! Sends requests to a service on every machine.
 
-mod report;
-
 use std::net::{IpAddr, SocketAddr};
 
 use skep_cluster::Cluster;
 use skep_model::Reason;
 use skep_service::{
     Services,
-    probe::{Ask, AskError, Place, PortError, Probe, ProbeError},
+    probe::{AskError, NodePort, PortError, Probe, ProbeError, ProbeRequest},
 };
+use skep_terminal::probe_report::ProbeReport;
 use tokio_util::sync::CancellationToken;
 
-use self::report::Report;
 use crate::{
-    advice::worded,
+    advice::format_reason,
     args::{Format, service::ProbeArgs},
-    commands::{print, print_json_with},
+    commands::{print_json_with, print_text},
     context::Context,
     failure::{Exit, Failure, line_of, one_line},
     persona::Persona,
 };
 
-pub(super) async fn probe(context: &Context, args: &ProbeArgs) -> Result<(), Failure> {
-    let ask = ask(args)?;
+pub(super) async fn probe_service(context: &Context, args: &ProbeArgs) -> Result<(), Failure> {
+    let ask = build_request(args)?;
     let services = Services::new(&context.manager().await?);
     // Open the record now, because it must contain the ports that were just forwarded.
     let cluster = match &context.global.engine {
@@ -42,7 +40,7 @@ pub(super) async fn probe(context: &Context, args: &ProbeArgs) -> Result<(), Fai
         return Err(Failure::new(Exit::NotConverged, reason)
             .with_fix(format!("`skep service ps {}` shows the reason", args.service)));
     }
-    let reach = |place: &Place, port| address(cluster, place, port);
+    let reach = |place: &NodePort, port| node_address(cluster, place, port);
     let operation = context.operation();
     let (lines, watched) = if args.watch {
         let watch = probe.watch(&ask, args.rate.into(), args.duration, reach, operation);
@@ -59,8 +57,8 @@ pub(super) async fn probe(context: &Context, args: &ProbeArgs) -> Result<(), Fai
         (lines.ok_or_else(|| Failure::new(Exit::Interrupted, "interrupted"))?, None)
     };
     let problems = probe.problems(&lines, async |node| has_ipvs(cluster?, node).await).await;
-    let problems = problems.iter().map(|one| worded(one, Persona::Skep)).collect();
-    let report = Report {
+    let problems = problems.iter().map(|one| format_reason(one, Persona::Skep)).collect();
+    let report = ProbeReport {
         service: probe.service().to_owned(),
         header: args.header.clone(),
         lines,
@@ -68,16 +66,21 @@ pub(super) async fn probe(context: &Context, args: &ProbeArgs) -> Result<(), Fai
         problems,
     };
     match args.format {
-        Format::Table => print(&report.text())?,
-        Format::Json => print_json_with(report.json())?,
+        Format::Table => print_text(&report.to_text())?,
+        Format::Json => print_json_with(report.to_json())?,
     }
-    report.verdict()
+    let Some(message) = report.describe_failure() else { return Ok(()) };
+    let mut failure = Failure::new(Exit::NotConverged, message);
+    failure.causes = report.problems.into_iter().map(Into::into).collect();
+    failure.causes.dedup();
+    Err(failure)
 }
 
 /// Converts the options to a request.
-fn ask(args: &ProbeArgs) -> Result<Ask, Failure> {
+fn build_request(args: &ProbeArgs) -> Result<ProbeRequest, Failure> {
     let wrong = |error: AskError| Failure::usage(error.to_string());
-    let ask = Ask::new(&args.method, &args.path, &args.header, args.timeout).map_err(wrong)?;
+    let ask =
+        ProbeRequest::new(&args.method, &args.path, &args.header, args.timeout).map_err(wrong)?;
     let ask = match &args.host {
         Some(host) => ask.with_host(host).map_err(wrong)?,
         None => ask,
@@ -99,9 +102,9 @@ fn no_port(error: &PortError) -> Failure {
 }
 
 /// The address at which this host reaches a port of a node.
-pub(crate) fn address(
+pub(crate) fn node_address(
     cluster: Option<&Cluster>,
-    place: &Place,
+    place: &NodePort,
     port: u16,
 ) -> Result<SocketAddr, Reason> {
     let Some(cluster) = cluster else {

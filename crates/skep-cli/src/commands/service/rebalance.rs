@@ -5,10 +5,14 @@ use skep_service::{Services, api::Mode, rebalance::Spread};
 
 use super::watch::until_converged;
 use crate::{
-    args::service::RebalanceArgs, commands::print, context::Context, failure::Failure, table::Table,
+    args::service::ServicesArgs, commands::print_text, context::Context, failure::Failure,
+    table::Table,
 };
 
-pub(super) async fn rebalance(context: &Context, args: &RebalanceArgs) -> Result<(), Failure> {
+pub(super) async fn rebalance_services(
+    context: &Context,
+    args: &ServicesArgs,
+) -> Result<(), Failure> {
     let services = Services::new(&context.manager().await?);
     let mut found = Vec::new();
     // Resolve all names before changing anything.
@@ -30,7 +34,7 @@ pub(super) async fn rebalance(context: &Context, args: &RebalanceArgs) -> Result
         let before = services.spread(&service, &context.cancel).await;
         let before = before.map_err(|error| Failure::partly(error, replaced))?;
         if !before.uneven {
-            context.say(&format!("Service {name} is balanced: {}.", line(&before)));
+            context.say(&format!("Service {name} is balanced: {}.", format_spread(&before)));
             continue;
         }
         if !args.wait.quiet {
@@ -38,7 +42,7 @@ pub(super) async fn rebalance(context: &Context, args: &RebalanceArgs) -> Result
                 "",
                 format!(
                     "service {name} is unbalanced ({}): replacing its tasks with a rolling update",
-                    line(&before)
+                    format_spread(&before)
                 ),
             );
         }
@@ -61,16 +65,16 @@ pub(super) async fn rebalance(context: &Context, args: &RebalanceArgs) -> Result
                 "",
                 format!(
                     "service {name} is still unbalanced ({}) after the scheduler placed its tasks",
-                    line(&after)
+                    format_spread(&after)
                 ),
             );
         }
     }
-    if moved { print(&table.to_string()) } else { Ok(()) }
+    if moved { print_text(&table.to_string()) } else { Ok(()) }
 }
 
 /// `manager1 2, worker1 3`
-fn line(spread: &Spread) -> String {
+fn format_spread(spread: &Spread) -> String {
     let parts: Vec<String> =
         spread.nodes.iter().map(|(node, count)| format!("{node} {count}")).collect();
     parts.join(", ")

@@ -26,18 +26,24 @@ use crate::{
 /// The filter for the queried node.
 const OWN: (&str, &str) = ("node", "self");
 
-pub(super) async fn ls(context: &Context, args: &LsArgs) -> Result<(), Failure> {
+pub(super) async fn list_services(context: &Context, args: &LsArgs) -> Result<(), Failure> {
     let filters = filters::parse(&args.filter, &filters::SERVICES)?;
     let services = Services::new(&context.manager_with_ports().await?);
     let rows = services.service_rows(&filters, &context.cancel).await?;
-    print_list(&service_ls::LIST, &args.listing, &rows, service_ls::fields, service_ls::json)?;
+    print_list(
+        &service_ls::LIST,
+        &args.listing,
+        &rows,
+        service_ls::row_fields,
+        service_ls::row_json,
+    )?;
     if args.listing.format.is_table() && !args.listing.quiet {
         warn_of_paused(context, &services).await?;
     }
     Ok(())
 }
 
-pub(super) async fn ps(context: &Context, args: &PsArgs) -> Result<(), Failure> {
+pub(super) async fn list_tasks(context: &Context, args: &PsArgs) -> Result<(), Failure> {
     let mut filters = filters::parse(&args.tasks.filter, &filters::TASKS)?;
     let engine = context.manager().await?;
     let own = match filters.contains(&OWN) {
@@ -51,7 +57,7 @@ pub(super) async fn ps(context: &Context, args: &PsArgs) -> Result<(), Failure> 
     }
     let services = Services::new(&engine);
     let found = services
-        .task_rows_of(&args.services, &filters, names(&args.tasks), &context.cancel)
+        .task_rows_of(&args.services, &filters, name_mode(&args.tasks), &context.cancel)
         .await?;
     let (rows, unknown) = found;
     if unknown.len() < args.services.len() {
@@ -63,7 +69,7 @@ pub(super) async fn ps(context: &Context, args: &PsArgs) -> Result<(), Failure> 
 }
 
 /// Whether a task list shows names or IDs of services and nodes.
-pub(in crate::commands) fn names(listing: &TaskListing) -> Names {
+pub(in crate::commands) fn name_mode(listing: &TaskListing) -> Names {
     if listing.no_resolve { Names::Ids } else { Names::Resolved }
 }
 
@@ -75,11 +81,11 @@ pub(in crate::commands) fn print_tasks(
     whole: bool,
 ) -> Result<(), Failure> {
     let (table, now) = (how.listing.format.is_table(), context.now());
-    let fields = |row: &TaskRow| task_ps::fields(row, whole, table, now);
-    print_list(&task_ps::LIST, &how.listing, rows, fields, task_ps::json)
+    let fields = |row: &TaskRow| task_ps::row_fields(row, whole, table, now);
+    print_list(&task_ps::LIST, &how.listing, rows, fields, task_ps::row_json)
 }
 
-pub(super) async fn inspect(context: &Context, args: &InspectArgs) -> Result<(), Failure> {
+pub(super) async fn inspect_services(context: &Context, args: &InspectArgs) -> Result<(), Failure> {
     let services = Services::new(&context.manager().await?);
     let all = services.list(&context.cancel).await?;
     let mut inspected = Inspected::default();
@@ -98,7 +104,7 @@ pub(super) async fn inspect(context: &Context, args: &InspectArgs) -> Result<(),
     };
     let now = context.now();
     inspected.print(&format, &go_types::SERVICE, |all| {
-        all.iter().map(|service| service_pretty::screen(service, &networks, now)).collect()
+        all.iter().map(|service| service_pretty::format_service(service, &networks, now)).collect()
     })
 }
 

@@ -34,7 +34,7 @@ pub(in crate::commands) async fn until_converged(
     if wait.detach {
         return Ok(());
     }
-    converge(context, services, service, wait.quiet, wait.timeout).await
+    wait_for_service(context, services, service, wait.quiet, wait.timeout).await
 }
 
 /// The same for several services. Many share one progress step.
@@ -53,7 +53,7 @@ pub(in crate::commands) async fn all_converged(
         .then(|| context.events.step("", format!("waiting for {} services", ids.len())));
     let services = &services.watching(ids.len());
     let mut waits: FuturesUnordered<_> =
-        ids.iter().map(|id| converge(context, services, id, quiet, wait.timeout)).collect();
+        ids.iter().map(|id| wait_for_service(context, services, id, quiet, wait.timeout)).collect();
     let (mut failures, mut done) = (Vec::new(), 0);
     while let Some(waited) = waits.next().await {
         done += 1;
@@ -67,11 +67,11 @@ pub(in crate::commands) async fn all_converged(
         Some(whole) => whole.failed(format!("{} have not converged", failures.len())),
         None => {}
     }
-    together(failures)
+    combine_failures(failures)
 }
 
 /// `skep service watch`: watches services in parallel, with one result each.
-pub(super) async fn watch(context: &Context, args: &WatchArgs) -> Result<(), Failure> {
+pub(super) async fn watch_services(context: &Context, args: &WatchArgs) -> Result<(), Failure> {
     let services = Services::new(&context.manager().await?);
     let mut found = Vec::new();
     // Resolve all names before waiting.
@@ -79,14 +79,15 @@ pub(super) async fn watch(context: &Context, args: &WatchArgs) -> Result<(), Fai
         found.push(services.service(name, &context.cancel).await?.id);
     }
     let services = services.watching(found.len());
-    let watched = found.iter().map(|id| converge(context, &services, id, args.quiet, args.timeout));
+    let watched =
+        found.iter().map(|id| wait_for_service(context, &services, id, args.quiet, args.timeout));
     let failures: Vec<Failure> =
         futures_util::future::join_all(watched).await.into_iter().filter_map(Result::err).collect();
-    together(failures)
+    combine_failures(failures)
 }
 
 /// Combines several failures: the text of each becomes a cause.
-pub(in crate::commands) fn together(mut failures: Vec<Failure>) -> Result<(), Failure> {
+pub(in crate::commands) fn combine_failures(mut failures: Vec<Failure>) -> Result<(), Failure> {
     match failures.len() {
         0 => Ok(()),
         1 => failures.pop().map_or(Ok(()), Err),
@@ -108,7 +109,7 @@ pub(in crate::commands) fn together(mut failures: Vec<Failure>) -> Result<(), Fa
 
 /// Services that did not converge while a plan was applied to a cluster, each as `skep service watch`
 /// reports it. Another error is returned as it is.
-pub(in crate::commands) async fn unconverged(
+pub(in crate::commands) async fn convergence_failure(
     context: &Context,
     cluster: &Cluster,
     updated: &[&str],
@@ -122,11 +123,11 @@ pub(in crate::commands) async fn unconverged(
     let services = Services::new(&cluster.manager(&context.cancel).await?.0);
     let failures = all.iter().map(|short| fallen_short(context, &services, short));
     let failures = futures_util::future::join_all(failures).await;
-    let failure = together(failures).err().ok_or(ClusterError::SeveralNotConverged(all))?;
+    let failure = combine_failures(failures).err().ok_or(ClusterError::SeveralNotConverged(all))?;
     Ok(note_updated_services(context, &services, updated, failure).await)
 }
 
-async fn converge(
+async fn wait_for_service(
     context: &Context,
     services: &Services,
     service: &Id,
@@ -145,12 +146,16 @@ async fn converge(
 }
 
 /// A service that has not converged, as a failure.
-async fn fallen_short(context: &Context, services: &Services, short: &Shortfall) -> Failure {
+pub(in crate::commands) async fn fallen_short(
+    context: &Context,
+    services: &Services,
+    short: &Shortfall,
+) -> Failure {
     let mut failure = Failure::new(Exit::NotConverged, short.to_string());
     if let Some(cause) = &short.cause {
         failure.causes.push(describe_cause(context, services, cause).await.into());
     }
-    let option = options(context);
+    let option = selecting_options(context);
     let name = &short.service;
     let lacking = short.cause.as_ref().and_then(Cause::missing_image);
     match short.reason {
@@ -193,7 +198,10 @@ async fn fallen_short(context: &Context, services: &Services, short: &Shortfall)
 
 /// How to start tasks that their restart policy does not replace.
 fn restart_advice(context: &Context, name: &str) -> String {
-    format!("`skep service update{} --force {name}` starts the tasks again", options(context))
+    format!(
+        "`skep service update{} --force {name}` starts the tasks again",
+        selecting_options(context)
+    )
 }
 
 /// A task's problem, with the details that its node has. With `--engine`, only the manager can be queried.
@@ -234,7 +242,7 @@ pub(in crate::commands) async fn note_updated_services(
         let text = format!(
             "the new version stays deployed for {}; `skep service rollback{} {first}` restores a previous one",
             kept.join(", "),
-            options(context)
+            selecting_options(context)
         );
         failure.causes.push(text.into());
     }
@@ -243,7 +251,7 @@ pub(in crate::commands) async fn note_updated_services(
 
 /// The commands that continue a paused update, or roll it back if that changes the tasks.
 async fn ways_on(context: &Context, services: &Services, name: &str) -> String {
-    let option = options(context);
+    let option = selecting_options(context);
     let again = format!(
         "`skep service update{option} {name}` continues the update; add flags to change it"
     );
@@ -331,7 +339,7 @@ async fn left_alone(context: &Context, services: &Services, service: &Id) -> Fai
         Ok(Ok(service)) => service.spec.name,
         Ok(Err(_)) | Err(_) => service.short().to_owned(),
     };
-    let option = options(context);
+    let option = selecting_options(context);
     let message = format!("interrupted; the swarm continues to update service {name}");
     Failure::new(Exit::Interrupted, message).with_fix(format!(
         "`skep service ps{option} {name}` shows the tasks, `skep service watch{option} {name}` \
@@ -340,7 +348,7 @@ async fn left_alone(context: &Context, services: &Services, service: &Id) -> Fai
 }
 
 /// The options that select the same cluster or engine in another command.
-pub(in crate::commands) fn options(context: &Context) -> String {
+pub(in crate::commands) fn selecting_options(context: &Context) -> String {
     match (&context.global.engine, &context.global.name) {
         (Some(engine), _) => format!(" --engine {engine}"),
         (None, Some(name)) => name_option(name),

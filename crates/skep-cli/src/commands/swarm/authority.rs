@@ -3,25 +3,26 @@
 use std::time::Duration;
 
 use secrecy::SecretString;
+use skep_cluster::change;
 use skep_context::scaled;
 use skep_swarm::{CaRotation, Swarm, SwarmError};
 
-use super::settings::{external_cas, pem};
+use super::settings::{external_cas, read_pem};
 use crate::{
     args::swarm::CaArgs,
-    commands::print,
+    commands::{dry_run, print_text},
     context::Context,
     failure::{Exit, Failure},
 };
 
 /// Timeout for all nodes to get new certificates. docker waits forever, even for stopped nodes.
-const PATIENCE: Duration = Duration::from_secs(10 * 60);
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
-pub(super) async fn ca(context: &Context, args: &CaArgs) -> Result<(), Failure> {
+pub(super) async fn run(context: &Context, args: &CaArgs) -> Result<(), Failure> {
     let external = external_cas(&args.external_ca)?;
-    check(args, external.is_some())?;
-    let ca_cert = args.ca_cert.as_deref().map(|path| pem("--ca-cert", path)).transpose()?;
-    let ca_key = args.ca_key.as_deref().map(|path| pem("--ca-key", path)).transpose()?;
+    check_flags(args, external.is_some())?;
+    let ca_cert = args.ca_cert.as_deref().map(|path| read_pem("--ca-cert", path)).transpose()?;
+    let ca_key = args.ca_key.as_deref().map(|path| read_pem("--ca-key", path)).transpose()?;
     let rotation = CaRotation {
         ca_cert,
         ca_key: ca_key.map(SecretString::from),
@@ -30,22 +31,22 @@ pub(super) async fn ca(context: &Context, args: &CaArgs) -> Result<(), Failure> 
     };
     let swarm = Swarm::new(&context.manager().await?);
     if args.rotate {
-        swarm.rotate_ca(&rotation, &context.cancel).await?;
-        if args.detach {
+        let rotation = change::rotate_ca(&swarm, &rotation, context.operation());
+        if dry_run::execute(context, args.dry, rotation).await?.is_none() || args.detach {
             return Ok(());
         }
-        follow(context, args, &swarm).await?;
+        follow_rotation(context, args, &swarm).await?;
         if args.quiet {
             return Ok(());
         }
     }
     let root = swarm.trust_root(&context.cancel).await?;
     let root = root.ok_or_else(|| Failure::failed("no CA information available"))?;
-    print(&format!("{root}\n"))
+    print_text(&format!("{root}\n"))
 }
 
 /// Conflicting flags, with docker's messages.
-fn check(args: &CaArgs, has_external: bool) -> Result<(), Failure> {
+fn check_flags(args: &CaArgs, has_external: bool) -> Result<(), Failure> {
     if !args.rotate {
         for (flag, given) in [
             ("ca-cert", args.ca_cert.is_some()),
@@ -80,7 +81,7 @@ fn check(args: &CaArgs, has_external: bool) -> Result<(), Failure> {
 }
 
 /// Waits until every node has a new certificate, and shows the progress.
-async fn follow(context: &Context, args: &CaArgs, swarm: &Swarm) -> Result<(), Failure> {
+async fn follow_rotation(context: &Context, args: &CaArgs, swarm: &Swarm) -> Result<(), Failure> {
     let events = if args.quiet { skep_model::Events::none() } else { context.events.clone() };
     let step = events.step("", "rotating the swarm's CA");
     let on_look = |rotation: &skep_swarm::Rotation| {
@@ -95,7 +96,7 @@ async fn follow(context: &Context, args: &CaArgs, swarm: &Swarm) -> Result<(), F
             u64::try_from(2 * rotation.nodes).unwrap_or_default(),
         );
     };
-    let ended = swarm.until_rotated(scaled(PATIENCE), on_look, &context.cancel).await;
+    let ended = swarm.until_rotated(scaled(ROTATION_TIMEOUT), on_look, &context.cancel).await;
     match step.end_with(ended) {
         Ok(()) => Ok(()),
         Err(SwarmError::Cancelled { .. }) => Err(Failure::new(

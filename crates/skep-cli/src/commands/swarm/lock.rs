@@ -1,18 +1,14 @@
 //! `skep swarm unlock` and `unlock-key`.
 
-use std::io::{self, IsTerminal as _, Write as _};
-
-use futures_util::future::join_all;
-use rustix::termios::{self, LocalModes, OptionalActions, Termios};
 use secrecy::{ExposeSecret as _, SecretString};
-use skep_cluster::state::survey::survey;
-use skep_context::scaled;
-use skep_swarm::{Cause, LocalNodeState, Swarm, SwarmError, Unlocked, lock::UNLOCK_PATIENCE};
+use skep_cluster::{change, state::survey::survey};
+use skep_swarm::{Cause, LocalNodeState, Swarm, SwarmError, Unlocked};
 
-use super::member;
+use super::connect_member;
 use crate::{
+    args::DryRun,
     cluster_name::name_option,
-    commands::print,
+    commands::{dry_run, print_text},
     context::Context,
     failure::{Exit, Failure},
     input,
@@ -31,49 +27,52 @@ pub(super) fn unlock_text(key: &SecretString) -> String {
 
 pub(super) async fn unlock_key(
     context: &Context,
-    rotate: bool,
+    rotate: Option<DryRun>,
     quiet: bool,
 ) -> Result<(), Failure> {
     let swarm = Swarm::new(&context.manager().await?);
-    if rotate {
-        swarm.rotate_unlock_key(&context.cancel).await?;
+    if let Some(dry) = rotate {
+        let rotation = change::rotate_unlock_key(&swarm, context.operation());
+        let Some(()) = dry_run::execute(context, dry, rotation).await? else { return Ok(()) };
         if !quiet {
-            print("Successfully rotated manager unlock key.\n\n")?;
+            print_text("Successfully rotated manager unlock key.\n\n")?;
         }
     }
     // The only command that prints the key, on request.
     match swarm.unlock_key(&context.cancel).await? {
         None => Err(Failure::failed("no unlock key is set")
             .with_fix("`skep swarm update --autolock` sets one, and locks managers that restart")),
-        Some(key) if quiet => print(&format!("{}\n", key.expose_secret())),
-        Some(key) => print(&unlock_text(&key)),
+        Some(key) if quiet => print_text(&format!("{}\n", key.expose_secret())),
+        Some(key) => print_text(&unlock_text(&key)),
     }
 }
 
 /// A locked node with its name; the node of `--engine` has none.
 type Target = (Option<String>, Swarm);
 
-pub(super) async fn unlock(context: &Context, names: &[String]) -> Result<(), Failure> {
-    let targets = targets(context, names).await?;
+pub(super) async fn unlock_nodes(
+    context: &Context,
+    names: &[String],
+    dry: DryRun,
+) -> Result<(), Failure> {
+    let targets = locked_nodes(context, names).await?;
     // As docker does: do not prompt for an unneeded key.
-    let key = read_key(context).await?;
-    let given = targets
-        .iter()
-        .map(|(_, swarm)| swarm.unlock(&key, scaled(UNLOCK_PATIENCE), &context.cancel));
-    let ended = join_all(given).await;
+    let key = if dry.dry_run { SecretString::default() } else { read_key(context).await? };
+    let unlock = change::unlock_nodes(&targets, key, context.operation());
+    let Some(ended) = dry_run::execute(context, dry, unlock).await? else { return Ok(()) };
     let (mut failed, mut waiting) = (Vec::new(), false);
     let of = targets.len();
     for ((name, _), ended) in targets.into_iter().zip(ended) {
         match (name, ended) {
-            (Some(name), Ok(Unlocked::Ready)) => print(&format!("{name} is unlocked.\n"))?,
+            (Some(name), Ok(Unlocked::Ready)) => print_text(&format!("{name} is unlocked.\n"))?,
             (Some(name), Ok(Unlocked::Waiting)) => {
                 waiting = true;
-                print(&format!("{name} is unlocked and waiting for the other managers.\n"))?;
+                print_text(&format!("{name} is unlocked and waiting for the other managers.\n"))?;
             }
             (None, Ok(unlocked)) => waiting |= unlocked == Unlocked::Waiting,
             // Another client has already unlocked it.
             (Some(name), Err(error)) if error.cause() == Some(Cause::NotLocked) => {
-                print(&format!("{name} is unlocked.\n"))?;
+                print_text(&format!("{name} is unlocked.\n"))?;
             }
             (name, Err(error)) => failed.push((name, error)),
         }
@@ -84,10 +83,10 @@ pub(super) async fn unlock(context: &Context, names: &[String]) -> Result<(), Fa
                      others.",
         );
     }
-    refused(failed, of)
+    combine_failures(failed, of)
 }
 
-fn refused(failed: Vec<(Option<String>, SwarmError)>, of: usize) -> Result<(), Failure> {
+fn combine_failures(failed: Vec<(Option<String>, SwarmError)>, of: usize) -> Result<(), Failure> {
     let count = failed.len();
     let mut failures = failed.into_iter();
     let Some((name, error)) = failures.next() else { return Ok(()) };
@@ -115,7 +114,7 @@ fn refused(failed: Vec<(Option<String>, SwarmError)>, of: usize) -> Result<(), F
 }
 
 /// The locked nodes to unlock.
-async fn targets(context: &Context, names: &[String]) -> Result<Vec<Target>, Failure> {
+async fn locked_nodes(context: &Context, names: &[String]) -> Result<Vec<Target>, Failure> {
     if context.global.engine.is_some() && names.is_empty() {
         let swarm = Swarm::new(&context.manager().await?);
         return match swarm.local(&context.cancel).await?.state {
@@ -123,11 +122,11 @@ async fn targets(context: &Context, names: &[String]) -> Result<Vec<Target>, Fai
             state => Err(not_locked("", state)),
         };
     }
-    let cluster = super::named(context, names)?;
+    let cluster = super::cluster_of(context, names)?;
     let mut targets = Vec::new();
     if !names.is_empty() {
         for name in names {
-            let swarm = member(context, &cluster, cluster.machine(name)?).await?;
+            let swarm = connect_member(context, &cluster, cluster.machine(name)?).await?;
             match swarm.local(&context.cancel).await?.state {
                 LocalNodeState::Locked => targets.push((Some(name.clone()), swarm)),
                 // Unlocked nodes do not prevent unlocking others.
@@ -170,42 +169,11 @@ fn not_locked(before: &str, state: LocalNodeState) -> Failure {
 
 /// Reads the key from a line of standard input, without echo on a terminal.
 async fn read_key(context: &Context) -> Result<SecretString, Failure> {
-    // Restores the terminal after an interrupt, because it is dropped when the wait ends.
-    let _unseen = io::stdin().is_terminal().then(Unseen::begin);
-    let line = input::answer(&context.cancel).await?.unwrap_or_default();
-    let key = line.trim();
+    let line = input::read_hidden("Enter unlock key: ", &context.cancel).await?;
+    let key = line.expose_secret().trim();
     if key.is_empty() {
         return Err(Failure::usage("no unlock key given; nothing was changed")
             .with_fix("type the key, or pass it on standard input: `skep swarm unlock < FILE`"));
     }
     Ok(SecretString::from(key))
-}
-
-/// Disables the terminal's echo until dropped.
-struct Unseen {
-    before: Option<Termios>,
-}
-
-impl Unseen {
-    fn begin() -> Self {
-        let mut stderr = io::stderr().lock();
-        // Ignore errors: the prompt is optional.
-        let _ = stderr.write_all(b"Enter unlock key: ").and_then(|()| stderr.flush());
-        let before = termios::tcgetattr(io::stdin()).ok();
-        if let Some(before) = &before {
-            let mut unseen = before.clone();
-            unseen.local_modes.remove(LocalModes::ECHO);
-            let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, &unseen);
-        }
-        Self { before }
-    }
-}
-
-impl Drop for Unseen {
-    fn drop(&mut self) {
-        if let Some(before) = &self.before {
-            let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, before);
-        }
-        let _ = io::stderr().lock().write_all(b"\n");
-    }
 }

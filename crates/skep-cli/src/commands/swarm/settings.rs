@@ -2,17 +2,24 @@
 
 use std::{collections::BTreeMap, path::Path};
 
+use skep_cluster::change;
 use skep_read::limit;
 use skep_service::spec::value::fields;
 use skep_swarm::{ExternalCa, Swarm, SwarmUpdate};
 
 use super::lock::unlock_text;
-use crate::{args::swarm::Settings, commands::print, context::Context, failure::Failure};
+use crate::{
+    args::{DryRun, swarm::Settings},
+    commands::{dry_run, print_text},
+    context::Context,
+    failure::Failure,
+};
 
-pub(super) async fn update(
+pub(super) async fn update_swarm(
     context: &Context,
     autolock: Option<bool>,
     settings: &Settings,
+    dry: DryRun,
 ) -> Result<(), Failure> {
     let update = SwarmUpdate { autolock, ..read(settings)? };
     if update == SwarmUpdate::default() {
@@ -21,10 +28,11 @@ pub(super) async fn update(
     }
     update.check()?;
     let swarm = Swarm::new(&context.manager().await?);
-    let is_locked_now = swarm.update_swarm(&update, &context.cancel).await?;
-    print("Swarm updated.\n")?;
+    let change = change::update_swarm(&swarm, &update, context.operation());
+    let Some(is_locked_now) = dry_run::execute(context, dry, change).await? else { return Ok(()) };
+    print_text("Swarm updated.\n")?;
     if is_locked_now && let Some(key) = swarm.unlock_key(&context.cancel).await? {
-        print(&unlock_text(&key))?;
+        print_text(&unlock_text(&key))?;
     }
     Ok(())
 }
@@ -64,7 +72,7 @@ fn external_ca(spec: &str) -> Result<ExternalCa, Failure> {
                 return Err(wrong(format!("unrecognized external CA protocol {value}: use cfssl")));
             }
             "url" => url = Some(value.to_owned()),
-            "cacert" => ca_cert = Some(pem("--external-ca cacert", Path::new(value))?),
+            "cacert" => ca_cert = Some(read_pem("--external-ca cacert", Path::new(value))?),
             _ => drop(options.insert(key.to_owned(), value.to_owned())),
         }
     }
@@ -78,7 +86,7 @@ fn external_ca(spec: &str) -> Result<ExternalCa, Failure> {
 }
 
 /// A PEM file. Its content is never printed.
-pub(super) fn pem(flag: &str, path: &Path) -> Result<String, Failure> {
+pub(super) fn read_pem(flag: &str, path: &Path) -> Result<String, Failure> {
     let wrong = |text: String| Failure::usage(format!("{flag} {}: {text}", path.display()));
     let text =
         skep_read::text(path, limit::CERTIFICATES).map_err(|error| wrong(error.to_string()))?;

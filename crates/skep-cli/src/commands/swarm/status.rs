@@ -3,8 +3,8 @@
 use serde_json::json;
 use skep_cluster::{
     Cluster, ClusterError,
-    state::survey::{Found, Part, Survey, survey},
-    up::Doubt,
+    state::survey::{ObservedSwarm, Part, Survey, survey},
+    up::SwarmConflict,
 };
 use skep_model::Role;
 use skep_swarm::{LocalNodeState, ManagerRank, NodeRow, Quorum, Swarm, SwarmError, quorum::needed};
@@ -12,75 +12,84 @@ use skep_swarm::{LocalNodeState, ManagerRank, NodeRow, Quorum, Swarm, SwarmError
 use crate::{
     args::{Format, Listing},
     cluster_name::name_option,
-    commands::{print, print_json_with},
+    commands::{print_json_with, print_text},
     context::Context,
     failure::{Failure, one_line, way_out_of},
 };
 
-pub(super) async fn status(context: &Context, listing: Listing) -> Result<(), Failure> {
+pub(super) async fn print_status(context: &Context, listing: Listing) -> Result<(), Failure> {
     if context.global.engine.is_some() {
         let swarm = Swarm::new(&context.manager().await?);
-        return match show(context, &swarm, listing).await {
+        return match print_manager_view(context, &swarm, listing).await {
             Ok(quorum) if quorum.is_there() => Ok(()),
             Ok(quorum) => Err(Failure::failed(quorum.to_string())),
-            Err(Unlisted::NoQuorum(quorum)) => Err(Failure::failed(quorum.to_string())),
-            Err(Unlisted::Other(failure)) => Err(failure),
+            Err(ListFailure::NoQuorum(quorum)) => Err(Failure::failed(quorum.to_string())),
+            Err(ListFailure::Other(failure)) => Err(failure),
         };
     }
     let cluster = context.cluster()?;
     let shown = match cluster.manager(&context.cancel).await {
-        Ok((engine, _)) => show(context, &Swarm::new(&engine), listing).await,
-        Err(error @ ClusterError::NoManager { .. }) => Err(Unlisted::Other(error.into())),
+        Ok((engine, _)) => print_manager_view(context, &Swarm::new(&engine), listing).await,
+        Err(error @ ClusterError::NoManager { .. }) => Err(ListFailure::Other(error.into())),
         Err(error) => return Err(error.into()),
     };
     match shown {
         Ok(quorum) if quorum.is_there() => Ok(()),
-        Ok(quorum) => Err(explained(&cluster, &survey(&cluster, &context.cancel).await?, quorum)),
+        Ok(quorum) => {
+            Err(quorum_failure(&cluster, &survey(&cluster, &context.cancel).await?, quorum))
+        }
         Err(unlisted) => {
             let found = survey(&cluster, &context.cancel).await?;
             // The swarm with the most managers among the machines: with several, `up` shows all.
             let main = found.swarms.iter().max_by_key(|swarm| swarm.managers.len());
-            let quorum = main.filter(|swarm| swarm.known_managers > 0).map(Found::quorum);
+            let quorum = main.filter(|swarm| swarm.known_managers > 0).map(ObservedSwarm::quorum);
             match (unlisted, quorum) {
-                (Unlisted::NoQuorum(asked), quorum) => {
-                    Err(explained(&cluster, &found, quorum.unwrap_or(asked)))
+                (ListFailure::NoQuorum(asked), quorum) => {
+                    Err(quorum_failure(&cluster, &found, quorum.unwrap_or(asked)))
                 }
-                (Unlisted::Other(_), Some(quorum)) if !quorum.is_there() => {
-                    Err(explained(&cluster, &found, quorum))
+                (ListFailure::Other(_), Some(quorum)) if !quorum.is_there() => {
+                    Err(quorum_failure(&cluster, &found, quorum))
                 }
-                (Unlisted::Other(failure), _) => Err(failure),
+                (ListFailure::Other(failure), _) => Err(failure),
             }
         }
     }
 }
 
 /// Why the node list is unavailable.
-enum Unlisted {
+enum ListFailure {
     /// The managers have no leader. Contains the managers known to the queried one, of which only
     /// itself counts as reachable.
     NoQuorum(Quorum),
     Other(Failure),
 }
 
-impl From<SwarmError> for Unlisted {
+impl From<SwarmError> for ListFailure {
     fn from(error: SwarmError) -> Self {
-        Unlisted::Other(error.into())
+        ListFailure::Other(error.into())
     }
 }
 
-impl From<Failure> for Unlisted {
+impl From<Failure> for ListFailure {
     fn from(failure: Failure) -> Self {
-        Unlisted::Other(failure)
+        ListFailure::Other(failure)
     }
 }
 
 /// Prints a manager's view, and returns the quorum's state.
-async fn show(context: &Context, swarm: &Swarm, listing: Listing) -> Result<Quorum, Unlisted> {
+async fn print_manager_view(
+    context: &Context,
+    swarm: &Swarm,
+    listing: Listing,
+) -> Result<Quorum, ListFailure> {
     let local = swarm.local(&context.cancel).await?;
     let rows = match swarm.rows(&context.cancel).await {
         Ok(rows) => rows,
         Err(error) if error.may_pass() && local.is_manager => {
-            return Err(Unlisted::NoQuorum(Quorum { members: local.managers.len(), reachable: 1 }));
+            return Err(ListFailure::NoQuorum(Quorum {
+                members: local.managers.len(),
+                reachable: 1,
+            }));
         }
         Err(error) => return Err(error.into()),
     };
@@ -93,7 +102,7 @@ async fn show(context: &Context, swarm: &Swarm, listing: Listing) -> Result<Quor
     let (swarm, needed) = (local.cluster.unwrap_or_default(), needed(quorum.members));
     let (leader, workers) = (leader.map(|row| row.hostname.as_str()), rows.len() - quorum.members);
     if listing.quiet {
-        print(&format!("{swarm}\n"))?;
+        print_text(&format!("{swarm}\n"))?;
     } else if listing.format == Format::Json {
         print_json_with(json!({
             "swarm": swarm,
@@ -104,7 +113,7 @@ async fn show(context: &Context, swarm: &Swarm, listing: Listing) -> Result<Quor
             "workers": workers,
         }))?;
     } else {
-        print(&format!(
+        print_text(&format!(
             "Swarm:      {swarm}\nLeader:     {}\n\
              Managers:   {} ({} reachable, {needed} needed, {} may be lost)\n\
              Workers:    {workers}\n",
@@ -118,7 +127,7 @@ async fn show(context: &Context, swarm: &Swarm, listing: Listing) -> Result<Quor
 }
 
 /// Reports the lost quorum, with the problems of all machines that could restore it.
-fn explained(cluster: &Cluster, found: &Survey, quorum: Quorum) -> Failure {
+fn quorum_failure(cluster: &Cluster, found: &Survey, quorum: Quorum) -> Failure {
     let record = cluster.record();
     let option = name_option(&record.name);
     let mut causes = Vec::new();
@@ -138,6 +147,6 @@ fn explained(cluster: &Cluster, found: &Survey, quorum: Quorum) -> Failure {
             _ => {}
         }
     }
-    let doubt = Doubt::NoQuorum { quorum, locked: found.locked() };
+    let doubt = SwarmConflict::NoQuorum { quorum, locked: found.locked() };
     Failure::failed(doubt.to_string()).listing(causes).with_fix(way_out_of(&doubt, &option))
 }

@@ -1,0 +1,209 @@
+//! `skep swarm backup`, `restore` and `recover`.
+
+use std::{
+    io::{self, IsTerminal as _},
+    path::Path,
+    sync::Arc,
+};
+
+use secrecy::{ExposeSecret as _, SecretString};
+use skep_cluster::{
+    Cluster, ClusterError, ClusterSpec,
+    backup::{Backup, BackupKey, BackupRequest},
+    change::{self, Change},
+    error::RecoveryError,
+    execute::up,
+    plan::{ActionPlan, preview},
+    recovery::RecoveryOptions,
+};
+use skep_read::limit;
+use skep_terminal::cluster::plan::render_plan;
+
+use crate::{
+    args::{
+        DryRun,
+        recovery::{BackupArgs, KeyArgs, NewMachineArgs, RecoverArgs, RestoreArgs},
+    },
+    cluster_name::name_option,
+    commands::{
+        confirmation::{ask_yes_no, no_answer_error},
+        dry_run,
+        machine_options::parse_driver,
+        print_text,
+    },
+    context::Context,
+    failure::Failure,
+    input,
+};
+
+pub(super) async fn back_up_swarm(context: &Context, args: &BackupArgs) -> Result<(), Failure> {
+    if args.verify {
+        let spec = apply_options(ClusterSpec::default(), &args.machines)?;
+        let backup = open_backup(context, &args.file, &args.key).await?;
+        change::verify_backup(&context.home()?, &backup, spec, context.operation()).await?;
+        return print_text(&format!("Verified {}: {}.\n", args.file.display(), backup.manifest()));
+    }
+    let cluster = context.cluster()?;
+    let key = match &args.key.passphrase_file {
+        _ if args.no_encryption || args.dry.dry_run => BackupKey::None,
+        Some(file) => BackupKey::Passphrase(read_secret(context, file).await?),
+        None if args.recipient.is_empty() => {
+            BackupKey::Passphrase(choose_passphrase(context).await?)
+        }
+        None => BackupKey::Recipients(args.recipient.clone()),
+    };
+    let mut request = BackupRequest::new(&args.file, key);
+    request.volumes = args.volumes;
+    let saved = dry_run::execute(
+        context,
+        args.dry,
+        change::back_up_swarm(&cluster, &request, context.operation()),
+    )
+    .await?;
+    saved.map_or(Ok(()), |manifest| {
+        print_text(&format!("Saved {}: {manifest}.\n", args.file.display()))
+    })
+}
+
+pub(super) async fn restore_swarm(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
+    context.needs_no_engine()?;
+    let home = context.home()?;
+    let name = context.cluster_name(&home)?;
+    let backup = open_backup(context, &args.file, &args.key).await?;
+    let spec = apply_options(backup.to_spec(), &args.machines)?;
+    let is_new = !home.layout().cluster(&name).record().exists();
+    if is_new && args.dry.dry_run {
+        let plan = preview(&home, &name, &spec, context.operation()).await?.plan;
+        return print_text(&format!(
+            "{}+ restore {}\n",
+            render_plan(&plan, &[], &[], ""),
+            backup.manifest()
+        ));
+    }
+    if is_new {
+        Box::pin(up(&home, &name, &spec, context.operation())).await?;
+    }
+    let cluster = Cluster::open(&home, &name)?;
+    if spec.driver.is_some_and(|driver| driver != cluster.record().driver) {
+        return Err(Failure::preflight(format!(
+            "cluster {name} has the driver {}",
+            cluster.record().driver
+        ))
+        .with_fix("name a new cluster with --name"));
+    }
+    let change = change::restore_swarm(&cluster, &backup, args.force, context.operation());
+    let plan = change.plan().await?;
+    confirm_and_execute(context, &cluster, change, &plan, args.dry, args.yes || is_new).await
+}
+
+pub(super) async fn recover_swarm(context: &Context, args: &RecoverArgs) -> Result<(), Failure> {
+    let (cluster, mut options) = (context.cluster()?, RecoveryOptions::default());
+    (options.managers_are_gone, options.addresses) =
+        (args.gone, args.address.iter().cloned().collect());
+    if let Some(file) = &args.unlock_key_file {
+        options.unlock_key = Some(read_secret(context, file).await?);
+    }
+    let mut backup = args.backup.clone();
+    loop {
+        if let Some(file) = &backup {
+            options.backup = Some(open_backup(context, file, &args.key).await?);
+        }
+        let change = change::recover_swarm(&cluster, &options, context.operation());
+        match change.plan().await {
+            Err(ClusterError::Recovery(RecoveryError::NoState { last_backup: Some(last) }))
+                if last.exists() =>
+            {
+                context
+                    .events
+                    .warn("", format!("no manager has an intact state: using {}", last.display()));
+                backup = Some(last);
+            }
+            plan => {
+                return confirm_and_execute(context, &cluster, change, &plan?, args.dry, args.yes)
+                    .await;
+            }
+        }
+    }
+}
+
+async fn confirm_and_execute(
+    context: &Context,
+    cluster: &Cluster,
+    change: Change<'_, ()>,
+    plan: &ActionPlan,
+    dry: DryRun,
+    yes: bool,
+) -> Result<(), Failure> {
+    dry_run::show(context, plan)?;
+    if dry.dry_run || plan.steps.is_empty() {
+        return Ok(());
+    }
+    if !yes
+        && !ask_yes_no(context, "Continue? [y/N] ")
+            .await?
+            .ok_or_else(|| no_answer_error("changed", "--yes"))?
+    {
+        return Err(Failure::failed("not confirmed, nothing was changed"));
+    }
+    change
+        .execute()
+        .await
+        .map_err(|error| Failure::from(error).or_fix("run the command again to continue"))?;
+    let option = name_option(&cluster.record().name);
+    context.say(&format!("The swarm is back. `skep status{option}` shows missing machines, and services that do not run yet."));
+    Ok(())
+}
+
+fn apply_options(mut spec: ClusterSpec, args: &NewMachineArgs) -> Result<ClusterSpec, Failure> {
+    (spec.driver, spec.subnet) = (parse_driver(&args.driver)?, args.subnet);
+    Ok(spec)
+}
+
+async fn open_backup(
+    context: &Context,
+    path: &Path,
+    args: &KeyArgs,
+) -> Result<Arc<Backup>, Failure> {
+    let key = match (&args.passphrase_file, &args.identity) {
+        (Some(file), _) => BackupKey::Passphrase(read_secret(context, file).await?),
+        (_, Some(file)) => BackupKey::Identities(read_secret(context, file).await?),
+        (None, None) => BackupKey::None,
+    };
+    let opened = match Backup::open(path, key, &context.cancel).await {
+        Err(ClusterError::Recovery(RecoveryError::NeedsPassphrase))
+            if io::stdin().is_terminal() =>
+        {
+            let passphrase = input::read_hidden("Enter passphrase: ", &context.cancel).await?;
+            Backup::open(path, BackupKey::Passphrase(passphrase), &context.cancel).await
+        }
+        opened => opened,
+    };
+    Ok(opened?.into())
+}
+
+async fn choose_passphrase(context: &Context) -> Result<SecretString, Failure> {
+    let refuse = |text| {
+        Failure::usage(text).with_fix("use --passphrase-file, --recipient or --no-encryption")
+    };
+    if !io::stdin().is_terminal() {
+        return Err(refuse("a backup contains all secrets, and no key is given"));
+    }
+    let passphrase = input::read_hidden("Enter passphrase: ", &context.cancel).await?;
+    match input::read_hidden("Repeat passphrase: ", &context.cancel).await?.expose_secret() {
+        repeated if repeated != passphrase.expose_secret() => {
+            Err(Failure::usage("the passphrases differ"))
+        }
+        "" => Err(refuse("the passphrase is empty")),
+        _ => Ok(passphrase),
+    }
+}
+
+/// Reads a text file, without its last line ends.
+async fn read_secret(context: &Context, path: &Path) -> Result<SecretString, Failure> {
+    let text = skep_read::utf8(input::read(path, limit::KEY, &context.cancel).await?)
+        .map_err(|error| input::read_error(path, &error))?;
+    match text.trim_end_matches(['\r', '\n']) {
+        "" => Err(Failure::usage(format!("{} is empty", path.display()))),
+        secret => Ok(secret.into()),
+    }
+}

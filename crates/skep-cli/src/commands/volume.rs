@@ -1,0 +1,178 @@
+//! `skep volume …`
+
+use std::{
+    io::{self, IsTerminal as _},
+    path::Path,
+};
+
+use skep_cluster::{
+    change,
+    connect::nodes::SwarmAccess,
+    plan::Operation,
+    volumes::{Volume, VolumePlace, export_volume, list_volumes, select_copies, select_copy},
+};
+use skep_terminal::cluster::volume_ls;
+
+use super::{
+    confirmation::{ask_yes_no, no_answer_error},
+    dry_run, print_list, print_text,
+};
+use crate::{
+    args::{DryRun, volume::Volume as Verb},
+    context::Context,
+    failure::Failure,
+    input::STDIN,
+    screens::docker_json,
+};
+
+pub(super) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
+    let (access, operation) = (&context.reach_nodes().await?, context.operation());
+    for node in access.list_unreached() {
+        context.events.warn(node.called(), "its engine is not reached, so its volumes are unknown");
+    }
+    let with_sizes =
+        matches!(&verb, Verb::Ls(how) if !how.quiet) || matches!(verb, Verb::Inspect { .. });
+    let all = &list_volumes(access, with_sizes, &context.cancel).await?;
+    let select = |names: &[String]| {
+        names
+            .iter()
+            .map(|name| select_copies(all, name))
+            .collect::<Result<Vec<_>, _>>()
+            .map(|all| all.concat())
+    };
+    let place = |node: &str, name: &str| VolumePlace { node: node.into(), name: name.into() };
+    match verb {
+        Verb::Ls(how) => {
+            print_list(&volume_ls::LIST, &how, all, volume_ls::row_fields, volume_ls::row_json)
+        }
+        Verb::Inspect { volumes } => print_text(&docker_json(
+            &select(&volumes)?.into_iter().map(volume_ls::describe_volume).collect::<Vec<_>>(),
+        )),
+        Verb::Copy { from, to, dry } => {
+            let from = select_copy(all, &from)?;
+            let to = match to.split_once(':') {
+                Some((node, name)) => place(node, if name.is_empty() { &from.name } else { name }),
+                None if access
+                    .nodes()
+                    .iter()
+                    .any(|node| node.called().eq_ignore_ascii_case(&to)) =>
+                {
+                    place(&to, &from.name)
+                }
+                None => place(&from.node, &to),
+            };
+            if to == from.into() {
+                return Err(Failure::usage(format!("{to} is both source and target")));
+            }
+            dry_run::execute(context, dry, change::copy_volume(access, from, &to, operation))
+                .await
+                .map(drop)
+        }
+        Verb::Move { volume, node, dry } => dry_run::execute(
+            context,
+            dry,
+            change::move_volume(access, &place(&node, &volume), operation),
+        )
+        .await
+        .map(drop),
+        Verb::Export { volume, output } => {
+            write_archive(context, access, &select_copy(all, &volume)?.into(), output.as_deref())
+                .await
+        }
+        Verb::Import { volume, file, dry } => {
+            let to = match volume.split_once(':') {
+                Some((node, name)) => place(node, name),
+                None => select_copy(all, &volume)
+                    .map_err(|error| {
+                        Failure::from(error).with_fix(format!("name its node: NODE:{volume}"))
+                    })?
+                    .into(),
+            };
+            let file = match file == Path::new(STDIN) {
+                true if io::stdin().is_terminal() => {
+                    return Err(Failure::usage("no archive")
+                        .with_fix("name a file, or redirect standard input"));
+                }
+                true => "/dev/stdin".into(),
+                false => file,
+            };
+            dry_run::execute(context, dry, change::import_volume(access, &file, &to, operation))
+                .await
+                .map(drop)
+        }
+        Verb::Rm { volumes, force, dry } => {
+            remove_volumes(context, access, &select(&volumes)?, force, dry).await
+        }
+        Verb::Prune { all: named, force, dry } => {
+            let is_unused =
+                |one: &&Volume| one.is_local() && !one.has_container && one.services.is_empty();
+            let unused: Vec<_> =
+                all.iter().filter(is_unused).filter(|one| named || one.is_anonymous()).collect();
+            if !force && !dry.dry_run && !unused.is_empty() {
+                let names: String =
+                    unused.iter().map(|one| format!("  {}\n", VolumePlace::from(*one))).collect();
+                let answer =
+                    ask_yes_no(context, &format!("{names}Delete these volumes? [y/N] ")).await?;
+                if !answer.ok_or_else(|| no_answer_error("removed", "--force"))? {
+                    return Ok(());
+                }
+            }
+            remove_volumes(context, access, &unused, false, dry).await
+        }
+    }
+}
+
+async fn remove_volumes(
+    context: &Context,
+    access: &SwarmAccess,
+    volumes: &[&Volume],
+    force: bool,
+    dry: DryRun,
+) -> Result<(), Failure> {
+    let line = |operation: &Operation, _| match operation {
+        Operation::RemoveVolume(volume) => Some(VolumePlace::from(&**volume).to_string()),
+        _ => None,
+    };
+    let removal = change::remove_volumes(access, volumes, force, context.operation());
+    dry_run::execute_and_print(context, dry, removal, line).await.map(drop)
+}
+
+fn is_broken_pipe(error: &(dyn std::error::Error + 'static)) -> bool {
+    let is_own = error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::BrokenPipe);
+    is_own || error.source().is_some_and(is_broken_pipe)
+}
+
+/// A file is private, and only appears once it is complete.
+async fn write_archive(
+    context: &Context,
+    access: &SwarmAccess,
+    volume: &VolumePlace,
+    path: Option<&Path>,
+) -> Result<(), Failure> {
+    let Some(path) = path.filter(|path| *path != Path::new(STDIN)) else {
+        if io::stdout().is_terminal() {
+            return Err(Failure::usage("cannot write an archive to a terminal")
+                .with_fix("use --output, or redirect standard output"));
+        }
+        return match export_volume(access, volume, tokio::io::stdout(), context.operation()).await {
+            // tar does not read the padding after an archive's end.
+            Err(error) if is_broken_pipe(&error) => Ok(()),
+            exported => Ok(exported?),
+        };
+    };
+    let failed =
+        |error: io::Error| Failure::failed(format!("cannot write {}: {error}", path.display()));
+    if path.exists() && !path.is_file() {
+        return Err(Failure::usage(format!("{} is not a regular file", path.display()))
+            .with_fix("redirect standard output"));
+    }
+    let file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path)).map_err(failed)?;
+    export_volume(
+        access,
+        volume,
+        tokio::fs::File::from(file.reopen().map_err(failed)?),
+        context.operation(),
+    )
+    .await?;
+    file.as_file().sync_all().and_then(|()| Ok(file.persist(path).map(drop)?)).map_err(failed)
+}

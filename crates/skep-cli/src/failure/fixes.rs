@@ -1,0 +1,233 @@
+//! Fixes for the causes of errors. None of them destroys a swarm without a confirmation.
+
+use std::{error::Error, io};
+
+use skep_cluster::{
+    ClusterError,
+    error::RecoveryError,
+    state::{
+        status::{MachineStatus, Status},
+        survey::ObservedSwarm,
+    },
+    up::SwarmConflict,
+};
+use skep_engine::EngineError;
+use skep_guest::{GuestError, adopt::AdoptError};
+use skep_machine::MachineError;
+use skep_model::{MachineName, MachineState, Role};
+use skep_service::stack::StackError;
+use skep_swarm::{Cause, LocalNodeState, LocalState};
+
+use super::{Exit, Failure, causes::find_in_causes};
+
+/// The fix for an internal error.
+pub(crate) const REPORT: &str =
+    "this looks like a fault of skep: attach the file that `skep support` writes to a bug report";
+
+/// The fix for a cause that would also stop the next run.
+pub(crate) fn of_cause(error: &(dyn Error + 'static)) -> Option<String> {
+    find_in_causes(error, |error| {
+        if let Some(MachineError::KeyLost { machine, .. }) = error.downcast_ref() {
+            return Some(format!(
+                "without a backup, replace the machine: `skep machine rm {machine}` deletes it with \
+                 its data, `skep up --workers COUNT` or --managers creates another one"
+            ));
+        }
+        if let Some(EngineError::Json { .. }) = error.downcast_ref() {
+            return Some(REPORT.to_owned());
+        }
+        let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
+        let is_full =
+            error.downcast_ref().is_some_and(|error: &io::Error| full.contains(&error.kind()));
+        is_full.then(|| {
+            "free up disk space: `skep snapshot ls` and `skep os ls` show what skep keeps, and \
+             `skep down` works on a full disk"
+                .to_owned()
+        })
+    })
+}
+
+/// Whether a cause stays until something is corrected, so that the same command alone fails again.
+pub(crate) fn is_permanent(error: &(dyn Error + 'static)) -> bool {
+    let lasting = |error: &(dyn Error + 'static)| {
+        let guest = error.downcast_ref::<GuestError>();
+        let is_lasting = error.is::<StackError>()
+            || error.is::<AdoptError>()
+            || matches!(guest, Some(GuestError::EngineRefuses { .. } | GuestError::Failed { .. }));
+        is_lasting.then_some(())
+    };
+    of_cause(error).is_some() || find_in_causes(error, lasting).is_some()
+}
+
+/// The fix for nodes in a swarm whose managers do not respond. It depends on whether the managers
+/// are off, slow or lost. `are_own`: the nodes only know managers that are machines of the cluster.
+pub(crate) fn without_managers(status: &Status, are_own: bool, option: &str) -> String {
+    let managers = status.machines.iter().filter(|machine| machine.role == Some(Role::Manager));
+    let with = |is: fn(&MachineStatus) -> bool| -> Vec<&str> {
+        managers
+            .clone()
+            .filter(|machine| is(machine))
+            .map(|machine| machine.name.as_str())
+            .collect()
+    };
+    let off = with(|one| !matches!(one.state, MachineState::Running | MachineState::Absent));
+    let slow = with(|one| one.state == MachineState::Running && one.engine.is_err());
+    // These managers were recreated, or have left the swarm.
+    let left = with(|one| one.membership == Some(LocalNodeState::Inactive));
+    if !off.is_empty() {
+        format!("`skep up{option}` starts {}", off.join(", "))
+    } else if !slow.is_empty() {
+        let them = if slow.len() == 1 { "its engine" } else { "their engines" };
+        format!(
+            "wait for {} to respond; otherwise restart the machine with `skep machine \
+             restart{option} --force {}`, which also restarts {them}",
+            slow.join(" or "),
+            slow.join(" ")
+        )
+    } else if are_own {
+        let gone = if left.is_empty() {
+            "the managers' machines are lost"
+        } else {
+            "the managers have lost their disks"
+        };
+        format!(
+            "{gone}, and with them the swarm's state: restore a backup with `skep swarm recover{option}`, \
+             or create a new swarm with `skep up{option} --new-swarm`; this stops all tasks of the old one"
+        )
+    } else {
+        format!(
+            "start the swarm's manager. Only if its managers are lost, create a new swarm with \
+             `skep up{option} --new-swarm`; this stops all tasks of the old one"
+        )
+    }
+}
+
+/// The fix if no manager's node can start. The repair that keeps the swarm comes first.
+pub(crate) fn way_out_of_broken_managers<'a>(
+    mut states: impl Iterator<Item = &'a LocalState>,
+    option: &str,
+) -> String {
+    let repair = match states.any(LocalState::has_expired) {
+        true => "renew the certificates",
+        false => "restore a backup of the swarm's state",
+    };
+    format!(
+        "to keep the swarm, {repair} with `skep swarm recover{option}`; \
+         `skep up{option} --new-swarm` replaces it with an empty one"
+    )
+}
+
+/// The fix for a refused backup, restoration or recovery; may be empty.
+pub(crate) fn of_recovery(error: &RecoveryError) -> &'static str {
+    match error {
+        RecoveryError::ManagersMayRun { .. } => {
+            "start them with `skep start`. Only if they never return, recover with --gone, or restore with --force"
+        }
+        RecoveryError::NoState { .. } => {
+            "name a backup with --backup, or create an empty swarm with `skep up --new-swarm`"
+        }
+        RecoveryError::NeedsUnlockKey => "use --unlock-key-file or --backup",
+        RecoveryError::Interrupted { backup: Some(_) } => "continue with `skep swarm restore FILE`",
+        RecoveryError::Interrupted { .. } | RecoveryError::AddressChanged { .. } => {
+            "run `skep swarm recover`"
+        }
+        RecoveryError::SwarmRuns { .. } => {
+            "replace it with --force, or name a new cluster with --name"
+        }
+        RecoveryError::NeedsPassphrase => "use --passphrase-file",
+        RecoveryError::NeedsIdentity => "use --identity",
+        _ => "",
+    }
+}
+
+/// Advice if the engine reports that the swarm has no quorum, whatever the request.
+pub(super) fn of_swarm(failure: &Failure) -> Option<String> {
+    let reasons = std::iter::once(&failure.message).chain(&failure.causes);
+    reasons.filter_map(|reason| Cause::of(&reason.text)).find_map(|cause| match cause {
+        Cause::NoLeader => {
+            Some("`skep status` shows the missing managers; start them with `skep up`".to_owned())
+        }
+        Cause::Locked => Some("unlock the managers with `skep swarm unlock`".to_owned()),
+        _ => None,
+    })
+}
+
+/// Shows both swarms, and fixes that keep both.
+pub(super) fn several_swarms(error: &ClusterError, swarms: &[ObservedSwarm]) -> Failure {
+    let names = |names: &[MachineName]| {
+        names.iter().map(MachineName::as_str).collect::<Vec<_>>().join(", ")
+    };
+    let line = |swarm: &ObservedSwarm| {
+        let id = swarm.id.as_deref().unwrap_or("with unknown ID");
+        let workers: Vec<MachineName> =
+            swarm.machines.iter().filter(|name| !swarm.managers.contains(name)).cloned().collect();
+        let managers = match swarm.managers.as_slice() {
+            [] => format!("managers not among the machines ({})", format_hosts(swarm)),
+            some => format!("managed by {}", names(some)),
+        };
+        let others =
+            if workers.is_empty() { String::new() } else { format!(", with {}", names(&workers)) };
+        format!("swarm {id}: {managers}{others}")
+    };
+    let fix = "keep one swarm: move the other's services to it, then remove the other's machines \
+               with `skep swarm leave MACHINE`, workers first and the last manager last; `skep up` \
+               then joins them";
+    Failure::of(Exit::Preflight, error).listing(swarms.iter().map(line).collect()).with_fix(fix)
+}
+
+fn format_hosts(swarm: &ObservedSwarm) -> String {
+    swarm.manager_hosts.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+}
+
+/// The fix if a node may have the swarm's state. It never destroys this state.
+pub(crate) fn way_out_of(doubt: &SwarmConflict, option: &str) -> String {
+    match doubt {
+        SwarmConflict::Several(_) => {
+            format!("`skep status{option}` shows the swarm of each machine")
+        }
+        SwarmConflict::Locked(machines) | SwarmConflict::NoQuorum { locked: machines, .. }
+            if !machines.is_empty() =>
+        {
+            let names: Vec<_> = machines.iter().map(MachineName::as_str).collect();
+            format!(
+                "unlock with `skep swarm unlock{option} {}`, then run the command again",
+                names.join(" ")
+            )
+        }
+        SwarmConflict::Unasked(_) => format!(
+            "check why it does not respond with `skep status{option}`, then run the command again"
+        ),
+        SwarmConflict::ManagersAway(_) => format!(
+            "`skep status{option}` shows whether its managers are off, slow or lost, and how to \
+             continue"
+        ),
+        SwarmConflict::NoQuorum { quorum, .. } if quorum.is_there() => {
+            format!("wait a few seconds for the leader election, then check `skep status{option}`")
+        }
+        SwarmConflict::Locked(_) | SwarmConflict::NoQuorum { .. } => format!(
+            "start the missing managers, or restore their disks. Only if they are lost, run `skep \
+             swarm recover{option}`; it keeps all services"
+        ),
+        SwarmConflict::NoManager => format!("resume with `skep up{option}`"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_cluster::MachineFailure;
+
+    use super::*;
+
+    #[test]
+    fn a_refused_option_stays_and_a_lost_connection_does_not() {
+        let partly = |error: GuestError| {
+            let failures =
+                vec![MachineFailure { machine: "m1".parse().unwrap(), error: error.into() }];
+            ClusterError::Partly { failures, of: 2 }
+        };
+        let (machine, what) = ("m1".to_owned(), "starting the engine".to_owned());
+        let refused = GuestError::EngineRefuses { machine: machine.clone(), reason: "bip".into() };
+        assert!(is_permanent(&partly(refused)));
+        assert!(!is_permanent(&partly(GuestError::Lost { machine, what })));
+    }
+}

@@ -1,0 +1,11 @@
+//! Output about clusters and their machines, as text and JSON.
+
+pub mod certificates;
+pub mod checks;
+pub mod cluster_ls;
+pub mod guest_systems;
+pub mod machine_inspect;
+pub mod machine_ls;
+pub mod plan;
+pub mod status;
+pub mod volume_ls;

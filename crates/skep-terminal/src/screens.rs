@@ -1,0 +1,24 @@
+//! Output about services, tasks and nodes in the docker CLI's format.
+//!
+//! Sources: the formatters under `cli/command` of docker/cli 26.1 and the durations and sizes of
+//! github.com/docker/go-units. `tests/tests/conformance` compares the output of both programs.
+
+mod docker_json;
+mod fields;
+pub mod go_types;
+pub mod inspect;
+pub mod list;
+pub mod node_ls;
+pub mod node_pretty;
+pub mod object_pretty;
+pub mod objects_ls;
+pub mod service_ls;
+pub mod service_pretty;
+pub mod stack_ls;
+pub mod stack_plan;
+pub mod task_ps;
+mod units;
+pub mod version;
+
+pub use docker_json::docker_json;
+pub use units::{ago, bytes_size};
