@@ -70,7 +70,7 @@ jobs:
       - uses: ./.github/actions/rust
       - run: cargo test --locked --package skep-cluster --test simulation new_histories
 
-  # Programs for the last release must still compile. Two crates are newer, and the library of `skep-cli` is internal.
+  # Programs for the last release must still compile. Three crates are newer, and the library of `skep-cli` is internal.
   compatibility:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -83,4 +83,5 @@ jobs:
       - run: cargo install --locked cargo-semver-checks
       - run: >-
           cargo semver-checks --baseline-rev 5d01b9b --release-type minor
-          --workspace --exclude skep --exclude skep-environment --exclude skep-cli --exclude skep-tests --exclude xtask
+          --workspace --exclude skep --exclude skep-environment --exclude skep-terminal
+          --exclude skep-cli --exclude skep-tests --exclude xtask

@@ -5,7 +5,7 @@ use std::{fmt::Write as _, path::Path};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::{Ran, Run, host::block, replay::Answers, run};
+use crate::{Ran, Run, host::indent_lines, replay::Answers, run};
 
 pub mod templates;
 
@@ -218,7 +218,7 @@ pub fn difference(docker: &Screen, skep: &Screen) -> Option<String> {
 /// If there is a difference.
 #[track_caller]
 pub fn none_differ(differences: &[String]) {
-    assert!(differences.is_empty(), "{} differ:{}", differences.len(), block(differences));
+    assert!(differences.is_empty(), "{} differ:{}", differences.len(), indent_lines(differences));
 }
 
 /// Recorded responses of a swarm, with the docker CLI's output at that time.

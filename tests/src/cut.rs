@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{Lab, lab, run};
 
 /// Time limit for a command, interrupted or not.
-const DEADLINE: Duration = Duration::from_secs(300);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// When to send the signal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,7 +95,7 @@ pub fn cut(lab: &Lab, words: &str, cut: &Cut) -> Ended {
         .args(&words)
         .args(lab::driver(&words))
         .args(["--progress", "json", "--name", lab.cluster()])
-        .deadline(DEADLINE);
+        .deadline(COMMAND_TIMEOUT);
     for (name, value) in lab.environment() {
         program = program.env(name, value);
     }

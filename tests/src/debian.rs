@@ -6,7 +6,7 @@ use std::{path::Path, process, time::Duration};
 use crate::{Run, host as engine, lab};
 
 /// Time limit for downloading and installing the packages.
-const BUILD: Duration = Duration::from_secs(480);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(480);
 
 /// Downloads the packages `$2` with their dependencies to a local source in the root file system
 /// `$1`.
@@ -91,13 +91,13 @@ impl Image {
             }
         }
         let mmdebstrap = mmdebstrap.args([self.suite]).args([result]);
-        let line = mirror().map(|mirror| format!("deb {mirror} {} main", self.suite));
-        mmdebstrap.args(line).within(BUILD).succeeds();
+        let line = host_mirror().map(|mirror| format!("deb {mirror} {} main", self.suite));
+        mmdebstrap.args(line).within(BUILD_TIMEOUT).succeeds();
     }
 }
 
 /// The host's Debian mirror, if it runs Debian.
-fn mirror() -> Option<String> {
+fn host_mirror() -> Option<String> {
     let release = fs_err::read_to_string("/etc/os-release").ok()?;
     let codename = release.lines().find_map(|line| line.strip_prefix("VERSION_CODENAME="))?;
     release.lines().find(|line| *line == "ID=debian")?;

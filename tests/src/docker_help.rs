@@ -6,40 +6,40 @@ const GROUPS: [&str; 8] =
 
 /// All verbs, aliases and flags: `service ls`, `service list`, `service ls --filter`, `service ls
 /// -f`. `help` returns the output of `docker WORDS --help`.
-pub fn spoken(help: impl Fn(&str) -> String) -> Vec<String> {
+pub fn verbs_and_flags(help: impl Fn(&str) -> String) -> Vec<String> {
     let mut all = Vec::new();
     for group in GROUPS {
         let text = help(group);
-        let verbs: Vec<_> = section(&text, "Commands:")
+        let verbs: Vec<_> = section_lines(&text, "Commands:")
             .filter_map(|line| Some(format!("{group} {}", line.split_whitespace().next()?)))
             .collect();
         if verbs.is_empty() {
             all.push(group.to_owned());
-            all.extend(flags(group, &text));
+            all.extend(parse_flags(group, &text));
         }
         for verb in verbs {
             let text = help(&verb);
-            let aliases = section(&text, "Aliases:").flat_map(|line| line.split(','));
+            let aliases = section_lines(&text, "Aliases:").flat_map(|line| line.split(','));
             let aliases = aliases.filter_map(|alias| alias.trim().strip_prefix("docker "));
             let aliases = aliases.filter(|alias| *alias != verb).map(str::to_owned);
             all.push(verb.clone());
             all.extend(aliases);
-            all.extend(flags(&verb, &text));
+            all.extend(parse_flags(&verb, &text));
         }
     }
     all
 }
 
 /// The lines between a title and the next empty line.
-fn section<'a>(text: &'a str, title: &'a str) -> impl Iterator<Item = &'a str> {
+fn section_lines<'a>(text: &'a str, title: &'a str) -> impl Iterator<Item = &'a str> {
     text.lines().skip_while(move |line| *line != title).skip(1).take_while(|line| !line.is_empty())
 }
 
 /// `  -f, --filter filter   Filter output`
-fn flags(verb: &str, text: &str) -> Vec<String> {
+fn parse_flags(verb: &str, text: &str) -> Vec<String> {
     // Continuation lines have a deeper indentation.
     let begins = |line: &&str| line.starts_with("  -") || line.starts_with("      --");
-    let words = section(text, "Options:").filter(begins).flat_map(|line| {
+    let words = section_lines(text, "Options:").filter(begins).flat_map(|line| {
         let flags = line.split_whitespace().take(2);
         flags.take_while(|word| word.starts_with('-')).map(|word| word.trim_end_matches(','))
     });
@@ -63,7 +63,7 @@ mod tests {
         }
         };
         let spoken: Vec<_> =
-            spoken(help).into_iter().filter(|words| words.starts_with("node")).collect();
+            verbs_and_flags(help).into_iter().filter(|words| words.starts_with("node")).collect();
         let expected =
             ["node ls", "node list", "node ls -f", "node ls --filter", "node ls --format"];
         assert_eq!(spoken, expected);

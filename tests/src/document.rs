@@ -106,7 +106,7 @@ fn matches(shown: &str, line: &str) -> bool {
     rest.ends_with(last)
 }
 
-/// A `bash` script that runs all steps in one session; [`ended`] parses its output.
+/// A `bash` script that runs all steps in one session; [`parse_output`] parses its output.
 pub fn script(steps: &[Step]) -> String {
     let mut script = "exec 2>&1\n".to_owned();
     for step in steps {
@@ -122,7 +122,7 @@ pub fn script(steps: &[Step]) -> String {
 const MARK: &str = "@@@";
 
 /// The output of each step of a [`script`], as far as it ran.
-pub fn ended(output: &str) -> Vec<Ended> {
+pub fn parse_output(output: &str) -> Vec<Ended> {
     let mut ended = Vec::new();
     let (mut begun, mut text) = (0.0, String::new());
     for line in output.split_inclusive('\n') {
@@ -164,7 +164,7 @@ mod tests {
         assert_eq!(chapters[1].blocks[0].kind, "docker");
         let steps = &chapters[0].blocks[0].steps;
         let ran = crate::Run::program("bash").args(["-c", &script(steps)]).ends();
-        let ended = ended(&ran.stdout);
+        let ended = parse_output(&ran.stdout);
         assert_eq!((ended.len(), ended[0].output.as_str()), (2, "a  b c\n"));
         assert_eq!(steps[0].wrong(&ended[0]), None);
         // This command fails as expected, but prints no error.

@@ -14,7 +14,7 @@ use std::{
 };
 
 /// Time limit for reading a request.
-const REQUEST: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Faults of a [`FileServer`].
 #[derive(Debug, Clone, Copy, Default)]
@@ -52,7 +52,7 @@ impl FileServer {
                     return;
                 }
                 // An error means that the client has closed the connection.
-                if let Ok(Some(request)) = answer(&stream, &directory, faults) {
+                if let Ok(Some(request)) = handle_request(&stream, &directory, faults) {
                     requests.lock().expect("no thread panics with the lock").push(request);
                 }
             }
@@ -87,12 +87,12 @@ impl Drop for FileServer {
 }
 
 /// Answers one request, and returns it.
-fn answer(
+fn handle_request(
     mut stream: &TcpStream,
     directory: &Path,
     faults: Faults,
 ) -> std::io::Result<Option<String>> {
-    stream.set_read_timeout(Some(REQUEST))?;
+    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     let lines = BufReader::new(stream).lines();
     let head: Vec<_> = lines.map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
     let Some(first) = head.first() else { return Ok(None) };

@@ -99,7 +99,7 @@ pub fn sockets_below(directory: &Path) -> Vec<String> {
 }
 
 /// Indents lines for messages.
-pub fn block(lines: &[String]) -> String {
+pub fn indent_lines(lines: &[String]) -> String {
     lines.iter().fold(String::new(), |mut text, line| {
         // Writing to a `String` cannot fail.
         let _ = write!(text, "\n  {line}");

@@ -39,12 +39,13 @@ impl Hub {
                 let names = Names::serve(&NAMES, HOST);
                 let led = names.port();
                 let hub = run(lab, root, "bridge", Some(names));
-                let port = port(&hub.container, "443/tcp").rsplit(':').next().map(str::to_owned);
-                lead(lab, machines, &port.expect("it has a port"), led);
+                let port =
+                    host_address(&hub.container, "443/tcp").rsplit(':').next().map(str::to_owned);
+                redirect_to_hub(lab, machines, &port.expect("it has a port"), led);
                 hub
             }
         };
-        let address = port(&hub.container, "5000/tcp");
+        let address = host_address(&hub.container, "5000/tcp");
         for (from, name) in images {
             let there = format!("{address}/library/{name}");
             on_the_host(from, &[&there]);
@@ -83,12 +84,12 @@ fn run(lab: &Lab, root: &Root, network: &str, names: Option<Names>) -> Hub {
 }
 
 /// The address of a container's port on this host: `127.0.0.1:32768`.
-fn port(container: &str, port: &str) -> String {
+fn host_address(container: &str, port: &str) -> String {
     docker(["port", container, port]).succeeds().text().to_owned()
 }
 
 /// Redirects connections to Docker Hub and DNS requests of virtual machines to ports of 127.0.0.1.
-fn lead(lab: &Lab, machines: &[&str], hub: &str, names: u16) {
+fn redirect_to_hub(lab: &Lab, machines: &[&str], hub: &str, names: u16) {
     let script = format!(
         "for chain in OUTPUT PREROUTING; do \
          sudo iptables -t nat -I $chain -d {HOST} -p tcp --dport 443 -j DNAT --to {HOST}:{hub} && \

@@ -12,9 +12,9 @@ use tempfile::TempDir;
 use crate::{Run, host, run};
 
 /// Time limit for `skep up`. The first run builds the guest system.
-const UP: Duration = Duration::from_secs(420);
+const UP_TIMEOUT: Duration = Duration::from_secs(420);
 /// Time limit for `skep down`.
-const DOWN: Duration = Duration::from_secs(90);
+const DOWN_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Number of labs that this process has created.
 static LABS: AtomicU32 = AtomicU32::new(0);
@@ -143,12 +143,12 @@ impl Lab {
 
     /// Runs `skep up` with its time limit.
     pub fn up(&self, words: &str) -> Run {
-        self.skep(&format!("up {words}")).within(UP)
+        self.skep(&format!("up {words}")).within(UP_TIMEOUT)
     }
 
     /// Runs `skep down` with its time limit.
     pub fn down(&self) -> Run {
-        self.skep("down").within(DOWN)
+        self.skep("down").within(DOWN_TIMEOUT)
     }
 
     /// Label of all objects of this store; `None` if the store does not exist.
@@ -196,7 +196,7 @@ impl Lab {
     #[track_caller]
     pub fn is_clean(&self) {
         let left = self.traces();
-        assert!(left.is_empty(), "skep left behind:{}", host::block(&left));
+        assert!(left.is_empty(), "skep left behind:{}", host::indent_lines(&left));
         let directory = self.store().join("clusters").join(&self.cluster);
         assert!(!directory.exists(), "{} is still there", directory.display());
     }
@@ -232,7 +232,7 @@ impl Drop for Lab {
             let clusters = fs_err::read_dir(self.store().join("clusters")).into_iter().flatten();
             for cluster in clusters.filter_map(Result::ok) {
                 let name = cluster.file_name().to_string_lossy().into_owned();
-                self.skep("down").args(["--name", &name]).within(DOWN).ends();
+                self.skep("down").args(["--name", &name]).within(DOWN_TIMEOUT).ends();
             }
         }
         if let Some(label) = self.label() {

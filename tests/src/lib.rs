@@ -23,6 +23,7 @@ pub mod names;
 pub mod replay;
 pub mod run;
 pub mod server;
+pub mod session;
 pub mod ssh_offer;
 pub mod vboxmanage;
 pub mod watch;

@@ -34,7 +34,7 @@ impl Names {
             let mut question = [0; 512];
             while !end.load(Ordering::Relaxed) {
                 let Ok((length, from)) = socket.recv_from(&mut question) else { continue };
-                if let Some(answer) = answer(&question[..length], names, address) {
+                if let Some(answer) = build_response(&question[..length], names, address) {
                     // Clients repeat lost requests.
                     let _ = socket.send_to(&answer, from);
                 }
@@ -59,7 +59,7 @@ impl Drop for Names {
 }
 
 /// The response to a request for one name; `None` for invalid requests.
-fn answer(question: &[u8], names: &[&str], address: Ipv4Addr) -> Option<Vec<u8>> {
+fn build_response(question: &[u8], names: &[&str], address: Ipv4Addr) -> Option<Vec<u8>> {
     const HEADER: usize = 12;
     const A: [u8; 2] = [0, 1];
     let (mut at, mut labels) = (HEADER, Vec::new());
@@ -108,12 +108,12 @@ mod tests {
                 question.extend(label.as_bytes());
             }
             question.extend([0, 0, kind, 0, 1]);
-            answer(&question, &["bees.example"], Ipv4Addr::new(10, 0, 0, 1)).unwrap()
+            build_response(&question, &["bees.example"], Ipv4Addr::new(10, 0, 0, 1)).unwrap()
         };
         let found = question("Bees.example", 1);
         assert_eq!((found[3], &found[found.len() - 4..]), (0x80, &[10, 0, 0, 1][..]));
         assert_eq!((question("bees.example", 28)[3], question("bees.example", 28)[7]), (0x80, 0));
         assert_eq!(question("wasps.example", 1)[3], 0x83);
-        assert_eq!(answer(&[1, 2, 3], &[], Ipv4Addr::LOCALHOST), None);
+        assert_eq!(build_response(&[1, 2, 3], &[], Ipv4Addr::LOCALHOST), None);
     }
 }

@@ -65,7 +65,7 @@ impl Answers {
     pub fn at(&self, now: Timestamp) -> Self {
         let mut times = Vec::new();
         for answer in self.0.values() {
-            visit(&mut answer.body.clone(), &mut |text| times.extend(time(text)));
+            visit_strings(&mut answer.body.clone(), &mut |text| times.extend(parse_time(text)));
         }
         times.sort_unstable_by(|a, b| b.cmp(a));
         times.dedup();
@@ -82,8 +82,8 @@ impl Answers {
             .collect();
         let mut all = self.clone();
         for answer in all.0.values_mut() {
-            visit(&mut answer.body, &mut |text| {
-                if let Some(back) = time(text).and_then(|time| set_back.get(&time)) {
+            visit_strings(&mut answer.body, &mut |text| {
+                if let Some(back) = parse_time(text).and_then(|time| set_back.get(&time)) {
                     *text = back.to_string();
                 }
             });
@@ -114,17 +114,17 @@ impl Answers {
 }
 
 /// Calls `with` for all texts in a value.
-fn visit(value: &mut Value, with: &mut impl FnMut(&mut String)) {
+fn visit_strings(value: &mut Value, with: &mut impl FnMut(&mut String)) {
     match value {
         Value::String(text) => with(text),
-        Value::Array(list) => list.iter_mut().for_each(|value| visit(value, with)),
-        Value::Object(map) => map.values_mut().for_each(|value| visit(value, with)),
+        Value::Array(list) => list.iter_mut().for_each(|value| visit_strings(value, with)),
+        Value::Object(map) => map.values_mut().for_each(|value| visit_strings(value, with)),
         _ => {}
     }
 }
 
 /// Parses a time; `None` for Go's zero value.
-fn time(text: &str) -> Option<Timestamp> {
+fn parse_time(text: &str) -> Option<Timestamp> {
     let may_be = text.len() >= 20 && text.ends_with('Z') && !text.starts_with("0001-");
     text.parse().ok().filter(|_| may_be)
 }
@@ -243,7 +243,7 @@ async fn accept(listener: UnixListener, state: Arc<State>) {
     while let Ok((stream, _)) = listener.accept().await {
         let state = state.clone();
         tokio::spawn(async move {
-            let answer = service_fn(|request| answer(state.clone(), request));
+            let answer = service_fn(|request| handle_request(state.clone(), request));
             // Clients can disconnect at any time.
             let connection = server::conn::http1::Builder::new();
             let _ = connection.serve_connection(TokioIo::new(stream), answer).await;
@@ -251,7 +251,7 @@ async fn accept(listener: UnixListener, state: Arc<State>) {
     }
 }
 
-async fn answer(
+async fn handle_request(
     state: Arc<State>,
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
@@ -265,7 +265,7 @@ async fn answer(
         let body = if request.method() == hyper::Method::HEAD { "" } else { "OK" };
         return Ok(builder.body(Full::from(body)).expect("it is a response"));
     }
-    let name = format!("{} {}", request.method(), unversioned(&path));
+    let name = format!("{} {}", request.method(), strip_version(&path));
     state.asked.lock().unwrap_or_else(PoisonError::into_inner).push(name.clone());
     if let Some(credentials) = request.headers().get("X-Registry-Auth") {
         let credentials = credentials.to_str().unwrap_or_default().to_owned();
@@ -278,7 +278,7 @@ async fn answer(
     }
     let answer = match &state.source {
         Source::Engine(engine) => {
-            let answer = ask(engine, method, &path).await;
+            let answer = query_engine(engine, method, &path).await;
             let mut answers = state.answers.lock().unwrap_or_else(PoisonError::into_inner);
             // Keep the first response, so that all clients see the same state.
             answers.0.entry(name).or_insert(answer).clone()
@@ -297,12 +297,12 @@ async fn answer(
 }
 
 /// The path without an API version such as `/v1.45`.
-fn unversioned(path: &str) -> &str {
+fn strip_version(path: &str) -> &str {
     let rest = path.strip_prefix("/v1.").and_then(|rest| rest.find('/').map(|at| &rest[at..]));
     rest.unwrap_or(path)
 }
 
-async fn ask(engine: &Path, method: hyper::Method, path: &str) -> Answer {
+async fn query_engine(engine: &Path, method: hyper::Method, path: &str) -> Answer {
     match try_to_ask(engine, method, path).await {
         Ok(answer) => answer,
         Err(error) => Answer {

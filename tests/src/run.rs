@@ -11,7 +11,7 @@ use std::{
 use assert_cmd::Command;
 
 /// Default time limit.
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Variables that would make tests depend on the user's session.
 const FOREIGN: [&str; 14] = [
@@ -88,7 +88,7 @@ impl Run {
     }
 
     fn new(program: &OsStr, mut command: Command) -> Self {
-        command.timeout(DEADLINE);
+        command.timeout(DEFAULT_TIMEOUT);
         for name in FOREIGN {
             command.env_remove(name);
         }

@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::certificates::Root;
 
 /// Time limit for a connection.
-const CONNECTION: Duration = Duration::from_secs(10);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running server, stopped when dropped.
 #[derive(Debug)]
@@ -97,10 +97,10 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor, behind: Option<Arc<
     while let Ok((stream, _)) = listener.accept().await {
         // A client that does not trust the root closes the connection, as expected.
         let (acceptor, behind) = (acceptor.clone(), behind.clone());
-        tokio::spawn(tokio::time::timeout(CONNECTION, async move {
+        tokio::spawn(tokio::time::timeout(CONNECTION_TIMEOUT, async move {
             let mut stream = acceptor.accept(stream).await?;
             match behind {
-                None => answer(stream).await,
+                None => handle_request(stream).await,
                 Some(socket) => {
                     let mut engine = UnixStream::connect(socket).await?;
                     copy_bidirectional(&mut stream, &mut engine).await.map(drop)
@@ -111,7 +111,7 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor, behind: Option<Arc<
 }
 
 /// Responds to a request: `/v2/` is the registry's greeting; it has no images.
-async fn answer(mut stream: TlsStream<TcpStream>) -> std::io::Result<()> {
+async fn handle_request(mut stream: TlsStream<TcpStream>) -> std::io::Result<()> {
     let mut request = vec![0; 4096];
     let read = stream.read(&mut request).await?;
     let greeting = request[..read].starts_with(b"GET /v2/ ");

@@ -218,7 +218,7 @@ impl FakeVirtualBox {
     fn look_at_guests(&self, state: &state::State) -> Result<(), Said> {
         let off = |machine: &&Machine| match &machine.container {
             _ if machine.state != "running" => false,
-            Some(container) => !guests::runs(container),
+            Some(container) => !guests::is_running(container),
             None => machine.pressed,
         };
         let off: Vec<_> = state.machines.iter().filter(off).map(|one| one.uuid.clone()).collect();

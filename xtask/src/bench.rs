@@ -5,6 +5,7 @@
 //! which must not depend on load.
 
 mod certificates;
+mod develop;
 mod docker_machine;
 mod figures;
 mod images;
@@ -69,6 +70,8 @@ enum Subject {
     Machines,
     /// A cluster with a cluster file
     Plan,
+    /// From changed code to running code, and volumes
+    Develop,
     /// Large logs, stacks and clusters
     Scale,
     /// An open dashboard
@@ -90,7 +93,7 @@ const REPEATS: usize = 21;
 /// Number of commands in each run for the shortest ones.
 const BATCH: usize = 10;
 
-const LONGEST: Duration = Duration::from_secs(10 * 60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// Runs benchmarks, prints a table, and writes `target/bench.json`.
 pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
@@ -113,6 +116,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         Subject::All => Some(bench.all_machines(options.driver, runs).await),
         Subject::Machines => Some(bench.measure(options.driver, runs).await),
         Subject::Plan => Some(bench.plan(runs).await),
+        Subject::Develop => Some(bench.develop(runs).await),
         Subject::Scale => Some(bench.scale().await),
         Subject::View => Some(bench.view().await),
         Subject::Virtualbox => Some(bench.virtualbox(runs).await),
@@ -124,9 +128,9 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         figures.extend(measured?);
         removed?;
     }
-    println!("\n{}", figures::table(&figures));
+    println!("\n{}", figures::format_table(&figures));
     let file = work.target().join("bench.json");
-    fs::write(&file, figures::json(&figures)?).context("cannot write the figures")?;
+    fs::write(&file, figures::to_json(&figures)?).context("cannot write the figures")?;
     println!("\nwritten to {}", file.display());
     if options.check && figures.iter().any(|figure| !figure.kept()) {
         bail!("a figure exceeds its limit");
@@ -170,6 +174,7 @@ impl Bench<'_> {
         let mut figures = self.measure(driver, runs).await?;
         if driver != Driver::Qemu && find_program("docker").is_some() {
             self.remove_all().await?;
+            figures.extend(self.develop(runs).await?);
             figures.extend(self.scale().await?);
             figures.extend(self.virtualbox(runs).await?);
         }
@@ -302,7 +307,7 @@ impl Bench<'_> {
 
     async fn timed(&self, program: Program) -> Result<Duration> {
         let started = Instant::now();
-        program.deadline(self.work.deadline(LONGEST)).run(&self.work.cancel).await?;
+        program.deadline(self.work.deadline(COMMAND_TIMEOUT)).run(&self.work.cancel).await?;
         Ok(started.elapsed())
     }
 

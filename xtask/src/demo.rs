@@ -38,7 +38,7 @@ pub(crate) struct Options {
 }
 
 /// Time limit for one command. The first one builds the guest system.
-const STEP: Duration = Duration::from_secs(15 * 60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// Folder of the root certificate.
 const FOLDER: &str = "target/demo";
@@ -46,7 +46,7 @@ const FOLDER: &str = "target/demo";
 /// Runs the walkthrough.
 pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     let (binary, images) = set_up(work, options).await?;
-    let show = Show { work, path: path_with(&binary)? };
+    let show = Presenter { work, path: path_with(&binary)? };
 
     println!("\n== Four machines, one swarm");
     let driver = options.driver.as_ref().map(|name| format!(" --driver {name}"));
@@ -109,7 +109,7 @@ async fn set_up(work: &Work, options: &Options) -> Result<(PathBuf, services::Im
         }
         println!("\n== Compiling skep");
         show();
-        services::make_images(work).await
+        services::build_images(work).await
     };
     let (images, binary) = tokio::try_join!(installing, building)?;
     Ok((binary, images))
@@ -117,7 +117,7 @@ async fn set_up(work: &Work, options: &Options) -> Result<(PathBuf, services::Im
 
 /// Starts a server with its own root. Machines refuse it until the root is installed. The root is useless after this
 /// process, because its key is never stored.
-async fn intercepted_network(show: &Show<'_>) -> Result<()> {
+async fn intercepted_network(show: &Presenter<'_>) -> Result<()> {
     let folder = show.work.root.join(FOLDER);
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let root = PrivateRoot::new()?;
@@ -140,14 +140,14 @@ async fn intercepted_network(show: &Show<'_>) -> Result<()> {
 }
 
 /// The address at which the machines reach this host: their default gateway.
-async fn own_address(show: &Show<'_>) -> Result<IpAddr> {
+async fn own_address(show: &Presenter<'_>) -> Result<IpAddr> {
     let asked = show.ask(&["machine", "ssh", "manager1", "ip route show default"]).await?;
     let route = asked.context("cannot read the routes of manager1")?;
-    gateway(&route).with_context(|| format!("manager1 has no default route: `{route}`"))
+    parse_gateway(&route).with_context(|| format!("manager1 has no default route: `{route}`"))
 }
 
 /// The address in `default via ADDRESS dev …`.
-fn gateway(route: &str) -> Option<IpAddr> {
+fn parse_gateway(route: &str) -> Option<IpAddr> {
     route.split_whitespace().skip_while(|word| *word != "via").nth(1)?.parse().ok()
 }
 
@@ -161,12 +161,12 @@ fn listening_address(address: IpAddr) -> IpAddr {
 }
 
 /// Runs commands with the new skep first on the PATH, and shows them.
-struct Show<'a> {
+struct Presenter<'a> {
     work: &'a Work,
     path: OsString,
 }
 
-impl Show<'_> {
+impl Presenter<'_> {
     /// Runs a command and shows its duration. Fails if the command does.
     async fn step(&self, command: &str) -> Result<()> {
         if self.run(command).await? {
@@ -197,7 +197,7 @@ impl Show<'_> {
         let mut path = OsString::from("PATH=");
         path.push(&self.path);
         let words = [path, "bash".into(), "-c".into(), command.into()];
-        let status = self.work.watched("env", words, STEP).await?;
+        let status = self.work.watched("env", words, STEP_TIMEOUT).await?;
         println!("   ({})", human(started.elapsed()));
         Ok(status.success())
     }
@@ -223,9 +223,9 @@ mod tests {
     #[test]
     fn the_way_out_leads_through_this_host() {
         let route = "default via 198.51.100.2 dev eth0 proto static \n";
-        assert_eq!(gateway(route), Some(IpAddr::from([198, 51, 100, 2])));
-        assert_eq!(gateway("default dev eth0 scope link"), None);
-        assert_eq!(gateway(""), None);
+        assert_eq!(parse_gateway(route), Some(IpAddr::from([198, 51, 100, 2])));
+        assert_eq!(parse_gateway("default dev eth0 scope link"), None);
+        assert_eq!(parse_gateway(""), None);
         let own = IpAddr::from([127, 0, 0, 9]);
         assert_eq!(listening_address(own), own);
         // An address from a documentation range belongs to no host.
@@ -235,7 +235,7 @@ mod tests {
     #[tokio::test]
     async fn a_refusal_that_does_not_come_is_a_failure() {
         let work = Work::new().unwrap();
-        let show = Show { work: &work, path: std::env::var_os("PATH").unwrap() };
+        let show = Presenter { work: &work, path: std::env::var_os("PATH").unwrap() };
         show.refused("false").await.unwrap();
         assert!(show.refused("true").await.unwrap_err().to_string().contains("succeeded before"));
         assert!(show.step("false").await.unwrap_err().to_string().contains("skep down"));

@@ -9,7 +9,7 @@ use anyhow::Result;
 use crate::{run::Work, setup::Tool, skep};
 
 /// Time limit, also for a busy host.
-const DEADLINE: Duration = Duration::from_secs(20 * 60);
+const RUN_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
 /// Runs the comparison with all commands.
 pub(crate) async fn perform(work: &Work) -> Result<()> {
@@ -21,5 +21,5 @@ pub(crate) async fn perform(work: &Work) -> Result<()> {
         .cargo([&["nextest", "run", "--locked", "--profile", "differences"][..], &test].concat())
         .env("SKEP_BIN", binary)
         .env("SKEP_EVERY_LINE", "1");
-    work.shown(program, DEADLINE, |_| {}).await
+    work.shown(program, RUN_TIMEOUT, |_| {}).await
 }

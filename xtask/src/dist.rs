@@ -53,7 +53,7 @@ pub(crate) struct Options {
 
 /// Builds the files, and their checksums.
 pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
-    let installer = installer(&options.url)?;
+    let installer = installer_script(&options.url)?;
     let dist = work.target().join("dist");
     let kinds = match options {
         Options { without_guests: true, .. } => &[],
@@ -83,25 +83,25 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         }
         digests += &archive::compute_checksum(directory, &name)?;
     }
-    let (host, date) = (host(work).await?, date(work).await?);
+    let (host, date) = (host_target(work).await?, commit_time(work).await?);
     let build = tools::Build { url: &options.url, guests: &digests };
     let binary = if options.debug {
         skep::build(work, Profile::Dev).await?
     } else {
         build.skep(work, &host).await?
     };
-    let staged = stage::fill(work, &binary, &installer).await?;
+    let staged = stage::stage_files(work, &binary, &installer).await?;
     archive::pack(work, &staged, &host, date).await?;
     if platform::IS_LINUX {
-        packages::debian(work, date, options.debug).await?;
+        packages::build_deb(work, date, options.debug).await?;
         if !options.debug {
-            packages::rpm(work, date).await?;
+            packages::build_rpm(work, date).await?;
         }
     }
     if options.with_static {
         let target = host.replace("-gnu", "-musl");
         let binary = build.skep(work, &target).await?;
-        let staged = stage::fill(work, &binary, &installer).await?;
+        let staged = stage::stage_files(work, &binary, &installer).await?;
         archive::pack(work, &staged, &target, date).await?;
     }
     fs::write(dist.join("install.sh"), installer).context("cannot write install.sh")?;
@@ -121,7 +121,7 @@ pub(crate) async fn for_tests(work: &Work, is_complete: bool) -> Result<PathBuf>
 }
 
 /// The script for a release whose files are at `url`.
-fn installer(url: &str) -> Result<String> {
+fn installer_script(url: &str) -> Result<String> {
     let safe = |c: char| c.is_ascii_alphanumeric() || "-._~:/%+".contains(c);
     if !url.chars().all(safe) || !(url.is_empty() || url.starts_with("https://")) {
         bail!("invalid release address `{url}`\n  fix: use an https URL without a query");
@@ -152,7 +152,7 @@ fn write_checksums(dist: &Path) -> Result<()> {
 }
 
 /// The compiler's host target.
-async fn host(work: &Work) -> Result<String> {
+async fn host_target(work: &Work) -> Result<String> {
     let (_, output) = work.ask(Program::new("rustc").arg("-vV")).await?;
     let text = output.text();
     let host = text.lines().find_map(|line| line.strip_prefix("host: "));
@@ -160,7 +160,7 @@ async fn host(work: &Work) -> Result<String> {
 }
 
 /// The time of the last commit, in seconds since 1970.
-async fn date(work: &Work) -> Result<u64> {
+async fn commit_time(work: &Work) -> Result<u64> {
     let date = Program::new("git").args(["log", "-1", "--format=%ct"]).directory(&work.root);
     let (_, date) = work.ask(date).await?;
     Ok(date.text().trim().parse().unwrap_or_default())
@@ -172,11 +172,11 @@ mod tests {
 
     #[test]
     fn the_installer_knows_the_release() {
-        let script = installer("https://example.org/v1").unwrap();
+        let script = installer_script("https://example.org/v1").unwrap();
         assert!(script.contains("\nrelease='https://example.org/v1'\n"));
-        assert_eq!(installer("").unwrap(), INSTALLER);
+        assert_eq!(installer_script("").unwrap(), INSTALLER);
         for url in ["http://example.org", "https://example.org/'; rm", "example.org"] {
-            assert!(installer(url).is_err(), "{url}");
+            assert!(installer_script(url).is_err(), "{url}");
         }
     }
 }

@@ -138,17 +138,17 @@ struct Chapter {
 }
 
 /// Removes the reports of earlier runs.
-pub(crate) fn forget(work: &Work) {
+pub(crate) fn remove_reports(work: &Work) {
     // The directory may not exist.
     let _ = fs::remove_dir_all(work.target().join("e2e"));
 }
 
 /// Prints the walkthrough's chapters by driver and program, and the slowest tests. Also writes
 /// them as JSON; nextest writes JUnit XML.
-pub(crate) fn report(work: &Work, mut tests: Vec<Test>) -> Result<()> {
+pub(crate) fn print_report(work: &Work, mut tests: Vec<Test>) -> Result<()> {
     let directory = work.target().join("e2e");
     fs::create_dir_all(&directory).context("cannot make the reports' directory")?;
-    print!("{}", table(&walks(&directory)?));
+    print!("{}", format_table(&read_walks(&directory)?));
     tests.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
     // nextest lists failed tests again at the end.
     tests.dedup_by(|one, other| one.name == other.name);
@@ -169,7 +169,7 @@ pub(crate) fn report(work: &Work, mut tests: Vec<Test>) -> Result<()> {
     Ok(())
 }
 
-fn walks(directory: &Path) -> Result<Vec<Walk>> {
+fn read_walks(directory: &Path) -> Result<Vec<Walk>> {
     let mut walks = Vec::new();
     for entry in fs::read_dir(directory).context("cannot list the reports")? {
         let path = entry.context("cannot list the reports")?.path();
@@ -185,7 +185,7 @@ fn walks(directory: &Path) -> Result<Vec<Walk>> {
 }
 
 /// A row for each chapter, with a column for each run.
-fn table(walks: &[Walk]) -> String {
+fn format_table(walks: &[Walk]) -> String {
     let mut chapters: Vec<&str> = Vec::new();
     let mut cells = BTreeMap::new();
     for (column, walk) in walks.iter().enumerate() {
@@ -232,7 +232,7 @@ mod tests {
         };
         let mut other = walk("qemu", false, None);
         other.chapters.push(Chapter { chapter: "A service".into(), passed: true, seconds: 10.0 });
-        let text = table(&[walk("container", true, Some("no mesh")), other]);
+        let text = format_table(&[walk("container", true, Some("no mesh")), other]);
         let expected = [
             "",
             "docs/tutorial.md            container, skep     qemu, skep",
@@ -241,7 +241,7 @@ mod tests {
             "skipped on container, skep: no mesh",
         ];
         assert_eq!(text.lines().collect::<Vec<_>>(), expected);
-        assert_eq!(table(&[]), "");
+        assert_eq!(format_table(&[]), "");
     }
 
     #[test]

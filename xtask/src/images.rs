@@ -89,7 +89,7 @@ pub(crate) async fn perform_with(work: &Work, mut line: impl FnMut(&str)) -> Res
         let made = fs::read_to_string(&stamp).is_ok_and(|made| made == recipe);
         if !(made && archive.is_file()) {
             let started = Instant::now();
-            make(work, image, &archive)
+            build_image(work, image, &archive)
                 .await
                 .with_context(|| format!("cannot create {}", image.tag))?;
             fs::write(&stamp, recipe)
@@ -105,14 +105,14 @@ pub(crate) async fn perform_with(work: &Work, mut line: impl FnMut(&str)) -> Res
 }
 
 /// Builds missing images, and returns the archive of `localhost/nginx:1.26`.
-pub(crate) async fn nginx(work: &Work) -> Result<PathBuf> {
+pub(crate) async fn nginx_archive(work: &Work) -> Result<PathBuf> {
     let archives = perform(work).await?;
     let nginx = archives.into_iter().find(|archive| archive.ends_with("nginx-1.26.tar"));
     nginx.context("nginx image not found")
 }
 
 /// Writes the archive of a new image with this many megabytes of random bytes.
-pub(crate) fn fill(archive: &Path, megabytes: usize) -> Result<()> {
+pub(crate) fn write_random_image(archive: &Path, megabytes: usize) -> Result<()> {
     let image = Image {
         tag: "filler:latest",
         suite: "",
@@ -122,15 +122,15 @@ pub(crate) fn fill(archive: &Path, megabytes: usize) -> Result<()> {
         is_web: false,
     };
     let file = fs::File::create(archive).context("cannot create the archive")?;
-    archive::write(&image, &layer::fill(megabytes << 20)?, file)
+    archive::write(&image, &layer::random_layer(megabytes << 20)?, file)
 }
 
-async fn make(work: &Work, image: &Image, archive: &Path) -> Result<()> {
+async fn build_image(work: &Work, image: &Image, archive: &Path) -> Result<()> {
     // The next run overwrites files of a killed one.
     let (packages, unfinished) =
         (archive.with_extension("packages"), archive.with_extension("new"));
     packages::extract(work, image, &packages).await?;
-    let layer = layer::make(image, &packages)?;
+    let layer = layer::build_layer(image, &packages)?;
     let file = fs::File::create(&unfinished).context("cannot create the archive")?;
     archive::write(image, &layer, file).context("cannot write the archive")?;
     fs::rename(&unfinished, archive).context("cannot put the archive in its place")?;

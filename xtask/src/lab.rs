@@ -66,6 +66,8 @@ enum Place {
 /// A host with its scenarios.
 struct Lab {
     recipe: Recipe,
+    /// Options of its kernel under emulation.
+    emulated_options: &'static str,
     /// The kinds of guest systems that it imports.
     guests: &'static [&'static str],
     scenarios: &'static [(&'static str, Place)],
@@ -75,8 +77,10 @@ const DESKTOP: Lab = Lab {
     recipe: Recipe {
         name: "desktop",
         packages: "libpam-systemd,apparmor,docker.io,docker-cli,iptables,nftables,qemu-system-x86",
-        processor: "EPYC,+svm,+npt",
     },
+    // With precise timers, the short sleeps of a few engines take all of an emulated processor. Compiling the profiles
+    // of desktop programs takes minutes; the engine loads its own.
+    emulated_options: "highres=off systemd.mask=apparmor.service",
     guests: &["container", "vm"],
     scenarios: &[
         ("prepare", Place::Inside),
@@ -93,12 +97,14 @@ const VIRTUALBOX: Lab = Lab {
     recipe: Recipe {
         name: "virtualbox",
         packages: "linux-headers-amd64,virtualbox,virtualbox-dkms,docker-cli",
-        // A processor without known flaws spares both kernels their mitigations, which are slow when emulated.
-        processor: "qemu64,+svm,+npt,+ssse3,+sse4.1,+sse4.2,+popcnt,+rdtscp,+rdrand,+x2apic,+pdpe1gb,+aes,\
-            +pclmulqdq,+bmi1,+bmi2,+adx,+fsgsbase,+arat",
     },
+    emulated_options: "",
     guests: &["iso"],
-    scenarios: &[("prepare", Place::Inside), ("walkthrough", Place::Inside)],
+    scenarios: &[
+        ("prepare", Place::Inside),
+        ("walkthrough", Place::Inside),
+        ("cluster", Place::Inside),
+    ],
 };
 
 /// Runs the scenarios of a host, and prints their times.
@@ -113,7 +119,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     let folder = work.target().join("lab").join(lab.recipe.name);
     disk::ensure_disk(work, &lab.recipe, &folder).await?;
     let payload = pack_payload(work, &lab, &folder).await?;
-    let host = Host::new(&lab.recipe, &folder)?;
+    let host = Host::new(&folder)?;
     let run = async {
         let passed = run_scenarios(work, &host, &payload, &scenarios).await;
         if let (Err(error), true) = (&passed, options.keep) {
@@ -124,7 +130,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     };
     tokio::select! {
         passed = run => passed,
-        error = host.boot(work) => Err(error),
+        error = host.boot(work, lab.emulated_options) => Err(error),
     }
 }
 

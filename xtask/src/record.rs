@@ -40,7 +40,7 @@ pub(crate) async fn perform(work: &Work) -> Result<()> {
     let folder = work.target().join("record");
     fs::create_dir_all(&folder).context("cannot create a directory")?;
     let (scene, said, times) = (folder.join("scene.sh"), folder.join("said"), folder.join("times"));
-    fs::write(&scene, typed(SCENE)).context("cannot write the scene")?;
+    fs::write(&scene, typing_script(SCENE)).context("cannot write the scene")?;
 
     println!("== The scene");
     let path = std::env::join_paths(
@@ -66,8 +66,8 @@ pub(crate) async fn perform(work: &Work) -> Result<()> {
 
     let said = fs::read(&said).context("`script` has written nothing")?;
     let times = fs::read_to_string(&times).context("`script` has written no times")?;
-    let (lines, length) = lines(&said, &times)?;
-    let picture = draw(&lines, length);
+    let (lines, length) = replay_lines(&said, &times)?;
+    let picture = draw_svg(&lines, length);
     fs::write(work.root.join(PICTURE), &picture).context("cannot write the picture")?;
     let length = human(Duration::from_secs_f64(length));
     println!("{PICTURE}: {length}, {} KB", picture.len() >> 10);
@@ -75,7 +75,7 @@ pub(crate) async fn perform(work: &Work) -> Result<()> {
 }
 
 /// A script that shows each command of the scene as if typed, and runs it.
-fn typed(scene: &str) -> String {
+fn typing_script(scene: &str) -> String {
     let mut script = String::new();
     for line in scene.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         if let Some(hidden) = line.strip_prefix("- ") {
@@ -112,7 +112,7 @@ struct Span {
 
 /// Replays a program's output and records each change of a line. `times` has a line for each
 /// chunk: the delay before it in seconds, and its size in bytes (the classic format of `script`).
-fn lines(said: &[u8], times: &str) -> Result<(Vec<Line>, f64)> {
+fn replay_lines(said: &[u8], times: &str) -> Result<(Vec<Line>, f64)> {
     let mut terminal = vt100::Parser::new(
         ROWS.try_into().context("no rows")?,
         COLUMNS.try_into().context("no columns")?,
@@ -130,7 +130,7 @@ fn lines(said: &[u8], times: &str) -> Result<(Vec<Line>, f64)> {
     let mut all = Vec::new();
     let mut look = |terminal: &vt100::Parser, now: f64| {
         for row in 0..ROWS {
-            let spans = spans(terminal.screen(), row);
+            let spans = row_spans(terminal.screen(), row);
             if held.get(&row).is_some_and(|(before, _)| *before == spans) {
                 continue;
             }
@@ -171,12 +171,12 @@ fn without_warnings(piece: &[u8]) -> Vec<u8> {
 }
 
 /// A row's text, without trailing blanks.
-fn spans(screen: &vt100::Screen, row: u16) -> Vec<Span> {
+fn row_spans(screen: &vt100::Screen, row: u16) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     for column in 0..COLUMNS {
         let Some(cell) = screen.cell(row, column) else { continue };
         let text = if cell.has_contents() { cell.contents() } else { " " };
-        let (mut colour, mut ground) = (hex(cell.fgcolor()), hex(cell.bgcolor()));
+        let (mut colour, mut ground) = (color_hex(cell.fgcolor()), color_hex(cell.bgcolor()));
         if cell.dim() && colour.is_none() {
             colour = Some("#8a93a3".into());
         }
@@ -214,7 +214,7 @@ const NAMED: [&str; 16] = [
 ];
 
 /// A terminal color: one of 256 (xterm's cube and greys), or RGB.
-fn hex(colour: vt100::Color) -> Option<String> {
+fn color_hex(colour: vt100::Color) -> Option<String> {
     let rgb = |r: u8, g: u8, b: u8| Some(format!("#{r:02x}{g:02x}{b:02x}"));
     match colour {
         vt100::Color::Default => None,
@@ -239,7 +239,7 @@ const LETTER: (f64, f64) = (8.43, 18.0);
 const MARGIN: f64 = 16.0;
 
 /// The lines as an SVG that repeats. Without animation it shows the last screen.
-fn draw(lines: &[Line], length: f64) -> String {
+fn draw_svg(lines: &[Line], length: f64) -> String {
     let width = LETTER.0 * f64::from(COLUMNS) + 2.0 * MARGIN;
     let height = LETTER.1 * f64::from(ROWS) + 2.0 * MARGIN;
     let mut svg = format!(
@@ -303,13 +303,13 @@ mod tests {
     #[test]
     fn a_line_stands_from_its_change_to_the_next() {
         let said = b"Script started\n\x1b[33mwarning:\x1b[0m no\n\x1b[31m1st\x1b[0m\r2nd";
-        let (lines, length) = lines(said, "0.5 33\n1.0 4\n").unwrap();
+        let (lines, length) = replay_lines(said, "0.5 33\n1.0 4\n").unwrap();
         let shown: Vec<_> = lines
             .iter()
             .map(|line| (line.row, line.spans[0].text.as_str(), line.from, line.to == f64::MAX))
             .collect();
         assert_eq!(shown, [(0, "1st", 0.5, false), (0, "2nd", 1.5, true)]);
         assert_eq!(length, 1.5 + REST);
-        assert!(draw(&lines, length).contains("fill=\"#e5737b\">1st</text>"));
+        assert!(draw_svg(&lines, length).contains("fill=\"#e5737b\">1st</text>"));
     }
 }

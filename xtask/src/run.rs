@@ -16,7 +16,7 @@ use skep_process::{Output, Program};
 use tokio_util::sync::CancellationToken;
 
 /// Time limit for a task, that of a hosted runner.
-pub(crate) const LIMIT: Duration = Duration::from_secs(90 * 60);
+pub(crate) const TASK_TIMEOUT: Duration = Duration::from_secs(90 * 60);
 
 /// The checkout, and the deadline of the task.
 #[derive(Debug, Clone)]
@@ -28,13 +28,13 @@ pub(crate) struct Work {
 }
 
 impl Work {
-    /// The checkout that this program was built from, with a deadline of [`LIMIT`].
+    /// The checkout that this program was built from, with a deadline of [`TASK_TIMEOUT`].
     pub(crate) fn new() -> Result<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask has no parent")?;
         Ok(Self {
             root: root.to_owned(),
             cancel: CancellationToken::new(),
-            until: Instant::now() + LIMIT,
+            until: Instant::now() + TASK_TIMEOUT,
         })
     }
 
@@ -91,7 +91,7 @@ impl Work {
         deadline: Duration,
         mut line: impl FnMut(&str),
     ) -> Result<()> {
-        println!("   $ {}", short(&program.command_line()));
+        println!("   $ {}", short_command(&program.command_line()));
         let shown = |text: &str| {
             println!("   {text}");
             line(text);
@@ -106,7 +106,7 @@ impl Work {
         deadline: Duration,
         line: impl FnMut(&str),
     ) -> Result<()> {
-        let command = short(&program.command_line());
+        let command = short_command(&program.command_line());
         let program = program.deadline(self.deadline(deadline));
         // The output was shown, so the error does not repeat it.
         match program.run_with(&self.cancel, line).await {
@@ -158,7 +158,7 @@ fn without_package(program: Program) -> Program {
 }
 
 /// A command line without the program's directory.
-pub(crate) fn short(command: &str) -> String {
+pub(crate) fn short_command(command: &str) -> String {
     let program = command.split(' ').next().unwrap_or_default();
     let name = program.rsplit('/').next().unwrap_or_default();
     format!("{name}{}", &command[program.len()..])
@@ -226,7 +226,7 @@ mod tests {
             .await
             .unwrap_err();
         assert_eq!(lines, ["seen"]);
-        assert_eq!(short("/usr/bin/sh -c 'a /b'"), "sh -c 'a /b'");
+        assert_eq!(short_command("/usr/bin/sh -c 'a /b'"), "sh -c 'a /b'");
         assert!(error.to_string().contains("exit status: 3"), "{error}");
     }
 

@@ -30,8 +30,10 @@ pub(crate) async fn lint_scripts(work: &Work) -> Result<()> {
         ),
     ];
     for (language, linter, args) in linters {
-        let files =
-            tree.files.iter().filter(|file| select(&file.path, &file.text) == Some(language));
+        let files = tree
+            .files
+            .iter()
+            .filter(|file| detect_language(&file.path, &file.text) == Some(language));
         let paths: Vec<_> = files.map(|file| file.path.as_str()).collect();
         if paths.is_empty() {
             println!("   no files for {linter}");
@@ -47,7 +49,7 @@ pub(crate) async fn lint_scripts(work: &Work) -> Result<()> {
 }
 
 /// Returns the language of a file to lint, from its name or its first line.
-fn select(path: &str, text: &str) -> Option<Language> {
+fn detect_language(path: &str, text: &str) -> Option<Language> {
     if EXEMPT.lines().any(|exempt| exempt == path) {
         return None;
     }
@@ -66,10 +68,10 @@ mod tests {
 
     #[test]
     fn scripts_are_found_by_name_or_first_line_unless_exempt() {
-        assert_eq!(select("a/new.sh", ""), Some(Language::Shell));
-        assert_eq!(select("a.d/run", "#!/usr/bin/env bash\n"), Some(Language::Shell));
-        assert_eq!(select("page/new.js", ""), Some(Language::JavaScript));
-        assert_eq!(select("src/lib.rs", "#![deny(warnings)]\n"), None);
-        assert_eq!(select(".ci/run", "#!/usr/bin/env bash\n"), None);
+        assert_eq!(detect_language("a/new.sh", ""), Some(Language::Shell));
+        assert_eq!(detect_language("a.d/run", "#!/usr/bin/env bash\n"), Some(Language::Shell));
+        assert_eq!(detect_language("page/new.js", ""), Some(Language::JavaScript));
+        assert_eq!(detect_language("src/lib.rs", "#![deny(warnings)]\n"), None);
+        assert_eq!(detect_language(".ci/run", "#!/usr/bin/env bash\n"), None);
     }
 }

@@ -113,10 +113,10 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         packages.push("docker.io");
     }
     if find_program("docker").is_none() {
-        packages.extend(apt::having(work, &["docker-cli"]).await?);
+        packages.extend(apt::known_packages(work, &["docker-cli"]).await?);
     }
     if !options.only_to_run && find_program("chromedriver").is_none() {
-        let there = apt::having(work, &BROWSER).await?;
+        let there = apt::known_packages(work, &BROWSER).await?;
         if there == BROWSER {
             packages.extend(there);
         }
@@ -130,9 +130,9 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     }
     if !options.only_to_run {
         for tool in Tool::ALL.into_iter().filter(|tool| !options.without.contains(tool)) {
-            done.extend(tool.bring(work).await?);
+            done.extend(tool.ensure_installed(work).await?);
         }
-        done.extend(tools::bring_axe(work).await?);
+        done.extend(tools::install_axe(work).await?);
     }
     if done.is_empty() {
         println!("   all requirements are installed");

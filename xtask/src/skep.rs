@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Result, bail};
 
-use crate::run::{Work, short};
+use crate::run::{Work, short_command};
 
 /// The build profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +59,7 @@ pub(crate) async fn build_with(
         Profile::Shipped => (&ALONE[..], "shipped", "shipped"),
     };
     let cargo = work.cargo(["build", "--locked", "--profile", cargo_profile]).args(selected);
-    line(&format!("$ {}", short(&cargo.command_line())));
+    line(&format!("$ {}", short_command(&cargo.command_line())));
     work.told(cargo, Duration::from_secs(60 * 60), line).await?;
     let binary = work.target().join(folder).join("skep");
     if !binary.is_file() {

@@ -14,32 +14,32 @@ use skep_process::Program;
 
 use crate::run::Work;
 
-fn references(work: &Work) -> PathBuf {
+fn references_path(work: &Work) -> PathBuf {
     work.target().join("snapshot-references")
 }
 
 /// Clears the list of snapshots that earlier runs read.
-pub(crate) fn forget(work: &Work) -> Result<()> {
-    let file = references(work);
+pub(crate) fn clear_references(work: &Work) -> Result<()> {
+    let file = references_path(work);
     fs::create_dir_all(work.target()).context("cannot create the target directory")?;
     fs::write(&file, "").with_context(|| format!("cannot write {}", file.display()))
 }
 
 /// Makes a test runner record the snapshots that its tests read, and write no new ones.
-pub(crate) fn recorded(work: &Work, program: Program) -> Program {
-    program.env("INSTA_UPDATE", "no").env("INSTA_SNAPSHOT_REFERENCES_FILE", references(work))
+pub(crate) fn with_recording(work: &Work, program: Program) -> Program {
+    program.env("INSTA_UPDATE", "no").env("INSTA_SNAPSHOT_REFERENCES_FILE", references_path(work))
 }
 
 /// Fails when a snapshot is pending, or was not read by the stage `unit`.
 pub(crate) fn check(work: &Work) -> Result<()> {
-    let file = references(work);
+    let file = references_path(work);
     let seen = fs::read_to_string(&file)
         .context("no list of used snapshots: run the stage `unit` first")?;
     let mut kept = Vec::new();
     for folder in ["crates", "tests", "xtask"] {
-        collect(&work.root.join(folder), &mut kept)?;
+        collect_snapshots(&work.root.join(folder), &mut kept)?;
     }
-    let problems = problems(&kept, &seen);
+    let problems = find_problems(&kept, &seen);
     if !problems.is_empty() {
         bail!("{}", problems.join("\n"));
     }
@@ -47,12 +47,12 @@ pub(crate) fn check(work: &Work) -> Result<()> {
     Ok(())
 }
 
-fn problems(kept: &[PathBuf], seen: &str) -> Vec<String> {
-    let seen = seen.lines().map(normal).collect::<BTreeSet<_>>();
+fn find_problems(kept: &[PathBuf], seen: &str) -> Vec<String> {
+    let seen = seen.lines().map(normalize_path).collect::<BTreeSet<_>>();
     let problem = |file: &PathBuf| {
         let path = file.display();
         match file.extension().and_then(|end| end.to_str()) {
-            Some("snap") if !seen.contains(&normal(file)) => {
+            Some("snap") if !seen.contains(&normalize_path(file)) => {
                 Some(format!("{path} is unused\n  fix: delete it"))
             }
             Some("snap") => None,
@@ -65,7 +65,7 @@ fn problems(kept: &[PathBuf], seen: &str) -> Vec<String> {
 }
 
 /// Resolves `.` and `..`, which insta keeps.
-fn normal(path: impl AsRef<Path>) -> PathBuf {
+fn normalize_path(path: impl AsRef<Path>) -> PathBuf {
     let mut normal = PathBuf::new();
     for part in path.as_ref().components() {
         match part {
@@ -79,7 +79,7 @@ fn normal(path: impl AsRef<Path>) -> PathBuf {
     normal
 }
 
-fn collect(folder: &Path, kept: &mut Vec<PathBuf>) -> Result<()> {
+fn collect_snapshots(folder: &Path, kept: &mut Vec<PathBuf>) -> Result<()> {
     if !folder.exists() {
         return Ok(());
     }
@@ -90,7 +90,7 @@ fn collect(folder: &Path, kept: &mut Vec<PathBuf>) -> Result<()> {
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
         let name = name.unwrap_or_default();
         if path.is_dir() {
-            collect(&path, kept)?;
+            collect_snapshots(&path, kept)?;
         } else if [".snap", ".snap.new", ".pending-snap"].iter().any(|end| name.ends_with(end)) {
             kept.push(path);
         }
@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn left_over_and_pending_snapshots_are_found() {
         let kept = ["/r/a/used.snap", "/r/a/gone.snap", "/r/a/new.snap.new"].map(PathBuf::from);
-        let problems = problems(&kept, "/r/b/../a/used.snap\n/r/a/used.snap\n");
+        let problems = find_problems(&kept, "/r/b/../a/used.snap\n/r/a/used.snap\n");
         assert_eq!(problems.len(), 2);
         assert!(problems[0].contains("gone.snap is unused"), "{problems:?}");
         assert!(problems[1].contains("new.snap.new is pending"), "{problems:?}");

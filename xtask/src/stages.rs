@@ -12,7 +12,7 @@ use skep_process::Program;
 use crate::{
     counts::{Counts, Runner},
     cross, dist, e2e, images, leftovers,
-    run::{LIMIT, Work, human},
+    run::{TASK_TIMEOUT, Work, human},
     scripts,
     setup::{self, Tool},
     skep, snapshots, tidy,
@@ -77,7 +77,7 @@ enum Stage {
 }
 
 /// The result of a stage.
-struct Ended {
+struct StageResult {
     stage: Stage,
     time: Duration,
     counts: Counts,
@@ -101,15 +101,15 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
             Some(error) => println!("== {}: FAILED, {}\n{error}", stage.name(), human(time)),
         }
         let failed = error.is_some();
-        ended.push(Ended { stage: *stage, time, counts, error });
+        ended.push(StageResult { stage: *stage, time, counts, error });
         if failed && (!options.keep_going || work.cancel.is_cancelled()) {
             break;
         }
     }
-    report(&ended, stages)
+    print_report(&ended, stages)
 }
 
-fn report(ended: &[Ended], stages: &[Stage]) -> Result<()> {
+fn print_report(ended: &[StageResult], stages: &[Stage]) -> Result<()> {
     println!();
     for one in ended {
         let verdict = if one.error.is_none() { "ok" } else { "FAILED" };
@@ -118,14 +118,14 @@ fn report(ended: &[Ended], stages: &[Stage]) -> Result<()> {
             one.stage.name(),
             verdict,
             human(one.time),
-            tests(one.counts)
+            format_counts(one.counts)
         );
     }
     for stage in stages.get(ended.len()..).unwrap_or_default() {
         println!("{:<10} not run", stage.name());
     }
     println!("{:<10} {:<7} {:>12}", "all", "", human(ended.iter().map(|one| one.time).sum()));
-    let total = total(ended);
+    let total = total_counts(ended);
     println!("{} passed, {} failed", total.passed, total.failed);
     let failed = ended.iter().filter(|one| one.error.is_some());
     let failed = failed.map(|one| one.stage.name()).collect::<Vec<_>>();
@@ -146,15 +146,15 @@ impl std::error::Error for Failed {}
 
 /// The sum over all test runners. A stage that failed without a failed test counts as one, so that
 /// `0 failed` always means success.
-fn total(ended: &[Ended]) -> Counts {
-    let count = |one: &Ended| {
+fn total_counts(ended: &[StageResult]) -> Counts {
+    let count = |one: &StageResult| {
         let failed = one.counts.failed.max(u64::from(one.error.is_some()));
         Counts { failed, ..one.counts }
     };
     ended.iter().map(count).sum()
 }
 
-fn tests(counts: Counts) -> String {
+fn format_counts(counts: Counts) -> String {
     if counts == Counts::default() {
         return String::new();
     }
@@ -176,34 +176,35 @@ impl Stage {
     async fn run(self, work: &Work, e2e: &e2e::Options, counts: &mut Counts) -> Result<()> {
         match self {
             Self::Setup => setup::perform(work, &setup::Options::default()).await,
-            Self::Fmt => cargo(work, &["fmt", "--all", "--check"], MINUTE).await,
+            Self::Fmt => run_cargo(work, &["fmt", "--all", "--check"], MINUTE).await,
             Self::Clippy => {
                 let args =
                     ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
-                cargo(work, &args, 20 * MINUTE).await
+                run_cargo(work, &args, 20 * MINUTE).await
             }
             Self::Cross => cross::lint_targets(work).await,
             Self::Scripts => scripts::lint_scripts(work).await,
             Self::Tidy => tidy::perform(work, &tidy::Options::default()).await,
-            Self::Deny => deny(work).await,
+            Self::Deny => run_deny(work).await,
             Self::Typos => {
                 let program = Program::new(Tool::Typos.find(work)?).directory(&work.root);
                 work.shown(program, MINUTE, |_| {}).await
             }
             Self::Unit => {
-                snapshots::forget(work)?;
+                snapshots::clear_references(work)?;
                 // Cargo builds a binary only for tests of its own package.
                 let binary = skep::build(work, skep::Profile::Tests).await?;
-                let program = nextest(work, &["--workspace"])?.env("SKEP_BIN", binary);
-                count(work, Runner::Nextest, program, 30 * MINUTE, counts).await
+                let program = nextest_program(work, &["--workspace"])?.env("SKEP_BIN", binary);
+                run_counted(work, Runner::Nextest, program, 30 * MINUTE, counts).await
             }
-            Self::Fuzz => fuzz(work, counts).await,
+            Self::Fuzz => run_fuzz(work, counts).await,
             Self::Snapshots => snapshots::check(work),
-            Self::Docs => docs(work, counts).await,
+            Self::Docs => run_docs(work, counts).await,
             Self::Examples => {
-                cargo(work, &["build", "--workspace", "--examples", "--locked"], 10 * MINUTE).await
+                run_cargo(work, &["build", "--workspace", "--examples", "--locked"], 10 * MINUTE)
+                    .await
             }
-            Self::Package => package(work).await,
+            Self::Package => run_package(work).await,
             Self::Contract => on_machines(work, "contract", e2e, None, counts, |_| {}).await,
             Self::E2e => end_to_end(work, e2e, counts).await,
         }
@@ -211,21 +212,22 @@ impl Stage {
 }
 
 /// Runs the property tests of parsers and the planner with new input for a minute.
-async fn fuzz(work: &Work, counts: &mut Counts) -> Result<()> {
+async fn run_fuzz(work: &Work, counts: &mut Counts) -> Result<()> {
     let begun = Instant::now();
-    let tests = "package(skep-cluster) and test(/no_file_is_too_much|a_plan_leads/)";
+    let tests = "test(/no_file_is_too_much|a_plan_leads|dotenv::tests::any_/)";
     while begun.elapsed() < MINUTE {
-        let program = nextest(work, &["--workspace", "-E", tests])?.env("PROPTEST_CASES", "5000");
-        count(work, Runner::Nextest, program, 10 * MINUTE, counts).await?;
+        let program =
+            nextest_program(work, &["--workspace", "-E", tests])?.env("PROPTEST_CASES", "5000");
+        run_counted(work, Runner::Nextest, program, 10 * MINUTE, counts).await?;
     }
     Ok(())
 }
 
-async fn cargo(work: &Work, args: &[&str], deadline: Duration) -> Result<()> {
+async fn run_cargo(work: &Work, args: &[&str], deadline: Duration) -> Result<()> {
     work.shown(work.cargo(args.iter().copied()), deadline, |_| {}).await
 }
 
-async fn count(
+async fn run_counted(
     work: &Work,
     runner: Runner,
     program: Program,
@@ -254,14 +256,14 @@ const PERSONAL: [&str; 9] = [
     "XDG_RUNTIME_DIR",
 ];
 
-fn nextest(work: &Work, args: &[&str]) -> Result<Program> {
+fn nextest_program(work: &Work, args: &[&str]) -> Result<Program> {
     Tool::Nextest.find(work)?;
     let cargo = work.cargo(["nextest", "run", "--locked"]).args(args);
     let program = PERSONAL.iter().fold(cargo, Program::env_remove);
-    Ok(snapshots::recorded(work, program))
+    Ok(snapshots::with_recording(work, program))
 }
 
-async fn deny(work: &Work) -> Result<()> {
+async fn run_deny(work: &Work) -> Result<()> {
     let deny = Tool::Deny.find(work)?;
     let program = |what: &[&str]| {
         Program::new(&deny).args(["--color", "never", "check"]).args(what).directory(&work.root)
@@ -288,9 +290,9 @@ fn database_unreachable(said: &str) -> bool {
         .any(|text| said.contains(text))
 }
 
-async fn docs(work: &Work, counts: &mut Counts) -> Result<()> {
+async fn run_docs(work: &Work, counts: &mut Counts) -> Result<()> {
     let tested = work.cargo(["test", "--doc", "--workspace", "--locked"]);
-    count(work, Runner::Libtest, tested, 20 * MINUTE, counts).await?;
+    run_counted(work, Runner::Libtest, tested, 20 * MINUTE, counts).await?;
     let built = work.cargo(["doc", "--workspace", "--no-deps", "--locked"]);
     let strict = built.env("RUSTDOCFLAGS", "-D warnings");
     work.shown(strict, 10 * MINUTE, |_| {}).await
@@ -298,15 +300,15 @@ async fn docs(work: &Work, counts: &mut Counts) -> Result<()> {
 
 /// Packages the published crates without building them, which would compile all dependencies
 /// again. `tidy` checks that they include no files from other folders.
-async fn package(work: &Work) -> Result<()> {
-    cargo(work, &["fetch", "--locked"], 5 * MINUTE).await?;
+async fn run_package(work: &Work) -> Result<()> {
+    run_cargo(work, &["fetch", "--locked"], 5 * MINUTE).await?;
     // Without `--offline`, Cargo queries the registry for each package.
     let mut args =
         vec!["package", "--workspace", "--no-verify", "--allow-dirty", "--locked", "--offline"];
     for unpublished in ["xtask", "skep-tests"] {
         args.extend(["--exclude", unpublished]);
     }
-    cargo(work, &args, 5 * MINUTE).await
+    run_cargo(work, &args, 5 * MINUTE).await
 }
 
 /// Runs the tests of `options`, and prints their durations.
@@ -317,13 +319,13 @@ async fn end_to_end(work: &Work, options: &e2e::Options, counts: &mut Counts) ->
     } else {
         None
     };
-    e2e::forget(work);
+    e2e::remove_reports(work);
     let mut tests = Vec::new();
     let tested = on_machines(work, "e2e", options, release, counts, |line| {
         tests.extend(e2e::Test::in_line(line));
     });
     let tested = tested.await;
-    e2e::report(work, tests)?;
+    e2e::print_report(work, tests)?;
     tested
 }
 
@@ -344,7 +346,8 @@ async fn on_machines(
 ) -> Result<()> {
     let binary = skep::build(work, skep::Profile::Tests).await?;
     let before = leftovers::everything(work).await?;
-    let program = nextest(work, &["--workspace", "--test", target, "--profile", "machines"])?;
+    let program =
+        nextest_program(work, &["--workspace", "--test", target, "--profile", "machines"])?;
     let program = program.args(options.arguments()).env("SKEP_BIN", &binary);
     let program =
         options.environment().into_iter().fold(program, |run, (name, value)| run.env(name, value));
@@ -353,7 +356,7 @@ async fn on_machines(
         seen(line);
         *counts = *counts + Counts::in_line(Runner::Nextest, line).unwrap_or_default();
     };
-    let longest = if options.long { LIMIT } else { 45 * MINUTE };
+    let longest = if options.long { TASK_TIMEOUT } else { 45 * MINUTE };
     let tested = work.shown(program, longest, line).await;
     if options.keep {
         return tested;
@@ -375,19 +378,19 @@ mod tests {
 
     use super::*;
 
-    fn ended(stage: Stage, passed: u64, failed: u64, error: Option<&str>) -> Ended {
+    fn ended(stage: Stage, passed: u64, failed: u64, error: Option<&str>) -> StageResult {
         let counts = Counts { passed, failed, skipped: 0 };
-        Ended { stage, time: Duration::ZERO, counts, error: error.map(str::to_owned) }
+        StageResult { stage, time: Duration::ZERO, counts, error: error.map(str::to_owned) }
     }
 
     #[test]
     fn the_last_line_sums_all_runners_and_never_hides_a_failure() {
         let all = [ended(Stage::Unit, 10, 2, Some("two")), ended(Stage::Docs, 3, 0, None)];
-        assert_eq!(total(&all), Counts { passed: 13, failed: 2, skipped: 0 });
+        assert_eq!(total_counts(&all), Counts { passed: 13, failed: 2, skipped: 0 });
         let all = [ended(Stage::Clippy, 0, 0, Some("a warning"))];
-        assert_eq!(total(&all).failed, 1);
-        assert!(report(&all, &[Stage::Clippy]).is_err());
-        assert!(report(&[ended(Stage::Fmt, 0, 0, None)], &[Stage::Fmt]).is_ok());
+        assert_eq!(total_counts(&all).failed, 1);
+        assert!(print_report(&all, &[Stage::Clippy]).is_err());
+        assert!(print_report(&[ended(Stage::Fmt, 0, 0, None)], &[Stage::Fmt]).is_ok());
     }
 
     #[test]

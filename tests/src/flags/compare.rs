@@ -48,12 +48,12 @@ impl Twins {
         let line = self.line.to_string();
         let difference = match (&self.docker, &self.skep) {
             (Outcome::Sent(docker), Outcome::Sent(skep)) => {
-                let (docker, skep) = (plain(docker), plain(skep));
+                let (docker, skep) = (normalize_spec(docker), normalize_spec(skep));
                 if docker == skep {
                     return Verdict::Same;
                 }
                 let mut found = Vec::new();
-                differences(&mut found, "", &docker, &skep);
+                collect_differences(&mut found, "", &docker, &skep);
                 found.join("; ")
             }
             (Outcome::Refused(_), Outcome::Refused(_)) => return Verdict::BothRefuse,
@@ -80,15 +80,15 @@ fn first(text: &str) -> &str {
 
 /// Normalizes a service's JSON as an engine does: removes empty and default values, and sorts
 /// lists whose order does not matter to docker.
-fn plain(value: &Value) -> Value {
+fn normalize_spec(value: &Value) -> Value {
     match value {
         Value::Object(map) => {
-            let fields = map.iter().map(|(key, value)| (key.clone(), plain(value)));
+            let fields = map.iter().map(|(key, value)| (key.clone(), normalize_spec(value)));
             let fields = fields.filter(|(key, value)| !is_default(map, key, value));
             Value::Object(fields.collect())
         }
         Value::Array(list) => {
-            let mut list: Vec<_> = list.iter().map(plain).collect();
+            let mut list: Vec<_> = list.iter().map(normalize_spec).collect();
             let is_variable = |text: &Value| text.as_str().is_some_and(|text| text.contains('='));
             if list.iter().all(Value::is_object) || list.iter().any(is_variable) {
                 list.sort_by_key(Value::to_string);
@@ -132,14 +132,14 @@ fn is_default(map: &Map<String, Value>, key: &str, value: &Value) -> bool {
     }
 }
 
-fn differences(found: &mut Vec<String>, path: &str, docker: &Value, skep: &Value) {
+fn collect_differences(found: &mut Vec<String>, path: &str, docker: &Value, skep: &Value) {
     let (Value::Object(theirs), Value::Object(ours)) = (docker, skep) else {
         found.push(format!("{path}: {docker} and {skep}"));
         return;
     };
     for key in theirs.keys().chain(ours.keys()).collect::<BTreeSet<_>>() {
         if docker[key] != skep[key] {
-            differences(found, &format!("{path}.{key}"), &docker[key], &skep[key]);
+            collect_differences(found, &format!("{path}.{key}"), &docker[key], &skep[key]);
         }
     }
 }

@@ -46,13 +46,13 @@ fn for_container(seed: &[u8]) -> std::io::Result<(Vec<u8>, String)> {
     Ok((kept.into_inner()?, network))
 }
 
-fn colons(mac: &str) -> String {
+fn format_mac(mac: &str) -> String {
     let bytes: Vec<_> = mac.as_bytes().chunks(2).map(String::from_utf8_lossy).collect();
     bytes.join(":").to_lowercase()
 }
 
 /// The engine's error as one line.
-fn done(ran: &Ran) -> Result<(), String> {
+fn check_success(ran: &Ran) -> Result<(), String> {
     if ran.code == Some(0) { Ok(()) } else { Err(format!("{ran}").replace('\n', "; ")) }
 }
 
@@ -80,8 +80,8 @@ pub(super) fn start(
     // A changed seed is copied at each start; the guest compares its digest with that of the
     // applied one.
     let copied = docker(["cp", "-", &format!("{name}:/")]).stdin(files).ends();
-    done(&copied)?;
-    done(&docker(["start", &name]).ends())?;
+    check_success(&copied)?;
+    check_success(&docker(["start", &name]).ends())?;
     Ok(Some(name))
 }
 
@@ -115,7 +115,7 @@ fn make_network(interface: &Interface, label: &str) -> Result<(), String> {
     let gateway = format!("--gateway={}", interface.address);
     let bridge = format!("--opt=com.docker.network.bridge.name={}", interface.name);
     let made = docker(["network", "create", &subnet, &gateway, &bridge, "--label", label, &name]);
-    done(&made.ends())
+    check_success(&made.ends())
 }
 
 fn create(
@@ -127,7 +127,7 @@ fn create(
     image: &str,
     label: &str,
 ) -> Result<String, String> {
-    let mac = colons(&card.mac);
+    let mac = format_mac(&card.mac);
     let line = network.lines().find(|line| line.to_lowercase().starts_with(&mac));
     let address = line.and_then(|line| line.split_whitespace().nth(1)?.split('/').next());
     let address = address.ok_or_else(|| format!("the seed has no address for {mac}: {network}"))?;
@@ -141,7 +141,7 @@ fn create(
     }
     words.extend(privileges);
     words.push(image);
-    done(&docker(words).ends())?;
+    check_success(&docker(words).ends())?;
     Ok(name)
 }
 
@@ -163,7 +163,7 @@ fn privileges(image: &str, directory: &Directory) -> Vec<&'static str> {
 }
 
 /// Whether a machine's container runs.
-pub(super) fn runs(container: &str) -> bool {
+pub(super) fn is_running(container: &str) -> bool {
     docker(["container", "inspect", "--format", "{{.State.Running}}", container]).ends().text()
         == "true"
 }

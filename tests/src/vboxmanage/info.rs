@@ -6,11 +6,11 @@ use super::{
     answer::{Answer, Said},
     details::details,
     state::{Attachment, Card, Controller, Machine, State},
-    words::sorted,
+    words::split_arguments,
 };
 
 pub(super) fn show(words: &[String], state: &State) -> Answer {
-    let (plain, options) = sorted(words, &["machinereadable", "details"]);
+    let (plain, options) = split_arguments(words, &["machinereadable", "details"]);
     let find = "\"FindMachine(Bstr(VMNameOrUuid).raw(), machine.asOutParam())\" at line 3248 of \
                 file VBoxManageInfo.cpp";
     let at = state.find(plain.first().map_or("", |name| name.as_str()), find)?;

@@ -7,11 +7,11 @@ use super::{
     answer::{Answer, CONSOLE, Kind, MACHINE, Said},
     modify,
     state::{Card, Machine, State, mac, now, uuid},
-    words::{option, sorted},
+    words::{option, split_arguments},
 };
 
 pub(super) fn create(words: &[String], state: &mut State) -> Answer {
-    let (_, options) = sorted(words, &["register", "default"]);
+    let (_, options) = split_arguments(words, &["register", "default"]);
     let Some(name) = option(&options, &["name"]) else {
         return Err(Said::error(2, "Parameter --name is required"));
     };
@@ -76,7 +76,7 @@ fn new_card(number: usize) -> Card {
 
 /// Unregisters the machine; `--delete` also deletes its files and disks.
 pub(super) fn unregister(words: &[String], state: &mut State) -> Answer {
-    let (plain, options) = sorted(words, &["delete", "delete-all"]);
+    let (plain, options) = split_arguments(words, &["delete", "delete-all"]);
     let name = plain.first().map_or("", |name| name.as_str());
     let find = "\"FindMachine(Bstr(VMName).raw(), machine.asOutParam())\" at line 228 of file \
                 VBoxManageMisc.cpp";
@@ -112,7 +112,7 @@ pub(super) fn unregister(words: &[String], state: &mut State) -> Answer {
 
 /// Returns the machine in the state `starting`, or the error.
 pub(super) fn start(words: &[String], state: &mut State, settings: &Settings) -> Answer {
-    let (plain, options) = sorted(words, &[]);
+    let (plain, options) = split_arguments(words, &[]);
     let name = plain.first().map_or("", |name| name.as_str());
     let find = "\"FindMachine(Bstr(pszVM).raw(), machine.asOutParam())\" at line 907 of file \
                 VBoxManageMisc.cpp";

@@ -12,12 +12,12 @@ use super::{
     answer::{Answer, Said},
     state::{Medium, State, format_of, uuid},
     storage::missing,
-    words::{option, sorted},
+    words::{option, split_arguments},
 };
 
 /// `convertfromraw FILE|stdin FILE [BYTES] [--format FORMAT]`.
 pub(super) fn convert(words: &[String], state: &mut State) -> Answer {
-    let (plain, options) = sorted(words, &[]);
+    let (plain, options) = split_arguments(words, &[]);
     let [source, target, ..] = &plain[..] else {
         return Err(Said::error(2, "Incorrect number of parameters"));
     };
@@ -77,7 +77,7 @@ fn write_from(source: &mut impl Read, target: &Path) -> io::Result<()> {
 
 /// `createmedium disk --filename FILE --size MB`, and `createhd` without the `disk`.
 pub(super) fn create(words: &[String], state: &mut State) -> Answer {
-    let (_, options) = sorted(words, &[]);
+    let (_, options) = split_arguments(words, &[]);
     let path = PathBuf::from(option(&options, &["filename"]).unwrap_or_default());
     let megabytes = option(&options, &["size"]).and_then(|size| size.parse::<u64>().ok());
     let bytes = option(&options, &["sizebyte"]).and_then(|size| size.parse::<u64>().ok());
@@ -113,7 +113,7 @@ fn add(state: &mut State, path: PathBuf, format: String, capacity: u64) -> Strin
 
 /// `clonemedium disk FILE FILE`, and `clonehd` without the `disk`.
 pub(super) fn clone(words: &[String], state: &mut State) -> Answer {
-    let (plain, options) = sorted(words, &["existing"]);
+    let (plain, options) = split_arguments(words, &["existing"]);
     let files: Vec<_> = plain.iter().filter(|word| *word != "disk").collect();
     let [source, target] = files[..] else {
         return Err(Said::error(2, "Mandatory input or output parameters missing"));
@@ -133,7 +133,7 @@ pub(super) fn clone(words: &[String], state: &mut State) -> Answer {
 
 /// `closemedium disk FILE [--delete]`.
 pub(super) fn close(words: &[String], state: &mut State) -> Answer {
-    let (plain, options) = sorted(words, &["delete"]);
+    let (plain, options) = split_arguments(words, &["delete"]);
     let named = plain.last().cloned().unwrap_or_default();
     let known = state.media.iter().find(|medium| medium.uuid == named);
     let path = known.map_or_else(|| PathBuf::from(&named), |medium| medium.path.clone());
@@ -161,7 +161,7 @@ pub(super) fn close(words: &[String], state: &mut State) -> Answer {
 
 /// `showmediuminfo disk FILE`.
 pub(super) fn show(words: &[String], state: &mut State) -> Answer {
-    let (plain, _) = sorted(words, &[]);
+    let (plain, _) = split_arguments(words, &[]);
     let path = PathBuf::from(plain.last().cloned().unwrap_or_default());
     if !path.is_file() {
         return Err(missing(&path, false));

@@ -3,7 +3,7 @@
 use super::{
     Settings,
     answer::{Answer, Kind, Place, SESSION, Said, header},
-    options::{Takes, known},
+    options::{Takes, find_option},
     state::{Card, Machine, State, mac},
     words::{Word, Words},
 };
@@ -33,7 +33,8 @@ pub(super) fn modify(words: &[String], state: &mut State, settings: &Settings) -
         let Word::Option(spelt) = word else {
             return Err(Said::usage(2, "Invalid parameter", ABOUT, false));
         };
-        let Some((option, number, takes)) = known(&spelt, settings.major(), settings.mac) else {
+        let Some((option, number, takes)) = find_option(&spelt, settings.major(), settings.mac)
+        else {
             return Err(Said::usage(1, &format!("Unknown option: --{spelt}"), ABOUT, true));
         };
         let value = words.value().unwrap_or_default();

@@ -11,12 +11,12 @@ use super::{
     Settings,
     answer::{Answer, HOST, Kind, Said},
     state::{Dhcp, Interface, Network, State, mac, uuid},
-    words::{option, sorted},
+    words::{option, split_arguments},
 };
 
 pub(super) fn interface(words: &[String], state: &mut State, settings: &Settings) -> Answer {
     let (verb, rest) = words.split_first().ok_or_else(|| Said::error(2, "Too few parameters"))?;
-    let (plain, options) = sorted(rest, &["dhcp"]);
+    let (plain, options) = split_arguments(rest, &["dhcp"]);
     match &**verb {
         "create" => create(state, settings),
         "remove" | "ipconfig" => {
@@ -112,7 +112,7 @@ pub(super) fn network(words: &[String], state: &mut State, settings: &Settings) 
         let text = "Invalid command 'hostonlynet'";
         return Err(Said::usage(2, text, "General help for VBoxManage", false));
     }
-    let (plain, options) = sorted(words, &["enable", "disable"]);
+    let (plain, options) = split_arguments(words, &["enable", "disable"]);
     let verb = plain.first().map_or("", |verb| verb.as_str());
     let name = option(&options, &["name"]).unwrap_or_default();
     let at = state.networks.iter().position(|one| one.name == name);
@@ -153,7 +153,7 @@ pub(super) fn network(words: &[String], state: &mut State, settings: &Settings) 
 
 pub(super) fn dhcp(words: &[String], state: &mut State) -> Answer {
     let flags = ["enable", "disable", "global", "zap-options", "remove-config"];
-    let (plain, options) = sorted(words, &flags);
+    let (plain, options) = split_arguments(words, &flags);
     let verb = plain.first().map_or("", |verb| verb.as_str());
     let by_interface = option(&options, &["ifname", "interface", "if"]);
     if let Some(name) = by_interface

@@ -87,7 +87,11 @@ const OPTIONS: &[Known] = &[
 ];
 
 /// Finds an option by its spelling: its name here, its number if any, its values.
-pub(super) fn known(spelt: &str, major: u32, mac: bool) -> Option<(&'static str, usize, Takes)> {
+pub(super) fn find_option(
+    spelt: &str,
+    major: u32,
+    mac: bool,
+) -> Option<(&'static str, usize, Takes)> {
     let stem = spelt.trim_end_matches(|c: char| c.is_ascii_digit());
     let number = spelt[stem.len()..].parse().ok();
     OPTIONS.iter().find_map(|Known(name, spellings, takes)| {

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{
     answer::{Answer, Kind, Place, SESSION, Said},
     state::{State, now},
-    words::{option, sorted},
+    words::{option, split_arguments},
 };
 
 pub(super) fn guest(words: &[String], state: &mut State) -> Answer {
@@ -71,7 +71,7 @@ pub(super) fn extradata(set: bool, words: &[String], state: &mut State) -> Answe
 
 pub(super) fn share(words: &[String], state: &mut State) -> Answer {
     let flags = ["automount", "transient", "readonly"];
-    let (plain, options) = sorted(words, &flags);
+    let (plain, options) = split_arguments(words, &flags);
     let word = |at: usize| plain.get(at).map_or("", |word: &String| word.as_str());
     let context = "\"FindMachine(Bstr(a->argv[1]).raw(), machine.asOutParam())\" of file \
                    VBoxManageMisc.cpp";

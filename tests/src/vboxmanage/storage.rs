@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, path::Path};
 use super::{
     answer::{Answer, Kind, MEDIUM, Place, SESSION, Said},
     state::{Attachment, Controller, State},
-    words::{option, sorted},
+    words::{option, split_arguments},
 };
 
 pub(super) fn controller(words: &[String], state: &mut State) -> Answer {
-    let (plain, options) = sorted(words, &["remove"]);
+    let (plain, options) = split_arguments(words, &["remove"]);
     let machine = plain.first().map_or("", |name| name.as_str());
     let at = state.find(machine, &find("VBoxManageStorageController.cpp"))?;
     let lock =
@@ -56,7 +56,7 @@ fn find(file: &str) -> String {
 }
 
 pub(super) fn attach(words: &[String], state: &mut State) -> Answer {
-    let (plain, options) = sorted(words, &["forceunmount"]);
+    let (plain, options) = split_arguments(words, &["forceunmount"]);
     let machine = plain.first().map_or("", |name| name.as_str());
     let at = state.find(machine, &find("VBoxManageStorageController.cpp"))?;
     let name = option(&options, &["storagectl"]).unwrap_or_default();

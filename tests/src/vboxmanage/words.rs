@@ -40,7 +40,10 @@ impl Words {
 }
 
 /// Positional arguments and options. Options in `flags` have no value.
-pub(super) fn sorted(words: &[String], flags: &[&str]) -> (Vec<String>, Vec<(String, String)>) {
+pub(super) fn split_arguments(
+    words: &[String],
+    flags: &[&str],
+) -> (Vec<String>, Vec<(String, String)>) {
     let mut words = Words::new(words);
     let (mut plain, mut options) = (Vec::new(), Vec::new());
     while let Some(part) = words.part() {

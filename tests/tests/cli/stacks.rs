@@ -17,9 +17,10 @@ fn every_mistake_is_named_with_its_line_and_what_to_do() {
     deploy(&lab, text)
         .exits(2)
         .prints_nothing()
-        .says("3 values of stdin cannot be deployed")
-        .says("stdin:3: services.front.build: a swarm does not build images")
-        .says("fix: build the image, push it")
+        .says("2 values of stdin cannot be deployed")
+        .says("stdin:3: services.front.build: ")
+        .says("Dockerfile not found")
+        .says("fix: create it, or set `dockerfile`")
         .says("stdin:4: services.front.privileged:");
     nothing_was_touched(&lab);
 }
@@ -67,7 +68,8 @@ fn variables_come_from_the_environment() {
 #[test]
 fn the_plan_is_part_of_the_progress() {
     let lab = Lab::without_machines();
-    let lists = ["services", "networks", "secrets", "configs"].map(|list| format!("GET /{list}"));
+    let lists = ["nodes", "tasks", "services", "networks", "secrets", "configs"]
+        .map(|list| format!("GET /{list}"));
     let answers = lists.each_ref().map(|list| (list.as_str(), 200, json!([])));
     let manager = engine_at(&lab.runtime().join("engine.sock"), &answers);
     let deploy = |words: &str| {

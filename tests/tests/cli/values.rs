@@ -139,7 +139,6 @@ fn a_machine_of_virtualbox_has_bounds() {
         ("--virtualbox-disk-size 5", "use at least --virtualbox-disk-size 2048"),
         ("--virtualbox-disk-size 18446744073709551615", "use at most --virtualbox-disk-size"),
         ("--virtualbox-hostonly-cidr 0.0.0.0/0", "use a /16 to /24"),
-        ("--publish 8080:80", "--publish 80/tcp"),
     ] {
         let words = format!("machine create -d virtualbox {words} a");
         let ran = lab.bare(words.split(' ')).env("PATH", script.search_path()).exits(3);

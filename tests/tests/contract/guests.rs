@@ -105,7 +105,15 @@ pub(crate) async fn stopping_loses_no_data(bench: &Bench) {
     let write = Command::new("sh").args(["-c", "echo kept > note"]);
     guest.run(&write, &bench.cancel).await.unwrap();
     guest.run(&Command::script("setting", SET).as_root(), &bench.cancel).await.unwrap();
-    bench.driver.stop(&plan.id, bench.context()).await.unwrap();
+    // A guest that does not power off by itself is reported in a warning.
+    let events = skep_model::Events::new(|event| {
+        assert!(!matches!(event, skep_model::Event::Warning { .. }), "{event:?}");
+    });
+    bench
+        .driver
+        .stop(&plan.id, skep_context::Context { events: &events, ..bench.context() })
+        .await
+        .unwrap();
     bench.driver.start(&plan.id, bench.context()).await.unwrap();
     let guest = bench.logged_in(&access).await;
     let note = guest.run(&Command::new("cat").arg("note"), &bench.cancel).await.unwrap();

@@ -6,7 +6,7 @@ use std::{
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
-use skep_context::{Polled, after, poll_until};
+use skep_context::{Polled, deadline_after, poll_until};
 use skep_engine::{Engine, EngineError};
 use skep_guest::{Access, Requirement, wait_until_ready};
 use skep_machine::MachinePlan;
@@ -66,6 +66,14 @@ async fn history(engines: &impl Engines) -> Vec<String> {
     seen.ask("b", "POST /swarm/join", &join("b", worker)).await;
     seen.until("a manager a, ready b, ready c").await;
     seen.ask("b", "GET /nodes", &Value::Null).await;
+    let service = json!({ "Name": "web", "Mode": { "Replicated": { "Replicas": 0 } },
+        "TaskTemplate": { "ContainerSpec": { "Image": "localhost/app:1" } } });
+    for machine in ["b", "a", "a"] {
+        seen.ask(machine, "POST /services/create", &service).await;
+    }
+    for request in ["GET /services/web", "DELETE /services/web", "GET /services/web"] {
+        seen.ask("a", request, &Value::Null).await;
+    }
     seen.role("a", "worker").await;
     seen.ask("a", "DELETE /nodes/b", &Value::Null).await;
     for machine in ["b", "c"] {
@@ -104,6 +112,8 @@ impl<E: Engines> Seen<'_, E> {
         }
         let (status, body) = self.engines.ask(machine, &exact, body).await;
         let message = if status < 400 { "" } else { body["message"].as_str().unwrap_or_default() };
+        // The client of real engines does not tell one success from another.
+        let status = if status < 400 { 200 } else { status };
         let named =
             self.ids.iter().fold(message.to_owned(), |text, (id, name)| text.replace(id, name));
         let request = request.split('?').next().unwrap_or_default();
@@ -124,7 +134,7 @@ impl<E: Engines> Seen<'_, E> {
     /// Waits until a machine, the first word, sees its swarm like this.
     async fn until(&mut self, expected: &str) {
         let (machine, expected) = expected.split_once(' ').unwrap();
-        let (cancel, end) = (CancellationToken::new(), after(PATIENCE));
+        let (cancel, end) = (CancellationToken::new(), deadline_after(PATIENCE));
         let seen = poll_until(&cancel, Duration::from_millis(100), end, async || {
             let (_, body) = self.engines.ask(machine, "GET /nodes", &Value::Null).await;
             let picture = body.as_array().map_or_else(|| body.to_string(), |nodes| picture(nodes));

@@ -16,7 +16,7 @@ use skep_tests::{
     conformance::{
         DIFFERENT, DockerCli, Recording, Screen, commands, difference, none_differ, skep,
     },
-    docker_help::spoken,
+    docker_help::verbs_and_flags,
     host, lab,
     replay::{Answers, Replay},
     run,
@@ -164,7 +164,7 @@ impl Stage {
     fn compare_verbs(&self, lab: &Lab) {
         let url = format!("unix://{}", engine(lab).display());
         let help = |words: &str| self.docker(&format!("{words} --help"), &url).ends().stdout;
-        let verbs: String = spoken(help).into_iter().map(|words| words + "\n").collect();
+        let verbs: String = verbs_and_flags(help).into_iter().map(|words| words + "\n").collect();
         match recording() {
             Some(file) => fs_err::write(file.with_file_name("docker-verbs.txt"), verbs)
                 .expect("the verbs can be written"),

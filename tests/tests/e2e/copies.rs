@@ -211,7 +211,7 @@ pub(crate) fn swarm_templates_survive_kills_and_grow_on_qemu() {
 fn expired_certificates_are_reported(lab: &Lab) {
     let of = |words: &str| lab.skep(words).args(["--name", "aged"]).within(LONG);
     of("machine create --driver qemu old").succeeds();
-    let begin = "sudo date -s '100 days ago' && docker swarm init --advertise-addr eth1";
+    let begin = "sudo sv down clock && sudo date -s '100 days ago' && docker swarm init --advertise-addr eth1";
     inside(lab, "aged", "old", begin).succeeds();
     of("suspend").succeeds();
     of("resume").succeeds().says("old: its swarm certificate expired at 20");

@@ -51,6 +51,7 @@ pub(crate) fn a_browser_follows_the_swarm() {
     lab.skep("service scale web=7").succeeds();
     browser.until("seven tasks", || shown(&browser).len() == 7 && shown(&browser) == listed(&lab));
     an_update_is_drawn(&lab, &browser);
+    checks_are_listed(&browser);
     answers_are_counted(&browser);
     a_stack_has_a_plan(&browser);
     a_crash_loop_leads_to_its_log(&lab, &browser);
@@ -133,6 +134,15 @@ fn an_update_is_drawn(lab: &Lab, browser: &Browser) {
         ) == true
     });
     browser.is_accessible("log");
+}
+
+fn checks_are_listed(browser: &Browser) {
+    browser.click("a[href='#/checks']");
+    browser.until("the checks", || {
+        browser.ask("return document.querySelector('main').textContent.includes('swarm-ca')")
+            == true
+    });
+    browser.is_accessible("checks");
 }
 
 fn answers_are_counted(browser: &Browser) {

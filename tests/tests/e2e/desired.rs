@@ -245,7 +245,9 @@ fn invalid_files_are_rejected(project: &Project<'_>) {
         project.types("plan -f wrong.toml").exits(2).says(expected);
     };
     other("10.32.0.0/12", "10.48.0.0/12", "has address-pool 10.32.0.0/12");
-    other(":ro", "", "keep the host directories set at creation");
+    project.lab.file("writable.toml", project.text.replace(":ro", ""));
+    let plan = project.types("plan -f writable.toml").succeeds();
+    assert!(plan.stdout.contains(":/srv/files in worker1"), "{plan}");
     // Without a terminal there is no confirmation.
     let text = project.text.replace("name = \"worker\"\ncount = 3", "name = \"worker\"\ncount = 1");
     project.lab.file("fewer.toml", text);

@@ -7,7 +7,7 @@ use serde_json::json;
 use skep_tests::{
     Lab, Run,
     certificates::Root,
-    document::{Block, Step, chapters, ended, script},
+    document::{Block, Step, chapters, parse_output, script},
     hub::Hub,
     run,
 };
@@ -121,7 +121,7 @@ fn type_in(lab: &Lab, programs: &Path, driver: &str, steps: &[Step]) -> (f64, St
     let session = session.env("SKEP_CLUSTER", lab.cluster()).env("MACHINE_DRIVER", driver);
     let named = lab.environment();
     let ran = named.into_iter().fold(session, |run, (name, value)| run.env(name, value)).ends();
-    let ended = ended(&ran.stdout);
+    let ended = parse_output(&ran.stdout);
     let mut wrong: String =
         steps.iter().zip(&ended).filter_map(|(step, ended)| step.wrong(ended)).collect();
     if let Some(step) = steps.get(ended.len()) {

@@ -27,7 +27,10 @@ pub(crate) fn machines_removed_without_skep_are_recreated() {
     let makes =
         ["worker1", "worker2", "worker3"].map(|name| format!("  + create {name}, a worker"));
     assert_eq!(plan.lines()[1..], makes);
-    lab.up("").succeeds();
+    for options in ["--dry-run", ""] {
+        let up = lab.up(options).succeeds().says("worker1: it is recreated with its images");
+        up.says("worker2: its disk was deleted, so it is recreated empty");
+    }
     lab.skep("status").succeeds();
     // Exactly three nodes: the entry of the lost one was removed.
     let after = all_ready(&lab, &THREE);
@@ -80,7 +83,7 @@ fn a_swarm_is_only_dissolved_on_request(lab: &Lab) {
     lab.skep("machine rm worker1")
         .stdin("n\n")
         .succeeds()
-        .says("Removing worker1 also deletes its volumes: precious");
+        .says("removing worker1 also deletes its volumes: precious");
     inside(lab, "worker1", "docker volume inspect precious").succeeds();
 }
 
@@ -152,6 +155,19 @@ pub(crate) fn a_machine_with_another_host_key_is_rejected() {
     assert_eq!(begun(), before, "what runs in a machine outlives a login that fails");
     fs_err::write(&pin, right).unwrap();
     lab.skep("node ls").succeeds();
+
+    // No restart brings a lost key back.
+    for file in ["id_ed25519", ".kept/id_ed25519"] {
+        fs_err::remove_file(machine.join(file)).unwrap();
+    }
+    end_masters(&lab);
+    for words in ["up --dry-run", "up"] {
+        lab.skep(words)
+            .exits(3)
+            .prints_nothing()
+            .says("the private key of machine manager1 is lost");
+    }
+    assert_eq!(begun(), before);
     lab.finish();
 }
 

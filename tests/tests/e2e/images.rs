@@ -117,14 +117,24 @@ pub(crate) fn machines_added_one_by_one_have_them() {
     let lab = Lab::with_machines("more-images");
     lab.up("--workers 0").succeeds();
     let nginx = archive("nginx-1.22");
-    lab.skep("image load").args([nginx.to_str().unwrap()]).succeeds();
+    let shows = |words: &str, step: &str| {
+        let plan = lab.skep(words).args(["--dry-run"]).succeeds();
+        assert!(plan.stdout.contains(step), "{plan}");
+    };
+    let load = format!("image load {}", nginx.display());
+    shows(&load, "+ load localhost/nginx:1.22 onto manager1");
+    lab.skep(&load).succeeds().says("loaded on manager1");
+    shows(&load, "no changes.");
     let create = "docker service create --quiet --detach --no-resolve-image --name";
     inside(&lab, "manager1", &format!("{create} web localhost/nginx:1.22")).succeeds();
 
     let machines = |lab: &Lab| listed(lab).remove(0).2;
+    shows("up --workers 1", "+ copy localhost/nginx:1.22 to worker1");
+    shows("machine create --driver container spare", "+ copy localhost/nginx:1.22 to spare");
     lab.skep("machine create --driver container spare").succeeds();
     assert_eq!(machines(&lab), ["manager1", "spare"]);
     inside(&lab, "spare", "docker image rm localhost/nginx:1.22").succeeds();
+    shows("swarm join spare", "+ copy localhost/nginx:1.22 to spare");
     assert_eq!(machines(&lab), ["manager1"]);
     lab.skep("swarm join spare").succeeds();
     assert_eq!(machines(&lab), ["manager1", "spare"]);

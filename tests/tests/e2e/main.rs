@@ -13,6 +13,7 @@ mod convergence;
 mod copies;
 mod dashboard;
 mod desired;
+mod developing;
 mod docker_cli;
 mod docker_machine;
 mod documented;
@@ -30,6 +31,7 @@ mod managers;
 mod needs;
 mod outages;
 mod probe;
+mod recovery;
 mod released;
 mod reliability;
 mod remote_engine;
@@ -101,6 +103,11 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, DockerCli, Qemu, Time], documented::{
         in_skeps_words_on_qemu,
     }));
+    tests.extend(tests!(&[Engine, DockerCli], developing::{the_page_is_followed_on_containers}));
+    tests.extend(
+        tests!(&[Engine, DockerCli, Qemu, Time], developing::{the_page_is_followed_on_qemu}),
+    );
+    tests.extend(tests!(&[Engine, DockerCli, Time], developing::{faults_cost_no_data}));
     tests.extend(tests!(&[Engine], certificates::{
         installed_on_machines_that_run,
         given_at_creation,
@@ -148,9 +155,13 @@ fn main() -> ExitCode {
     tests.extend(
         tests!(&[Engine, DockerCli], reliability::{commands_keep_the_quorum_and_the_services}),
     );
+    tests.extend(tests!(&[Engine], recovery::{the_same_swarm_returns}));
+    tests.extend(tests!(&[Engine, Time], recovery::{faults_cost_no_swarm}));
     tests.extend(tests!(&[Engine], released::{a_program_makes_a_cluster}));
     tests.extend(tests!(&[Engine], by_hand::{a_swarm_made_by_hand_is_the_clusters}));
-    tests.extend(tests!(&[Engine, DockerCli], advice::{followed_to_the_letter_it_costs_no_swarm}));
+    tests.extend(
+        tests!(&[Engine, DockerCli, Time], advice::{followed_to_the_letter_it_costs_no_swarm}),
+    );
     tests.extend(tests!(&[Engine, DockerCli], images::{
         loaded_once_and_run_without_a_registry,
         from_the_hosts_engine_and_only_where_a_machine_answers,

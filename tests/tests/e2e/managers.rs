@@ -65,6 +65,8 @@ pub(crate) fn three_managers_survive_one() {
 /// The steps of commands that change machines, and what they refuse.
 fn previews_change_nothing(lab: &Lab) {
     let before = containers(lab);
+    let token = || lab.skep("swarm join-token -q worker").succeeds().stdout;
+    let token_before = token();
     for (command, step) in [
         ("down", "- remove manager3   its disk is deleted"),
         ("stop", "~ stop manager1   its services stop"),
@@ -78,12 +80,25 @@ fn previews_change_nothing(lab: &Lab) {
         ("node activate manager1", "no changes."),
         ("node rm --force manager1", "- remove node manager1"),
         ("registry create", "+ create a registry"),
+        ("swarm init manager1", "no changes."),
+        ("swarm init --force-new-cluster --force manager1", "~ make manager1 the only manager"),
+        ("swarm join manager2", "no changes."),
+        ("swarm leave --force manager3", "- remove manager3 from the swarm"),
+        ("swarm update --autolock", "~ set the swarm's autolock to true"),
+        ("swarm join-token --rotate worker", "~ rotate the worker join token"),
+        ("swarm ca --rotate", "~ rotate the swarm's CA"),
+        ("image pull localhost/app:1", "+ pull localhost/app:1 on all machines"),
+        ("image prune --machine manager1", "- remove unused untagged images from manager1"),
     ] {
         let ran = lab.skep(command).args(["--dry-run"]).succeeds();
         assert!(ran.stdout.contains(step), "{ran}");
     }
     let refused = lab.skep("machine stop --dry-run manager1 manager2").exits(3).prints_nothing();
     refused.says("leaves 1 of 3 managers reachable (2 needed)");
+    lab.skep("snapshot save --dry-run good").exits(3).says("need the qemu driver");
+    lab.skep("clone --dry-run copy").exits(3).says("need the qemu driver");
+    lab.skep("swarm unlock-key").exits(1).says("no unlock key is set");
+    assert_eq!(token(), token_before);
     lab.skep("cert rm --dry-run Bees").exits(1).says("no machine has a CA certificate Bees");
     assert_eq!(containers(lab), before);
     assert!(all_ready(lab, &THREE).values().all(|node| node.manager.is_some()));

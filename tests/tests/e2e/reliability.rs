@@ -204,7 +204,11 @@ fn a_lost_quorum_is_not_up_to_date(lab: &Lab) {
     lab.skep("machine stop manager2").exits(3);
     inside(lab, "manager2", "docker swarm leave --force").succeeds();
     until("status shows the way on", || {
-        lab.skep("status").ends().stderr.contains("--force-new-cluster manager1").then_some(())
+        lab.skep("status")
+            .ends()
+            .stderr
+            .contains("all services, with `skep swarm recover")
+            .then_some(())
     });
     lab.up("--dry-run").exits(3).says("quorum lost");
     lab.skep("swarm init --force-new-cluster manager1").succeeds();

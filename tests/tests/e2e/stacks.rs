@@ -139,10 +139,11 @@ pub(crate) fn pruning_comes_last_and_nothing_changes_what_cannot_be() {
 
     let before = versions(&lab);
     lab.file("pw.txt", "other\n");
-    deploy(&lab, &small("sleep 1000", false), "--prune")
+    let global = small("sleep 1000", false).replace("deploy: {", "deploy: {mode: global, ");
+    deploy(&lab, &global, "--prune")
         .exits(3)
         .prints_nothing()
-        .says("secret s_pw has different data than")
+        .says("service s_front has another mode")
         .says("nothing was changed");
     assert_eq!(versions(&lab), before);
     lab.file("pw.txt", "hush\n");

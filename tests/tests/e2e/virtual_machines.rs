@@ -61,6 +61,8 @@ pub(crate) fn a_mesh_over_all_machines() {
     // A port that was not published when the machines were created.
     lab.up("--driver qemu --publish 9090:8080").succeeds().says("is running already");
     every_machine_answers(&lab, 9090);
+    let at_localhost = |port| TcpStream::connect(("127.0.0.1", port)).is_ok();
+    assert!(at_localhost(9090));
 
     a_snapshot_is_restored(&lab);
 
@@ -70,7 +72,8 @@ pub(crate) fn a_mesh_over_all_machines() {
     status.says("worker1");
     lab.up("--driver qemu").succeeds().says("1 started");
     assert_eq!(ids(&all_ready(&lab, machines())), ids(&before));
-    // Both ports must be forwarded after the start.
+    // The ports must be forwarded after the start, and the snapshot's restoration.
+    assert!(at_localhost(9090));
     every_machine_answers(&lab, 9090);
     lab.finish();
 }
@@ -100,6 +103,8 @@ fn a_snapshot_is_restored(lab: &Lab) {
     inside(lab, "worker1", "sudo rm -r /var/lib/docker/swarm/certificates").succeeds();
     lab.skep("node ls").exits(1);
     // The machines run, and there is no confirmation.
+    let plan = skep("snapshot restore good --dry-run").succeeds();
+    assert!(plan.stdout.contains("~ restore snapshot good"), "{plan}");
     skep("snapshot restore good").exits(1).says("nothing was restored");
     skep("snapshot restore good --yes").succeeds();
     every_machine_answers(lab, 8080);
@@ -137,7 +142,7 @@ fn records_of_release(lab: &Lab, release: &str) {
 
 /// A value with the keys that `form` has, and those that a release left out where they said nothing.
 fn in_form(form: &Value, own: &Value) -> Value {
-    const OPTIONAL: [&str; 3] = ["binary", "accel", "localhost"];
+    const OPTIONAL: [&str; 4] = ["binary", "accel", "localhost", "at_localhost"];
     match (form, own) {
         (Value::Object(form), Value::Object(own)) => {
             let is_known = |key: &str| form.contains_key(key) || OPTIONAL.contains(&key);
@@ -157,7 +162,7 @@ fn in_form(form: &Value, own: &Value) -> Value {
 /// Simulates machines that were suspended for an hour.
 fn an_hour_of_suspension(lab: &Lab) {
     for machine in machines() {
-        inside(lab, machine, "sudo date -s '1 hour ago'").succeeds();
+        inside(lab, machine, "sudo sv down clock && sudo date -s '1 hour ago'").succeeds();
     }
 }
 
@@ -258,8 +263,13 @@ pub(crate) fn obstacles_to_a_start_are_reported() {
 /// With a wrong clock, a manager rejects all connections: `status` reports it, and `up` sets the
 /// clock. A full disk is reported before tasks fail.
 fn a_clock_and_a_disk_are_seen(lab: &Lab) {
+    // A clock that is behind, as after a sleep of the host, catches up by itself.
+    inside(lab, "manager1", "sudo date -s '10 minutes ago'").succeeds();
+    until("the clock has caught up", || (lab.skep("status").ends().code == Some(0)).then_some(()));
     inside(lab, "manager1", "sudo date -s '3 hours'").succeeds();
     lab.skep("status").exits(4).says("manager1: its clock is 3 h ahead of this host's");
+    let plan = lab.up("--driver qemu --dry-run").succeeds();
+    assert!(plan.stdout.contains("~ set the clock of manager1"), "{plan}");
     let grown = lab.up("--driver qemu --workers 1").succeeds();
     grown.says("manager1: setting its clock");
     all_ready(lab, &["manager1", "worker1"]);
@@ -315,7 +325,7 @@ fn only_qemu_runs(lab: &Lab) {
         !program.contains("qemu-system") && !program.starts_with("ssh")
     };
     processes.retain(other);
-    assert!(processes.is_empty(), "more than QEMU runs:{}", host::block(&processes));
+    assert!(processes.is_empty(), "more than QEMU runs:{}", host::indent_lines(&processes));
 }
 
 /// A new node may have written up to 60 MB.

@@ -28,7 +28,7 @@ impl Bench<'_> {
     /// Measures a new swarm of three managers and two workers, with a service on all of them.
     pub(super) async fn certificates_with_services(&self) -> Result<[Figure; 2]> {
         self.words("up --driver container --managers 3 --workers 2").await?;
-        self.load(&images::nginx(self.work).await?, &[]).await?;
+        self.load(&images::nginx_archive(self.work).await?, &[]).await?;
         // Without the routing mesh, which containers lack on hosts without IPVS.
         self.words(&format!(
             "service create --no-resolve-image --no-healthcheck --mode global --publish \

@@ -77,7 +77,7 @@ pub(super) fn median(values: &[f64]) -> f64 {
 }
 
 /// A table of all figures.
-pub(super) fn table(figures: &[Figure]) -> String {
+pub(super) fn format_table(figures: &[Figure]) -> String {
     let widest = figures.iter().map(|figure| figure.name.chars().count()).max().unwrap_or_default();
     let line = |figure: &Figure| {
         let sign = figure.unit.sign();
@@ -91,7 +91,7 @@ pub(super) fn table(figures: &[Figure]) -> String {
 }
 
 /// The figures as JSON: `{"schema": 1, "figures": [{name, unit, measured, limit}]}`.
-pub(super) fn json(figures: &[Figure]) -> Result<String> {
+pub(super) fn to_json(figures: &[Figure]) -> Result<String> {
     let document = serde_json::json!({"schema": 1, "figures": figures});
     let mut text = serde_json::to_string_pretty(&document).context("cannot write JSON")?;
     text.push('\n');
@@ -127,10 +127,10 @@ mod tests {
             Figure::new("ten".into(), Unit::Ratio, 3.5, 3.0),
         ];
         assert_eq!(
-            table(&figures),
+            format_table(&figures),
             "skep --help: time      4.20 ms  at most    10 ms  kept\n\
              ten                    3.50 ×   at most     3 ×   MISSED"
         );
-        assert!(json(&figures).unwrap().contains("\"unit\": \"milliseconds\""));
+        assert!(to_json(&figures).unwrap().contains("\"unit\": \"milliseconds\""));
     }
 }

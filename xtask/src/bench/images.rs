@@ -26,16 +26,16 @@ impl Bench<'_> {
         let (mut one, mut four) = (Vec::new(), Vec::new());
         for _ in 0..runs {
             // A new image each time, because existing ones are skipped.
-            images::fill(&archive, MEGABYTES)?;
+            images::write_random_image(&archive, MEGABYTES)?;
             one.push(self.load(&archive, &["--machine", "worker1"]).await?);
-            images::fill(&archive, MEGABYTES)?;
+            images::write_random_image(&archive, MEGABYTES)?;
             four.push(self.load(&archive, &[]).await?);
         }
         std::fs::remove_file(&archive).context("cannot remove the image")?;
         let name = format!("an image of {MEGABYTES} MB: to four machines / to one");
         let mut figures = vec![Figure::ratio(&name, &four, &one, 5.0)];
 
-        self.load(&images::nginx(self.work).await?, &["--machine", "manager1"]).await?;
+        self.load(&images::nginx_archive(self.work).await?, &["--machine", "manager1"]).await?;
         let create = format!(
             "docker service create --quiet --no-resolve-image --name bench --constraint \
              node.role==manager --publish mode=host,target=80,published={PORT} localhost/nginx:1.26"

@@ -10,7 +10,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Bench, LONGEST};
+use super::{Bench, COMMAND_TIMEOUT};
 use crate::images;
 
 /// Published port of the benchmark's service.
@@ -19,7 +19,7 @@ pub(super) const PORT: u16 = 18080;
 const MACHINES: std::ops::Range<u8> = 100..104;
 
 /// Time limit for one request.
-const ANSWER: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between requests: before the first response, and after it.
 const POLL: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(200)];
 
@@ -33,7 +33,7 @@ struct Network {
 impl Bench<'_> {
     /// Starts a service on the running cluster of four machines, two of them without a task.
     pub(super) async fn serve(&self) -> Result<()> {
-        self.load(&images::nginx(self.work).await?, &[]).await?;
+        self.load(&images::nginx_archive(self.work).await?, &[]).await?;
         let port = format!("{PORT}:80");
         let service = ["--name", "bench", "--replicas", "2", "--publish", &port];
         let create = [&["service", "create"], &service[..], &["localhost/nginx:1.26"]].concat();
@@ -49,7 +49,9 @@ impl Bench<'_> {
         let mut outages = 0;
         let requests = async {
             loop {
-                let each = machines.iter().map(|address| timeout(ANSWER, ask(*address)));
+                let each = machines
+                    .iter()
+                    .map(|address| timeout(REQUEST_TIMEOUT, is_responding(*address)));
                 let answers = each.collect::<tokio::task::JoinSet<_>>().join_all().await;
                 outages += u32::from(!answers.contains(&Ok(true)));
                 sleep(POLL[1]).await;
@@ -103,20 +105,22 @@ async fn answers_since(
     let mut since = None;
     loop {
         let answered = match address() {
-            Some(address) => timeout(ANSWER, ask(address)).await.unwrap_or(false),
+            Some(address) => {
+                timeout(REQUEST_TIMEOUT, is_responding(address)).await.unwrap_or(false)
+            }
             None => false,
         };
         since = answered.then(|| since.unwrap_or_else(Instant::now));
         match since {
             Some(since) if *end.borrow() => return Ok(since),
-            None if started.elapsed() > LONGEST => bail!("a machine does not answer"),
+            None if started.elapsed() > COMMAND_TIMEOUT => bail!("a machine does not answer"),
             _ => sleep(POLL[usize::from(answered)]).await,
         }
     }
 }
 
 /// Whether nginx responds.
-async fn ask(address: Ipv4Addr) -> bool {
+async fn is_responding(address: Ipv4Addr) -> bool {
     let asked = async {
         let mut stream = TcpStream::connect((address, PORT)).await?;
         stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use skep_process::Program;
 
 use super::{
-    Bench, CLUSTER, LONGEST, REPEATS,
+    Bench, CLUSTER, COMMAND_TIMEOUT, REPEATS,
     figures::{Figure, Unit, median},
 };
 use crate::images;
@@ -19,7 +19,7 @@ const COMPOSE: &str =
 impl Bench<'_> {
     /// Creates ten machines and a service from a file, then plans again.
     pub(super) async fn plan(&self, runs: usize) -> Result<Vec<Figure>> {
-        let nginx = images::nginx(self.work).await?;
+        let nginx = images::nginx_archive(self.work).await?;
         let nginx = nginx.display();
         let directory = self.work.target().join("bench/file");
         fs::create_dir_all(&directory).context("cannot create a directory")?;
@@ -34,7 +34,7 @@ impl Bench<'_> {
         let mut ratios = Vec::new();
         for run in 1..=runs {
             let steps = self.steps(&directory).await?;
-            let (whole, path) = (whole(&steps), critical(&steps));
+            let (whole, path) = (total_duration(&steps), critical_path(&steps));
             let length: u64 = path.iter().map(|step| step.took()).sum();
             println!("run {run}: {whole} ms; the critical path takes {length} ms:");
             for step in path.iter().filter(|step| step.took() > whole / 50) {
@@ -64,11 +64,12 @@ impl Bench<'_> {
     /// Applies a directory's cluster file, and returns the steps.
     async fn steps(&self, directory: &Path) -> Result<Vec<Step>> {
         let up = Program::new(&self.binary).args(["--progress", "json", "up"]);
-        let up = self.with_store(up).directory(directory).deadline(self.work.deadline(LONGEST));
+        let up =
+            self.with_store(up).directory(directory).deadline(self.work.deadline(COMMAND_TIMEOUT));
         let output = up.run(&self.work.cancel).await?;
         let text = String::from_utf8_lossy(&output.stderr);
         let lines = text.lines().map(serde_json::from_str).collect::<Result<Vec<Line>, _>>();
-        Ok(ended(&lines.context("skep has written an event that is none")?))
+        Ok(completed_steps(&lines.context("skep has written an event that is none")?))
     }
 }
 
@@ -99,7 +100,7 @@ impl Step {
     }
 }
 
-fn ended(lines: &[Line]) -> Vec<Step> {
+fn completed_steps(lines: &[Line]) -> Vec<Step> {
     let starts = lines.iter().filter(|line| line.event == "started");
     let step = |start: &Line| {
         let end = lines.iter().find(|line| line.event == "ended" && line.id == start.id)?;
@@ -110,13 +111,13 @@ fn ended(lines: &[Line]) -> Vec<Step> {
 }
 
 /// Total duration of the steps.
-fn whole(steps: &[Step]) -> u64 {
+fn total_duration(steps: &[Step]) -> u64 {
     steps.iter().map(|step| step.to).max().unwrap_or_default()
 }
 
 /// The critical path: from the last step to end, back to the step that ended last before each one
 /// started.
-fn critical(steps: &[Step]) -> Vec<&Step> {
+fn critical_path(steps: &[Step]) -> Vec<&Step> {
     let mut path = Vec::new();
     let mut before = u64::MAX;
     while let Some(last) =
@@ -148,7 +149,8 @@ mod tests {
             step("d", 35, 50),
             step("e", 35, 40),
         ];
-        let names: Vec<_> = critical(&steps).iter().map(|step| step.subject.as_str()).collect();
-        assert_eq!((names, whole(&steps)), (vec!["b", "d"], 50));
+        let names: Vec<_> =
+            critical_path(&steps).iter().map(|step| step.subject.as_str()).collect();
+        assert_eq!((names, total_duration(&steps)), (vec!["b", "d"], 50));
     }
 }

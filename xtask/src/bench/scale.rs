@@ -21,7 +21,7 @@ impl Bench<'_> {
     pub(super) async fn scale(&self) -> Result<Vec<Figure>> {
         println!("\nlarge logs, stacks and clusters");
         let four = self.plans(3).await?;
-        self.load(&images::nginx(self.work).await?, &[]).await?;
+        self.load(&images::nginx_archive(self.work).await?, &[]).await?;
         let mut figures = self.large_log().await?;
         figures.push(self.large_stack().await?);
         self.skep(&["down"]).await?;

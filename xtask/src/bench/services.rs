@@ -34,7 +34,7 @@ impl Bench<'_> {
         let socket = std::env::temp_dir().join(format!("skep-bench-{}.sock", std::process::id()));
         let listener = UnixListener::bind(&socket).context("cannot listen")?;
         let measured = tokio::select! {
-            never = serve(listener, Rc::new(answers)) => match never {},
+            never = serve_engine(listener, Rc::new(answers)) => match never {},
             measured = self.compare(&docker, &socket, &directory) => measured,
         };
         fs::remove_file(&socket).context("cannot remove the socket")?;
@@ -70,9 +70,9 @@ impl Bench<'_> {
                 [list.resident(self, docker).await?, list.resident(self, &self.binary).await?];
             println!(
                 "{name}: docker {} and {:.1} MB, skep {} and {:.1} MB",
-                human(middle(&theirs)),
+                human(median_time(&theirs)),
                 memory[0],
-                human(middle(&ours)),
+                human(median_time(&ours)),
                 memory[1]
             );
             let title = |what: &str| format!("{name}, {SERVICES} services: {what}, skep / docker");
@@ -128,7 +128,7 @@ impl List<'_> {
     }
 }
 
-fn middle(times: &[Duration]) -> Duration {
+fn median_time(times: &[Duration]) -> Duration {
     let mut sorted = times.to_vec();
     sorted.sort();
     sorted[sorted.len() / 2]
@@ -139,7 +139,7 @@ fn service_name(number: usize) -> String {
 }
 
 /// An identifier: 25 characters.
-fn id(kind: char, number: usize) -> String {
+fn fake_id(kind: char, number: usize) -> String {
     format!("{kind}{number:024}")
 }
 
@@ -167,22 +167,22 @@ impl Answers {
 
         let services = (0..SERVICES).map(|number| {
             let mut service = service.clone();
-            service["ID"] = json!(id('s', number));
+            service["ID"] = json!(fake_id('s', number));
             service["Spec"]["Name"] = json!(service_name(number));
             service
         });
         let nodes = (0..NODES).map(|number| {
             let mut node = node.clone();
-            node["ID"] = json!(id('n', number));
+            node["ID"] = json!(fake_id('n', number));
             node["Description"]["Hostname"] = json!(format!("worker{number}"));
             node
         });
         let tasks = (0..SERVICES * TASKS_EACH).map(|number| {
             let mut task = task.clone();
-            task["ID"] = json!(id('t', number));
-            task["ServiceID"] = json!(id('s', number / TASKS_EACH));
+            task["ID"] = json!(fake_id('t', number));
+            task["ServiceID"] = json!(fake_id('s', number / TASKS_EACH));
             task["Slot"] = json!(number % TASKS_EACH + 1);
-            task["NodeID"] = json!(id('n', number % NODES));
+            task["NodeID"] = json!(fake_id('n', number % NODES));
             task
         });
         let lists = HashMap::from([
@@ -212,20 +212,20 @@ impl Answers {
     }
 }
 
-async fn serve(listener: UnixListener, answers: Rc<Answers>) -> std::convert::Infallible {
+async fn serve_engine(listener: UnixListener, answers: Rc<Answers>) -> std::convert::Infallible {
     let all = tokio::task::LocalSet::new();
     all.run_until(async {
         loop {
             let Ok((stream, _)) = listener.accept().await else { continue };
             // A client that disconnects has read enough.
-            tokio::task::spawn_local(converse(stream, answers.clone()));
+            tokio::task::spawn_local(serve_client(stream, answers.clone()));
         }
     })
     .await
 }
 
 /// Answers requests in sequence. None has a body.
-async fn converse(stream: UnixStream, answers: Rc<Answers>) -> Result<()> {
+async fn serve_client(stream: UnixStream, answers: Rc<Answers>) -> Result<()> {
     let mut stream = BufStream::new(stream);
     loop {
         let (mut first, mut line) = (String::new(), String::new());

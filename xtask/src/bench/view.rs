@@ -11,7 +11,7 @@ use skep_process::Program;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Bench, LONGEST,
+    Bench, COMMAND_TIMEOUT,
     figures::{Figure, Unit, median},
 };
 use crate::images;
@@ -19,16 +19,16 @@ use crate::images;
 /// Number of tasks.
 const TASKS: &str = "100";
 
-const POLL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Time until the dashboard has loaded the swarm's state.
-const BEGINNING: Duration = Duration::from_secs(3);
+const STARTUP_DELAY: Duration = Duration::from_secs(3);
 
 /// Duration of the idle measurement.
-const QUIET: Duration = Duration::from_secs(30);
+const IDLE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Time limit for a change to appear.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Number of changes.
 const CHANGES: usize = 10;
@@ -49,13 +49,13 @@ impl Bench<'_> {
         let dashboard = Program::new("sh")
             .args(["-c", "echo $$; exec \"$0\" dashboard --open-metrics"])
             .arg(&self.binary)
-            .deadline(LONGEST);
+            .deadline(COMMAND_TIMEOUT);
         let dashboard = self.with_store(dashboard);
         let served = dashboard.run_with(&cancel, |line| lines.borrow_mut().push(line.to_owned()));
         let looked = async {
             let said = async || {
                 while lines.borrow().len() < 2 {
-                    tokio::time::sleep(POLL).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 (lines.borrow()[0].clone(), lines.borrow()[1].clone())
             };
@@ -78,25 +78,25 @@ impl Bench<'_> {
         let page = format!("{own}/api/live");
         let watch = ["--silent", "--no-buffer", "--cookie", &cookies, &page];
         let (cancel, shown) = (CancellationToken::new(), RefCell::new(Vec::new()));
-        let watch = Program::new("curl").args(watch).deadline(LONGEST);
+        let watch = Program::new("curl").args(watch).deadline(COMMAND_TIMEOUT);
         let watched = watch.run_with(&cancel, |line| {
             if line.starts_with("data:") {
                 shown.borrow_mut().push(Instant::now());
             }
         });
         let measured = async {
-            tokio::time::sleep(BEGINNING).await;
-            let before = busy(process)?;
-            tokio::time::sleep(QUIET).await;
-            let idle = (busy(process)? - before) / QUIET.as_secs_f64() * 100.0;
+            tokio::time::sleep(STARTUP_DELAY).await;
+            let before = cpu_seconds(process)?;
+            tokio::time::sleep(IDLE_PERIOD).await;
+            let idle = (cpu_seconds(process)? - before) / IDLE_PERIOD.as_secs_f64() * 100.0;
             let mut times = Vec::new();
             for change in 0..CHANGES {
                 let already = shown.borrow().len();
                 let label = format!("seen={change}");
                 self.skep(&["node", "update", "--label-add", &label, "worker1"]).await?;
                 let changed = Instant::now();
-                while shown.borrow().len() == already && changed.elapsed() < PATIENCE {
-                    tokio::time::sleep(POLL).await;
+                while shown.borrow().len() == already && changed.elapsed() < CHANGE_TIMEOUT {
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 // The change may appear before the command has ended.
                 let seen = shown.borrow().get(already).copied().unwrap_or_else(Instant::now);
@@ -117,7 +117,7 @@ impl Bench<'_> {
 }
 
 /// CPU seconds of a process (proc_pid_stat(5), `utime` and `stime` in hundredths).
-fn busy(process: &str) -> Result<f64> {
+fn cpu_seconds(process: &str) -> Result<f64> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).context("process has ended")?;
     let fields = stat.rsplit_once(") ").context("unexpected format")?.1;
     let ticks = fields.split(' ').skip(11).take(2).map(str::parse::<f64>);

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail};
 use skep_process::Program;
 
 use super::{
-    Bench, CLUSTER, LONGEST,
+    Bench, CLUSTER, COMMAND_TIMEOUT,
     figures::{Figure, Unit},
     mesh::PORT,
 };
@@ -155,18 +155,18 @@ impl Bench<'_> {
     fn of_a_running_cluster(&self) -> Result<Vec<Figure>> {
         let mut figures = Vec::new();
         let os = self.home.join("os");
-        let base = newest(&os, "base.squashfs")?.context("no base disk is in the store")?;
-        figures.push(size("the base disk", &base, 400.0)?);
+        let base = newest_file(&os, "base.squashfs")?.context("no base disk is in the store")?;
+        figures.push(measure_size("the base disk", &base, 400.0)?);
         let machines = self.home.join("clusters").join(CLUSTER).join("machines");
         let mut disks = Vec::new();
-        find(&machines, "data.img", &mut disks)?;
+        collect_files(&machines, "data.img", &mut disks)?;
         let largest = disks.iter().max_by_key(|(_, data)| data.blocks());
         let (disk, _) = largest.context("no machine has a disk")?;
-        figures.push(size("the largest disk of a machine that has joined", disk, 60.0)?);
-        if let Some(iso) = newest(&os, ".iso")? {
-            figures.push(size("the ISO", &iso, 300.0)?);
+        figures.push(measure_size("the largest disk of a machine that has joined", disk, 60.0)?);
+        if let Some(iso) = newest_file(&os, ".iso")? {
+            figures.push(measure_size("the ISO", &iso, 300.0)?);
         }
-        let left = running(&self.binary)?;
+        let left = count_processes(&self.binary)?;
         figures.push(Figure::new("processes of skep left".into(), Unit::Count, left as f64, 0.0));
         Ok(figures)
     }
@@ -180,18 +180,19 @@ impl Bench<'_> {
         if start == Start::Cold {
             program = program.arg("--cold");
         }
-        let program = self.with_store(program).deadline(self.work.deadline(LONGEST));
+        let program = self.with_store(program).deadline(self.work.deadline(COMMAND_TIMEOUT));
         let started = std::time::Instant::now();
         let output = program.run(&self.work.cancel).await?;
         let ended = started.elapsed();
-        let ready = ready(&String::from_utf8_lossy(&output.stderr));
+        let ready = time_to_ready(&String::from_utf8_lossy(&output.stderr));
         Ok((ready.context("skep has not said when its machines were ready")?, ended))
     }
 
     /// Builds the recipe's base, unless it exists for this guest system.
     async fn build_recipe(&self) -> Result<()> {
         let built = self.with_store(Program::new(&self.binary).args(["os", "build"]));
-        let built = built.deadline(self.work.deadline(LONGEST)).run(&self.work.cancel).await?;
+        let built =
+            built.deadline(self.work.deadline(COMMAND_TIMEOUT)).run(&self.work.cancel).await?;
         let digest = built.text();
         let rootfs = self.home.join("os").join(digest.trim()).join("rootfs.tar");
         if !rootfs.is_file() {
@@ -224,7 +225,7 @@ impl Bench<'_> {
 
 /// When the last machine was ready, in what `skep up --progress json` prints: lines of
 /// `{"t": milliseconds, "event": "started", "id": 3, "step": …}` and `{…, "event": "ended", "id": 3}`.
-fn ready(lines: &str) -> Option<Duration> {
+fn time_to_ready(lines: &str) -> Option<Duration> {
     let events = lines.lines().filter_map(|line| serde_json::from_str(line).ok());
     let events = events.collect::<Vec<serde_json::Value>>();
     let is_start = |event: &&serde_json::Value| {
@@ -237,28 +238,28 @@ fn ready(lines: &str) -> Option<Duration> {
 }
 
 /// A file's size on disk, which is less than its length if it is sparse.
-fn size(name: &str, file: &Path, limit: f64) -> Result<Figure> {
+fn measure_size(name: &str, file: &Path, limit: f64) -> Result<Figure> {
     let data = fs::metadata(file).with_context(|| format!("cannot look at {}", file.display()))?;
     let megabytes = data.blocks() as f64 * 512.0 / f64::from(1 << 20);
     Ok(Figure::new(name.into(), Unit::Megabytes, megabytes, limit))
 }
 
 /// The newest file below a folder with this suffix.
-fn newest(folder: &Path, end: &str) -> Result<Option<PathBuf>> {
+fn newest_file(folder: &Path, end: &str) -> Result<Option<PathBuf>> {
     let mut found = Vec::new();
-    find(folder, end, &mut found)?;
+    collect_files(folder, end, &mut found)?;
     let written = |data: &fs::Metadata| data.modified().unwrap_or(SystemTime::UNIX_EPOCH);
     let newest = found.into_iter().max_by_key(|(_, data)| written(data));
     Ok(newest.map(|(path, _)| path))
 }
 
-fn find(folder: &Path, end: &str, found: &mut Vec<(PathBuf, fs::Metadata)>) -> Result<()> {
+fn collect_files(folder: &Path, end: &str, found: &mut Vec<(PathBuf, fs::Metadata)>) -> Result<()> {
     let reading = || format!("cannot read {}", folder.display());
     for entry in fs::read_dir(folder).with_context(reading)? {
         let entry = entry.with_context(reading)?;
         let data = entry.metadata().with_context(reading)?;
         if data.is_dir() {
-            find(&entry.path(), end, found)?;
+            collect_files(&entry.path(), end, found)?;
         } else if data.is_file() && entry.file_name().to_string_lossy().ends_with(end) {
             found.push((entry.path(), data));
         }
@@ -297,7 +298,7 @@ fn memory_of_a_copy(cluster: &str) -> Result<Figure> {
 }
 
 /// Number of processes that run a program.
-fn running(program: &Path) -> Result<usize> {
+fn count_processes(program: &Path) -> Result<usize> {
     let program = fs::canonicalize(program).context("skep has no path")?;
     let processes = fs::read_dir("/proc").context("cannot read /proc")?.filter_map(Result::ok);
     // Processes of other users cannot be read, and are not ours.
@@ -318,18 +319,18 @@ mod tests {
             {\"schema\":1,\"t\":2500,\"event\":\"ended\",\"id\":4,\"outcome\":\"done\"}\n\
             {\"schema\":1,\"t\":2400,\"event\":\"ended\",\"id\":3,\"outcome\":\"done\"}\n\
             {\"schema\":1,\"t\":9000,\"event\":\"ended\",\"id\":5,\"outcome\":\"done\"}\n";
-        assert_eq!(ready(lines), Some(Duration::from_millis(2500)));
-        assert_eq!(ready(""), None);
+        assert_eq!(time_to_ready(lines), Some(Duration::from_millis(2500)));
+        assert_eq!(time_to_ready(""), None);
     }
 
     #[test]
     fn this_test_runs_and_nothing_else_does() {
-        assert!(running(&std::env::current_exe().unwrap()).unwrap() >= 1);
+        assert!(count_processes(&std::env::current_exe().unwrap()).unwrap() >= 1);
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("base.squashfs");
         fs::write(&file, "bees").unwrap();
-        assert_eq!(running(&file).unwrap(), 0);
-        assert_eq!(newest(folder.path(), ".squashfs").unwrap(), Some(file));
-        assert_eq!(newest(folder.path(), ".iso").unwrap(), None);
+        assert_eq!(count_processes(&file).unwrap(), 0);
+        assert_eq!(newest_file(folder.path(), ".squashfs").unwrap(), Some(file));
+        assert_eq!(newest_file(folder.path(), ".iso").unwrap(), None);
     }
 }

@@ -17,10 +17,10 @@ use crate::run::human;
 const LABEL: &str = "skep=bench-virtualbox";
 
 /// Time limit for building the fake.
-const BUILD: Duration = Duration::from_secs(10 * 60);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// Durations of calls in milliseconds: as recorded, and 83 ms for all others.
-fn delays() -> Value {
+fn call_delays() -> Value {
     json!({
         "*": 80,
         "createvm": 190,
@@ -36,7 +36,7 @@ impl Bench<'_> {
     pub(super) async fn virtualbox(&self, runs: usize) -> Result<Vec<Figure>> {
         println!("\nfour VirtualBox machines; first, what is built once");
         let build = ["build", "--package", "skep-tests", "--bin", "vboxmanage"];
-        self.work.shown(self.work.cargo(build), BUILD, |_| {}).await?;
+        self.work.shown(self.work.cargo(build), BUILD_TIMEOUT, |_| {}).await?;
         self.up(0).await?;
         let image = self.image().await?;
         self.skep(&["down"]).await?;
@@ -76,7 +76,7 @@ impl Bench<'_> {
             fs::remove_dir_all(fake).context("cannot remove the last fake VirtualBox")?;
         }
         fs::create_dir_all(fake.join("bin")).context("cannot create a directory")?;
-        let settings = json!({"delays": delays(), "guests": guests});
+        let settings = json!({"delays": call_delays(), "guests": guests});
         fs::write(fake.join("settings.json"), settings.to_string()).context("cannot write")?;
         let program = self.work.target().join("debug/vboxmanage");
         let text = format!(

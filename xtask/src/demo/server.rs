@@ -21,10 +21,10 @@ use tokio_rustls::{
 };
 
 /// Validity of the certificates before and after now, because clocks differ.
-const VALID: Duration = Duration::from_secs(24 * 60 * 60);
+const VALIDITY_MARGIN: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Time limit for a connection.
-const CONNECTION: Duration = Duration::from_secs(10);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An untrusted root certificate. Its key never leaves memory.
 pub(super) struct PrivateRoot {
@@ -34,7 +34,7 @@ pub(super) struct PrivateRoot {
 impl PrivateRoot {
     /// A new root.
     pub(super) fn new() -> Result<Self> {
-        let mut params = valid(CertificateParams::default());
+        let mut params = with_validity(CertificateParams::default());
         params.distinguished_name.push(DnType::CommonName, "skep demo root");
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -52,7 +52,7 @@ impl PrivateRoot {
     pub(super) async fn serve(&self, address: IpAddr, listen: IpAddr) -> Result<Server> {
         let key = KeyPair::generate().context("cannot create a key")?;
         let names = vec![address.to_string(), "localhost".into()];
-        let mut params = valid(CertificateParams::new(names)?);
+        let mut params = with_validity(CertificateParams::new(names)?);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         let certificate = params.signed_by(&key, &self.issuer)?;
         let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
@@ -66,7 +66,7 @@ impl PrivateRoot {
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let acceptor = acceptor.clone();
-                tokio::spawn(tokio::time::timeout(CONNECTION, async move {
+                tokio::spawn(tokio::time::timeout(CONNECTION_TIMEOUT, async move {
                     // A client that does not trust the root closes the connection, as expected.
                     if let Ok(mut stream) = acceptor.accept(stream).await {
                         let answer =
@@ -81,10 +81,10 @@ impl PrivateRoot {
     }
 }
 
-fn valid(mut params: CertificateParams) -> CertificateParams {
+fn with_validity(mut params: CertificateParams) -> CertificateParams {
     let now = SystemTime::now();
-    params.not_before = (now - VALID).into();
-    params.not_after = (now + VALID).into();
+    params.not_before = (now - VALIDITY_MARGIN).into();
+    params.not_after = (now + VALIDITY_MARGIN).into();
     params
 }
 

@@ -5,7 +5,7 @@
 
 use anyhow::{Context as _, Result, bail};
 
-use super::Show;
+use super::Presenter;
 use crate::{images, run::Work};
 
 /// nginx's published port; [`super::perform`] forwards it.
@@ -19,7 +19,7 @@ pub(super) struct Images {
 }
 
 /// Builds the images.
-pub(super) async fn make_images(work: &Work) -> Result<Images> {
+pub(super) async fn build_images(work: &Work) -> Result<Images> {
     let (mut archives, mut output) = (Vec::new(), Vec::new());
     for archive in images::perform_with(work, |line| output.push(line.to_owned())).await? {
         let path = archive.strip_prefix(&work.root).unwrap_or(&archive);
@@ -29,7 +29,7 @@ pub(super) async fn make_images(work: &Work) -> Result<Images> {
 }
 
 /// Shows services on the cluster, which may have some of an earlier demo.
-pub(super) async fn show(show: &Show<'_>, images: &Images) -> Result<()> {
+pub(super) async fn show(show: &Presenter<'_>, images: &Images) -> Result<()> {
     println!("   images were built from Debian packages while skep compiled");
     images.output.iter().for_each(|line| println!("   {line}"));
     show.step(&format!("skep image load {}", images.archives.join(" "))).await?;
@@ -39,17 +39,17 @@ pub(super) async fn show(show: &Show<'_>, images: &Images) -> Result<()> {
             show.step(&format!("skep service rm {earlier}")).await?;
         }
     }
-    helloping(show).await?;
-    nginx(show).await
+    show_helloping(show).await?;
+    show_nginx(show).await
 }
 
 /// Whether the machines' kernel supports the routing mesh. The kernel of virtual machines does.
-async fn has_ipvs(show: &Show<'_>) -> Result<bool> {
+async fn has_ipvs(show: &Presenter<'_>) -> Result<bool> {
     let asked = show.ask(&["machine", "ssh", "manager1", "test -e /proc/net/ip_vs"]).await?;
     Ok(asked.is_some())
 }
 
-async fn helloping(show: &Show<'_>) -> Result<()> {
+async fn show_helloping(show: &Presenter<'_>) -> Result<()> {
     println!("\n== Scale a service from one task to ten, and drain a node");
     // The task pings itself, not docker.com: machines need no outbound network.
     show.step(
@@ -66,7 +66,7 @@ async fn helloping(show: &Show<'_>) -> Result<()> {
     show.step("skep service rm helloping").await
 }
 
-async fn nginx(show: &Show<'_>) -> Result<()> {
+async fn show_nginx(show: &Presenter<'_>) -> Result<()> {
     println!("\n== A web server on three of four machines, probed on all four");
     show.step(&format!(
         "skep service create --replicas 3 --name nginx --update-delay 1s \

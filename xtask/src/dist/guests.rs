@@ -34,7 +34,7 @@ pub(crate) async fn export(work: &Work, dist: &Path, kind: &str) -> Result<()> {
         .args(["os", "export"])
         .args((kind != "container").then(|| format!("--{kind}")))
         .arg(dist.join(name_archive(kind)))
-        .env("SKEP_HOME", home(work)?);
+        .env("SKEP_HOME", shared_store(work)?);
     work.shown(export, EXPORT_TIMEOUT, |_| {}).await
 }
 
@@ -62,7 +62,7 @@ fn read_release(archive: &Path) -> Result<String> {
 }
 
 /// A store that shares guest systems with the tests.
-fn home(work: &Work) -> Result<PathBuf> {
+fn shared_store(work: &Work) -> Result<PathBuf> {
     let home = work.target().join("tmp/release-store");
     let systems = work.target().join("tmp/guest-systems");
     for directory in [&home, &systems] {

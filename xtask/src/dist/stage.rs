@@ -31,26 +31,26 @@ fn directory(work: &Work) -> PathBuf {
 }
 
 /// Arranges the files, and returns their directory.
-pub(super) async fn fill(work: &Work, binary: &Path, installer: &str) -> Result<PathBuf> {
+pub(super) async fn stage_files(work: &Work, binary: &Path, installer: &str) -> Result<PathBuf> {
     let staged = directory(work);
     if staged.exists() {
         fs::remove_dir_all(&staged)
             .with_context(|| format!("cannot empty {}", staged.display()))?;
     }
     let program = staged.join("bin/skep");
-    copy(binary, &program)?;
+    copy_file(binary, &program)?;
     // The debug build has symbols. On macOS, the program must stay as the linker has signed it.
     if platform::IS_LINUX {
         let strip = Program::new("strip").arg(&program);
         work.shown(strip, Duration::from_secs(60), |_| {}).await?;
     }
     for document in DOCUMENTS {
-        copy(&work.root.join(document), &staged.join(DOCUMENTS_IN).join(document))?;
+        copy_file(&work.root.join(document), &staged.join(DOCUMENTS_IN).join(document))?;
     }
     for (shell, file) in COMPLETIONS {
         let file = staged.join(file);
         create_parent(&file)?;
-        save(work, Program::new(&program).args(["completions", shell]), &file).await?;
+        save_output(work, Program::new(&program).args(["completions", shell]), &file).await?;
     }
     let manual = Program::new(&program).args(["man", "--dir"]).arg(staged.join(MANUAL));
     work.shown(manual, Duration::from_secs(60), |_| {}).await?;
@@ -58,13 +58,13 @@ pub(super) async fn fill(work: &Work, binary: &Path, installer: &str) -> Result<
     let script = staged.join("lib/skep/install.sh");
     create_parent(&script)?;
     fs::write(&script, installer).context("cannot write install.sh")?;
-    fs::write(staged.join(LIST), list(&staged)?).context("cannot write the list of files")?;
+    fs::write(staged.join(LIST), list_files(&staged)?).context("cannot write the list of files")?;
     Ok(staged)
 }
 
 /// All files, one a line as `./PATH`, for install.sh. It installs them in this order: the program
 /// last, so that it never runs without the others.
-fn list(staged: &Path) -> Result<String> {
+fn list_files(staged: &Path) -> Result<String> {
     let (mut folders, mut files) = (vec![staged.to_owned()], vec![format!("./{LIST}")]);
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).context("cannot list the release's files")? {
@@ -80,7 +80,7 @@ fn list(staged: &Path) -> Result<String> {
     Ok(files.join("\n") + "\n")
 }
 
-fn copy(from: &Path, to: &Path) -> Result<()> {
+fn copy_file(from: &Path, to: &Path) -> Result<()> {
     create_parent(to)?;
     fs::copy(from, to).with_context(|| format!("cannot copy {}", from.display()))?;
     Ok(())
@@ -92,7 +92,7 @@ fn create_parent(file: &Path) -> Result<()> {
 }
 
 /// Writes a program's output to a file.
-async fn save(work: &Work, program: Program, file: &Path) -> Result<()> {
+async fn save_output(work: &Work, program: Program, file: &Path) -> Result<()> {
     let command = program.command_line();
     let (status, output) = work.ask(program).await?;
     if !status.success() || output.stdout.is_empty() {

@@ -8,11 +8,11 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tar::{Builder, EntryType};
 
-use super::{Image, layer::header};
+use super::{Image, layer::root_header};
 
 /// Writes the archive of an image with one layer.
 pub(super) fn write(image: &Image, layer: &[u8], to: impl Write) -> Result<()> {
-    let diff = hex(layer);
+    let diff = sha256_hex(layer);
     let mut config = json!({
         "Env": ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"],
         "Cmd": [image.command],
@@ -29,7 +29,7 @@ pub(super) fn write(image: &Image, layer: &[u8], to: impl Write) -> Result<()> {
         });
     }
     let configuration = json!({
-        "architecture": architecture(),
+        "architecture": go_architecture(),
         "os": "linux",
         "created": "1970-01-01T00:00:00Z",
         "config": config,
@@ -37,13 +37,13 @@ pub(super) fn write(image: &Image, layer: &[u8], to: impl Write) -> Result<()> {
         "history": [{"created": "1970-01-01T00:00:00Z", "created_by": image.suite}],
     });
     let configuration = configuration.to_string();
-    let name = format!("{}.json", hex(configuration.as_bytes()));
+    let name = format!("{}.json", sha256_hex(configuration.as_bytes()));
     let layer_name = format!("{diff}/layer.tar");
     let manifest = json!([{"Config": name, "RepoTags": [image.tag], "Layers": [layer_name]}]);
 
     let mut archive = Builder::new(to);
     let mut add = |path: &str, content: &[u8]| {
-        let mut header = header(EntryType::Regular, 0o644, content.len());
+        let mut header = root_header(EntryType::Regular, 0o644, content.len());
         archive
             .append_data(&mut header, path, content)
             .with_context(|| format!("cannot add {path}"))
@@ -55,7 +55,7 @@ pub(super) fn write(image: &Image, layer: &[u8], to: impl Write) -> Result<()> {
 }
 
 /// The architecture by the name that images use, which is Go's.
-fn architecture() -> &'static str {
+fn go_architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -63,7 +63,7 @@ fn architecture() -> &'static str {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+fn sha256_hex(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -82,11 +82,11 @@ mod tests {
             let mut content = Vec::new();
             std::io::copy(&mut entry, &mut content).unwrap();
             if let Some(digest) = name.strip_suffix(".json").filter(|name| *name != "manifest") {
-                assert_eq!(digest, hex(&content));
+                assert_eq!(digest, sha256_hex(&content));
             }
             names.push(name);
         }
         assert_eq!(names.len(), 3);
-        assert_eq!(names[1], format!("{}/layer.tar", hex(b"layer")));
+        assert_eq!(names[1], format!("{}/layer.tar", sha256_hex(b"layer")));
     }
 }

@@ -57,46 +57,51 @@ const PASSWD: &str = "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody
 const GROUP: &str = "root:x:0:\nnogroup:x:65534:\n";
 
 /// Creates the layer's tar from the packages' tar.
-pub(super) fn make(image: &Image, packages: &Path) -> Result<Vec<u8>> {
+pub(super) fn build_layer(image: &Image, packages: &Path) -> Result<Vec<u8>> {
     let mut layer = Builder::new(Vec::new());
     for (folder, mode) in [("tmp", 0o1777), ("run", 0o755), ("root", 0o700), ("etc", 0o755)] {
-        directory(&mut layer, folder, mode)?;
+        add_directory(&mut layer, folder, mode)?;
     }
-    let proven = take(image, packages, &mut layer).context("cannot read the packages")?;
+    let proven =
+        copy_wanted_files(image, packages, &mut layer).context("cannot read the packages")?;
     if !proven {
         bail!("`{}` is nowhere in the packages of {}", image.proof, image.suite);
     }
-    file(&mut layer, "etc/passwd", PASSWD)?;
-    file(&mut layer, "etc/group", GROUP)?;
+    add_file(&mut layer, "etc/passwd", PASSWD)?;
+    add_file(&mut layer, "etc/group", GROUP)?;
     // A link's target is the path as the container sees it.
     for applet in APPLETS {
-        link(&mut layer, &format!("usr/bin/{applet}"), "busybox")?;
+        add_link(&mut layer, &format!("usr/bin/{applet}"), "busybox")?;
     }
     if image.is_web {
-        program(&mut layer, &format!("usr/bin/{SERVE}"), SERVE_SCRIPT)?;
+        add_program(&mut layer, &format!("usr/bin/{SERVE}"), SERVE_SCRIPT)?;
         // nginx creates its directories for bodies and proxies in the first, and opens its first
         // log in the second before it has read where its logs go.
         for folder in ["var", "var/lib", "var/lib/nginx", "var/log", "var/log/nginx"] {
-            directory(&mut layer, folder, 0o755)?;
+            add_directory(&mut layer, folder, 0o755)?;
         }
-        link(&mut layer, "var/log/nginx/error.log", "/dev/stderr")?;
-        file(&mut layer, "etc/nginx/nginx.conf", CONFIGURATION)?;
-        file(&mut layer, "usr/share/nginx/html/index.html", PAGE)?;
+        add_link(&mut layer, "var/log/nginx/error.log", "/dev/stderr")?;
+        add_file(&mut layer, "etc/nginx/nginx.conf", CONFIGURATION)?;
+        add_file(&mut layer, "usr/share/nginx/html/index.html", PAGE)?;
     }
     layer.into_inner().context("cannot finish the layer")
 }
 
 /// A layer with one file of random bytes, which do not compress.
-pub(super) fn fill(length: usize) -> Result<Vec<u8>> {
+pub(super) fn random_layer(length: usize) -> Result<Vec<u8>> {
     let mut layer = Builder::new(Vec::new());
     let chance = fs::File::open("/dev/urandom").context("there is no chance")?;
-    let mut header = header(EntryType::Regular, 0o644, length);
+    let mut header = root_header(EntryType::Regular, 0o644, length);
     layer.append_data(&mut header, "filler", chance.take(length as u64))?;
     layer.into_inner().context("cannot finish the layer")
 }
 
 /// Copies the wanted files from the packages; returns whether the expected text was found.
-fn take(image: &Image, packages: &Path, layer: &mut Builder<Vec<u8>>) -> io::Result<bool> {
+fn copy_wanted_files(
+    image: &Image,
+    packages: &Path,
+    layer: &mut Builder<Vec<u8>>,
+) -> io::Result<bool> {
     let mut proven = false;
     let mut tar = tar::Archive::new(fs::File::open(packages)?);
     for entry in tar.entries()? {
@@ -142,35 +147,35 @@ fn is_wanted(path: &str) -> bool {
     }
 }
 
-fn directory(layer: &mut Builder<Vec<u8>>, path: &str, mode: u32) -> Result<()> {
-    let mut header = header(EntryType::Directory, mode, 0);
-    layer.append_data(&mut header, format!("{path}/"), io::empty()).with_context(|| adding(path))
+fn add_directory(layer: &mut Builder<Vec<u8>>, path: &str, mode: u32) -> Result<()> {
+    let mut header = root_header(EntryType::Directory, mode, 0);
+    layer.append_data(&mut header, format!("{path}/"), io::empty()).with_context(|| add_error(path))
 }
 
-fn file(layer: &mut Builder<Vec<u8>>, path: &str, content: &str) -> Result<()> {
-    regular(layer, path, 0o644, content)
+fn add_file(layer: &mut Builder<Vec<u8>>, path: &str, content: &str) -> Result<()> {
+    add_regular(layer, path, 0o644, content)
 }
 
-fn program(layer: &mut Builder<Vec<u8>>, path: &str, content: &str) -> Result<()> {
-    regular(layer, path, 0o755, content)
+fn add_program(layer: &mut Builder<Vec<u8>>, path: &str, content: &str) -> Result<()> {
+    add_regular(layer, path, 0o755, content)
 }
 
-fn regular(layer: &mut Builder<Vec<u8>>, path: &str, mode: u32, content: &str) -> Result<()> {
-    let mut header = header(EntryType::Regular, mode, content.len());
-    layer.append_data(&mut header, path, content.as_bytes()).with_context(|| adding(path))
+fn add_regular(layer: &mut Builder<Vec<u8>>, path: &str, mode: u32, content: &str) -> Result<()> {
+    let mut header = root_header(EntryType::Regular, mode, content.len());
+    layer.append_data(&mut header, path, content.as_bytes()).with_context(|| add_error(path))
 }
 
-fn link(layer: &mut Builder<Vec<u8>>, path: &str, target: &str) -> Result<()> {
-    let mut header = header(EntryType::Symlink, 0o777, 0);
-    layer.append_link(&mut header, path, target).with_context(|| adding(path))
+fn add_link(layer: &mut Builder<Vec<u8>>, path: &str, target: &str) -> Result<()> {
+    let mut header = root_header(EntryType::Symlink, 0o777, 0);
+    layer.append_link(&mut header, path, target).with_context(|| add_error(path))
 }
 
-fn adding(path: &str) -> String {
+fn add_error(path: &str) -> String {
     format!("cannot add {path}")
 }
 
 /// The header of an entry that belongs to root, with a fixed time.
-pub(super) fn header(kind: EntryType, mode: u32, size: usize) -> Header {
+pub(super) fn root_header(kind: EntryType, mode: u32, size: usize) -> Header {
     let mut header = Header::new_gnu();
     header.set_entry_type(kind);
     header.set_mode(mode);

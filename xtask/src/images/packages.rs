@@ -8,7 +8,7 @@ use skep_process::Program;
 use super::Image;
 use crate::run::{Work, find_program};
 
-const LONGEST: Duration = Duration::from_secs(5 * 60);
+const EXTRACT_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// Where directories that Debian has merged into `/usr` become links to it.
 const MERGED: &str = "/usr/share/mmdebstrap/hooks/merged-usr";
@@ -22,7 +22,7 @@ pub(super) async fn extract(work: &Work, image: &Image, result: &Path) -> Result
         (format!("--include={}", image.packages), format!("--hook-dir={MERGED}"));
     let options = ["--quiet", "--variant=extract", &include, &hooks];
     let program = bootstrap(work, &options, image.suite, "main", result).await?;
-    program.deadline(work.deadline(LONGEST)).run(&work.cancel).await?;
+    program.deadline(work.deadline(EXTRACT_TIMEOUT)).run(&work.cancel).await?;
     Ok(())
 }
 
@@ -53,7 +53,8 @@ pub(crate) async fn bootstrap(
             program = program.env(variable, proxy).secret(proxy);
         }
     }
-    let source = mirror(work).await?.map(|mirror| format!("deb {mirror} {suite} {components}"));
+    let source =
+        host_mirror(work).await?.map(|mirror| format!("deb {mirror} {suite} {components}"));
     Ok(program.arg(suite).arg(result).args(source))
 }
 
@@ -69,7 +70,7 @@ fn shell_value(line: &str) -> Option<String> {
 }
 
 /// The archive of a Debian host's own release; on other hosts mmdebstrap's default is used.
-async fn mirror(work: &Work) -> Result<Option<String>> {
+async fn host_mirror(work: &Work) -> Result<Option<String>> {
     let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
     let Some(codename) = debian_codename(&release) else { return Ok(None) };
     let format = "$(RELEASE) $(COMPONENT) $(REPO_URI)";

@@ -7,13 +7,14 @@ export QEMU_LD_PREFIX=/usr/aarch64-linux-gnu SKEP_HOME=$2
 program=$1
 skep() { qemu-aarch64-static "$program" "$@"; }
 
-# Packages run ARM programs while they are installed. Only this user namespace learns how to start them; it maps all
-# IDs, which needs root.
+# Packages run ARM programs while they are installed. Only this user namespace learns how to start them.
 # shellcheck disable=SC2016
-run env -u QEMU_LD_PREFIX unshare --user --map-users=0,0,65536 --map-groups=0,0,65536 --mount sh -ec '
+run env -u QEMU_LD_PREFIX unshare --user --map-root-user --map-auto --mount --pid --fork --mount-proc sh -ec '
     mount -t binfmt_misc none /proc/sys/fs/binfmt_misc
     cat /usr/lib/binfmt.d/qemu-aarch64.conf >/proc/sys/fs/binfmt_misc/register
-    qemu-aarch64-static -L /usr/aarch64-linux-gnu "$0" os build --vm' "$program"
+    # The default for sockets belongs to the real root.
+    mount -t tmpfs -o mode=700 none /dev/shm
+    XDG_RUNTIME_DIR=/dev/shm qemu-aarch64-static -L /usr/aarch64-linux-gnu "$0" os build --vm' "$program"
 
 trap 'skep down --yes' EXIT
 run skep up --driver qemu --workers 1

@@ -10,7 +10,7 @@ use crate::{images::packages, run::Work};
 
 /// Packages of every host.
 const PACKAGES: &str = "systemd,systemd-sysv,udev,dbus,kmod,tiny-initramfs,linux-image-amd64,openssh-server,\
-    openssh-client,sudo,iproute2,iputils-ping,procps,curl,ca-certificates,openssl,e2fsprogs";
+    openssh-client,sudo,iproute2,iputils-ping,procps,curl,ca-certificates,openssl,e2fsprogs,mount";
 
 /// Configures the installed system, inside it.
 const CONFIGURE: &str = include_str!("configure.sh");
@@ -25,8 +25,6 @@ const PACK: &str = "rm -rf root disk.raw; mkdir root; tar -xf root.tar -C root
 pub(super) struct Recipe {
     pub(super) name: &'static str,
     pub(super) packages: &'static str,
-    /// QEMU's `-cpu` for emulation, with AMD's virtualization.
-    pub(super) processor: &'static str,
 }
 
 /// Builds `disk.raw`, `kernel`, `initramfs` and the login's `key` in `folder`, unless they have this recipe.

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Result, anyhow};
 use skep_process::Program;
 
-use super::{LAB_TIMEOUT, disk::Recipe};
+use super::LAB_TIMEOUT;
 use crate::run::Work;
 
 /// Time limit for a boot.
@@ -23,28 +23,38 @@ const LOGIN_INTERVAL: Duration = Duration::from_secs(3);
 const AWAIT_BOOT: &str =
     "systemctl is-system-running --wait >/dev/null; cat /proc/sys/kernel/random/boot_id";
 
+/// QEMU's `-cpu` for emulation, with AMD's virtualization. It has no known flaws and no wide vectors, because
+/// mitigations and those instructions are slow when emulated.
+const EMULATED_PROCESSOR: &str = "qemu64,+svm,+npt,+ssse3,+sse4.1,+sse4.2,+popcnt,+rdtscp,+rdrand,+x2apic,+pdpe1gb,\
+    +aes,+pclmulqdq,+bmi1,+bmi2,+adx,+fsgsbase,+arat";
+
+const KERNEL_OPTIONS: &str = "root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off nowatchdog tsc=reliable \
+    init_on_alloc=0";
+
+/// Switches processes less often, because an emulator forgets its address translations each time.
+const LENGTHEN_TIME_SLICE: &str = "sudo sh -ec 'cd /sys/kernel/debug/sched
+    echo 16000000 >base_slice_ns; echo NO_WAKEUP_PREEMPTION >features'";
+
 pub(super) struct Host {
     folder: PathBuf,
     port: u16,
-    processor: &'static str,
     pub(super) is_emulated: bool,
 }
 
 impl Host {
     /// Prepares the login to the host whose files are in `folder`.
-    pub(super) fn new(recipe: &Recipe, folder: &Path) -> Result<Self> {
+    pub(super) fn new(folder: &Path) -> Result<Self> {
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
-        let host = Self {
-            folder: folder.to_owned(),
-            port,
-            processor: recipe.processor,
-            is_emulated: !has_nested_kvm(),
-        };
+        let host = Self { folder: folder.to_owned(), port, is_emulated: !has_nested_kvm() };
+        // skep only logs in to an engine's host whose key is known. A new disk has another key.
+        let known_hosts = folder.join("known_hosts");
+        fs::write(&known_hosts, "")?;
         let config = format!(
             "Host lab\nHostName 127.0.0.1\nPort {port}\nUser dev\nIdentityFile \"{}\"\nIdentitiesOnly yes\n\
-             BatchMode yes\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nLogLevel error\n\
+             BatchMode yes\nStrictHostKeyChecking accept-new\nUserKnownHostsFile \"{}\"\nLogLevel error\n\
              ConnectTimeout 60\n",
-            folder.join("key").display()
+            folder.join("key").display(),
+            known_hosts.display()
         );
         fs::write(host.ssh_config(), config)?;
         Ok(host)
@@ -60,24 +70,24 @@ impl Host {
     }
 
     /// Runs the host until this future is dropped. Returns why it ended before that.
-    pub(super) async fn boot(&self, work: &Work) -> anyhow::Error {
+    pub(super) async fn boot(&self, work: &Work, emulated_options: &str) -> anyhow::Error {
         let processor = match self.is_emulated {
             // With more than one emulated processor, nested machines are slower.
-            true => ["-accel", "tcg,tb-size=1024", "-cpu", self.processor, "-smp", "1"],
+            true => ["-accel", "tcg,tb-size=1024", "-cpu", EMULATED_PROCESSOR, "-smp", "1"],
             false => ["-accel", "kvm", "-cpu", "host", "-smp", "4"],
         };
         let network = format!(
             "user,id=n,restrict=on,net=10.0.9.0/24,hostfwd=tcp:127.0.0.1:{}-10.0.9.15:22",
             self.port
         );
-        let kernel = "root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off nowatchdog \
-            tsc=reliable init_on_alloc=0";
+        let kernel =
+            [KERNEL_OPTIONS, if self.is_emulated { emulated_options } else { "" }].join(" ");
         let qemu = Program::new("qemu-system-x86_64")
             .args(["-machine", "q35", "-m", "6G", "-nodefaults", "-display", "none"])
             .args(processor)
             // systemd arms the chipset's watchdog for a reboot, which an emulated one can miss.
             .args(["-watchdog-action", "none", "-serial", "file:console.log"])
-            .args(["-kernel", "kernel", "-initrd", "initramfs", "-append", kernel])
+            .args(["-kernel", "kernel", "-initrd", "initramfs", "-append", &kernel])
             .args(["-drive", "file=disk.raw,format=raw,if=virtio,snapshot=on"])
             .args(["-drive", "file=payload.tar,format=raw,if=virtio,readonly=on"])
             .args(["-netdev", &network, "-device", "virtio-net-pci,netdev=n"])
@@ -101,6 +111,9 @@ impl Host {
                 let login = self.ssh(AWAIT_BOOT).deadline(BOOT_TIMEOUT);
                 let (status, output) = login.run_any(&work.cancel).await?;
                 if status.success() && Some(&*output.text()) != previous {
+                    if self.is_emulated {
+                        self.run(work, LENGTHEN_TIME_SLICE).await?;
+                    }
                     return Ok(output.text());
                 }
                 tokio::time::sleep(LOGIN_INTERVAL).await;

@@ -31,3 +31,10 @@ expect() {
 expect_nginx() {
     expect '^Server: nginx' curl -sS -I --max-time 60 --retry 60 --retry-delay 5 --retry-all-errors "$1"
 }
+
+# VirtualBox must have no machine, disk or interface.
+expect_nothing_left() {
+    local left
+    left=$(for kind in vms hdds hostonlyifs; do VBoxManage list $kind; done)
+    [ -z "$left" ] || fail "left in VirtualBox: $left"
+}

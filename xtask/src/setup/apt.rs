@@ -20,14 +20,14 @@ const POLICY_TEXT: &str =
 
 /// Returns the packages that apt knows, after fetching its lists if there are none. Without apt, it
 /// returns none.
-pub(super) async fn having<'a>(work: &Work, names: &[&'a str]) -> Result<Vec<&'a str>> {
+pub(super) async fn known_packages<'a>(work: &Work, names: &[&'a str]) -> Result<Vec<&'a str>> {
     if find_program("apt-cache").is_none() {
         return Ok(Vec::new());
     }
     if !has_lists() {
         as_root(work, &["apt-get", "update"]).await?;
     }
-    candidates(work, names).await
+    with_candidates(work, names).await
 }
 
 /// Installs packages, after updating apt's lists if some are missing. `careful` packages may come
@@ -47,20 +47,20 @@ pub(super) async fn install(work: &Work, packages: &[&str], careful: &str) -> Re
             packages.join(" ")
         );
     }
-    if candidates(work, packages).await?.len() < packages.len() {
+    if with_candidates(work, packages).await?.len() < packages.len() {
         as_root(work, &["apt-get", "update"]).await?;
     }
     let sshd = packages.contains(&"openssh-server");
     let mut from_backports = None;
     if packages.contains(&careful) {
-        from_backports = backports::target(work, careful).await?;
+        from_backports = backports::target_release(work, careful).await?;
     }
     let held = hold_services(work).await?;
     let own = packages.iter().copied();
     let own = own.filter(|name| from_backports.is_none() || *name != careful).collect::<Vec<_>>();
-    let mut installed = get(work, &own, None).await;
+    let mut installed = run_apt_get(work, &own, None).await;
     if installed.is_ok() && from_backports.is_some() {
-        installed = get(work, &[careful], from_backports.as_deref()).await;
+        installed = run_apt_get(work, &[careful], from_backports.as_deref()).await;
     }
     if held {
         as_root(work, &["rm", "-f", POLICY]).await?;
@@ -74,7 +74,7 @@ pub(super) async fn install(work: &Work, packages: &[&str], careful: &str) -> Re
 }
 
 /// Installs packages, optionally from another release.
-async fn get(work: &Work, packages: &[&str], release: Option<&str>) -> Result<()> {
+async fn run_apt_get(work: &Work, packages: &[&str], release: Option<&str>) -> Result<()> {
     if packages.is_empty() {
         return Ok(());
     }
@@ -106,7 +106,7 @@ async fn hold_services(work: &Work) -> Result<bool> {
     Ok(true)
 }
 
-async fn candidates<'a>(work: &Work, names: &[&'a str]) -> Result<Vec<&'a str>> {
+async fn with_candidates<'a>(work: &Work, names: &[&'a str]) -> Result<Vec<&'a str>> {
     let program = Program::new("apt-cache").arg("policy").args(names).env("LC_ALL", "C");
     let (_, output) = work.ask(program).await?;
     let known = with_candidate(&output.text());

@@ -16,20 +16,20 @@ use crate::run::Work;
 const ADDED: &str = "/etc/apt/sources.list.d/backports-for-skep";
 
 /// Time limit, since apt may read its lists first.
-const ASK: Duration = Duration::from_secs(60);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The release to install `package` from, if not the machine's own.
-pub(super) async fn target(work: &Work, package: &str) -> Result<Option<String>> {
-    let Err(refusal) = simulate(work, package, None).await? else { return Ok(None) };
+pub(super) async fn target_release(work: &Work, package: &str) -> Result<Option<String>> {
+    let Err(refusal) = simulate_install(work, package, None).await? else { return Ok(None) };
     let os = fs::read_to_string("/etc/os-release").context("cannot read /etc/os-release")?;
-    let Some(codename) = codename(&os) else { bail!("{refusal}") };
+    let Some(codename) = parse_codename(&os) else { bail!("{refusal}") };
     let backports = format!("{codename}-backports");
     println!("   {package} of {codename} conflicts with installed packages:");
     println!("   {}", refusal.trim().replace('\n', "\n   "));
     if sources_of(work, &backports).await?.is_empty() {
-        add(work, &codename, &backports).await?;
+        add_backports(work, &codename, &backports).await?;
     }
-    match simulate(work, package, Some(&backports)).await? {
+    match simulate_install(work, package, Some(&backports)).await? {
         Ok(()) => Ok(Some(backports)),
         Err(refusal) => bail!(
             "{package} can be installed neither from {codename} nor from {backports}: {}\n  \
@@ -40,11 +40,15 @@ pub(super) async fn target(work: &Work, package: &str) -> Result<Option<String>>
 }
 
 /// Returns apt's message if installing the package fails or would remove another one.
-async fn simulate(work: &Work, package: &str, from: Option<&str>) -> Result<Result<(), String>> {
+async fn simulate_install(
+    work: &Work,
+    package: &str,
+    from: Option<&str>,
+) -> Result<Result<(), String>> {
     let mut program = Program::new("apt-get")
         .args(["--simulate", "--no-remove", "--no-install-recommends", "install", package])
         .env("LC_ALL", "C")
-        .deadline(ASK);
+        .deadline(QUERY_TIMEOUT);
     if let Some(release) = from {
         program = program.args(["--target-release", release]);
     }
@@ -54,7 +58,7 @@ async fn simulate(work: &Work, package: &str, from: Option<&str>) -> Result<Resu
 }
 
 /// Adds the backports to apt's sources, and updates apt's lists.
-async fn add(work: &Work, codename: &str, backports: &str) -> Result<()> {
+async fn add_backports(work: &Work, codename: &str, backports: &str) -> Result<()> {
     for file in sources_of(work, codename).await? {
         let text = fs::read_to_string(&file).with_context(|| format!("cannot read {file}"))?;
         let end = if file.ends_with(".sources") { "sources" } else { "list" };
@@ -101,7 +105,7 @@ fn sources_in(targets: &str, release: &str) -> Vec<String> {
 }
 
 /// The release's name in os-release(5).
-fn codename(os: &str) -> Option<String> {
+fn parse_codename(os: &str) -> Option<String> {
     let value = os.lines().find_map(|line| line.strip_prefix("VERSION_CODENAME="))?;
     let name = value.trim_matches(['"', '\'']);
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
@@ -183,8 +187,8 @@ mod tests {
 
     #[test]
     fn the_release_names_itself() {
-        assert_eq!(codename("ID=debian\nVERSION_CODENAME=bookworm\n").unwrap(), "bookworm");
-        assert_eq!(codename("VERSION_CODENAME=\"noble\"\n").unwrap(), "noble");
-        assert_eq!(codename("ID=arch\n"), None);
+        assert_eq!(parse_codename("ID=debian\nVERSION_CODENAME=bookworm\n").unwrap(), "bookworm");
+        assert_eq!(parse_codename("VERSION_CODENAME=\"noble\"\n").unwrap(), "noble");
+        assert_eq!(parse_codename("ID=arch\n"), None);
     }
 }

@@ -15,9 +15,9 @@ const SOCKET: &str = "/var/run/docker.sock";
 /// The engine's log if there is no service manager.
 const LOG: &str = "/var/log/dockerd-for-skep.log";
 
-const START: Duration = Duration::from_secs(60);
-const ANSWER: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(50);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The engine's status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,10 +41,10 @@ pub(super) async fn state(work: &Work) -> Result<State> {
         let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         bail!("the engine in DOCKER_HOST does not respond: {said}\n  fix: unset DOCKER_HOST");
     }
-    Ok(ask(Path::new(SOCKET)).await)
+    Ok(ping_socket(Path::new(SOCKET)).await)
 }
 
-async fn ask(socket: &Path) -> State {
+async fn ping_socket(socket: &Path) -> State {
     let ping = async {
         let mut stream = tokio::net::UnixStream::connect(socket).await?;
         stream.write_all(b"GET /_ping HTTP/1.0\r\nHost: docker\r\n\r\n").await?;
@@ -52,7 +52,7 @@ async fn ask(socket: &Path) -> State {
         stream.read_to_string(&mut answer).await?;
         Ok::<_, std::io::Error>(answer)
     };
-    match tokio::time::timeout(ANSWER, ping).await {
+    match tokio::time::timeout(PING_TIMEOUT, ping).await {
         Ok(Ok(answer)) if answer.starts_with("HTTP/1.") && answer.contains(" 200 ") => {
             State::Answers
         }
@@ -69,7 +69,7 @@ pub(super) async fn start(work: &Work) -> Result<String> {
     let done = if by_manager {
         as_root(work, &["systemctl", "start", "docker.service"]).await?;
         "started Docker's service".to_owned()
-    } else if running() {
+    } else if is_running() {
         "the engine was already running".to_owned()
     } else {
         let script = format!("setsid dockerd >>{LOG} 2>&1 </dev/null &");
@@ -78,8 +78,8 @@ pub(super) async fn start(work: &Work) -> Result<String> {
     };
     let answers = async {
         loop {
-            match ask(Path::new(SOCKET)).await {
-                State::Silent => tokio::time::sleep(POLL).await,
+            match ping_socket(Path::new(SOCKET)).await {
+                State::Silent => tokio::time::sleep(POLL_INTERVAL).await,
                 state => break state,
             }
         }
@@ -87,7 +87,7 @@ pub(super) async fn start(work: &Work) -> Result<String> {
     let log = if by_manager { "journalctl -u docker" } else { LOG };
     tokio::select! {
         () = work.cancel.cancelled() => bail!("interrupted"),
-        answer = tokio::time::timeout(work.deadline(START), answers) => match answer {
+        answer = tokio::time::timeout(work.deadline(START_TIMEOUT), answers) => match answer {
             Ok(State::Answers) => Ok(done),
             Ok(_) => bail!(
                 "{done}, but this user has no access yet\n  \
@@ -95,7 +95,7 @@ pub(super) async fn start(work: &Work) -> Result<String> {
             ),
             Err(_) => bail!(
                 "{done}, but it does not respond after {} s\n  its log ({log}) ends with:\n{}",
-                START.as_secs(),
+                START_TIMEOUT.as_secs(),
                 log_end(by_manager)
             ),
         },
@@ -103,7 +103,7 @@ pub(super) async fn start(work: &Work) -> Result<String> {
 }
 
 /// Whether the process of the engine's PID file exists.
-fn running() -> bool {
+fn is_running() -> bool {
     let number = ["/run/docker.pid", "/var/run/docker.pid"]
         .iter()
         .find_map(|file| fs::read_to_string(file).ok()?.trim().parse::<u32>().ok());
@@ -127,7 +127,7 @@ mod tests {
     async fn an_engine_answers_or_is_silent() {
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("docker.sock");
-        assert_eq!(ask(&socket).await, State::Silent);
+        assert_eq!(ping_socket(&socket).await, State::Silent);
         let listener = tokio::net::UnixListener::bind(&socket).unwrap();
         let serve = async {
             let (mut stream, _) = listener.accept().await.unwrap();
@@ -138,7 +138,7 @@ mod tests {
             assert!(asked.starts_with(b"GET /_ping HTTP/1.0\r\n"));
             stream.write_all(b"HTTP/1.0 200 OK\r\n\r\nOK").await.unwrap();
         };
-        let (state, ()) = tokio::join!(ask(&socket), serve);
+        let (state, ()) = tokio::join!(ping_socket(&socket), serve);
         assert_eq!(state, State::Answers);
     }
 }

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use crate::run::{Work, find_program};
 
 /// Time limit for installing many packages over a slow connection.
-const LONGEST: Duration = Duration::from_secs(15 * 60);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// Variables that select a proxy. sudo removes them from the environment.
 const PROXY: [&str; 6] =
@@ -32,7 +32,7 @@ pub(super) async fn as_root(work: &Work, command: &[&str]) -> Result<()> {
         words = sudo.chain(command.iter().copied()).collect();
     }
     println!("   $ {}", words.join(" "));
-    let status = work.watched(words[0], &words[1..], LONGEST).await?;
+    let status = work.watched(words[0], &words[1..], INSTALL_TIMEOUT).await?;
     if !status.success() {
         bail!("`{line}` ended with {status}");
     }

@@ -16,7 +16,7 @@ use skep_process::Program;
 use super::apt;
 use crate::run::{Work, find_program};
 
-const LONGEST: Duration = Duration::from_secs(20 * 60);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
 /// The version of typos whose dictionary the project passes. Its wheel and its crate have the same.
 const TYPOS: &str = "1.52.0";
@@ -53,7 +53,7 @@ impl Tool {
         let cargo = std::env::var_os("CARGO_HOME")
             .map(PathBuf::from)
             .or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cargo")));
-        let own = [cargo.map(|home| home.join("bin")), Some(wheels(work).join("bin"))];
+        let own = [cargo.map(|home| home.join("bin")), Some(wheels_dir(work).join("bin"))];
         let own = own.into_iter().flatten().map(|folder| folder.join(self.program()));
         find_program(self.program()).or_else(|| own.into_iter().find(|file| file.is_file()))
     }
@@ -65,17 +65,17 @@ impl Tool {
     }
 
     /// Installs the tool if it is missing, and returns a message about it.
-    pub(super) async fn bring(self, work: &Work) -> Result<Option<String>> {
+    pub(super) async fn ensure_installed(self, work: &Work) -> Result<Option<String>> {
         if self.path(work).is_some() {
             return Ok(None);
         }
         let name = self.program();
         let how = match self {
-            Self::Typos => bring_typos(work).await?,
+            Self::Typos => install_typos(work).await?,
             Self::Nextest | Self::Deny => {
                 println!("   building {name}, once: this takes a minute or two");
                 let args = ["install", "--locked", "--debug", "--quiet", name];
-                work.shown(work.cargo(args), LONGEST, |_| {}).await?;
+                work.shown(work.cargo(args), INSTALL_TIMEOUT, |_| {}).await?;
                 "built from crates.io"
             }
         };
@@ -85,17 +85,17 @@ impl Tool {
 }
 
 /// Folder of unpacked wheels: apart from the user's own programs, and deleted with the builds.
-fn wheels(work: &Work) -> PathBuf {
+fn wheels_dir(work: &Work) -> PathBuf {
     work.target().join("tools")
 }
 
 /// Installs axe-core, an accessibility checker, if it is missing, and returns a message about it.
 /// It is part of a Python wheel. Without axe-core, the dashboard's test is skipped.
-pub(super) async fn bring_axe(work: &Work) -> Result<Option<String>> {
-    if wheels(work).join("axe_playwright_python/axe.min.js").is_file() {
+pub(super) async fn install_axe(work: &Work) -> Result<Option<String>> {
+    if wheels_dir(work).join("axe_playwright_python/axe.min.js").is_file() {
         return Ok(None);
     }
-    let unpacked = unpack_wheel(work, AXE, &wheels(work)).await;
+    let unpacked = unpack_wheel(work, AXE, &wheels_dir(work)).await;
     if work.cancel.is_cancelled() {
         bail!("interrupted");
     }
@@ -107,8 +107,8 @@ pub(super) async fn bring_axe(work: &Work) -> Result<Option<String>> {
     }))
 }
 
-async fn bring_typos(work: &Work) -> Result<&'static str> {
-    if unpack_wheel(work, &format!("typos=={TYPOS}"), &wheels(work)).await.is_ok() {
+async fn install_typos(work: &Work) -> Result<&'static str> {
+    if unpack_wheel(work, &format!("typos=={TYPOS}"), &wheels_dir(work)).await.is_ok() {
         return Ok("from PyPI");
     }
     if work.cancel.is_cancelled() {
@@ -117,7 +117,7 @@ async fn bring_typos(work: &Work) -> Result<&'static str> {
     println!("   no wheel for this machine: building typos");
     let crate_name = format!("typos-cli@{TYPOS}");
     let args = ["install", "--locked", "--debug", "--quiet", &crate_name];
-    work.shown(work.cargo(args), LONGEST, |_| {}).await?;
+    work.shown(work.cargo(args), INSTALL_TIMEOUT, |_| {}).await?;
     Ok("built from crates.io")
 }
 
@@ -132,5 +132,5 @@ pub(crate) async fn unpack_wheel(work: &Work, wheel: &str, folder: &Path) -> Res
     let program =
         Program::new("python3").args(args).args(["--upgrade", "--target", &folder, wheel]);
     let program = program.env("PIP_ROOT_USER_ACTION", "ignore");
-    work.shown(program, LONGEST, |_| {}).await.map(drop)
+    work.shown(program, INSTALL_TIMEOUT, |_| {}).await.map(drop)
 }

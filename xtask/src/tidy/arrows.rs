@@ -104,7 +104,7 @@ fn check_manifest(file: &File, drawn: &Drawn) -> Vec<Finding> {
         return vec![finding(1, reason, "add it above its dependencies")];
     };
     let mut findings = Vec::new();
-    let own = dependencies(&manifest, &["dependencies", "build-dependencies"]);
+    let own = dependency_names(&manifest, &["dependencies", "build-dependencies"]);
     for dependency in own.iter().filter(|one| drawn.rows.contains_key(*one)) {
         if !uses.contains(dependency) {
             let reason = format!("`{name}` uses `{dependency}`, which is missing in the table");
@@ -116,7 +116,7 @@ fn check_manifest(file: &File, drawn: &Drawn) -> Vec<Finding> {
         let reason = format!("the table lists `{said}`, which `{name}` does not use");
         findings.push(finding(1, reason, "remove it from the table"));
     }
-    for dependency in dependencies(&manifest, &["dependencies", "dev-dependencies"]) {
+    for dependency in dependency_names(&manifest, &["dependencies", "dev-dependencies"]) {
         let line = line_of(file, &dependency);
         if dependency != name && drawn.rows.get(&dependency).is_some_and(|below| below <= row) {
             let reason = format!("`{name}` uses `{dependency}`, which is not below it");
@@ -134,7 +134,7 @@ fn check_manifest(file: &File, drawn: &Drawn) -> Vec<Finding> {
 }
 
 /// The names of dependencies in `sections`, for any target.
-fn dependencies(manifest: &toml::Table, sections: &[&str]) -> Vec<String> {
+fn dependency_names(manifest: &toml::Table, sections: &[&str]) -> Vec<String> {
     let targets = manifest.get("target").and_then(toml::Value::as_table);
     let targets =
         targets.into_iter().flat_map(|all| all.values().filter_map(toml::Value::as_table));

@@ -16,14 +16,17 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
         .flat_map(|file| {
             let mut bare = Vec::new();
             if let Ok(parsed) = syn::parse_file(&file.text) {
-                parsed.items.iter().for_each(|item| read(tree, file, item, &mut bare));
+                parsed
+                    .items
+                    .iter()
+                    .for_each(|item| collect_undocumented(tree, file, item, &mut bare));
             }
-            bare.into_iter().map(|(name, line)| finding(file, &name, line))
+            bare.into_iter().map(|(name, line)| undocumented_finding(file, &name, line))
         })
         .collect()
 }
 
-fn finding(file: &File, name: &str, line: usize) -> Finding {
+fn undocumented_finding(file: &File, name: &str, line: usize) -> Finding {
     Finding {
         path: file.path.clone(),
         line,
@@ -34,7 +37,7 @@ fn finding(file: &File, name: &str, line: usize) -> Finding {
 }
 
 /// Collects public items without a doc comment, with their lines.
-fn read(tree: &Tree, file: &File, item: &Item, bare: &mut Vec<(String, usize)>) {
+fn collect_undocumented(tree: &Tree, file: &File, item: &Item, bare: &mut Vec<(String, usize)>) {
     let mut check = |is_public: bool, attributes: &[Attribute], name: &syn::Ident| {
         let is_hidden = attributes.iter().any(|one| one.path().is_ident("cfg"));
         if is_public && !is_hidden && !has_docs(attributes) {
@@ -71,7 +74,7 @@ fn read(tree: &Tree, file: &File, item: &Item, bare: &mut Vec<(String, usize)>) 
             check(is_public(&item.vis) && !opens, &item.attrs, &item.ident);
             let is_test = item.attrs.iter().any(|one| one.path().is_ident("cfg"));
             for inner in item.content.iter().filter(|_| !is_test).flat_map(|(_, items)| items) {
-                read(tree, file, inner, bare);
+                collect_undocumented(tree, file, inner, bare);
             }
         }
         _ => {}

@@ -68,7 +68,7 @@ fn broken_links(tree: &Tree, file: &File) -> Vec<Finding> {
         if in_code {
             continue;
         }
-        for target in links(line) {
+        for target in link_targets(line) {
             let elsewhere = target.contains("://") || target.starts_with("mailto:");
             let path = target.split('#').next().unwrap_or_default();
             if elsewhere || path.is_empty() || leads_somewhere(tree, folder, path) {
@@ -99,7 +99,7 @@ fn leads_somewhere(tree: &Tree, folder: &str, path: &str) -> bool {
 }
 
 /// The targets of the links `[text](target)` in one line.
-fn links(line: &str) -> impl Iterator<Item = &str> {
+fn link_targets(line: &str) -> impl Iterator<Item = &str> {
     line.split("](").skip(1).filter_map(|rest| rest.split([')', ' ']).next())
 }
 

@@ -18,15 +18,18 @@ const XTASK: Selection = &["--package", "xtask", "--edges", "normal,build"];
 
 /// Compares the builds of `cargo xtask`, `skep` and the tests, which follow each other.
 pub(super) async fn check(work: &Work) -> Result<Vec<Finding>> {
-    let (xtask, skep, tests) =
-        tokio::try_join!(resolved(work, XTASK), resolved(work, SKEP), resolved(work, TESTS))?;
-    let mut findings = differences("xtask/Cargo.toml", &xtask, &skep);
-    findings.extend(differences("tests/Cargo.toml", &skep, &tests));
+    let (xtask, skep, tests) = tokio::try_join!(
+        resolve_features(work, XTASK),
+        resolve_features(work, SKEP),
+        resolve_features(work, TESTS)
+    )?;
+    let mut findings = find_rebuilt("xtask/Cargo.toml", &xtask, &skep);
+    findings.extend(find_rebuilt("tests/Cargo.toml", &skep, &tests));
     Ok(findings)
 }
 
 /// The crates of a build with their features: `memchr v2.8.3|alloc,std`.
-async fn resolved(work: &Work, selection: Selection) -> Result<BTreeSet<String>> {
+async fn resolve_features(work: &Work, selection: Selection) -> Result<BTreeSet<String>> {
     let shown = ["--prefix", "none", "--format", "{p}|{f}"];
     let tree = work.cargo(["tree", "--locked", "--color", "never"]).args(selection).args(shown);
     let (status, output) = work.ask(tree).await?;
@@ -41,7 +44,7 @@ async fn resolved(work: &Work, selection: Selection) -> Result<BTreeSet<String>>
 }
 
 /// Crates of the first build that the next one compiles again.
-fn differences(manifest: &str, first: &BTreeSet<String>, next: &BTreeSet<String>) -> Vec<Finding> {
+fn find_rebuilt(manifest: &str, first: &BTreeSet<String>, next: &BTreeSet<String>) -> Vec<Finding> {
     let again = first.difference(next).filter_map(|line| {
         let (package, features) = line.split_once('|')?;
         let mut others =
@@ -67,11 +70,11 @@ mod tests {
         let build = |lines: &[&str]| lines.iter().map(|line| (*line).to_owned()).collect();
         let first = build(&["memchr v2.8.3|alloc,std", "syn v2.0.1|full", "xtask v0.1.0|"]);
         let next = build(&["memchr v2.8.3|alloc,default,std", "syn v2.0.1|full"]);
-        let found = differences("xtask/Cargo.toml", &first, &next);
+        let found = find_rebuilt("xtask/Cargo.toml", &first, &next);
         assert_eq!(found.len(), 1, "{found:?}");
         assert!(
             found[0].reason.contains("memchr v2.8.3 again: alloc,std becomes alloc,default,std")
         );
-        assert!(differences("xtask/Cargo.toml", &next, &next).is_empty());
+        assert!(find_rebuilt("xtask/Cargo.toml", &next, &next).is_empty());
     }
 }

@@ -65,8 +65,8 @@ pub(super) fn check(tree: &Tree, private: &Private) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in tree.files.iter().filter(|file| file.name() != "Cargo.lock") {
         for (number, line) in file.lines() {
-            let host = private.hosts.iter().find(|host| holds(line, host));
-            let path = private.paths.iter().find(|path| holds(line, path));
+            let host = private.hosts.iter().find(|host| contains_path(line, host));
+            let path = private.paths.iter().find(|path| contains_path(line, path));
             for (what, found) in [("mirror or proxy", host), ("path", path)] {
                 let Some(found) = found else { continue };
                 findings.push(Finding {
@@ -83,7 +83,7 @@ pub(super) fn check(tree: &Tree, private: &Private) -> Vec<Finding> {
 }
 
 /// Whether `line` contains `text` as a whole path: `/srv/a`, but not as part of `/srv/ab`.
-fn holds(line: &str, text: &str) -> bool {
+fn contains_path(line: &str, text: &str) -> bool {
     let part_of_a_word = |c: char| c.is_ascii_alphanumeric() || c == '-';
     line.match_indices(text).any(|(start, _)| {
         let before = line[..start].chars().next_back();

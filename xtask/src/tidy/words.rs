@@ -73,9 +73,9 @@ const PHRASES: [(&str, &str); 47] = [
     ("your fingers", "docker-compatible commands"),
 ];
 
-/// [`PHRASES`] in the form of [`spaced`], which takes longer than the search itself.
+/// [`PHRASES`] in the form of [`normalize_words`], which takes longer than the search itself.
 static SPACED: LazyLock<Vec<(String, &(&str, &str))>> =
-    LazyLock::new(|| PHRASES.iter().map(|phrase| (spaced(phrase.0), phrase)).collect());
+    LazyLock::new(|| PHRASES.iter().map(|phrase| (normalize_words(phrase.0), phrase)).collect());
 
 /// Standard phrases that contain one of [`PHRASES`].
 const STANDARD: [&str; 13] = [
@@ -110,7 +110,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     for file in tree.files.iter().filter(|file| is_read(file)) {
         for (number, line) in file.lines() {
             let names = NAMES.iter().filter(|(name, _)| has_word(line, name));
-            let phrases = phrases(line).filter(|_| file.path != EARLIER);
+            let phrases = find_phrases(line).filter(|_| file.path != EARLIER);
             findings.extend(names.chain(phrases).map(|(found, standard)| Finding {
                 path: file.path.clone(),
                 line: number,
@@ -126,7 +126,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
 /// Prints how often the phrases occur in code and documents below some directories.
 pub(super) fn count(directories: &[PathBuf]) -> Result<()> {
     for directory in directories {
-        let (hits, words) = rate(&Tree::read(directory)?);
+        let (hits, words) = count_phrases(&Tree::read(directory)?);
         let rate = hits as f64 * 100_000.0 / words.max(1) as f64;
         println!("{rate:>7.1} per 100,000 words ({hits} in {words})  {}", directory.display());
     }
@@ -134,11 +134,14 @@ pub(super) fn count(directories: &[PathBuf]) -> Result<()> {
 }
 
 /// Phrases, and all words.
-fn rate(tree: &Tree) -> (usize, usize) {
+fn count_phrases(tree: &Tree) -> (usize, usize) {
     let files = tree.files.iter().filter(|file| is_read(file));
     let lines = files.flat_map(File::lines).map(|(_, line)| line);
     lines.fold((0, 0), |(hits, words), line| {
-        (hits + phrases(line).count(), words + spaced(line).split_whitespace().count())
+        (
+            hits + find_phrases(line).count(),
+            words + normalize_words(line).split_whitespace().count(),
+        )
     })
 }
 
@@ -148,8 +151,8 @@ fn is_read(file: &File) -> bool {
 }
 
 /// The phrases in a line, including names such as `what_is_no_file`.
-fn phrases(line: &str) -> impl Iterator<Item = &'static (&'static str, &'static str)> {
-    let line = spaced(line);
+fn find_phrases(line: &str) -> impl Iterator<Item = &'static (&'static str, &'static str)> {
+    let line = normalize_words(line);
     // The line before may end with "there".
     let line = line.trim_start_matches(" is no ").trim_start_matches(" are no ");
     let line = STANDARD.iter().fold(line.to_owned(), |line, other| line.replace(other, ""));
@@ -157,7 +160,7 @@ fn phrases(line: &str) -> impl Iterator<Item = &'static (&'static str, &'static 
 }
 
 /// The words of a text in lower case, each between single spaces.
-fn spaced(text: &str) -> String {
+fn normalize_words(text: &str) -> String {
     let text = text.to_lowercase();
     let words = text.split(|letter: char| letter.is_whitespace() || letter == '_');
     let words = words.map(|word| word.trim_matches(|letter: char| !letter.is_alphanumeric()));
@@ -194,6 +197,6 @@ mod tests {
             ("SECURITY.md".into(), 2),
         ];
         assert_eq!(found, expected);
-        assert_eq!(rate(&tree(&files[3..])), (1, 6));
+        assert_eq!(count_phrases(&tree(&files[3..])), (1, 6));
     }
 }

@@ -14,9 +14,12 @@ run skep snapshot save before
 run skep ssh manager1 touch after
 run skep snapshot restore --yes before
 run skep ssh manager1 test ! -e after
+original=$(skep ssh worker1 cat /etc/machine-id)
+# One emulated processor carries two nested machines, but not four.
+[ "$EMULATED" = 0 ] || run skep suspend
 run skep clone copy
 expect 'worker1 .*Ready' skep --name copy node ls
-[ "$(skep --name copy ssh worker1 cat /etc/machine-id)" != "$(skep --name skep ssh worker1 cat /etc/machine-id)" ] ||
+[ "$(skep --name copy ssh worker1 cat /etc/machine-id)" != "$original" ] ||
     fail "the clone has the machine ID of its original"
 run skep --name copy down --yes
 run skep --name skep down --yes

@@ -12,6 +12,8 @@ trap 'skep down --yes; rm -r "$home"' EXIT
 
 run skep os import "$LAB"/skep-guest-container-*.tar.zst
 expect 'driver container' skep up --workers 1 --publish 29000:8080
+# Another store knows the guest system only as an image of the engine.
+expect "$(skep os ls -q | cut -c 1-12)" skep --home "$home/other" os ls
 run skep image load "$LAB/nginx-1.26.tar"
 run skep service create --name nginx --no-healthcheck -p 8080:80 localhost/nginx:1.26
 expect_nginx http://127.0.0.1:29000/

@@ -1,0 +1,82 @@
+//! A user's shell, which follows [documents](crate::document).
+
+use std::{path::PathBuf, time::Duration};
+
+use crate::{
+    Lab, Run,
+    document::{chapters, parse_output, script},
+    run,
+};
+
+/// Time limit for a chapter with emulated machines.
+const CHAPTER_TIMEOUT: Duration = Duration::from_secs(900);
+
+/// `await COMMAND` repeats a command until it succeeds. `kill_at TEXT ARGUMENTS` kills skep when it prints a text.
+const FUNCTIONS: &str = r#"
+trap 'kill $(jobs -p) 2>/dev/null' EXIT
+await() {
+    local end=$((SECONDS + 180))
+    until eval "$*" >/dev/null 2>&1; do
+        [ $SECONDS -lt $end ] || { eval "$*"; return; }
+        sleep 0.1
+    done
+}
+kill_at() {
+    coproc { exec skep "${@:2}" 2>&1; }
+    local pid=$COPROC_PID
+    grep -m 1 -- "$1" <&"${COPROC[0]}" && kill -KILL $pid && ! wait $pid 2>/dev/null
+}
+"#;
+
+/// A directory of a lab, with `skep` on the `PATH`.
+#[derive(Debug)]
+pub struct Session<'a> {
+    lab: &'a Lab,
+    directory: PathBuf,
+    prelude: String,
+}
+
+impl<'a> Session<'a> {
+    /// Creates the directory. Each chapter runs in a new `bash`, after `prelude`.
+    pub fn new(lab: &'a Lab, directory: &str, prelude: &str) -> Self {
+        let (directory, programs) = (lab.files().join(directory), lab.files().join("bin"));
+        [&directory, &programs].iter().for_each(|path| fs_err::create_dir_all(path).unwrap());
+        fs_err::os::unix::fs::symlink(run::skep(), programs.join("skep")).unwrap();
+        Self {
+            lab,
+            directory,
+            prelude: format!("PATH='{}':$PATH\n{FUNCTIONS}{prelude}", programs.display()),
+        }
+    }
+
+    /// Writes the blocks that begin with `# FILE`, then runs the commands and checks their output.
+    pub fn follow(&self, document: &str) {
+        for block in document.split("```").skip(1).step_by(2) {
+            let content = block.split_once('\n').unwrap().1;
+            if let Some((name, _)) =
+                content.strip_prefix("# ").and_then(|rest| rest.split_once('\n'))
+            {
+                fs_err::write(self.directory.join(name), content).unwrap();
+            }
+        }
+        for chapter in chapters(document) {
+            let steps: Vec<_> = chapter.blocks.into_iter().flat_map(|block| block.steps).collect();
+            let typed = format!("{}\n{}", self.prelude, script(&steps));
+            let bash = Run::program("bash")
+                .args(["-c", &typed])
+                .directory(&self.directory)
+                .within(CHAPTER_TIMEOUT);
+            let ran = self
+                .lab
+                .environment()
+                .into_iter()
+                .fold(bash, |run, (name, value)| run.env(name, value))
+                .ends();
+            let ended = parse_output(&ran.stdout);
+            let wrong: String =
+                steps.iter().zip(&ended).filter_map(|(step, ended)| step.wrong(ended)).collect();
+            assert!(wrong.is_empty(), "== {}\n{wrong}", chapter.title);
+            assert_eq!(ended.len(), steps.len(), "== {}\n{}", chapter.title, ran.stdout);
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Runs `docs/develop.md`, and then other sessions with its application.
+
+use skep_tests::{Lab, host, images, session::Session};
+
+const PAGE: &str = include_str!("../../../docs/develop.md");
+const DAILY: &str = include_str!("../../fixtures/sessions/daily-work.md");
+const MOUNTS: &str = include_str!("../../fixtures/sessions/mounts.md");
+const FAULTS: &str = include_str!("../../fixtures/sessions/application-faults.md");
+
+pub(crate) fn the_page_is_followed_on_containers() {
+    follow("container", &[DAILY]);
+}
+
+pub(crate) fn the_page_is_followed_on_qemu() {
+    follow("qemu", &[MOUNTS]);
+}
+
+pub(crate) fn faults_cost_no_data() {
+    follow("container", &[FAULTS, MOUNTS]);
+}
+
+fn follow(driver: &str, more: &[&str]) {
+    let lab = Lab::with_machines("dev");
+    let base = BaseImage::build(&lab);
+    // The page mentions neither the driver nor the cluster's name.
+    let adapt = format!(
+        "skep() {{ command skep \"$@\" || return; [ \"$2\" != init ] || sed -i \
+         's/^name = \"shop\"/name = \"{}\"/; s/^# driver.*/driver = \"{driver}\"/; s/count = 3/count = 2/' skep.toml; }}",
+        lab.cluster()
+    );
+    let session = Session::new(&lab, "shop", &format!("BASE={}\n{adapt}", base.0));
+    session.follow(&PAGE.replace("FROM busybox", &format!("FROM {}", base.0)));
+    more.iter().for_each(|text| session.follow(text));
+    lab.finish();
+}
+
+/// BusyBox in the host's engine. It is removed with all images that are built on it, which inherit its label.
+struct BaseImage(String);
+
+impl BaseImage {
+    fn build(lab: &Lab) -> Self {
+        let name = format!("localhost/{}:1", lab.cluster());
+        let import = r#"
+            layer=$(tar -xOf "$1" manifest.json | sed -E 's/.*"Layers": ?\["([^"]*)".*/\1/')
+            tar -xOf "$1" "$layer" | docker import --change "LABEL skep-test=$0" --change "ENV PATH=/usr/bin:/bin:/usr/sbin" - "$0""#;
+        skep_tests::Run::program("sh")
+            .args(["-ec", import, &name])
+            .args([images::archive("ping-latest")])
+            .succeeds();
+        Self(name)
+    }
+}
+
+impl Drop for BaseImage {
+    fn drop(&mut self) {
+        let filter = format!("label=skep-test={}", self.0);
+        host::docker(["image", "prune", "--all", "--force", "--filter", &filter]).ends();
+    }
+}
