@@ -36,7 +36,7 @@ pub async fn lifetimes(cluster: &Cluster, cancel: &CancellationToken) -> Vec<Lif
     join_all(each).await.into_iter().filter_map(|one| one.ok()?.ok()).flatten().collect()
 }
 
-async fn machine_lifetimes(
+pub(crate) async fn machine_lifetimes(
     cluster: &Cluster,
     machine: &MachineRecord,
     cancel: &CancellationToken,

@@ -15,9 +15,9 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use skep_context::{Context, scaled};
+use skep_context::{Context, Polled, break_if, deadline_after, poll_until, scaled};
 use skep_guest::{Command, certificate::restart_engine};
-use skep_model::{MachineName, Role};
+use skep_model::{MachineName, Role, Span};
 use skep_swarm::{
     Expected, JoinOptions, LocalNodeState, NodeId, NodeUpdate, Swarm, options::MANAGER_PORT,
 };
@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Cluster, ClusterError, MachineRecord,
     backup::Backup,
+    certificates::lifetimes::machine_lifetimes,
     manager_state::ManagerState,
     state::{
         stale_nodes,
@@ -36,6 +37,8 @@ use crate::{
 
 /// A worker tries each lost manager before it finds the remaining one.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(180);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The files are called `TERM-INDEX.snap`.
 const AWAIT_SNAPSHOT: &str = r#"
@@ -162,6 +165,7 @@ impl Recovery {
             }
             swarm.restart_alone(address, cancel).await?;
             let nodes = swarm.nodes_once_led(scaled(ELECTION_TIMEOUT), cancel).await?;
+            await_valid_certificate(cluster, machine, &step, context).await?;
             if let Some(state) = self.source.state() {
                 let find = |id: &NodeId| nodes.iter().find(|node| node.id == *id);
                 if let (Some(own), Some(other)) =
@@ -190,7 +194,8 @@ impl Recovery {
             }
             Ok(marks::recovery(cluster.home(), &cluster.record().name).clear_with_attachment()?)
         });
-        step.end_with(restarted.await)
+        let restarted = restarted.await;
+        step.end_with(restarted)
     }
 
     /// Waits for the nodes of all running machines, and then removes their former ones, whose tasks thereby move.
@@ -225,6 +230,37 @@ impl Recovery {
             }
         }
         Ok(found.save_in(cluster.home(), &cluster.record().name, |_| {})?)
+    }
+}
+
+/// A manager leads with an expired certificate, but no node can join it. Its first renewal fails if that precedes its own
+/// CA, and swarmkit repeats it after a random delay.
+async fn await_valid_certificate(
+    cluster: &Cluster,
+    machine: &MachineRecord,
+    step: &Span,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let polled = poll_until(
+        context.cancel,
+        POLL_INTERVAL,
+        deadline_after(scaled(RECONNECT_TIMEOUT)),
+        || async {
+            let found = machine_lifetimes(cluster, machine, context.cancel).await?;
+            let has_expired =
+                found.iter().any(|one| one.holder == "node" && one.until < cluster.home().now());
+            if has_expired {
+                step.progress("waiting for its new certificate");
+            }
+            Ok::<_, ClusterError>(break_if(!has_expired))
+        },
+    );
+    match polled.await? {
+        Polled::Met(()) => Ok(()),
+        Polled::Cancelled(()) => Err(ClusterError::Cancelled),
+        Polled::Late(()) => {
+            Err(ClusterError::request(format!("{} has not renewed its certificate", machine.name)))
+        }
     }
 }
 
@@ -266,7 +302,7 @@ pub(crate) async fn save_state(
     )
 }
 
-/// Makes a machine leave its swarm, whatever the state of its node.
+/// Makes a machine leave its swarm, in any state of its node.
 pub(crate) async fn reset_node(
     cluster: &Cluster,
     machine: &MachineName,
