@@ -25,6 +25,7 @@
 
 pub mod advice;
 pub mod check;
+mod engine_version;
 pub mod event;
 pub mod listed;
 pub mod machine;
@@ -38,6 +39,7 @@ pub mod size;
 
 pub use advice::{Advice, Advise, Reason, Setting};
 pub use check::{Check, Verdict};
+pub use engine_version::{EngineVersion, EngineVersionError};
 pub use event::{Event, Events, Span, StepId};
 pub use machine::{MachineState, Transition};
 pub use mount::{Mount, MountError};

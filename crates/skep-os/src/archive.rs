@@ -68,6 +68,16 @@ impl Kind {
     }
 }
 
+impl Builder {
+    pub(crate) fn digest_of(&self, kind: Kind) -> String {
+        match kind {
+            Kind::Container => self.digest().to_owned(),
+            Kind::Vm => self.vm_digest(),
+            Kind::Iso => self.iso_digest(),
+        }
+    }
+}
+
 /// `manifest.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Manifest {
@@ -125,16 +135,17 @@ impl Manifest {
             let (origin, found) = (origin.to_owned(), self.architecture.clone());
             return Err(ArchiveError::Architecture { origin, found, host });
         }
-        let expected = Release::parse(&self.release).map(|release| {
+        let is_defined = Release::parse(&self.release).is_some_and(|release| {
             let source = Source { release, architecture: host, mirrors: Vec::new() };
             let builder = Builder::new("", source);
-            match self.kind {
-                Kind::Iso => builder.iso_digest(),
-                Kind::Container => builder.digest().to_owned(),
-                Kind::Vm => builder.vm_digest(),
-            }
+            let engine = self.engine.as_deref().and_then(skep_model::EngineVersion::of_release);
+            let chosen = engine.map(|engine| builder.redefine(engine));
+            chosen
+                .iter()
+                .chain([&builder])
+                .any(|builder| builder.digest_of(self.kind) == self.digest)
         });
-        if expected.as_ref() != Some(&self.digest) && !self.is_earlier() {
+        if !is_defined && !self.is_earlier() {
             return Err(ArchiveError::OtherVersion { origin: origin.to_owned() });
         }
         Ok(())

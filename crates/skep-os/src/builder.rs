@@ -53,7 +53,7 @@ pub(crate) struct EarlierDigests {
 pub struct Builder {
     pub(crate) cache: PathBuf,
     pub(crate) source: Source,
-    definition: Definition,
+    pub(crate) definition: Definition,
     pub(crate) digest: String,
     pub(crate) earlier: EarlierDigests,
     pub(crate) mmdebstrap: PathBuf,
@@ -61,7 +61,7 @@ pub struct Builder {
     pub(crate) prebuilt: Option<Arc<Prebuilt>>,
     pub(crate) otherwise: Fallback,
     pub(crate) scratch: PathBuf,
-    host: PathBuf,
+    pub(crate) host: PathBuf,
 }
 
 // The I/O error in `otherwise` is only read.
@@ -206,7 +206,9 @@ impl Builder {
         if let Fallback::Other(own) = &self.otherwise {
             return Box::pin(own.ensure(events, cancel)).await;
         }
-        let span = events.step("", "building the guest system");
+        let with = self.definition.engine.map(|engine| format!(" with Docker {engine}"));
+        let span =
+            events.step("", format!("building the guest system{}", with.unwrap_or_default()));
         let build = self.build(&paths, &span, cancel);
         let built = self.build_once(&paths, &span, cancel, || paths.image(), build).await;
         end_step(span, built)
@@ -289,7 +291,7 @@ impl Builder {
             .map_err(OsError::io("write", &files))?;
 
         let mut engine = None;
-        let run = Run {
+        let mut run = Run {
             variant: Variant::Minimal,
             packages: self.definition.packages(),
             dpkg: self.definition.dpkg_options(),
@@ -298,8 +300,11 @@ impl Builder {
                 format!("chroot \"$1\" {SETUP}"),
             ],
             environment: Vec::new(),
+            mirror: None,
+            pins: None,
             result: Some(&partial),
         };
+        Box::pin(self.select_engine_packages(&mut run, cancel)).await?;
         self.debootstrap()
             .run(paths, run, cancel, |line| {
                 if let Some(text) = progress::parse_step(line) {

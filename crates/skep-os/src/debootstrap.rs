@@ -58,6 +58,10 @@ pub(crate) struct Run<'a> {
     /// mmdebstrap's hooks after the installation.
     pub(crate) hooks: Vec<String>,
     pub(crate) environment: Vec<(&'static str, String)>,
+    /// An archive besides those of the source.
+    pub(crate) mirror: Option<crate::source::Mirror>,
+    /// apt_preferences(5), which stay in the guest.
+    pub(crate) pins: Option<String>,
     /// The tar to create; `None` if the hooks extract the result.
     pub(crate) result: Option<&'a Path>,
 }
@@ -108,7 +112,14 @@ impl Debootstrap<'_> {
         run: &Run<'_>,
         apt: &AptOptions,
     ) -> Program {
-        let mirrors = self.source.mirrors.iter().map(crate::source::Mirror::line);
+        let mirrors =
+            self.source.mirrors.iter().chain(&run.mirror).map(crate::source::Mirror::line);
+        let pin = |pins: &String| {
+            format!(
+                "--setup-hook=echo {} >\"$1\"/etc/apt/preferences.d/skep",
+                quote_path(Path::new(pins))
+            )
+        };
         let mmdebstrap = match isolation.split_first() {
             Some((first, rest)) => Program::new(first).args(rest).arg(self.program),
             None => Program::new(self.program),
@@ -127,6 +138,7 @@ impl Debootstrap<'_> {
             .args(apt.options.iter().map(|option| format!("--aptopt={option}")))
             .args(run.dpkg.iter().map(|option| format!("--dpkgopt={option}")))
             .args(run.hooks.iter().map(|hook| format!("--{}={hook}", run.variant.last_hook())))
+            .args(run.pins.iter().map(pin))
             .arg(&self.source.release.suite)
             .arg(result)
             .args(mirrors)
@@ -187,7 +199,7 @@ async fn isolation_prefix(cancel: &CancellationToken) -> Result<Vec<&'static str
 }
 
 /// The host's apt options. Errors are ignored, because the defaults may work.
-async fn apt_options(cancel: &CancellationToken) -> Result<AptOptions, OsError> {
+pub(crate) async fn apt_options(cancel: &CancellationToken) -> Result<AptOptions, OsError> {
     match Program::new("apt-config").args(["dump", "Acquire"]).run(cancel).await {
         Ok(output) => Ok(AptOptions::parse(&output.text())),
         Err(ProcessError::Cancelled { .. }) => Err(OsError::Cancelled),

@@ -110,12 +110,14 @@ const FILES: [GuestFile; 34] = [
 pub struct Definition {
     release: Release,
     architecture: String,
+    /// The engine instead of the release's own.
+    pub(crate) engine: Option<skep_model::EngineVersion>,
 }
 
 impl Definition {
     /// The definition for a release and an architecture (Debian's name: `amd64`, `arm64`).
     pub fn new(release: Release, architecture: impl Into<String>) -> Self {
-        Self { release, architecture: architecture.into() }
+        Self { release, architecture: architecture.into(), engine: None }
     }
 
     /// The release the guest is built from.
@@ -159,6 +161,7 @@ impl Definition {
         for file in self.files() {
             parts.extend([file.path.into(), format!("{:o}", file.mode), file.content.into()]);
         }
+        parts.extend(self.engine.map(Into::into));
         digest_parts(parts)
     }
 }

@@ -32,6 +32,8 @@ pub enum OsError {
     Signature { mirror: String, reason: String, package: &'static str },
     #[error("the archive has no package `{package}` for {release}: is it a complete mirror?")]
     NoPackage { package: String, release: String },
+    #[error("Docker {version} is unavailable: {reason}")]
+    NoEngine { version: skep_model::EngineVersion, reason: String },
     #[error("no space left while building the guest system: free some space in {} and in {}", .cache.display(), .scratch.display())]
     NoSpace { cache: PathBuf, scratch: PathBuf },
     /// The host denies the build a necessary permission.
@@ -109,7 +111,7 @@ impl Advise for OsError {
 impl OsError {
     /// Whether nothing was changed before this error.
     pub fn is_refusal(&self) -> bool {
-        matches!(self, Self::Source(_) | Self::Preflight(_))
+        matches!(self, Self::Source(_) | Self::Preflight(_) | Self::NoEngine { .. })
     }
 
     pub(crate) fn io(

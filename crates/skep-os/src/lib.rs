@@ -30,6 +30,8 @@
 //! | [`seed`] | the name, keys and addresses that a machine reads when it starts |
 //! | [`archive`], [`import`] | guest systems as files for other hosts, and ISO images of others |
 //!
+//! [`Builder::choose_engine`] selects another engine than the distribution's.
+//!
 //! A [`Template`] is a virtual machine saved with its memory, from which others start. `docs/guest-os.md` describes the guest
 //! system; its programs are in `guest/`.
 //!
@@ -47,6 +49,7 @@ pub mod container;
 mod debootstrap;
 pub mod definition;
 mod diagnosis;
+mod engines;
 pub mod error;
 mod image;
 pub mod import;
@@ -69,6 +72,7 @@ pub mod vm;
 pub use builder::Builder;
 pub use cache::Entry;
 pub use definition::Definition;
+pub use engines::EngineOffer;
 pub use error::OsError;
 pub use image::Image;
 pub use import::Import;

@@ -65,6 +65,8 @@ impl Builder {
             variant: Variant::Extract,
             packages: [&kernel.packages(), more].concat(),
             dpkg: Vec::new(),
+            mirror: None,
+            pins: None,
             hooks: [vec![GATHER.to_owned()], hooks, vec![download]].concat(),
             environment: vec![("MODULES", kernel.modules())],
             result: None,

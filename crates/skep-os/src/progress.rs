@@ -46,7 +46,8 @@ fn stage_of(stage: &str) -> Option<&'static str> {
 /// The version of the engine's package, from dpkg's output: `Unpacking docker.io (26.1.5+dfsg1-9)
 /// ...`.
 pub(crate) fn engine_version(line: &str) -> Option<String> {
-    let rest = line.strip_prefix("Unpacking docker.io (")?;
+    let rest =
+        line.strip_prefix("Unpacking docker.io (").or(line.strip_prefix("Unpacking docker-ce ("))?;
     let version = rest.split(')').next()?;
     // The epoch belongs to the package's version, not to the engine's.
     Some(version.split_once(':').map_or(version, |(_, version)| version).to_owned())

@@ -20,6 +20,12 @@ use self::{apt::Repository, os_release::OsRelease};
 /// package for its client.
 pub(crate) const DEBIAN_SUITE: &str = "trixie";
 
+/// The engine of that release. A stable release keeps its version.
+pub(crate) const DEBIAN_ENGINE: &str = "26.1.5";
+
+/// The releases before and after it, whose engines run on it.
+const OTHER_DEBIAN_SUITES: [&str; 2] = ["bookworm", "sid"];
+
 /// A distribution with its own archives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Distribution {
@@ -172,6 +178,29 @@ impl Source {
             }
         }
         Ok(source)
+    }
+
+    /// Returns the archives that may have engines for the guest: its own, Debian's other suites, and Docker's repository
+    /// if the host below `root` has it with a keyring file.
+    pub(crate) fn list_engine_mirrors(&self, root: &Path) -> Result<Vec<Mirror>, SourceError> {
+        let (mut mirrors, distribution) = (self.mirrors.clone(), self.release.distribution);
+        if let (Distribution::Debian, Some(main)) = (distribution, self.mirrors.first()) {
+            mirrors.extend(
+                OTHER_DEBIAN_SUITES.map(|suite| Mirror { suite: suite.into(), ..main.clone() }),
+            );
+        }
+        let path = format!("/linux/{}", distribution.to_string().to_lowercase());
+        for Repository { uri, suite, components, keyring, .. } in read_repositories(root)? {
+            let is_dockers = uri.ends_with(&path) && components.iter().any(|one| one == "stable");
+            let Some(keyring) = keyring.filter(|_| is_dockers) else { continue };
+            let configured = Mirror { uri, suite, components: "stable", keyring };
+            mirrors.extend([
+                Mirror { suite: self.release.suite.clone(), ..configured.clone() },
+                configured,
+            ]);
+        }
+        mirrors.dedup();
+        Ok(mirrors)
     }
 }
 
