@@ -66,7 +66,7 @@ use crate::{
     DriverOptions, GuestSystems, HostEngine, Inventory, MachineError, MachineId, MachinePlan,
     Reach, Request, Work,
     host::HostRoot,
-    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
+    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension, SystemReplacement},
     shutdown::SHUTDOWN_TIMEOUT,
 };
 
@@ -265,7 +265,11 @@ impl Lifecycle for ContainerDriver {
     }
 
     async fn remount(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
-        cancellable(work.context.cancel, Box::pin(self.replace_container(plan, work))).await
+        cancellable(work.context.cancel, Box::pin(self.replace_container(plan, None, work))).await
+    }
+
+    fn system_replacement(&self) -> Option<&dyn SystemReplacement> {
+        Some(self)
     }
 
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {

@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     DriverOptions, MachineError, MachineId, MachinePlan, Reach, Request, Work,
-    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
+    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension, SystemReplacement},
     storage, subnet,
 };
 
@@ -53,6 +53,9 @@ struct Inner {
     disks: BTreeMap<MachineId, Disk>,
     /// The seed of each machine's latest disk.
     seeds: BTreeMap<MachineId, Seed>,
+    /// The guest system of each machine, and that of new ones.
+    systems: BTreeMap<MachineId, String>,
+    current_system: String,
     made: usize,
     pause: Duration,
     refuses: Option<(MachineName, Transition)>,
@@ -77,6 +80,7 @@ impl Inner {
             return;
         }
         self.made += 1;
+        self.systems.insert(plan.id.clone(), self.current_system.clone());
         let certificate = plan.seed.tls.as_ref().map(|tls| tls.certificate.clone());
         let certificate = certificate.unwrap_or_default();
         let disk = Disk { number: self.made, address: plan.address, certificate };
@@ -129,6 +133,16 @@ impl FakeDriver {
     /// Lets machines be resized, which needs their restart, and lets ports of 127.0.0.1 be forwarded to them.
     pub fn allow_reconfiguration(&self) {
         self.lock().reconfigures = true;
+    }
+
+    /// Sets the guest system that new and upgraded machines get.
+    pub fn release_system(&self, system: &str) {
+        self.lock().current_system = system.into();
+    }
+
+    /// Returns the guest system of a machine's latest disk.
+    pub fn system(&self, id: &MachineId) -> Option<String> {
+        self.lock().systems.get(id).cloned()
     }
 
     /// Calls `observer` after each change of [`machines`](Self::machines). Only the first observer is kept.
@@ -286,6 +300,10 @@ impl Lifecycle for FakeDriver {
         }
     }
 
+    fn system_replacement(&self) -> Option<&dyn SystemReplacement> {
+        Some(self)
+    }
+
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {
         Self::check(work.context.cancel)?;
         work.journal.going(&machine_resource(id))?;
@@ -314,6 +332,34 @@ impl Lifecycle for FakeDriver {
         }
         self.notify();
         Ok(work.journal.gone(found)?)
+    }
+}
+
+#[async_trait]
+impl SystemReplacement for FakeDriver {
+    fn current_system(&self) -> Result<String, MachineError> {
+        Ok(self.lock().current_system.clone())
+    }
+
+    async fn prepare_system(&self, work: Work<'_>) -> Result<(), MachineError> {
+        Self::check(work.context.cancel)
+    }
+
+    async fn system_of(&self, id: &MachineId) -> Result<String, MachineError> {
+        self.system(id).ok_or_else(|| id.missing())
+    }
+
+    async fn replace_system(
+        &self,
+        plan: &MachinePlan,
+        system: &str,
+        work: Work<'_>,
+    ) -> Result<(), MachineError> {
+        Self::check(work.context.cancel)?;
+        self.pause().await;
+        self.lock().systems.insert(plan.id.clone(), system.into());
+        self.pause().await;
+        Ok(())
     }
 }
 

@@ -5,11 +5,11 @@
 //! (`process`), and controls it through its monitor (`monitor`).
 //!
 //! - Network: `addresses`, `ports` (published ports), `signal` (the guest's signal for further ones), `bridge`
-//! - Power: `life` (states, powering off), `starting`, `template`, `swarm_template` and `suspend` (starting from memory)
-//! - Files: `making` (creation and removal), `record`, `saved`, `sharing` (memory for several copies)
+//! - Power: `power` (states, powering off), `start`, `template`, `swarm_template` and `suspend` (starting from memory)
+//! - Files: `create` (and removal), `replace` (guest systems), `record`, `saved`, `sharing` (memory for several copies)
 //! - QEMU: `program` (version and features), `arguments`, `devices`, `qmp`, `failure` (its messages)
 //! - Guest: `control` (commands on a serial port)
-//! - Host: `preflight`, `accel` and `trial` (whether hardware acceleration works), `capacity` and `boots`
+//! - Host: `preflight`, `accel` and `trial` (whether hardware acceleration works), `capacity` and `boot_queue`
 //!   (free processor time), `priority` (of copies)
 //!
 //! `docs/qemu.md` describes the design.
@@ -37,6 +37,7 @@ mod process;
 mod program;
 mod qmp;
 mod record;
+mod replace;
 mod saved;
 mod sharing;
 mod signal;
@@ -85,7 +86,10 @@ use crate::{
     Request, Work, console,
     host::HostRoot,
     identity,
-    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension, SwarmTemplates},
+    roles::{
+        Discovery, Lifecycle, Networking, PowerControl, Suspension, SwarmTemplates,
+        SystemReplacement,
+    },
     storage::{
         self, DriverStorage,
         kind::{MACHINE, NETWORK},
@@ -406,6 +410,10 @@ impl Lifecycle for QemuDriver {
 
     async fn remount(&self, plan: &MachinePlan, _: Work<'_>) -> Result<(), MachineError> {
         self.write_mounts(plan)
+    }
+
+    fn system_replacement(&self) -> Option<&dyn SystemReplacement> {
+        Some(self)
     }
 
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {

@@ -76,6 +76,11 @@ pub trait Lifecycle: Send + Sync {
         Err(plan.id.refuse("change", "its driver cannot mount directories"))
     }
 
+    /// Returns the driver's way to replace guest systems, if it has one.
+    fn system_replacement(&self) -> Option<&dyn SystemReplacement> {
+        None
+    }
+
     /// Removes a machine with all resources that only it uses.
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError>;
 
@@ -85,6 +90,28 @@ pub trait Lifecycle: Send + Sync {
         &self,
         cluster: &ClusterName,
         resource: &Resource,
+        work: Work<'_>,
+    ) -> Result<(), MachineError>;
+}
+
+/// Replaces the guest systems of machines. Each has a name that only its driver interprets.
+#[async_trait]
+pub trait SystemReplacement: Send + Sync {
+    /// Returns the guest system that new machines get, whether it is built or not.
+    fn current_system(&self) -> Result<String, MachineError>;
+
+    /// Builds or downloads that one, unless it exists.
+    async fn prepare_system(&self, work: Work<'_>) -> Result<(), MachineError>;
+
+    /// Returns the guest system of a machine.
+    async fn system_of(&self, id: &MachineId) -> Result<String, MachineError>;
+
+    /// Gives a stopped machine the current guest system, or the one that it had before. It keeps its disk, its identity,
+    /// and the files that it has written. Also completes an interrupted replacement.
+    async fn replace_system(
+        &self,
+        plan: &MachinePlan,
+        system: &str,
         work: Work<'_>,
     ) -> Result<(), MachineError>;
 }

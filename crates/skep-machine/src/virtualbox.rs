@@ -34,6 +34,7 @@ mod power;
 mod preflight;
 mod program;
 mod record;
+mod replace;
 mod states;
 #[cfg(test)]
 mod tests;
@@ -54,7 +55,7 @@ use self::{create::RemovalReason, power::MachinePaths, program::VBoxManage, reco
 pub use crate::vbox_error::{Refusal, VBoxError};
 use crate::{
     GuestSystems, Inventory, MachineError, MachineId, MachinePlan, Request, Work, console,
-    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
+    roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension, SystemReplacement},
     storage::{
         self, DriverStorage,
         kind::{MACHINE, NETWORK},
@@ -215,6 +216,10 @@ impl Lifecycle for VirtualBoxDriver {
     async fn create(&self, plan: &MachinePlan, work: Work<'_>) -> Result<(), MachineError> {
         let made = Box::pin(self.create_machine(plan, work.context));
         work.create(&of_machine(MACHINE, &plan.id), made).await
+    }
+
+    fn system_replacement(&self) -> Option<&dyn SystemReplacement> {
+        Some(self)
     }
 
     async fn remove(&self, id: &MachineId, work: Work<'_>) -> Result<(), MachineError> {

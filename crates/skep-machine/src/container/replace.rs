@@ -1,4 +1,4 @@
-//! Replaces the container of a machine, because an engine cannot change its mounts.
+//! Replaces the container of a machine, because an engine cannot change its mounts or its image.
 //!
 //! The engine's data is in a volume. The other files that the machine has written wait in the store until a new container
 //! has started, so any later creation completes an interrupted replacement.
@@ -11,11 +11,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use async_trait::async_trait;
+use bollard::models::ContainerSummaryStateEnum;
 use futures_util::TryStreamExt as _;
+use skep_context::cancellable;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
-use super::{ContainerDriver, api::api_error, engine_error, removal};
-use crate::{MachineError, MachineId, MachinePlan, Work};
+use super::{ContainerDriver, api::api_error, engine_error, image, removal};
+use crate::{MachineError, MachineId, MachinePlan, Work, roles::SystemReplacement};
 
 /// Paths over which the engine mounts something while it unpacks an archive.
 const MOUNTED: [&str; 7] =
@@ -39,9 +42,11 @@ impl ContainerDriver {
         self.locate_saved_files(id).filter(|path| path.exists())
     }
 
+    /// Without an `image`, the machine keeps its own.
     pub(super) async fn replace_container(
         &self,
         plan: &MachinePlan,
+        image: Option<String>,
         work: Work<'_>,
     ) -> Result<(), MachineError> {
         let id = &plan.id;
@@ -49,8 +54,20 @@ impl ContainerDriver {
         let saved = self
             .locate_saved_files(id)
             .ok_or_else(|| id.refuse("change", "its driver has no store"))?;
+        let found =
+            self.find(id).await.map_err(refuse)?.filter(|found| !removal::is_leaving(found));
+        // A container that was never started may lack the saved files.
+        if saved.exists()
+            && found
+                .as_ref()
+                .is_none_or(|found| found.state == Some(ContainerSummaryStateEnum::CREATED))
+        {
+            return self
+                .create_container(plan, image.or(found.and_then(|found| found.image)), work)
+                .await;
+        }
         let (docker, found) =
-            (self.docker(id, "change").await?, self.must_look(id, "change").await?);
+            (self.docker(id, "change").await?, found.ok_or_else(|| id.missing())?);
         let container = found.id.unwrap_or_default();
         let changes = docker
             .container_changes(&container)
@@ -79,7 +96,36 @@ impl ContainerDriver {
         let written = written.unwrap_or_else(|panic| Err(panic.into()));
         written.map_err(|error| id.refuse("change", format!("cannot save its files: {error}")))?;
         removal::remove_container(docker, &container).await.map_err(refuse)?;
-        self.create_container(plan, found.image, work).await
+        self.create_container(plan, image.or(found.image), work).await
+    }
+}
+
+/// A guest system is an image.
+#[async_trait]
+impl SystemReplacement for ContainerDriver {
+    fn current_system(&self) -> Result<String, MachineError> {
+        Ok(image::image_tag(&(self.os)()?))
+    }
+
+    async fn prepare_system(&self, work: Work<'_>) -> Result<(), MachineError> {
+        image::ensure(self, work).await
+    }
+
+    async fn system_of(&self, id: &MachineId) -> Result<String, MachineError> {
+        self.must_look(id, "inspect").await?.image.ok_or_else(|| id.missing())
+    }
+
+    async fn replace_system(
+        &self,
+        plan: &MachinePlan,
+        system: &str,
+        work: Work<'_>,
+    ) -> Result<(), MachineError> {
+        cancellable(
+            work.context.cancel,
+            Box::pin(self.replace_container(plan, Some(system.into()), work)),
+        )
+        .await
     }
 }
 

@@ -15,6 +15,7 @@ use super::{
     power::MachinePaths,
     program::Call,
     record::{BOOT2DOCKER_DISK, BOOT2DOCKER_ISO, Cluster, Machine, SKEP_ISO},
+    replace::link_or_copy,
 };
 use crate::{
     DriverOptions, MachineError, MachineId, MachinePlan, network_cards,
@@ -119,6 +120,9 @@ impl VirtualBoxDriver {
             let lease = self.lease(&cluster, &uuid, plan.address, cancel);
             machine.lease = lease.await.map_err(refuse)?;
         }
+        if options.iso == Iso::Skep && self.given_iso.is_none() {
+            machine.system = Some((self.os)()?.iso_digest());
+        }
         // Last, because until then its record marks it as incomplete.
         machine.wanted = DesiredPower::New;
         Ok(paths.files.write(&machine)?)
@@ -167,15 +171,8 @@ impl VirtualBoxDriver {
             }
         };
         skep_store::file::create_private_dir(paths.files.directory())?;
-        // A hard link takes no space, but another file system requires a copy.
-        let placed = match fs_err::hard_link(&from, &to) {
-            Ok(()) => Ok(()),
-            Err(_) => skep_read::open(&from).and_then(|mut source| {
-                std::io::copy(&mut source, &mut fs_err::File::create(&to)?).map(drop)
-            }),
-        };
         let refuse = |error| paths.id.refuse("create", format!("cannot get its ISO: {error}"));
-        placed.map(|()| to).map_err(refuse)
+        link_or_copy(&from, &to).map(|()| to).map_err(refuse)
     }
 
     async fn disk(

@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! skep.iso              its boot image, or boot2docker.iso
+//! before/DIGEST         the one before its last upgrade
 //! data.vdi              its disk, or disk.vmdk with boot2docker
 //! NAME/NAME.vbox        its settings in VirtualBox
 //! ```
@@ -73,6 +74,9 @@ pub(super) struct Machine {
     pub(super) ssh_port: Option<u16>,
     /// The network whose DHCP server reserves its address.
     pub(super) lease: Option<String>,
+    /// The digest of its ISO's definition, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) system: Option<String>,
 }
 
 impl Machine {
@@ -86,6 +90,7 @@ impl Machine {
             ui,
             ssh_port: None,
             lease: None,
+            system: None,
         }
     }
 }
