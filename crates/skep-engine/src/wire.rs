@@ -139,7 +139,7 @@ impl Wire {
         let asked = crate::memory::Asked { request, body };
         let (status, body) = engines.answer(&self.socket, asked).await?;
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let head = Response::builder().status(status);
+        let head = Response::builder().status(status).header("Server", "Docker/26.1.5 (linux)");
         let head = head.header("Api-Version", crate::memory::VERSION).body(());
         Ok(WireResponse { head: head.map_err(io::Error::other)?, body: body.into() })
     }

@@ -56,6 +56,13 @@ pub struct DrainBaseline {
     since: Option<Timestamp>,
 }
 
+impl DrainBaseline {
+    /// Lets the tasks of a service stop without a replacement.
+    pub fn allow_to_stop(&mut self, service: &Id) {
+        self.services.entry(service.clone()).and_modify(|tasks| *tasks = 0);
+    }
+}
+
 /// The result of a drain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DrainOutcome {

@@ -245,7 +245,7 @@ impl Services {
         Ok(Made { id: service.clone(), warnings: parse_warnings(&answer) })
     }
 
-    async fn fetch_raw(
+    pub(crate) async fn fetch_raw(
         &self,
         service: &Id,
         cancel: &CancellationToken,
@@ -433,9 +433,9 @@ impl Services {
 /// A service as the engine has it.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct RawService {
+pub(crate) struct RawService {
     version: Version,
-    spec: Value,
+    pub(crate) spec: Value,
 }
 
 /// Whether a name can be used in a request's path without escaping. All names that the engine

@@ -3,6 +3,8 @@
 //! The node with the data of the volume `db` has the label `skep.volume.db=here`, and the services have a constraint for
 //! it. A move changes only labels, so no rollback of a service leads to an old copy.
 
+mod hold;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
@@ -67,15 +69,23 @@ pub fn uses_volume(spec: &ServiceSpec, volume: &str) -> bool {
     })
 }
 
-/// Returns the named volumes of a service whose data is on one node. With options, the driver `local` mounts other storage.
+/// With options, the driver `local` mounts other storage.
+fn is_local(mount: &Value) -> bool {
+    let driver = &mount["VolumeOptions"]["DriverConfig"];
+    matches!(driver["Name"].as_str(), None | Some("" | "local"))
+        && driver["Options"].as_object().is_none_or(|options| options.is_empty())
+}
+
+/// Returns the named volumes of a service whose data is on one node, without those whose names are templates.
 pub fn list_local_volumes(spec: &ServiceSpec) -> BTreeSet<String> {
-    let is_local = |(name, mount): &(&str, &Value)| {
-        let driver = &mount["VolumeOptions"]["DriverConfig"];
-        matches!(driver["Name"].as_str(), None | Some("" | "local"))
-            && driver["Options"].as_object().is_none_or(|options| options.is_empty())
-            && !name.contains("{{")
-    };
-    list_volume_mounts(spec).filter(is_local).map(|(name, _)| name.to_owned()).collect()
+    let local =
+        list_volume_mounts(spec).filter(|(name, mount)| is_local(mount) && !name.contains("{{"));
+    local.map(|(name, _)| name.to_owned()).collect()
+}
+
+/// Whether the tasks of a service have named volumes on their nodes.
+pub fn has_local_data(spec: &ServiceSpec) -> bool {
+    list_volume_mounts(spec).any(|(_, mount)| is_local(mount))
 }
 
 /// Volumes that must be on one node, with the services that connect them.

@@ -110,6 +110,27 @@ impl Services {
         Ok(measure_spread(service, &nodes, &tasks))
     }
 
+    /// Calls [`Services::replace_tasks`] if the service's update settings keep a task running meanwhile, and returns
+    /// whether they do.
+    ///
+    /// # Errors
+    /// As that function.
+    pub async fn replace_tasks_without_outage(
+        &self,
+        service: &Id,
+        cancel: &CancellationToken,
+    ) -> Result<bool, ServiceError> {
+        let spec = self.fetch_raw(service, cancel).await?.spec;
+        let (update, replicas) = (&spec["UpdateConfig"], &spec["Mode"]["Replicated"]["Replicas"]);
+        let at_once = update["Parallelism"].as_u64().unwrap_or(1);
+        if update["Order"] != "start-first"
+            && !(1..replicas.as_u64().unwrap_or(1)).contains(&at_once)
+        {
+            return Ok(false);
+        }
+        self.replace_tasks(service, cancel).await.map(|()| true)
+    }
+
     /// Replaces every task of a service without other changes, as `docker service update --force`.
     /// Keeps a concurrent change of another client.
     ///

@@ -113,6 +113,19 @@ impl State {
                 Some(_) => task.state,
             };
         }
+        // An update replaces one task at a time.
+        for service in workload.objects.get("services").into_iter().flatten() {
+            let own = workload
+                .tasks
+                .iter_mut()
+                .filter(|task| task.service["ID"] == service["ID"] && task.is_desired());
+            let (running, others): (Vec<_>, Vec<_>) = own.partition(|task| task.state == "running");
+            let outdated =
+                running.into_iter().find(|task| task.service["Version"] != service["Version"]);
+            if let Some(task) = outdated.filter(|_| others.is_empty()) {
+                task.state = "shutdown";
+            }
+        }
         workload.fill_slots(now);
         for at in 0..workload.tasks.len() {
             let (tasks, task) = (&workload.tasks, &workload.tasks[at]);
@@ -183,6 +196,13 @@ impl Workload {
                     "services",
                     json!({ "ID": id, "Version": { "Index": 1 }, "Spec": body }),
                 )
+            }
+            ["POST", "services", id, "update"] => {
+                let service =
+                    self.objects.get_mut("services")?.iter_mut().find(|one| one["ID"] == id)?;
+                service["Version"]["Index"] = (service["Version"]["Index"].as_u64()? + 1).into();
+                service["Spec"] = body.clone();
+                (200, json!({}))
             }
             ["POST", "networks", "create"] => {
                 let mut network = body.clone();

@@ -1,0 +1,96 @@
+//! Keeps the tasks of a service on their nodes while one of these restarts.
+//!
+//! Swarm replaces no task for a placement that its node satisfies. The service's own placement waits in a label, so any
+//! later command can restore it, and a deployment replaces both.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use skep_context::{break_if, deadline_after, poll_until, scaled};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    ServiceError, Services,
+    api::{Id, Node},
+};
+
+const LABEL: &str = "skep.placement";
+
+/// A task that gets no node in this time lacks something else.
+const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Services {
+    /// Limits a replicated service to the nodes that run it, and to its highest number of tasks on one of them.
+    ///
+    /// # Errors
+    /// [`ServiceError::Engine`], [`ServiceError::OutOfSequence`].
+    pub async fn hold_tasks(
+        &self,
+        service: &Id,
+        cancel: &CancellationToken,
+    ) -> Result<(), ServiceError> {
+        let own = [("service", service.as_str()), ("desired-state", "running")];
+        let (nodes, tasks) = tokio::try_join!(self.nodes(cancel), self.tasks(&own, cancel))?;
+        let count_tasks = |node: &Node| tasks.iter().filter(|task| task.node_id == node.id).count();
+        let mut hold = |spec: &mut Value| {
+            if spec["Labels"][LABEL].is_null() {
+                // Never null: older managers expect a placement in a service whose task has one.
+                let own =
+                    spec["TaskTemplate"]["Placement"].as_object().cloned().unwrap_or_default();
+                spec["Labels"][LABEL] = Value::Object(own).to_string().into();
+                let placement = &mut spec["TaskTemplate"]["Placement"];
+                let others = nodes
+                    .iter()
+                    .filter(|node| count_tasks(node) == 0)
+                    .map(|node| Value::from(format!("node.id!={}", node.id)));
+                placement["Constraints"] = placement["Constraints"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .cloned()
+                    .chain(others)
+                    .collect();
+                placement["MaxReplicas"] = nodes.iter().map(count_tasks).max().into();
+            }
+            Ok(())
+        };
+        self.change(service, &mut hold, cancel).await.map(drop)
+    }
+
+    /// Gives all held services their own placement again, once their tasks have nodes.
+    ///
+    /// # Errors
+    /// As [`Services::hold_tasks`].
+    pub async fn release_held_tasks(&self, cancel: &CancellationToken) -> Result<(), ServiceError> {
+        let mut release = |spec: &mut Value| {
+            let saved = spec["Labels"].as_object_mut().and_then(|labels| labels.remove(LABEL));
+            if let Some(placement) = saved.and_then(|text| text.as_str()?.parse().ok()) {
+                spec["TaskTemplate"]["Placement"] = placement;
+            }
+            Ok(())
+        };
+        for service in self.list(cancel).await? {
+            if service.spec.labels.contains_key(LABEL) {
+                let own = [
+                    ("service", service.id.as_str()),
+                    ("desired-state", "running"),
+                    ("desired-state", "ready"),
+                ];
+                let scheduled = poll_until(
+                    cancel,
+                    POLL_INTERVAL,
+                    deadline_after(scaled(SCHEDULING_TIMEOUT)),
+                    || async {
+                        self.tasks(&own, cancel).await.map(|tasks| {
+                            break_if(tasks.iter().all(|task| !task.node_id.as_str().is_empty()))
+                        })
+                    },
+                );
+                let _ = scheduled.await?;
+                self.change(&service.id, &mut release, cancel).await?;
+            }
+        }
+        Ok(())
+    }
+}
