@@ -19,6 +19,7 @@ pub mod snapshot;
 pub mod stack;
 pub mod swarm;
 pub mod tree;
+pub mod upgrade;
 pub(crate) mod variables;
 pub mod verbs;
 pub mod view;
@@ -196,6 +197,8 @@ pub enum Command<V: Verbs = Eager> {
     Snapshot(V::Of<Snapshot>),
     /// Copy the running cluster (qemu)
     Clone(Clone),
+    /// Upgrade guest systems and engines, node by node
+    Upgrade(upgrade::UpgradeArgs),
     /// Show the status of the cluster
     Status(view::Status),
     /// Monitor the swarm in the terminal
@@ -377,6 +380,11 @@ pub struct Up {
     pub yes: bool,
     #[command(flatten)]
     pub machines: MachineOptions,
+    /// Engine version for all machines, or one (repeatable)
+    ///
+    /// `skep os versions` lists them. `skep upgrade` changes existing machines.
+    #[arg(long, value_name = "[MACHINE=]VERSION", value_parser = upgrade::parse_version)]
+    pub engine_version: Vec<upgrade::VersionArg>,
     /// Trust a CA certificate on every machine (repeatable)
     ///
     /// PEM, a PEM bundle or DER.
@@ -505,7 +513,12 @@ pub enum Os {
         /// `skep os ls --format json` prints its path.
         #[arg(long)]
         iso: bool,
+        /// Docker Engine version
+        #[arg(long, value_name = "VERSION")]
+        engine_version: Option<skep_model::EngineVersion>,
     },
+    /// List the engine versions that machines can get
+    Versions(Listing),
     /// List guest systems
     Ls(Listing),
     /// Export the guest system to an archive
@@ -518,6 +531,9 @@ pub enum Os {
         /// Export the bootable ISO, for VirtualBox
         #[arg(long, conflicts_with = "vm")]
         iso: bool,
+        /// Docker Engine version
+        #[arg(long, value_name = "VERSION")]
+        engine_version: Option<skep_model::EngineVersion>,
         /// File to write, usually named .tar.zst
         file: PathBuf,
     },

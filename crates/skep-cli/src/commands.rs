@@ -30,6 +30,7 @@ mod status;
 mod support;
 mod swarm;
 mod ui;
+mod upgrade;
 mod version;
 mod volume;
 mod watch;
@@ -71,6 +72,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
             standby::start_cluster(context, &args).await
         }
         Command::Status(args) => status::run(context, args).await,
+        Command::Upgrade(args) => Box::pin(upgrade::run(context, &args)).await,
         Command::Ui => ui::run(context).await,
         Command::Dashboard(args) => dashboard::run(context, &args).await,
         Command::Ls(listing) => clusters::ls(context, listing).await,

@@ -18,7 +18,8 @@ pub(crate) use self::{
 };
 use crate::{advice, cluster_name::name_option, persona::Persona, visible};
 use skep_cluster::{
-    ClusterError, MachineFailure, execute::SwarmConflict, snapshots::SnapshotError,
+    ClusterError, MachineFailure, error::UpgradeError, execute::SwarmConflict,
+    snapshots::SnapshotError,
 };
 use skep_machine::MachineError;
 use skep_model::{Advice, MachineName, Reason};
@@ -321,6 +322,17 @@ impl From<ClusterError> for Failure {
             }
             ClusterError::Recovery(refused) => {
                 Failure::of(Exit::Preflight, &error).with_fix(of_recovery(refused))
+            }
+            ClusterError::Os(skep_os::OsError::NoEngine { .. }) => {
+                Failure::of(Exit::Preflight, &error).with_fix("choose one of `skep os versions`")
+            }
+            ClusterError::Upgrade(stopped) => {
+                let exit = match stopped {
+                    UpgradeError::Due { untouched: false, .. } => Exit::NotConverged,
+                    UpgradeError::Stopped { .. } | UpgradeError::NotRestored { .. } => Exit::Partly,
+                    _ => Exit::Preflight,
+                };
+                Failure::of(exit, &error).with_fix(fixes::of_upgrade(stopped))
             }
             // Only disk errors leave partial changes.
             ClusterError::Snapshot(refused) if !matches!(refused, SnapshotError::Io { .. }) => {

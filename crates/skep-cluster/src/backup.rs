@@ -17,7 +17,7 @@ use std::{
 
 use secrecy::SecretString;
 use skep_context::Context;
-use skep_model::MachineName;
+use skep_model::{EngineVersion, MachineName};
 use tokio::io::{AsyncWriteExt as _, duplex};
 use tokio_util::sync::CancellationToken;
 
@@ -28,10 +28,10 @@ pub(crate) use self::{
     take::{choose_manager, take_backup},
 };
 use crate::{
-    Cluster, ClusterError, ClusterSpec,
+    Cluster, ClusterError, ClusterSpec, Home,
     error::RecoveryError,
     manager_state::ManagerState,
-    spec::{Nodes, file::Node},
+    spec::{EngineVersions, Nodes, file::Node},
     tree::BUFFER,
     volumes::VolumeFiles,
 };
@@ -88,6 +88,16 @@ impl Backup {
             .iter()
             .filter_map(|node| Some(Node::new(node.name.parse().ok()?, node.role)));
         ClusterSpec { nodes: Nodes::Including(nodes.collect()), ..ClusterSpec::default() }
+    }
+
+    /// Returns the engines that new machines need to read its state; none if the default engine can.
+    pub fn needed_engines(&self, home: &Home) -> EngineVersions {
+        let default = home.os().ok().and_then(|os| os.default_engine());
+        let own = EngineVersion::of_release(&self.manifest.engine).map(EngineVersion::major);
+        own.filter(|own| default.is_some_and(|default| default < *own))
+            .map(|own| (None, own))
+            .into_iter()
+            .collect()
     }
 
     /// Writes its volumes to the `machines` that replace its nodes. None is replaced before all are complete.

@@ -24,6 +24,8 @@ mod registry;
 mod snapshots;
 mod stacks;
 mod swarm;
+mod temporary;
+mod upgrade;
 mod volumes;
 
 pub(crate) use self::machines::import_machine;
@@ -41,6 +43,7 @@ pub use self::{
         init_swarm, join_swarm, leave_swarm, remove_services, rotate_ca, rotate_join_token,
         rotate_unlock_key, unlock_nodes, update_swarm,
     },
+    upgrade::{Rehearsal, rehearse_upgrade, upgrade},
     volumes::{copy_volume, import_volume, move_volume, move_volumes_from, remove_volumes},
 };
 pub use crate::{executor::swarm::Initialized, guard::enforce, operation::JoinRequest};

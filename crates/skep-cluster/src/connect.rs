@@ -12,4 +12,4 @@ pub(crate) mod identity;
 pub mod nodes;
 pub mod published;
 pub mod reach;
-mod urls;
+pub(crate) mod urls;

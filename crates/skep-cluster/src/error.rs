@@ -4,6 +4,7 @@ pub(crate) mod image;
 pub(crate) mod import;
 mod recovery;
 pub(crate) mod snapshot;
+mod upgrade;
 
 use std::{
     error::Error,
@@ -26,8 +27,8 @@ use skep_service::{ServiceError, converge::Shortfall, stack::StackError};
 use skep_store::StoreError;
 use skep_swarm::{LocalNodeState, LocalState, SwarmError};
 
-pub use self::recovery::RecoveryError;
 use self::{image::ImageError, import::ImportError, snapshot::SnapshotError};
+pub use self::{recovery::RecoveryError, upgrade::UpgradeError};
 use crate::{
     spec::{Conflict, engine_options::OptionError},
     state::swarms::{ObservedSwarm, SwarmConflict, format_names, is_are},
@@ -213,6 +214,8 @@ pub enum ClusterError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
+    #[error(transparent)]
+    Upgrade(#[from] UpgradeError),
 }
 
 impl From<MachineError> for ClusterError {
@@ -297,6 +300,7 @@ impl ClusterError {
         match self {
             ClusterError::Cancelled
             | ClusterError::Machine(MachineError::Cancelled)
+            | ClusterError::Os(OsError::Cancelled)
             | ClusterError::Guest(GuestError::Cancelled { .. })
             | ClusterError::Engine(EngineError::Cancelled { .. })
             | ClusterError::Swarm(SwarmError::Cancelled { .. })

@@ -25,11 +25,13 @@ use crate::{
     Cluster, ClusterError, ClusterSpec, Home, drivers,
     executor::{Executor, services::list_healthy},
     images::plan_copies_for_services,
+    machines::engine_versions::check_engines,
     observe::{Observed, observe_cluster},
     operation::{Operation, Phase, Step},
     planner::{Plan, phases::Phases, plan_additional, preview_of},
     recovery::unfinished,
     spec::Nodes,
+    state::survey::survey,
     store::{edit::update_record, locks, marks},
 };
 pub use crate::{executor::Report, observe::hosts::check_hosts, state::swarms::SwarmConflict};
@@ -130,7 +132,8 @@ async fn execute_plan(
     if observed.state.lacks_leader
         || assembles && observed.cluster.is_some() && !spec.named().is_empty()
     {
-        let observed = observe_cluster(home, name, &mut spec.clone(), context).await?;
+        let mut spec_now = ClusterSpec { engine_versions: Default::default(), ..spec.clone() };
+        let observed = observe_cluster(home, name, &mut spec_now, context).await?;
         let steps = preview_of(home, name, spec, &observed, context).await?.plan.steps;
         let phases = Phases::new(&steps, spec, &observed);
         rest.extend(phases.for_machines(home, name, phases.changes_machines())?);
@@ -139,7 +142,11 @@ async fn execute_plan(
         rest.extend(phases.for_swarm(cluster.record(), &healthy));
     }
     run_each(&executor, rest).await?;
-    Ok(Report { record: Cluster::open(home, name)?.record().clone(), ..report })
+    let cluster = Cluster::open(home, name)?;
+    if assembles && !spec.engine_versions.is_empty() {
+        check_engines(&survey(&cluster, context.cancel).await?, &spec.engine_versions, false)?;
+    }
+    Ok(Report { record: cluster.record().clone(), ..report })
 }
 
 /// Runs phases, each with its own locks and its own decision of the guard, which depends on those before it.

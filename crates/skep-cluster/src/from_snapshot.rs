@@ -42,8 +42,9 @@ pub async fn create_from_snapshot(
     let mut wanted = saved.clone();
     spec.apply_to(&mut wanted, &machines)?;
     // Its swarm is ready then, and needs no second look.
-    let is_complete =
-        wanted == saved && spec.registry.is_none_or(|has| has == saved.registry.is_some());
+    let is_complete = wanted == saved
+        && spec.engine_versions.is_empty()
+        && spec.registry.is_none_or(|has| has == saved.registry.is_some());
     if of == *name {
         change::restore_snapshot(home, name, snapshot, false, context).execute().await?;
     } else {

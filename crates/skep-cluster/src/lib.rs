@@ -39,6 +39,7 @@
 //! | [`guard`] | protects the quorum when managers are stopped or removed |
 //! | [`recovery`] | interrupted commands, lost records and lost swarms |
 //! | [`backup`] | a swarm's state and volumes in one file |
+//! | [`upgrade`] | new guest systems and engines, node by node |
 //! | [`images`] | images on all machines, with or without a registry |
 //! | [`deployment`] | what a stack needs on the nodes: builds, images, pinned volumes, directories of this host |
 //! | [`watch`] | follows the files of stacks |
@@ -84,6 +85,7 @@ pub mod store;
 pub mod support;
 pub mod tasks;
 mod tree;
+pub mod upgrade;
 pub mod volumes;
 pub mod watch;
 

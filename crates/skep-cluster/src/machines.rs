@@ -9,6 +9,7 @@ pub(crate) mod clone_secrets;
 pub(crate) mod create;
 pub(crate) mod dissolution;
 pub mod down;
+pub(crate) mod engine_versions;
 mod incomplete;
 mod leave;
 pub(crate) mod maintenance;

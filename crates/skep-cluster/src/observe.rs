@@ -24,6 +24,7 @@ use crate::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, MachineRecord,
     certificates::{tls, trust},
     drivers::{choose_as_step, require_passed},
+    machines::engine_versions::{check_engines, choose_engines},
     recovery::{diagnosis::check_recovered, unfinished},
     spec::{
         Nodes,
@@ -124,6 +125,7 @@ pub(crate) async fn observe_cluster(
         }
     };
     let states = states?;
+    Box::pin(choose_engines(home, &before, &target, &spec.engine_versions, context)).await?;
     let grows = target.machines.len() > before.machines.len();
     let mut checks = if grows { checks } else { Vec::new() };
     checks.extend(Box::pin(check_lost_machines(home, &target, &states)).await?);
@@ -149,6 +151,15 @@ pub(crate) async fn observe_cluster(
         machine.health = Health::Node;
     }
     refusal::another_shape(cluster.record(), spec, &state)?;
+    // An upgrade needs a working cluster, so a repair comes first.
+    if state.machines.values().all(|machine| machine.health == Health::Node) {
+        check_engines(&survey, &spec.engine_versions, true)?;
+    }
+    let interrupted =
+        state.machines.keys().filter(|name| marks::upgrade(&cluster.files(name)).is_set());
+    checks.extend(interrupted.map(|name| {
+        Check::warn(name.to_string(), "its upgrade was interrupted", "upgrade the cluster again")
+    }));
     Ok(Observed {
         cluster: Some(cluster),
         survey: Arc::new(survey),

@@ -38,6 +38,7 @@ use crate::{
     restarts::{RestartOptions, StoppedTasks},
     snapshots::clones::Identity,
     state::Script,
+    upgrade::NodeUpgrade,
     volumes::{Volume, VolumeMove, VolumePlace},
 };
 
@@ -73,6 +74,10 @@ pub enum Operation {
     UpgradeEngine {
         machine: MachineName,
     },
+    /// Builds or downloads the guest system with an engine, or with the default one.
+    PrepareGuestSystem(Option<skep_model::EngineVersion>),
+    /// Replaces a machine's guest system or packages while its node is drained, and restores them if that fails.
+    UpgradeNode(Box<NodeUpgrade>),
     /// `keys` are those of `settings` that change.
     ConfigureEngine {
         machine: MachineName,
@@ -181,7 +186,7 @@ pub enum Operation {
     SaveSwarmState {
         machine: MachineName,
     },
-    /// Makes a machine leave its swarm, whatever that costs.
+    /// Makes a machine leave its swarm, even if that costs the quorum.
     ResetNode {
         machine: MachineName,
     },

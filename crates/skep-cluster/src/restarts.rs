@@ -32,7 +32,7 @@ use skep_swarm::{Expected, LocalNodeState, Swarm, SwarmError};
 #[deprecated]
 pub use self::drained::put_back;
 pub use self::drained::restore_availability;
-pub(crate) use self::drained::try_to_restore;
+pub(crate) use self::drained::{drain_node, give_back, try_to_restore};
 #[doc(hidden)]
 #[expect(deprecated, reason = "programs for earlier versions use it")]
 #[deprecated]
@@ -189,7 +189,7 @@ impl Restart<'_> {
         }
         let mut answers = Vec::new();
         for (machine, done) in wave.iter().zip(done) {
-            let back = drained::give_back(self.cluster, machine, self.context.events).await;
+            let back = give_back(self.cluster, machine, self.context.events).await;
             let result = done.and_then(|(done, _)| back.map(|()| done));
             answers.push(Answer { machine: machine.name.clone(), result });
         }
@@ -207,7 +207,8 @@ impl Restart<'_> {
             return Ok((work(machine).await?, None));
         };
         if self.how.drain {
-            drained::drain_node(self.cluster, machine, load, self.context).await?;
+            drain_node(self.cluster, machine, &load.node, &load.availability, &[], self.context)
+                .await?;
             // Its tasks run elsewhere by now, and nothing moves them back.
             return Ok((work(machine).await?, None));
         }

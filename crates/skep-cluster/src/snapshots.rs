@@ -201,7 +201,7 @@ pub(crate) fn check_save(cluster: &Cluster, name: &str) -> Result<(), ClusterErr
     check_unused(cluster, name)
 }
 
-fn check_driver(record: &ClusterRecord) -> Result<(), ClusterError> {
+pub(crate) fn check_driver(record: &ClusterRecord) -> Result<(), ClusterError> {
     match record.driver.features().suspends {
         true => Ok(()),
         false => Err(SnapshotError::Driver { driver: record.driver.to_string() }.into()),

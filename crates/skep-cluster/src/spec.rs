@@ -2,6 +2,7 @@
 
 mod conflict;
 pub mod engine_options;
+mod engine_versions;
 pub mod file;
 mod mounts;
 
@@ -16,7 +17,7 @@ use skep_model::{ClusterName, MachineName, Mount, Port, Role, Size};
 use skep_pki::CaCertificate;
 use skep_service::stack::Project;
 
-pub use self::{conflict::Conflict, mounts::resolve_mounts};
+pub use self::{conflict::Conflict, engine_versions::EngineVersions, mounts::resolve_mounts};
 use crate::{
     ClusterRecord, EngineOptions, MachineRecord,
     certificates::trust::MachineSelection,
@@ -43,6 +44,8 @@ pub struct ClusterSpec {
     pub nodes: Nodes,
     /// The size of all machines.
     pub size: Size,
+    /// The engines of new machines. Existing ones must have theirs: see [`upgrade`](crate::upgrade).
+    pub engine_versions: EngineVersions,
     /// Directories of this host to mount in all machines, as absolute paths, in addition to existing ones.
     pub mounts: Vec<Mount>,
     /// Ports that all machines publish at their host addresses, in addition to existing ones.

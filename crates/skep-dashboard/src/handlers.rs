@@ -87,10 +87,7 @@ pub(crate) async fn get_slots(
     Extract(state): SharedState,
     Path(service): Path<String>,
 ) -> Response {
-    match state.live.now().slots(&Id::new(service)) {
-        Some(slots) => Json(slots).into_response(),
-        None => (StatusCode::NOT_FOUND, "Service not found.\n").into_response(),
-    }
+    respond_for_service(state.live.now().slots(&Id::new(service)))
 }
 
 /// The mounts, secrets and health of a service.
@@ -98,8 +95,12 @@ pub(crate) async fn get_details(
     Extract(state): SharedState,
     Path(service): Path<String>,
 ) -> Response {
-    match state.live.now().details(&Id::new(service)) {
-        Some(details) => Json(details).into_response(),
+    respond_for_service(state.live.now().details(&Id::new(service)))
+}
+
+fn respond_for_service(found: Option<impl serde::Serialize>) -> Response {
+    match found {
+        Some(found) => Json(found).into_response(),
         None => (StatusCode::NOT_FOUND, "Service not found.\n").into_response(),
     }
 }

@@ -8,4 +8,5 @@ pub mod machine_inspect;
 pub mod machine_ls;
 pub mod plan;
 pub mod status;
+pub mod upgrade;
 pub mod volume_ls;

@@ -20,6 +20,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "resume",
             "snapshot",
             "clone",
+            "upgrade",
             "ui",
             "dashboard",
         ],

@@ -336,6 +336,9 @@ pub struct EngineFlags {
     /// Storage driver
     #[arg(long, value_name = "NAME")]
     pub engine_storage_driver: Option<String>,
+    /// Docker Engine version
+    #[arg(long, value_name = "VERSION")]
+    pub engine_version: Option<skep_model::EngineVersion>,
 }
 
 /// `--generic-…`

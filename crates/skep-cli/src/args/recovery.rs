@@ -96,6 +96,9 @@ pub struct NewMachineArgs {
     /// Subnet of new machines
     #[arg(long, value_name = "CIDR")]
     pub subnet: Option<Ipv4Net>,
+    /// Engine version of new machines
+    #[arg(long, value_name = "VERSION")]
+    pub engine_version: Option<skep_model::EngineVersion>,
 }
 
 fn parse_address(text: &str) -> Result<(MachineName, Ipv4Addr), &'static str> {

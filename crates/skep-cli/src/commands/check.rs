@@ -45,7 +45,7 @@ fn describe_fix(kind: ReadingKind, machine: &str, option: &str) -> String {
             format!("free space with `skep image prune{option} --all --machine {machine}`")
         }
         ReadingKind::EngineVersions => {
-            format!("upgrade the older ones with `skep machine upgrade{option} MACHINE`")
+            format!("upgrade the older ones with `skep upgrade{option} --to VERSION`")
         }
         ReadingKind::PausedUpdates => {
             format!("undo one with `skep service rollback{option} SERVICE`")

@@ -35,3 +35,15 @@ pub(super) fn no_answer_error(done: &str, option: &str) -> Failure {
     Failure::failed(format!("confirmation required, nothing was {done}"))
         .with_fix(format!("use {option} in scripts"))
 }
+
+/// Fails unless the user confirms the plan that was just shown, or has given `--yes`.
+pub(super) async fn confirm_plan(context: &Context, yes: bool) -> Result<(), Failure> {
+    if !yes
+        && !ask_yes_no(context, "Continue? [y/N] ")
+            .await?
+            .ok_or_else(|| no_answer_error("changed", "--yes"))?
+    {
+        return Err(Failure::failed("not confirmed, nothing was changed"));
+    }
+    Ok(())
+}

@@ -87,11 +87,12 @@ pub(super) async fn run(context: &Context, args: &view::Dashboard) -> Result<(),
     Ok(served?)
 }
 
-/// Takes the readings and reads the lifetimes of the certificates, regularly.
+/// Takes the readings regularly.
 async fn read_machines(context: &Context, shown: &Live, sender: &watch::Sender<Vec<Lifetime>>) {
     loop {
-        sender.send_replace(live::certificate_lifetimes(context).await);
-        shown.set_readings(live::read_cluster(context).await);
+        let readings = live::read_cluster(context).await;
+        sender.send_replace(live::list_lifetimes(&readings));
+        shown.set_readings(readings);
         sleep(READING_INTERVAL).await;
     }
 }

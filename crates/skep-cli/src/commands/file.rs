@@ -133,6 +133,21 @@ pub(super) fn is_about(cluster: &Cluster) -> bool {
     name.as_ref() == Some(&cluster.record().name)
 }
 
+/// The selected cluster, and its file if that is given or near.
+pub(super) fn open_with_file(
+    context: &Context,
+    which: &FileSelection,
+) -> Result<(Cluster, Option<ClusterFile>), Failure> {
+    context.needs_no_engine()?;
+    let Some(found) = SelectedFile::find(which)? else { return Ok((context.cluster()?, None)) };
+    let home = context.home()?;
+    let name = found.cluster(context, &home);
+    let is_its_file = found.is_typed || found.may_change(context, &home, &name).is_ok();
+    let cluster = if found.is_typed { Cluster::open(&home, &name)? } else { context.cluster()? };
+    let file = (is_its_file && cluster.record().name == name).then_some(found.file);
+    Ok((cluster, file))
+}
+
 pub(super) async fn run(context: &Context, command: args::file::File) -> Result<(), Failure> {
     match command {
         args::file::File::Init { path, from_cluster } => {
@@ -140,11 +155,8 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
             // The cluster is selected first, because the new file would take part in the selection.
             let (text, stacks) = if from_cluster {
                 let cluster = context.cluster()?;
-                let text = File::describe(&cluster, &context.cancel).await?.to_text();
-                (
-                    text.map_err(|error| Failure::failed(error.to_string()))?,
-                    cluster.record().stacks.clone(),
-                )
+                let text = File::describe_as_text(&cluster, &context.cancel).await?;
+                (text, cluster.record().stacks.clone())
             } else {
                 let absolute = std::path::absolute(&path)?;
                 let described = absolute
@@ -416,7 +428,7 @@ async fn not_applied(
 
 /// The first flag that conflicts with a cluster file.
 fn conflicting_flag(args: &args::Up) -> Option<&'static str> {
-    const FLAGS: [(&str, &str); 12] = [
+    const FLAGS: [(&str, &str); 13] = [
         ("managers", "--managers"),
         ("workers", "--workers"),
         ("driver", "--driver"),
@@ -429,6 +441,7 @@ fn conflicting_flag(args: &args::Up) -> Option<&'static str> {
         ("registry", "--registry"),
         ("from", "--from"),
         ("mount", "--mount"),
+        ("engine_version", "--engine-version"),
     ];
     FLAGS.into_iter().find(|(id, _)| args.machines.given.has(id)).map(|(_, flag)| flag)
 }

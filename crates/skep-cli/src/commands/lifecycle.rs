@@ -32,6 +32,7 @@ pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
     }
     let mut spec = machine_options::to_spec(&args.machines)?;
     (spec.replace_swarm, spec.remove_failed) = (args.new_swarm, !args.keep_failed);
+    spec.engine_versions = args.engine_version.iter().cloned().collect();
     spec.registry = args.registry.then_some(true);
     let home = if args.build { context.home()?.with_build() } else { context.home()? };
     let name = context.cluster_name(&home)?;

@@ -1,12 +1,7 @@
 //! Common parts of the live views: finds a manager and reads certificates.
 
-use std::time::Duration;
-
-use skep_cluster::{
-    certificates::lifetimes::{self, lifetimes},
-    state::readings::take_readings,
-};
-use skep_model::Reading;
+use skep_cluster::state::readings::take_readings;
+use skep_model::{Reading, ReadingKind};
 use skep_service::Services;
 use skep_view::{
     Manager, Picture,
@@ -42,20 +37,17 @@ pub(super) async fn find_manager(context: &Context) -> Result<Manager, String> {
     Ok(Manager { engine, name: machine.name.to_string() })
 }
 
-/// Remaining lifetimes of the machines' certificates; empty with `--engine`.
-pub(super) async fn certificate_lifetimes(context: &Context) -> Vec<Lifetime> {
-    if context.global.engine.is_some() {
-        return Vec::new();
-    }
-    let Ok(cluster) = context.cluster() else { return Vec::new() };
-    let (all, now) = (lifetimes(&cluster, &context.cancel).await, context.now());
-    let lifetime = |one: lifetimes::Lifetime| {
-        let days = |time: Duration| i64::try_from(time.as_secs() / 86_400).unwrap_or(i64::MAX);
-        let left = one.until.duration_since(now).map(days);
-        let days = left.unwrap_or_else(|over| -1 - days(over.duration()));
-        Lifetime { machine: one.machine.to_string(), holder: one.holder, days }
+/// The remaining lifetimes of the machines' certificates.
+pub(super) fn list_lifetimes(readings: &[Reading]) -> Vec<Lifetime> {
+    let convert = |one: &Reading| {
+        let holder = match one.kind {
+            ReadingKind::EngineCertificate => "engine",
+            ReadingKind::NodeCertificate => "node",
+            _ => return None,
+        };
+        Some(Lifetime { machine: one.machine.clone(), holder, days: one.value? })
     };
-    all.into_iter().map(lifetime).collect()
+    readings.iter().filter_map(convert).collect()
 }
 
 /// The readings of the cluster; none with `--engine`.
@@ -76,8 +68,8 @@ pub(super) async fn print_picture(context: &Context, format: StatusFormat) -> Re
     let picture = Picture::of(&nodes, &all, &tasks);
     match format {
         StatusFormat::Openmetrics => {
-            let (certificates, readings) =
-                tokio::join!(certificate_lifetimes(context), read_cluster(context));
+            let readings = read_cluster(context).await;
+            let certificates = list_lifetimes(&readings);
             let extra = ExtraMetrics { certificates, ..ExtraMetrics::default() };
             hand_on(&metrics::text_with_readings(&picture, &extra, &readings))
         }

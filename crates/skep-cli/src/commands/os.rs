@@ -13,7 +13,9 @@ use skep_os::{
     cache,
     import::{self, ImportError},
 };
-use skep_terminal::cluster::guest_systems::{GuestSystemRow, render_table, summarize_users};
+use skep_terminal::cluster::guest_systems::{
+    GuestSystemRow, render_engines, render_table, summarize_users,
+};
 
 use super::{print_json, print_lines, print_text};
 use crate::{
@@ -27,7 +29,16 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
     let home = context.home()?;
     let directory = home.layout().os();
     match command {
-        Os::Build { vm, iso } => {
+        Os::Versions(listing) => {
+            let offers = home.os()?.list_engines(&context.events, &context.cancel).await?;
+            match listing.format {
+                _ if listing.quiet => print_lines(offers.iter().map(|offer| offer.version)),
+                Format::Table => print_text(&render_engines(&offers)),
+                Format::Json => print_json("versions", offers),
+            }
+        }
+        Os::Build { vm, iso, engine_version } => {
+            let home = open_home_for(context, engine_version).await?;
             let (os, events, cancel) = (home.os()?, &context.events, &context.cancel);
             let mut digests = vec![os.ensure(events, cancel).await?.digest];
             if vm {
@@ -39,11 +50,7 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
             print_lines(digests)
         }
         Os::Ls(listing) => {
-            let current = home.os().ok().map(|os| {
-                let packaged = [os.vm_digest(), os.iso_digest()];
-                packaged.into_iter().chain([os.digest().to_owned()]).collect::<Vec<_>>()
-            });
-            let current = current.unwrap_or_default();
+            let current = home.os().and_then(|os| os.list_current_digests()).unwrap_or_default();
             let built = cache::list(&directory)?;
             let imported = import::list(&directory).map_err(import_failure)?;
             let others = engine_only_images(context, &built).await;
@@ -56,13 +63,13 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
             let rows: Vec<_> = built.chain(imported).chain(others).collect();
             print_rows(&rows, listing)
         }
-        Os::Export { vm, iso, file } => {
+        Os::Export { vm, iso, engine_version, file } => {
             let kind = match (vm, iso) {
                 (true, _) => Kind::Vm,
                 (_, true) => Kind::Iso,
                 _ => Kind::Container,
             };
-            let os = home.os()?;
+            let os = open_home_for(context, engine_version).await?.os()?;
             let exported = os.export(kind, &file, &context.events, &context.cancel).await?;
             print_text(&format!("{}\n", exported.sha256))
         }
@@ -88,6 +95,17 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
             Ok(())
         }
     }
+}
+
+/// Opens the store, for guest systems with the engine of `--engine-version`.
+pub(super) async fn open_home_for(
+    context: &Context,
+    wanted: Option<skep_model::EngineVersion>,
+) -> Result<Home, Failure> {
+    let home = context.home()?;
+    let Some(wanted) = wanted else { return Ok(home) };
+    let version = home.os()?.choose_engine(wanted, &context.events, &context.cancel).await?;
+    Ok(home.with_engine_version(Some(version)))
 }
 
 /// The guest systems to remove, each after its templates.

@@ -76,6 +76,7 @@ pub(super) async fn run(context: &Context, args: view::Status) -> Result<(), Fai
         failure = failure.with_fix(fix);
     }
     failure.causes.extend(behind.iter().map(|one| format!("{}: {one}", one.machine).into()));
+    failure.causes.extend(problems.into_iter().flat_map(|problems| problems.causes));
     if status.machines.iter().all(|machine| machine.engine.is_ok())
         && let Ok(found) = survey(&cluster, &context.cancel).await
         && let Err(ClusterError::Recovery(error)) =

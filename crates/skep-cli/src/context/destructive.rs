@@ -18,6 +18,7 @@ use crate::args::{
 /// ones must be classified. `up` with a cluster file depends on the plan.
 pub(super) fn is_destructive(command: &Command) -> bool {
     match command {
+        Command::Upgrade(args) => !args.rehearse && !args.dry.dry_run,
         Command::Up(args) => args.new_swarm,
         // `--deploy` replaces an earlier dashboard and its password.
         Command::Dashboard(args) => args.deploy || args.remove,

@@ -4,7 +4,7 @@ use std::{error::Error, io};
 
 use skep_cluster::{
     ClusterError,
-    error::RecoveryError,
+    error::{RecoveryError, UpgradeError},
     state::{
         status::{MachineStatus, Status},
         survey::ObservedSwarm,
@@ -140,7 +140,24 @@ pub(crate) fn of_recovery(error: &RecoveryError) -> &'static str {
     }
 }
 
-/// Advice if the engine reports that the swarm has no quorum, whatever the request.
+/// The fix for an upgrade that is due, refused or stopped.
+pub(super) fn of_upgrade(error: &UpgradeError) -> String {
+    match error {
+        UpgradeError::Due { machine, wanted, .. } => format!(
+            "run `skep upgrade --to {machine}={wanted}`; `skep upgrade` applies all versions of skep.toml"
+        ),
+        UpgradeError::NotReady { .. } => "`skep status` shows how to repair it".into(),
+        UpgradeError::Downgrade { .. } => {
+            "restore a snapshot or a backup from before its upgrade".into()
+        }
+        UpgradeError::NotRestored { machine, .. } => {
+            format!("see `skep logs {machine}`, and run the command again; or replace the machine")
+        }
+        _ => "correct the cause; the same command continues".into(),
+    }
+}
+
+/// Advice if the engine reports that the swarm has no quorum, for any request.
 pub(super) fn of_swarm(failure: &Failure) -> Option<String> {
     let reasons = std::iter::once(&failure.message).chain(&failure.causes);
     reasons.filter_map(|reason| Cause::of(&reason.text)).find_map(|cause| match cause {

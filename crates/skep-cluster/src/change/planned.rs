@@ -58,6 +58,13 @@ impl<'a, T: 'static> Change<'a, T> {
     }
 }
 
+impl<T: 'static> Change<'_, Vec<T>> {
+    /// Results in those of all its operations.
+    pub(crate) fn with_all_results(self) -> Self {
+        Self { take_result: |executor| Some(executor.take_outputs()), ..self }
+    }
+}
+
 impl<'a, T> Change<'a, T> {
     /// Returns the steps, or why the change is refused. Changes nothing.
     pub fn plan(

@@ -4,17 +4,17 @@ use std::{future::ready, sync::Arc};
 
 use skep_context::Context;
 use skep_guest::Command;
-use skep_model::ClusterName;
-use tokio_util::sync::CancellationToken;
 
-use super::planned::Change;
+use super::{
+    planned::Change,
+    temporary::{name_cluster, run_trial},
+};
 use crate::{
     Cluster, ClusterError, ClusterSpec, Home,
     backup::{Backup, BackupRequest, Manifest, choose_manager, list_objects},
     connect::nodes::SwarmAccess,
     execute::up,
     executor::Executor,
-    machines::down::down,
     operation::{Operation, Order, Phase},
     recovery::{
         diagnosis::{RecoveryOptions, plan_recovery, plan_restoration},
@@ -111,24 +111,13 @@ pub async fn verify_backup(
     mut spec: ClusterSpec,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    // Always the same name, so that the next run removes what a killed one has left.
-    let name: ClusterName = format!("verify-{:.8}", backup.manifest.swarm)
-        .parse()
-        .map_err(|_| ClusterError::request("the backup has an invalid swarm ID"))?;
-    let lasting = CancellationToken::new();
-    let remove = async || match home.layout().cluster(&name).directory().exists() {
-        true => Box::pin(down(home, &name, context.ended_by(&lasting))).await.map(drop),
-        false => Ok(()),
-    };
-    remove().await?;
+    let name = name_cluster("verify", &backup.manifest.swarm)?;
     spec.nodes = Nodes::Count { managers: Some(1), workers: Some(0) };
-    let verified = match Box::pin(up(home, &name, spec, context)).await {
-        Ok(report) => {
-            Box::pin(compare_restored(&Cluster::new(home, report.record), backup, context)).await
-        }
-        Err(error) => Err(error),
+    let trial = async {
+        let report = Box::pin(up(home, &name, spec, context)).await?;
+        Box::pin(compare_restored(&Cluster::new(home, report.record), backup, context)).await
     };
-    verified.and(remove().await)
+    run_trial(home, &name, trial, context).await
 }
 
 async fn compare_restored(

@@ -74,19 +74,7 @@ impl Cluster {
         let record = self.record();
         let (place, machine, number) =
             record.machines.iter().enumerate().find_map(|(place, machine)| {
-                let node = machine.node.as_ref()?;
-                let own = tasks
-                    .iter()
-                    .filter(|task| task.service_id == service.id && task.node_id == *node);
-                let mut of_tasks = own.flat_map(|task| &task.status.port_status.ports);
-                let is_meant = |one: &&PublishedPort| {
-                    one.target_port == port.target_port && one.protocol == port.protocol
-                };
-                Some((
-                    place,
-                    machine,
-                    if port.is_mesh() { port } else { of_tasks.find(is_meant)? }.published_port,
-                ))
+                Some((place, machine, find_port_on(machine, service, port, tasks)?))
             })?;
         let local = record
             .publish
@@ -95,6 +83,21 @@ impl Cluster {
         let local = local.map(|one| SocketAddr::from((Ipv4Addr::LOCALHOST, one.host)));
         Some(local.chain(self.published_address(machine, number).ok()).collect())
     }
+}
+
+/// Returns the number under which a machine's node publishes a port of a service, if it does.
+pub(crate) fn find_port_on(
+    machine: &crate::MachineRecord,
+    service: &Service,
+    port: &PublishedPort,
+    tasks: &[Task],
+) -> Option<u16> {
+    let node = machine.node.as_ref()?;
+    let own = tasks.iter().filter(|task| task.service_id == service.id && task.node_id == *node);
+    let mut of_tasks = own.flat_map(|task| &task.status.port_status.ports);
+    let is_meant =
+        |one: &&PublishedPort| one.target_port == port.target_port && one.protocol == port.protocol;
+    Some(if port.is_mesh() { port } else { of_tasks.find(is_meant)? }.published_port)
 }
 
 /// Returns the protocol at an address. A forwarded port accepts every connection, so only a response counts.

@@ -21,6 +21,7 @@ use super::{
 use crate::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, MachineFailure, MachineRecord,
     certificates::trust::{self, MachineSelection},
+    machines::engine_versions::choose_engines,
     machines::{
         adopt::Allowed,
         clone_secrets,
@@ -125,6 +126,13 @@ async fn prepare_and_assemble(
         (_, record) = current_and_desired(home, name, spec, found).await?;
         existing::remove_remains(home, &before, &record, spec.subnet, work).await?;
     }
+    let target = Cluster::new(home, record.clone());
+    for (machine, version) in
+        choose_engines(home, &before, &record, &spec.engine_versions, context).await?
+    {
+        target.save_chosen_engine(&machine, version)?;
+    }
+    let home = &home.clone().with_engine_version(target.read_first_engine()?);
     let driver = home.provider(spec.driver_options(record.driver));
     // Recorded first, because `down` looks for what the record names.
     record.save(home)?;

@@ -1,16 +1,14 @@
 //! Nodes that cannot start, because their certificates have expired or their Raft logs are damaged.
 
 use skep_context::Context;
-use skep_guest::certificate::restart_engine;
-use skep_swarm::{LocalState, Swarm};
+use skep_swarm::LocalState;
 
-use crate::{Cluster, ClusterError, MachineRecord};
+use crate::{Cluster, ClusterError, MachineRecord, recovery::swarm::reset_node};
 
 /// A node that cannot start.
 pub(super) struct BrokenNode<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) machine: &'a MachineRecord,
-    pub(super) swarm: &'a Swarm,
     pub(super) local: &'a LocalState,
     pub(super) context: Context<'a>,
 }
@@ -37,16 +35,7 @@ impl BrokenNode<'_> {
     }
 
     async fn leave(&self, warning: String) -> Result<(), ClusterError> {
-        let Context { events, cancel, .. } = self.context;
-        events.warn(&self.machine.name, warning);
-        self.swarm.leave(true, cancel).await?;
-        if self.local.has_expired() {
-            return Ok(());
-        }
-        // A manager that fails on its Raft log keeps the swarm's port open.
-        let guest = self.cluster.guest(self.machine, cancel).await?;
-        let step = events.step(&self.machine.name, "restarting the engine");
-        step.end_with(restart_engine(&guest, cancel).await)?;
-        Ok(())
+        self.context.events.warn(&self.machine.name, warning);
+        reset_node(self.cluster, &self.machine.name, self.context).await
     }
 }

@@ -19,6 +19,7 @@ use crate::{
     recovery::swarm as recovery,
     snapshots::{self, clones},
     state::problems::set_clock,
+    upgrade::systems::prepare_guest_system,
     volumes,
 };
 
@@ -69,7 +70,15 @@ impl Run<'_> {
                 maintenance::provision_machine(&open()?, machine, false, context).await
             }),
             Operation::UpgradeEngine { machine } => {
-                boxed(async move { maintenance::upgrade_engine(&open()?, machine, context).await })
+                boxed(
+                    async move { maintenance::upgrade_engine(&open()?, machine, "", context).await },
+                )
+            }
+            Operation::PrepareGuestSystem(engine) => {
+                boxed(async move { prepare_guest_system(&open()?, *engine, context).await })
+            }
+            Operation::UpgradeNode(upgrade) => {
+                boxed(async move { upgrade.run(&open()?, context).await })
             }
             Operation::ConfigureEngine { machine, settings, .. } => boxed(async move {
                 maintenance::configure_engine(&open()?, machine, settings, context).await

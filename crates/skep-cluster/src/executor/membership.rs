@@ -498,13 +498,8 @@ impl<'a> Membership<'a> {
         if let Some(own) = local.as_ref().filter(|local| local.is_broken())
             && let Some(id) = &entry.swarm
         {
-            let node = BrokenNode {
-                cluster: self.cluster,
-                machine,
-                swarm,
-                local: own,
-                context: self.context,
-            };
+            let node =
+                BrokenNode { cluster: self.cluster, machine, local: own, context: self.context };
             if Box::pin(node.leave_to_rejoin(id)).await? {
                 local = None;
             } else if self.is_broken_and_replaced(machine, own) {
@@ -583,7 +578,7 @@ impl<'a> Membership<'a> {
         let Some(Arrival::Here { local: Some(local), .. }) = arrival else { return Ok(()) };
         if self.is_broken_and_replaced(record, &local) {
             let (cluster, context) = (self.cluster, self.context);
-            let node = BrokenNode { cluster, machine: record, swarm, local: &local, context };
+            let node = BrokenNode { cluster, machine: record, local: &local, context };
             Box::pin(node.leave_replaced_swarm()).await?;
         } else if local.node.is_some() && self.is_given_up(record, &local) {
             self.context.events.warn(machine, "leaving a swarm without managers");

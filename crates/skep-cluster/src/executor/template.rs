@@ -78,6 +78,9 @@ impl<'a> SwarmTemplate<'a> {
         let mut machines: Vec<_> =
             record.machines.iter().map(|one| (one.name.clone(), None)).collect();
         for (machine, (_, shape)) in record.machines.iter().zip(&mut machines).take(LARGEST) {
+            if cluster.read_chosen_engine(&machine.name)? != home.engine_version {
+                return Ok(None);
+            }
             let plan = machine_plan(cluster, machine, &authority)?;
             let Some(source) = templates.template_of(&plan, work.context).await? else {
                 return Ok(None);

@@ -143,7 +143,12 @@ async fn lock_and_record(
             check_name(home, &machine.name)?;
             let mut record = record_for(home, &name, kind)?;
             trust::note_before(home, &record)?;
+            let before = Cluster::new(home, record.clone());
             let own = add_to_record(&mut record, machine, asked)?;
+            before.save_chosen_engine(
+                &own.name,
+                home.engine_version.or(before.read_first_engine()?),
+            )?;
             if let Some(begun) = unfinished::load(home, &name)
                 && begun.verb == Verb::Down
             {
@@ -194,6 +199,8 @@ async fn validate_request(
     let system = machine.driver.as_ref().map_or(System::Skep, |one| one.features().system);
     if system == System::Skep {
         engine_options::daemon_json(&machine.engine)?;
+    } else if home.engine_version.is_some() {
+        return Err(ClusterError::request("only skep's own guest system has a choice of engines"));
     }
     if system.has_login() {
         engine_options::check(&machine.engine)?;

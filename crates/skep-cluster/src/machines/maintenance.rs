@@ -23,13 +23,11 @@ use crate::{
 };
 
 /// Timeout for downloading and installing packages, after up to 10 minutes for another package manager.
-const UPGRADE_TIMEOUT: Duration = Duration::from_secs(25 * 60);
+pub(crate) const UPGRADE_TIMEOUT: Duration = Duration::from_secs(25 * 60);
 
-/// Upgrades the engine from the packages it was installed from. They restart it themselves, except where
-/// runit (skep's own guest) or OpenRC (Alpine) supervises it.
+/// Installs the packages that are its arguments, or upgrades those of the engine. Only some packages restart it.
 const UPGRADE_SCRIPT: &str = r#"
 names='docker.io docker-cli docker-ce docker-ce-cli moby-engine docker containerd containerd.io runc'
-before=$(docker version --format '{{.Server.Version}}')
 find_installed() {
     there=
     for name in $names; do
@@ -38,8 +36,10 @@ find_installed() {
     [ -n "$there" ] || { echo 'its engine was not installed from packages' >&2; exit 1; }
 }
 is_in_dpkg() { dpkg-query -W -f '${Status}' "$1" | grep -q 'ok installed'; }
-if command -v apt-get >/dev/null; then
-    export DEBIAN_FRONTEND=noninteractive
+export DEBIAN_FRONTEND=noninteractive
+if [ $# != 0 ]; then
+    steadily apt-get install -q -y --allow-downgrades -o Dpkg::Options::=--force-confold "$@"
+elif command -v apt-get >/dev/null; then
     find_installed is_in_dpkg
     steadily apt-get update -q
     steadily apt-get install -q -y --only-upgrade -o Dpkg::Options::=--force-confold $there
@@ -56,15 +56,8 @@ else
     echo 'it has none of apt-get, dnf, apk and zypper' >&2
     exit 1
 fi
-newest=$(dockerd --version)
-case $newest in
-    *"$before"*) ;;
-    *)
-        if [ -d /etc/service/docker ]; then sv restart docker
-        elif [ -d /run/openrc ]; then rc-service docker restart 9>&-
-        fi
-        ;;
-esac
+running=$(docker version --format '{{.Server.Version}}') || running=none
+dockerd --version | grep -qF "$running" || echo 'the old engine still runs'
 "#;
 
 /// Returns a machine that skep can log in to.
@@ -112,9 +105,11 @@ pub(crate) fn renew_store_certificates(
     Ok(())
 }
 
+/// Installs a list of apt's packages with their versions; without one, the newest.
 pub(crate) async fn upgrade_engine(
     cluster: &Cluster,
     name: &MachineName,
+    packages: &str,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let (machine, Context { events, cancel, .. }) = (find_with_login(cluster, name)?, context);
@@ -123,9 +118,14 @@ pub(crate) async fn upgrade_engine(
     }
     let guest = cluster.guest(machine, cancel).await?;
     let step = events.step(name, "upgrading docker");
-    let script = Command::packages("upgrading docker", UPGRADE_SCRIPT).deadline(UPGRADE_TIMEOUT);
+    let script = Command::packages("upgrading docker", UPGRADE_SCRIPT)
+        .args(packages.split_whitespace())
+        .deadline(UPGRADE_TIMEOUT);
     let ran = guest.run_with(&script, cancel, |line| step.progress(line)).await;
-    step.end_with(ran)?;
+    if step.end_with(ran)?.text().contains("the old engine still runs") || !packages.is_empty() {
+        let step = events.step(name, "restarting the engine");
+        step.end_with(restart_engine(&guest, cancel).await)?;
+    }
     Ok(wait_until_ready(&guest, &[Requirement::engine()], context).await?)
 }
 

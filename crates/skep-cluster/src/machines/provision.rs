@@ -71,7 +71,12 @@ impl<'a> MachineProvisioner<'a> {
     pub(crate) async fn create(&self, machine: &MachineRecord) -> Result<(), ClusterError> {
         let work = Work { journal: self.journal, context: self.context };
         let plan = machine_plan(self.cluster, machine, self.authority)?;
-        Ok(self.driver.create(&plan, work).await?)
+        let (home, version) =
+            (self.cluster.home(), self.cluster.read_chosen_engine(&machine.name)?);
+        // A driver has one guest system for its new machines.
+        let other = (version != home.engine_version)
+            .then(|| home.clone().with_engine_version(version).provider(machine.options.clone()));
+        Ok(other.as_deref().unwrap_or(self.driver).create(&plan, work).await?)
     }
 
     /// Makes sure that a machine runs and publishes its ports.

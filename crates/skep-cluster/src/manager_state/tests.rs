@@ -48,3 +48,11 @@ proptest! {
         prop_assert!(LogEnd::default().read_file(log).is_err());
     }
 }
+
+proptest! {
+    #[test]
+    fn any_log_is_read_or_refused(size in 0..70u64, frames: Vec<u8>) {
+        let log = [&size.to_le_bytes()[..], &frames].concat();
+        prop_assert!(LogEnd::default().read_file(&log).unwrap_or_default() <= log.len());
+    }
+}

@@ -124,7 +124,9 @@ impl Operation {
                 let risk = Risk::Loss { loss, moves_tasks: *power == Power::Off };
                 shown.for_machine(machine, Locks::Quorum).with_risk(risk)
             }
-            Self::AwaitTasks(_) | Self::AwaitServices { .. } => Description::default(),
+            Self::PrepareGuestSystem(_) | Self::AwaitTasks(_) | Self::AwaitServices { .. } => {
+                Description::default()
+            }
             Self::AwaitLogin { machine } => {
                 step(format!("! wait for {machine}"), "SSH login fails, but its node is ready")
                     .for_machine(machine, Locks::None)
@@ -139,6 +141,9 @@ impl Operation {
             Self::UpgradeEngine { machine } => {
                 step(format!("~ upgrade the engine of {machine}"), MAY_RESTART).restarting(machine)
             }
+            // It needs more than the guard does, and at a later time: all managers, right before its restart.
+            Self::UpgradeNode(upgrade) => Description::of_steps(upgrade.list_steps())
+                .for_machine(&upgrade.machine, Locks::Quorum),
             Self::ConfigureEngine { machine, keys, .. } => {
                 let keys = keys.iter().cloned().collect();
                 Description::from(Step::Configure { machine: machine.clone(), keys })

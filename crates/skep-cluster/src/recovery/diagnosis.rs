@@ -559,7 +559,7 @@ impl<'a> Examination<'a> {
 
     /// An older engine drops the fields that it does not know.
     fn check_engine(&self, machine: &MachineName, backup: &str) -> Result<(), RecoveryError> {
-        let major = |release: &str| release.split('.').next()?.parse::<u32>().ok();
+        let major = |release: &str| Some(skep_model::EngineVersion::of_release(release)?.major());
         let engine = self.survey.engine(machine).map_or("", |engine| engine.release());
         match major(engine).zip(major(backup)).is_some_and(|(engine, backup)| engine < backup) {
             true => Err(RecoveryError::OlderEngine {

@@ -12,7 +12,7 @@ use skep_swarm::{Availability, NodeUpdate, Swarm};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::workload::{NodeLoad, query_error};
+use super::workload::query_error;
 use crate::{
     Cluster, ClusterError, MachineRecord,
     store::marks::{self, Drained},
@@ -23,24 +23,27 @@ const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Drains a node, and waits until its tasks run elsewhere.
-pub(super) async fn drain_node(
+/// Drains a node, and waits until its tasks run elsewhere. Those of `staying` only stop.
+pub(crate) async fn drain_node(
     cluster: &Cluster,
     machine: &MachineRecord,
-    load: &NodeLoad,
+    node: &Id,
+    availability: &Availability,
+    staying: &[Id],
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let Context { events, cancel, .. } = context;
     let (engine, _) = cluster.manager(cancel).await?;
     let services = Services::new(&engine);
-    let target = [Id::new(load.node.as_str())];
-    let (_, before) = services.before_drain(&target, cancel).await.map_err(query_error)?;
-    if load.availability != Availability::Drain {
-        let availability = load.availability.clone();
+    let target = [node.clone()];
+    let (_, mut before) = services.before_drain(&target, cancel).await.map_err(query_error)?;
+    staying.iter().for_each(|service| before.allow_to_stop(service));
+    if *availability != Availability::Drain {
+        let availability = availability.clone();
         marks::drained(&cluster.files(&machine.name)).set(Drained { availability })?;
     }
     let step = events.step(&machine.name, "draining");
-    step.end_with(Swarm::new(&engine).update(&load.node, &NodeUpdate::drain(), cancel).await)?;
+    step.end_with(Swarm::new(&engine).update(node, &NodeUpdate::drain(), cancel).await)?;
     match services.until_drained(&before, context).await.map_err(query_error)? {
         DrainOutcome::Drained => Ok(()),
         DrainOutcome::NotDrained(stuck) => {
@@ -56,7 +59,7 @@ pub(super) async fn drain_node(
 
 /// Restores the availability that a node had before it was drained. This is not interrupted
 /// together with the command, but has a timeout.
-pub(super) async fn give_back(
+pub(crate) async fn give_back(
     cluster: &Cluster,
     machine: &MachineRecord,
     events: &Events,
@@ -73,7 +76,8 @@ pub(super) async fn give_back(
                 let swarm = Swarm::new(&engine);
                 let nodes = swarm.nodes(&cancel).await?;
                 let own = nodes.iter().filter(|node| {
-                    node.hostname == machine.name.as_str()
+                    (node.hostname == machine.name.as_str()
+                        || Some(&node.id) == machine.node.as_ref())
                         && node.availability == Availability::Drain
                 });
                 let update = NodeUpdate {

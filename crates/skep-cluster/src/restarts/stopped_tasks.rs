@@ -29,8 +29,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The tasks that restarts have stopped, and their services, each with its total number of tasks before.
 #[derive(Debug, Clone, Default)]
 pub struct StoppedTasks {
-    pub(super) services: BTreeMap<Id, usize>,
-    pub(super) ids: BTreeSet<Id>,
+    pub(crate) services: BTreeMap<Id, usize>,
+    pub(crate) ids: BTreeSet<Id>,
 }
 
 fn is_always_restarted(service: &Service) -> bool {

@@ -22,7 +22,7 @@ use crate::{
     machines::{down::down, provision::machine_plan, switch_all::lock_and_start_all},
     recovery::unfinished::{self, Removal, removal},
     snapshots::{self, COPIED, SnapshotError},
-    store::locks,
+    store::{locks, marks},
 };
 
 /// The keys, certificates and join tokens of a clone.
@@ -229,6 +229,8 @@ fn keep_files(
     from: &ClusterLayout,
     identity: Identity,
 ) -> Result<(), ClusterError> {
+    let engine = marks::engine(from, &machine.name).get()?;
+    cluster.save_chosen_engine(&machine.name, engine.map(|chosen| chosen.version))?;
     let (from, to) = (from.machine(&machine.name), cluster.files(&machine.name));
     let mut files = vec![(from.trust(), to.trust()), (from.availability(), to.availability())];
     if identity == Identity::Same {

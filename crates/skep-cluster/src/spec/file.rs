@@ -14,6 +14,7 @@ mod load;
 mod machine;
 mod node;
 mod swarm;
+mod versions;
 mod written;
 
 use std::{
@@ -154,7 +155,7 @@ impl File {
     /// # Errors
     /// [`FileError`], with the position of the error.
     pub fn parse(text: &str) -> Result<Self, FileError> {
-        let file: Self = toml::from_str(text).map_err(|error| FileError::of(text, &error))?;
+        let (file, _) = versions::parse_with_versions(text)?;
         file.nodes()?;
         file.swarm.check(file.subnet)?;
         Ok(file)
@@ -196,15 +197,20 @@ impl File {
             let (compose, ignore_unsupported) = (stack.compose.clone(), stacks.contains(name));
             (name.clone(), WrittenStack { compose, ignore_unsupported, ..WrittenStack::default() })
         };
-        self.to_text_with(&self.stack.iter().map(write).collect())
+        self.to_text_with(&self.stack.iter().map(write).collect(), &Default::default())
     }
 
-    fn to_text_with(&self, stacks: &BTreeMap<String, WrittenStack>) -> Result<String, FileError> {
+    fn to_text_with(
+        &self,
+        stacks: &BTreeMap<String, WrittenStack>,
+        engines: &super::EngineVersions,
+    ) -> Result<String, FileError> {
         let whole = |error: toml::ser::Error| FileError::Whole(error.to_string());
         let mut file = toml::Table::try_from(self).map_err(whole)?;
         if let Some(section) = file.get_mut("stack") {
             *section = toml::Value::try_from(stacks).map_err(whole)?;
         }
+        versions::add_to_nodes(&mut file, engines);
         toml::to_string_pretty(&file).map_err(whole)
     }
 
@@ -218,7 +224,7 @@ impl File {
 
     /// Returns the JSON schema of the file, for editors.
     pub fn schema() -> serde_json::Value {
-        schemars::schema_for!(File).to_value()
+        versions::add_to_schema(schemars::schema_for!(File).to_value())
     }
 }
 

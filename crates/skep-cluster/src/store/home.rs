@@ -74,6 +74,7 @@ pub struct Home {
     on_ports: Vec<OsString>,
     prebuilt: Option<Arc<Prebuilt>>,
     builds: bool,
+    pub(crate) engine_version: Option<skep_model::EngineVersion>,
     opened: Instant,
 }
 
@@ -132,6 +133,7 @@ impl Home {
             on_ports: Vec::new(),
             prebuilt: None,
             builds: false,
+            engine_version: None,
             opened: Instant::now(),
         })
     }
@@ -171,6 +173,12 @@ impl Home {
     #[must_use]
     pub fn with_build(self) -> Self {
         Self { builds: true, ..self }
+    }
+
+    /// Gives individually created machines and [`os`](Self::os) this engine: a result of [`Builder::choose_engine`].
+    #[must_use]
+    pub fn with_engine_version(self, engine_version: Option<skep_model::EngineVersion>) -> Self {
+        Self { engine_version, ..self }
     }
 
     /// Returns the paths of the store.
@@ -270,10 +278,11 @@ impl Home {
     /// [`OsError`] if there is none for this host.
     pub fn os(&self) -> Result<Builder, OsError> {
         let source = Source::detect(&self.settings.host_root);
-        if self.builds {
-            return Ok(Builder::new(self.layout.os(), source?));
-        }
-        Builder::of_host(&self.layout.os(), source, self.prebuilt.clone())
+        let os = match self.builds {
+            true => Builder::new(self.layout.os(), source?),
+            false => Builder::of_host(&self.layout.os(), source, self.prebuilt.clone())?,
+        };
+        Ok(self.engine_version.into_iter().fold(os, Builder::with_engine))
     }
 
     /// Returns the driver for options. The driver `qemu` stores its options with the clusters that it prepares; other

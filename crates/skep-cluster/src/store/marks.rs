@@ -7,20 +7,23 @@
 //! | [`creation`] | a machine is being created individually | `machines::create` |
 //! | [`deployment`] | the versions that the last deployment of a stack replaced; it stays | `deployment::history` |
 //! | [`drained`] | the node is drained for a restart, with its previous availability | `restarts::drained` |
+//! | [`engine`] | the engine that a machine gets instead of the default; it stays | `machines::engine_versions` |
 //! | [`last_backup`] | the file and time of the newest backup; it stays | `backup` |
 //! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
 //! | [`registry`] | the registry is being created or removed | `images::registry` |
 //! | [`restoration`] | the cluster was restored and has not run since | `snapshots` |
+//! | [`upgrade`] | the machine may be off or have its new system, and services may be held | `upgrade::node` |
 //!
 //! What drivers create and remove is in the journal instead: see [`journal`](super::journal).
 
 use std::{
+    collections::BTreeMap,
     marker::PhantomData,
     path::{Path, PathBuf},
 };
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use skep_model::{ClusterName, MachineName};
+use skep_model::{ClusterName, EngineVersion, MachineName};
 use skep_store::{
     StoreError,
     layout::{ClusterLayout, MachineLayout},
@@ -74,6 +77,10 @@ impl<T> Mark<T> {
 impl<T: Serialize + DeserializeOwned> Mark<T> {
     pub(crate) fn set(&self, value: T) -> Result<(), StoreError> {
         write_json(&self.path, &Stored { schema: SCHEMA, value })
+    }
+
+    pub(crate) fn set_or_clear(&self, value: Option<T>) -> Result<(), StoreError> {
+        value.map_or_else(|| self.clear(), |value| self.set(value))
     }
 
     /// Returns the value, if the mark is set.
@@ -159,6 +166,31 @@ pub(crate) struct Recovering {
 
 pub(crate) fn recovery(home: &Home, cluster: &ClusterName) -> Mark<Recovering> {
     Mark::at(home.layout().cluster(cluster).directory().join("recovery.json"))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ChosenEngine {
+    pub(crate) version: EngineVersion,
+}
+
+/// It precedes the machine's directory.
+pub(crate) fn engine(cluster: &ClusterLayout, machine: &MachineName) -> Mark<ChosenEngine> {
+    Mark::at(cluster.directory().join(format!("engine-{machine}.json")))
+}
+
+/// A machine before its upgrade.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct BeforeUpgrade {
+    pub(crate) system: String,
+    pub(crate) version: EngineVersion,
+    pub(crate) is_node: bool,
+    /// Its tasks, and their services with the number of all their tasks.
+    pub(crate) tasks: Vec<skep_service::api::Id>,
+    pub(crate) services: BTreeMap<skep_service::api::Id, usize>,
+}
+
+pub(crate) fn upgrade(machine: &MachineLayout) -> Mark<BeforeUpgrade> {
+    Mark::at(machine.directory().join("upgrade.json"))
 }
 
 /// Returns the mark of a drained node, from its machine's paths.

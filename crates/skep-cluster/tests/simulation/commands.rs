@@ -102,6 +102,13 @@ impl Player {
                 runner.execute(change::stop(cluster, StandbyMode::Stopped, context)).await
             }
             Command::Start => runner.execute(change::start(cluster, context)).await,
+            Command::Upgrade(system) => {
+                self.bench.world.driver.release_system(system);
+                runner.execute(change::upgrade(cluster, &Default::default(), context)).await
+            }
+            Command::Recover => {
+                runner.execute(change::recover_swarm(cluster, &Default::default(), context)).await
+            }
             Command::Roll(action) => {
                 let machines = cluster.record().machines.iter();
                 let names: Vec<_> = machines.map(|machine| machine.name.to_string()).collect();
@@ -265,7 +272,7 @@ impl Player {
 }
 
 /// Returns `swarm init` on a machine.
-pub(crate) fn init_swarm<'a>(
+fn init_swarm<'a>(
     cluster: &Cluster,
     machine: &MachineName,
     force_new_cluster: bool,

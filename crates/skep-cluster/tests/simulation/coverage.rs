@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The kinds that need real hosts, disks or a streamed response, each with the end-to-end test that covers it.
-const NOT_SIMULATED: [(&str, &str); 21] = [
+const NOT_SIMULATED: [(&str, &str); 15] = [
     ("AdoptHost", "hosts::a_host_is_taken_over_ssh_and_given_back"),
     ("ImportMachine", "iso::a_disk_of_docker_machines_is_taken_over"),
     ("CloneCluster", "copies::clones_are_isolated_on_qemu"),
@@ -26,13 +26,7 @@ const NOT_SIMULATED: [(&str, &str); 21] = [
     ("ImportVolume", "developing::the_page_is_followed_on_containers"),
     ("RemoveVolume", "developing::the_page_is_followed_on_containers"),
     ("BackUpSwarm", "recovery::the_same_swarm_returns"),
-    ("BeginRecovery", "recovery::the_same_swarm_returns"),
-    ("SaveSwarmState", "recovery::the_same_swarm_returns"),
-    ("ResetNode", "recovery::the_same_swarm_returns"),
     ("RestoreVolumes", "recovery::the_same_swarm_returns"),
-    ("RestartSwarm", "recovery::the_same_swarm_returns"),
-    ("RejoinNode", "recovery::the_same_swarm_returns"),
-    ("FinishRecovery", "recovery::the_same_swarm_returns"),
     ("Remount", "developing::faults_cost_no_data"),
     ("CreateDirectory", "developing::faults_cost_no_data"),
 ];
@@ -88,6 +82,7 @@ fn scripts() -> Vec<Vec<Event>> {
             Roll(MachineAction::Power(Power::Again)),
             Roll(MachineAction::Provision),
             Roll(MachineAction::Upgrade),
+            Command::Upgrade("new"),
             Roll(MachineAction::RenewCertificates { client: true }),
             Command::Trust { drain: true },
             Command::Distrust,
@@ -97,6 +92,7 @@ fn scripts() -> Vec<Vec<Event>> {
             Command::Edit(Edit::Size),
             Swarm(SwarmCommand::RemoveServices),
         ]),
+        [crate::maintenance::lose_quorum(), vec![Command::Recover.into()]].concat(),
         // The other settings of a cluster file.
         without_faults([
             Up { managers: 1, workers: 1 },

@@ -42,6 +42,8 @@ const JOIN: &str = "~ join # to the swarm, *";
 const REPLACE_SWARM: &str = "~ create a new swarm, *";
 const REMOVE_STALE: &str = "~ remove #'s stale node entry";
 const RECOVER: &str = "~ make # the only manager";
+const UPGRADE: &str = "~ upgrade # with *";
+const REJOIN: &str = "+ join # as *";
 const TRUST: &str = "+ trust *";
 const DISTRUST: &str = "- stop trusting *";
 const SAVE: &str = "+ save snapshot *";
@@ -54,9 +56,11 @@ impl Effect {
             EffectKind::Created => &[CREATE],
             EffectKind::Rebuilt => &[CREATE, START],
             EffectKind::Removed => &[REMOVE],
-            EffectKind::Started => &[CREATE, START, RESTART, REVIVE, RESIZE, SAVE, RESTORE],
+            EffectKind::Started => {
+                &[CREATE, START, RESTART, UPGRADE, REVIVE, RESIZE, SAVE, RESTORE]
+            }
             EffectKind::Stopped => {
-                &["~ stop #", "~ power off #", RESTART, REVIVE, RESIZE, SAVE, RESTORE]
+                &["~ stop #", "~ power off #", RESTART, UPGRADE, REVIVE, RESIZE, SAVE, RESTORE]
             }
             EffectKind::EngineRestarted => &[
                 "~ provision #",
@@ -69,16 +73,25 @@ impl Effect {
                 // A machine that starts gets the certificates that it has missed.
                 START,
                 RESTART,
+                UPGRADE,
             ],
             EffectKind::ClockSet => &["~ set the clock of #"],
             // Whether a machine that does not respond is a node is unknown.
-            EffectKind::Initialized => {
-                &["+ initialize a swarm on #", RECOVER, CREATE, JOIN, START, REVIVE, REPLACE_SWARM]
-            }
-            EffectKind::Joined => &[CREATE, JOIN, START, REVIVE, REPLACE_SWARM],
+            EffectKind::Initialized => &[
+                "+ initialize a swarm on #",
+                "~ restart the swarm on #",
+                RECOVER,
+                CREATE,
+                JOIN,
+                START,
+                REVIVE,
+                REPLACE_SWARM,
+            ],
+            EffectKind::Joined => &[REJOIN, CREATE, JOIN, START, REVIVE, REPLACE_SWARM],
             EffectKind::Left => &[
                 "- remove # from the swarm",
                 "- remove the swarm",
+                "- reset the node of #",
                 REMOVE,
                 REPLACE_SWARM,
                 // Before it joins again.
@@ -88,7 +101,9 @@ impl Effect {
             ],
             EffectKind::Promoted => &["~ promote # to manager"],
             EffectKind::Demoted => &["~ demote # to worker", REMOVE],
-            EffectKind::AvailabilitySet => &["~ set # to *", REMOVE, RESIZE, TRUST, DISTRUST],
+            EffectKind::AvailabilitySet => {
+                &["~ set # to *", REMOVE, RESIZE, UPGRADE, TRUST, DISTRUST]
+            }
             EffectKind::Labeled => &["~ label # *"],
             EffectKind::NodeRemoved => &["- remove node #", REMOVE],
         };
@@ -97,7 +112,7 @@ impl Effect {
             EffectKind::Demoted
             | EffectKind::AvailabilitySet
             | EffectKind::Labeled
-            | EffectKind::NodeRemoved => &[REMOVE_STALE, CREATE, JOIN, START, REVIVE],
+            | EffectKind::NodeRemoved => &[REMOVE_STALE, REJOIN, CREATE, JOIN, START, REVIVE],
             _ => &[],
         };
         let patterns = patterns.iter().chain(replacements);

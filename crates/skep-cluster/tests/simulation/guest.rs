@@ -35,6 +35,8 @@ pub(crate) struct Guest {
 pub(crate) struct Output {
     pub(crate) code: i32,
     pub(crate) stdout: String,
+    /// Instead of text.
+    pub(crate) archive: Option<Vec<u8>>,
     pub(crate) restarts_engine: bool,
 }
 
@@ -102,7 +104,13 @@ impl Guest {
             "starting the registry" => self.has_registry = true,
             "removing the registry" => self.has_registry = false,
 
-            "watching the engine start"
+            "reading the swarm's state" => output.archive = Some(MANAGER_FILES.clone()),
+            // Nothing listens on the swarm's port after a node has left.
+            "`grep`" => output.code = 1,
+            "`cat`"
+            | "saving the swarm's state"
+            | "diagnosing: the engine"
+            | "watching the engine start"
             | "reading the registry's configuration"
             | "listing the registry's images"
             | "configuring the engine for the registry"
@@ -112,6 +120,21 @@ impl Guest {
         output
     }
 }
+
+/// Stands for the files of every manager, because simulated managers have the same state: valid PEM and an empty log.
+static MANAGER_FILES: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(|| {
+    let pem = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
+    let files = ["node.key", "node.crt", "root-ca.crt"]
+        .map(|name| (format!("certificates/swarm-{name}"), pem));
+    let mut archive =
+        tar::Builder::new(flate2::write::GzEncoder::new(Vec::new(), Default::default()));
+    for (path, text) in files.into_iter().chain([("raft/wal-v3-encrypted/0.wal".into(), "")]) {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(text.len() as u64);
+        archive.append_data(&mut header, path, text.as_bytes()).unwrap();
+    }
+    archive.into_inner().unwrap().finish().unwrap()
+});
 
 fn root_path(name: &str) -> String {
     format!("{SYSTEM_DIRECTORY}/{name}")

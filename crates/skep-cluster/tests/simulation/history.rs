@@ -7,6 +7,8 @@ use skep_model::Role;
 
 use crate::random::Random;
 
+pub(crate) const BROKEN_SYSTEM: &str = "broken";
+
 /// A command of skep, or of the user without skep. Machines are numbered in the order of their names.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Command {
@@ -40,6 +42,10 @@ pub(crate) enum Command {
     },
     /// An action on all machines, such as `machine restart`.
     Roll(MachineAction),
+    /// `upgrade` to a guest system; [`BROKEN_SYSTEM`] has an engine that does not start.
+    Upgrade(&'static str),
+    /// `swarm recover`.
+    Recover,
     Stop,
     Start,
     /// `machine create`, as scripts for docker-machine do.
@@ -224,7 +230,7 @@ fn command(random: &mut Random) -> Command {
     let (managers, workers) = (1 + random.below(3), random.below(3));
     let (machine, force) = (random.below(5), random.one_in(4));
     let change = random.pick([Change::Promote, Change::Demote, Change::Drain, Change::Leave]);
-    match random.below(26) {
+    match random.below(29) {
         0..4 => Command::Up { managers, workers },
         4..6 => Command::Apply { managers, workers },
         6 => Command::Down,
@@ -250,6 +256,8 @@ fn command(random: &mut Random) -> Command {
             MachineAction::RenewCertificates { client: false },
         ])),
         24 => random.pick([Command::Trust { drain: false }, Command::Distrust]),
+        25 | 26 => Command::Upgrade("new"),
+        27 => Command::Recover,
         _ => Command::Edit(random.pick([Edit::Labels, Edit::Engine, Edit::Certificate(true)])),
     }
 }

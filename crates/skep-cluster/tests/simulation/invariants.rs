@@ -138,7 +138,7 @@ fn may_lose_quorum(event: &Event) -> bool {
         Command::Stop | Command::Damage { .. } => true,
         // A machine stays off if its restart is interrupted.
         Command::Power { power: Power::Again, force, .. } => force || is_interrupted,
-        Command::Roll(MachineAction::Power(Power::Again)) => is_interrupted,
+        Command::Roll(MachineAction::Power(Power::Again)) | Command::Upgrade(_) => is_interrupted,
         Command::Remove { force, .. } | Command::Power { force, .. } => force,
         _ => ends_swarm(command),
     };
@@ -150,6 +150,7 @@ fn is_rolling(event: &Event) -> bool {
     let restarts = matches!(
         event.command,
         Command::Roll(_)
+            | Command::Upgrade(_)
             | Command::Trust { .. }
             | Command::Distrust
             | Command::Edit(Edit::Engine | Edit::Certificate(_) | Edit::Size)

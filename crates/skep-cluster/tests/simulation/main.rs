@@ -15,6 +15,7 @@ mod guest;
 mod history;
 mod images;
 mod invariants;
+mod maintenance;
 mod planned;
 mod player;
 mod random;

@@ -43,6 +43,9 @@ pub(crate) struct Played {
     pub(crate) operations: BTreeSet<String>,
     /// The events whose commands have failed, with their errors.
     pub(crate) errors: Vec<String>,
+    pub(crate) kills: usize,
+    /// The guest systems of the machines, and the availabilities of the nodes, before the repair.
+    pub(crate) found: BTreeSet<String>,
 }
 
 pub(crate) struct Player {
@@ -81,11 +84,18 @@ pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<Played, Str
         }
         let checked = before.check_event(world, event, &outcome, &mut excuses);
         checked.map_err(|text| format!("{event} {text}"))?;
+        player.played.borrow_mut().kills += usize::from(outcome.is_none());
         if let Some(Err(error)) = outcome {
             player.played.borrow_mut().errors.push(format!("{event}: {error}: {error:?}"));
         }
     }
     player.say("## end");
+    let systems =
+        world.driver.machines().into_iter().filter_map(|(id, ..)| world.driver.system(&id));
+    let nodes = world.swarms.node_specs().into_values();
+    let availabilities =
+        nodes.filter_map(|(_, spec)| spec["Availability"].as_str().map(String::from));
+    player.played.borrow_mut().found = systems.chain(availabilities).collect();
     sleep(DETECTION_TIME).await;
     Box::pin(player.repair_and_remove(&excuses)).await?;
     Ok(player.played.take())

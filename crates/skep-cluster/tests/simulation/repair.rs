@@ -14,7 +14,6 @@ use skep_machine::roles::Discovery as _;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    commands::init_swarm,
     invariants::{Before, Excuses},
     player::Player,
 };
@@ -69,27 +68,16 @@ impl Player {
         if let Err(ClusterError::NoSwarm { doubt, .. }) = &result {
             self.say(&format!("## no swarm: {doubt}"));
             match doubt {
-                SwarmConflict::NoQuorum { .. } => self.force_new_cluster(context).await?,
+                SwarmConflict::NoQuorum { .. } => {
+                    change::recover_swarm(&self.open_cluster()?, &Default::default(), context)
+                        .execute()
+                        .await?
+                }
                 _ => spec.replace_swarm = true,
             }
             result = plan_and_apply(spec).await;
         }
         result
-    }
-
-    /// Runs `swarm init --force-new-cluster` on the first machine that reports to be a manager.
-    async fn force_new_cluster(&self, context: Context<'_>) -> Result<(), ClusterError> {
-        let cluster = self.open_cluster()?;
-        for machine in &cluster.record().machines {
-            let local =
-                skep_cluster::machines::swarm_part(&cluster, machine.name.as_str(), context.cancel);
-            if local.await.is_ok_and(|local| local.is_manager) {
-                // Forced, because other managers may run, which are too few for a quorum.
-                let init = init_swarm(&cluster, &machine.name, true, true, context)?;
-                return init.execute().await.map(drop);
-            }
-        }
-        Err(ClusterError::Request { reason: "no manager is left to force a new cluster".into() })
     }
 
     /// Removes the machines outside of the swarm, which `up` keeps because they were created individually.

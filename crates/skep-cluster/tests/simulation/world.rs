@@ -200,7 +200,12 @@ impl World {
             if runs != (was == MachineState::Running) {
                 machine.since = Instant::now();
                 machine.guest.start_engine();
-                self.power_engine(&host, machine, runs);
+                let is_broken = self
+                    .driver
+                    .system(&machine.id)
+                    .is_some_and(|own| own == crate::history::BROKEN_SYSTEM);
+                machine.guest.has_crashed_engine = is_broken;
+                self.power_engine(&host, machine, runs && !is_broken);
                 let kind = if runs { EffectKind::Started } else { EffectKind::Stopped };
                 effects.push(machine.effect(kind));
             }
@@ -325,7 +330,7 @@ impl Machines for World {
         self.note(effects);
         Box::pin(async move {
             tokio::time::sleep(REQUEST_TIME).await;
-            Some((output.code, output.stdout.into_bytes()))
+            Some((output.code, output.archive.unwrap_or(output.stdout.into_bytes())))
         })
     }
 }

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use skep_cluster::snapshots::guest_systems::User;
+use skep_model::EngineVersion;
 use skep_os::{
     Entry,
     import::{Imported, Item},
@@ -16,6 +17,7 @@ pub struct GuestSystemRow<'a> {
     pub digest: &'a str,
     kind: &'static str,
     name: Option<&'a str>,
+    engine: Option<EngineVersion>,
     size: Option<u64>,
     state: &'static str,
     users: Vec<&'a User>,
@@ -46,6 +48,7 @@ impl<'a> GuestSystemRow<'a> {
         Self {
             kind,
             name: Some(release),
+            engine: entry.engine(),
             size: Some(size),
             state: match (is_current, users.is_empty()) {
                 (true, _) => "current",
@@ -60,7 +63,7 @@ impl<'a> GuestSystemRow<'a> {
 
     fn unfinished(digest: &'a str, kind: &'static str) -> Self {
         let (name, size, state, users) = (None, None, "unfinished", Vec::new());
-        Self { digest, kind, name, size, state, users, origin: None, path: None }
+        Self { digest, kind, name, engine: None, size, state, users, origin: None, path: None }
     }
 
     /// An image of the host's engine that belongs to another store; `size` is in bytes.
@@ -76,6 +79,7 @@ impl<'a> GuestSystemRow<'a> {
                 digest,
                 kind: "imported",
                 name: Some(name),
+                engine: None,
                 size: Some(*size),
                 state: "whole",
                 users: Vec::new(),
@@ -113,17 +117,22 @@ impl<'a> GuestSystemRow<'a> {
             "used_by": self.users.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "origin": self.origin,
             "path": self.path,
+            "engine": self.engine,
         })
     }
 }
 
-/// A table with one line per guest system.
+/// A table with one line per guest system. Engines are shown if they differ.
 pub fn render_table(rows: &[GuestSystemRow<'_>]) -> String {
     let mut table = Table::new(["DIGEST", "NAME", "SIZE", "KIND", "STATE"]);
+    let engines = std::collections::BTreeSet::from_iter(rows.iter().filter_map(|row| row.engine));
     for row in rows {
         let size = row.size.map_or_else(String::new, |size| format!("{} MB", size / 1_000_000));
         let digest = row.digest.chars().take(12).collect();
-        let name = row.name.unwrap_or_default().to_owned();
+        let mut name = row.name.unwrap_or_default().to_owned();
+        name.extend(
+            row.engine.filter(|_| engines.len() > 1).map(|engine| format!(", Docker {engine}")),
+        );
         table.row([digest, name, size, row.kind.to_owned(), row.describe_state()]);
     }
     table.to_string()
@@ -137,4 +146,15 @@ pub fn summarize_users(users: &[&User]) -> String {
         0 => names,
         more => format!("{names} and {more} more"),
     }
+}
+
+/// A table of the engines that machines can get.
+pub fn render_engines(offers: &[skep_os::EngineOffer]) -> String {
+    let mut table = Table::new(["VERSION", "SOURCE", "BUILT", "DEFAULT"]);
+    for offer in offers {
+        let [built, default] =
+            [offer.built, offer.default].map(|is_so| if is_so { "yes" } else { "" }.to_owned());
+        table.row([offer.version.to_string(), offer.source.clone(), built, default]);
+    }
+    table.to_string()
 }

@@ -32,7 +32,7 @@ pub(super) async fn create_machine(context: &Context, args: Create) -> Result<()
     refuse_classic_swarm(&args.swarm)?;
     let name = machine_name(&args)?;
     let driver = select_driver(context, &args)?;
-    let home = context.home()?;
+    let home = crate::commands::os::open_home_for(context, args.engine.engine_version).await?;
     check_name(&home, &name).map_err(creation_failure)?;
     let ca_certificates =
         cert::read_certificates(context, &home, &args.ca_certificates, Purpose::System).await?;

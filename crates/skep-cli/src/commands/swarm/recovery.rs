@@ -25,12 +25,7 @@ use crate::{
         recovery::{BackupArgs, KeyArgs, NewMachineArgs, RecoverArgs, RestoreArgs},
     },
     cluster_name::name_option,
-    commands::{
-        confirmation::{ask_yes_no, no_answer_error},
-        dry_run,
-        machine_options::parse_driver,
-        print_text,
-    },
+    commands::{confirmation::confirm_plan, dry_run, machine_options::parse_driver, print_text},
     context::Context,
     failure::Failure,
     input,
@@ -38,8 +33,8 @@ use crate::{
 
 pub(super) async fn back_up_swarm(context: &Context, args: &BackupArgs) -> Result<(), Failure> {
     if args.verify {
-        let spec = apply_options(ClusterSpec::default(), &args.machines)?;
         let backup = open_backup(context, &args.file, &args.key).await?;
+        let spec = describe_machines(context, &backup, &args.machines)?;
         change::verify_backup(&context.home()?, &backup, spec, context.operation()).await?;
         return print_text(&format!("Verified {}: {}.\n", args.file.display(), backup.manifest()));
     }
@@ -70,7 +65,7 @@ pub(super) async fn restore_swarm(context: &Context, args: &RestoreArgs) -> Resu
     let home = context.home()?;
     let name = context.cluster_name(&home)?;
     let backup = open_backup(context, &args.file, &args.key).await?;
-    let spec = apply_options(backup.to_spec(), &args.machines)?;
+    let spec = describe_machines(context, &backup, &args.machines)?;
     let is_new = !home.layout().cluster(&name).record().exists();
     if is_new && args.dry.dry_run {
         let plan = preview(&home, &name, &spec, context.operation()).await?.plan;
@@ -138,13 +133,7 @@ async fn confirm_and_execute(
     if dry.dry_run || plan.steps.is_empty() {
         return Ok(());
     }
-    if !yes
-        && !ask_yes_no(context, "Continue? [y/N] ")
-            .await?
-            .ok_or_else(|| no_answer_error("changed", "--yes"))?
-    {
-        return Err(Failure::failed("not confirmed, nothing was changed"));
-    }
+    confirm_plan(context, yes).await?;
     change
         .execute()
         .await
@@ -154,7 +143,16 @@ async fn confirm_and_execute(
     Ok(())
 }
 
-fn apply_options(mut spec: ClusterSpec, args: &NewMachineArgs) -> Result<ClusterSpec, Failure> {
+fn describe_machines(
+    context: &Context,
+    backup: &Backup,
+    args: &NewMachineArgs,
+) -> Result<ClusterSpec, Failure> {
+    let mut spec = backup.to_spec();
+    spec.engine_versions = match args.engine_version {
+        Some(version) => [(None, version)].into_iter().collect(),
+        None => backup.needed_engines(&context.home()?),
+    };
     (spec.driver, spec.subnet) = (parse_driver(&args.driver)?, args.subnet);
     Ok(spec)
 }

@@ -8,6 +8,27 @@ use super::{Address, Availability, Engine, File, Node, Nodes};
 use crate::{Cluster, ClusterError, MachineRecord, state::status::status};
 
 impl File {
+    /// As [`File::describe`], as text, with the engines that were chosen for its machines.
+    ///
+    /// # Errors
+    /// As [`File::describe`] and [`File::to_text`].
+    pub async fn describe_as_text(
+        cluster: &Cluster,
+        cancel: &CancellationToken,
+    ) -> Result<String, ClusterError> {
+        let (file, mut chosen) = (Self::describe(cluster, cancel).await?, Vec::new());
+        for MachineRecord { name, .. } in &cluster.record().machines {
+            chosen.extend(
+                cluster.read_chosen_engine(name)?.map(|version| (Some(name.clone()), version)),
+            );
+        }
+        let text = match chosen.is_empty() {
+            true => file.to_text(),
+            false => file.to_text_with(&Default::default(), &chosen.into_iter().collect()),
+        };
+        text.map_err(|error| ClusterError::request(error.to_string()))
+    }
+
     /// Returns a file for a cluster, with the current roles and availability of its nodes. It has no stacks,
     /// certificates or scripts, because their files are unknown.
     ///

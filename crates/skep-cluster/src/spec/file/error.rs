@@ -24,7 +24,11 @@ impl FileError {
     pub(super) fn of(text: &str, error: &toml::de::Error) -> Self {
         let message = unknown_key(error.message()).unwrap_or_else(|| error.message().to_owned());
         let Some(span) = error.span() else { return Self::Whole(message) };
-        let before = text.get(..span.start).unwrap_or(text);
+        Self::at(text, span.start, message)
+    }
+
+    pub(super) fn at(text: &str, byte: usize, message: String) -> Self {
+        let before = text.get(..byte).unwrap_or(text);
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         let text = match text.lines().nth(line - 1).and_then(skep_read::describe_odd_space) {
@@ -40,6 +44,8 @@ fn unknown_key(message: &str) -> Option<String> {
     let rest = message.strip_prefix("unknown field `")?;
     let (key, others) = rest.split_once('`')?;
     let known = others.split('`').skip(1).step_by(2);
+    // serde does not know this one: see `versions`.
+    let known = known.chain(others.contains("`engine`").then_some("engine-version"));
     let alike = known.map(|other| (strsim::jaro_winkler(key, other), other));
     let nearest = alike.max_by(|(one, _), (other, _)| one.total_cmp(other));
     Some(match nearest {

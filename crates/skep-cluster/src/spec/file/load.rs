@@ -28,6 +28,7 @@ pub struct ClusterFile {
     path: PathBuf,
     content: File,
     stacks: BTreeMap<String, WrittenStack>,
+    engine_versions: spec::EngineVersions,
     options: LoadOptions,
 }
 
@@ -51,7 +52,8 @@ impl ClusterFile {
         let invalid = |error| refuse(format!("{}: {error}", path.display()));
         let content = File::parse(&text).map_err(invalid)?;
         let stacks = parse_stacks(&text).map_err(invalid)?;
-        Ok(Self { path, content, stacks, options: LoadOptions::default() })
+        let (_, engine_versions) = super::versions::parse_with_versions(&text).map_err(invalid)?;
+        Ok(Self { path, content, stacks, engine_versions, options: LoadOptions::default() })
     }
 
     /// Builds also the services that have an `image`, in all stacks.
@@ -85,6 +87,11 @@ impl ClusterFile {
         &self.content
     }
 
+    /// Returns the values of `engine-version`, which [`File`] does not have.
+    pub fn engine_versions(&self) -> &spec::EngineVersions {
+        &self.engine_versions
+    }
+
     /// Returns the file as text in which each node has all its settings. `record` is the cluster, if it exists.
     ///
     /// # Errors
@@ -92,7 +99,7 @@ impl ClusterFile {
     pub fn to_expanded_text(&self, record: Option<&ClusterRecord>) -> Result<String, FileError> {
         let node = self.content.nodes_for(record)?.into_iter().map(Nodes::from).collect();
         let expanded = File { node, machine: Machine::default(), ..self.content.clone() };
-        expanded.to_text_with(&self.stacks)
+        expanded.to_text_with(&self.stacks, &self.engine_versions)
     }
 
     /// Returns the desired state of the cluster `name`, with the certificates, Compose files and scripts that the
@@ -137,6 +144,7 @@ impl ClusterFile {
         Ok(ClusterSpec {
             driver: file.driver,
             subnet: file.subnet,
+            engine_versions: self.engine_versions.clone(),
             nodes: match keeps_nodes {
                 true => spec::Nodes::Including(nodes),
                 false => spec::Nodes::Exactly(nodes),

@@ -282,7 +282,7 @@ impl File {
 }
 
 /// Returns the names of an entry's nodes.
-fn names_of(entry: &Nodes) -> Result<Vec<MachineName>, FileError> {
+pub(super) fn names_of(entry: &Nodes) -> Result<Vec<MachineName>, FileError> {
     let numbers: Vec<String> = match entry.count {
         None => vec![String::new()],
         Some(count) if count > MAX_MACHINES => {

@@ -1,0 +1,123 @@
+//! Upgrades, and their rehearsal.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use serde::Serialize;
+use skep_context::Context;
+use skep_service::Services;
+
+use super::{
+    planned::Change,
+    snapshots::clone_cluster,
+    temporary::{name_cluster, run_trial},
+};
+use crate::{
+    Cluster, ClusterError,
+    executor::{Executor, services::list_healthy},
+    images::plan_copies_for_drain,
+    operation::{Operation, Order, Phase},
+    snapshots::{check_driver, clones::Identity},
+    spec::EngineVersions,
+    state::survey::survey_once_led,
+    upgrade::{
+        UpgradedNode,
+        plan::{NewestVersions, plan_upgrades},
+    },
+};
+
+/// Gives machines this program's guest system with the `wanted` engines, and hosts their packages: see
+/// [`upgrade`](mod@crate::upgrade). Without any version, all get the default engine, unless theirs is newer.
+pub fn upgrade<'a>(
+    cluster: &'a Cluster,
+    wanted: &'a EngineVersions,
+    context: Context<'a>,
+) -> Change<'a, Vec<UpgradedNode>> {
+    upgrade_with(cluster, wanted, Arc::default(), context)
+}
+
+fn upgrade_with<'a>(
+    cluster: &'a Cluster,
+    wanted: &'a EngineVersions,
+    newest: Arc<NewestVersions>,
+    context: Context<'a>,
+) -> Change<'a, Vec<UpgradedNode>> {
+    let planner = move || {
+        let newest = newest.clone();
+        async move { Ok(plan_phases(cluster, wanted, &newest, context).await?.into()) }
+    };
+    Change::new(Executor::of_cluster(cluster, context), planner).with_all_results()
+}
+
+/// Returns the preparation of guest systems, which changes no machine, and the rest.
+async fn plan_phases(
+    cluster: &Cluster,
+    wanted: &EngineVersions,
+    newest: &NewestVersions,
+    context: Context<'_>,
+) -> Result<[Phase; 2], ClusterError> {
+    let survey = survey_once_led(cluster, context.cancel).await?;
+    let upgrades = plan_upgrades(cluster, &survey, wanted, newest, context).await?;
+    let (mut engines, mut copies) = (BTreeSet::new(), BTreeMap::new());
+    for upgrade in &upgrades {
+        engines
+            .extend(cluster.record().driver.features().makes_machines.then_some(upgrade.to.engine));
+        let node = Vec::from_iter(survey.node_of(&upgrade.machine).map(|node| node.id.clone()));
+        for copy in plan_copies_for_drain(cluster, &node, context).await? {
+            copies.insert(copy.image.clone(), Operation::copy_image(copy, false));
+        }
+    }
+    let upgrades = upgrades.into_iter().map(|upgrade| Operation::UpgradeNode(upgrade.into()));
+    Ok([
+        Phase::new(Order::Sequence, engines.into_iter().map(Operation::PrepareGuestSystem)),
+        Phase::new(Order::Sequence, copies.into_values().chain(upgrades)),
+    ])
+}
+
+/// An upgrade that has succeeded on a clone.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Rehearsal {
+    pub nodes: Vec<UpgradedNode>,
+    /// Whether each service was checked: all that run in the original.
+    pub services: BTreeMap<String, bool>,
+}
+
+/// Upgrades a clone of a cluster, waits for its services, and removes it.
+///
+/// # Errors
+/// Those of [`clone_cluster`] and [`upgrade`]; [`ClusterError::SeveralNotConverged`] with the services that run in the
+/// original only.
+pub async fn rehearse_upgrade(
+    cluster: &Cluster,
+    wanted: &EngineVersions,
+    context: Context<'_>,
+) -> Result<Rehearsal, ClusterError> {
+    let (home, record) = (cluster.home(), cluster.record());
+    check_driver(record)?;
+    let names = [name_cluster("rehearse", record.swarm.as_deref().unwrap_or_default())?];
+    let newest = Arc::default();
+    // A build would take the processors from twice as many machines.
+    let [preparation, _] = Box::pin(plan_phases(cluster, wanted, &newest, context)).await?;
+    Change::<()>::of_phase(Executor::of_cluster(cluster, context), preparation).execute().await?;
+    let healthy = list_healthy(home, &record.name, context).await;
+    let trial = Box::pin(async {
+        // No other node can reach the clone's, so its swarm needs no new CA.
+        clone_cluster(home, &record.name, None, &names, Identity::Same, context).execute().await?;
+        let clone = Cluster::open(home, &names[0])?;
+        let nodes = upgrade_with(&clone, wanted, newest, context).execute().await?;
+        let client = Services::new(&clone.manager(context.cancel).await?.0);
+        let broken = client.converge_all(&healthy, context).await?;
+        if !broken.is_empty() {
+            return Err(ClusterError::SeveralNotConverged(broken));
+        }
+        let services = client.list(context.cancel).await?.into_iter();
+        Ok(Rehearsal {
+            nodes,
+            services: services.map(|one| (one.spec.name, healthy.contains(&one.id))).collect(),
+        })
+    });
+    run_trial(home, &names[0], trial, context).await
+}

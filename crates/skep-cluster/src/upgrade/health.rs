@@ -1,0 +1,96 @@
+//! Whether a swarm can spare a node, and whether that node is back.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use secrecy::SecretString;
+use skep_context::{Context, deadline_after, poll_until, scaled};
+use skep_model::MachineName;
+use skep_swarm::{LocalNodeState, NodeState, Swarm};
+
+use crate::{
+    Cluster, ClusterError,
+    error::UpgradeError,
+    guard::survey_after_role_changes,
+    state::survey::{ELECTION_TIMEOUT, Survey},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Returns why a machine's node or a manager of its swarm is not ready. The list of nodes is some seconds behind, so the
+/// engines themselves must agree.
+pub(super) fn find_obstacle(
+    cluster: &Cluster,
+    survey: &Survey,
+    machine: &MachineName,
+) -> Option<String> {
+    let Some(local) = survey.local(machine) else {
+        return Some(format!("the engine of {machine} does not respond"));
+    };
+    match (local.state, survey.node_of(machine)) {
+        (LocalNodeState::Inactive, _) => return None,
+        (LocalNodeState::Active, Some(node)) if node.state == NodeState::Ready => {}
+        (LocalNodeState::Locked, _) => return Some(format!("{machine} is locked")),
+        (LocalNodeState::Error, _) => {
+            return Some(format!("the node of {machine} has failed: {}", local.problem()));
+        }
+        _ => return Some(format!("no manager lists {machine} as ready")),
+    }
+    let mut managers =
+        survey.swarm_of(machine)?.nodes.iter().flatten().filter(|node| node.manager.is_some());
+    let missing = managers.find(|node| {
+        let is_silent = |name| {
+            survey.local(name).is_none_or(|local| {
+                !local.answers_for_swarm() || local.node.as_ref() != Some(&node.id)
+            })
+        };
+        !node.is_reachable_manager()
+            || cluster.machine_of(node).is_some_and(|own| is_silent(&own.name))
+    });
+    missing.map(|node| format!("manager {} is unreachable", node.called()))
+}
+
+/// Waits until a machine has no obstacle, and returns the survey that shows it.
+pub(super) async fn await_ready(
+    cluster: &Cluster,
+    machine: &MachineName,
+    context: Context<'_>,
+) -> Result<Survey, ClusterError> {
+    let polled = poll_until(
+        context.cancel,
+        POLL_INTERVAL,
+        deadline_after(2 * scaled(ELECTION_TIMEOUT)),
+        || async {
+            let (survey, changing) =
+                survey_after_role_changes(cluster, std::slice::from_ref(machine), context.cancel)
+                    .await?;
+            let changing = changing.first().map(|name| format!("the role of {name} is changing"));
+            match changing.or_else(|| find_obstacle(cluster, &survey, machine)) {
+                None => Ok(ControlFlow::Break(survey)),
+                Some(reason) if survey.locked().is_empty() => Ok(ControlFlow::Continue(reason)),
+                Some(reason) => Err(ClusterError::from(UpgradeError::NotReady { reason })),
+            }
+        },
+    );
+    Ok(polled.await?.met().map_err(|reason| UpgradeError::NotReady { reason })?)
+}
+
+/// Unlocks a machine's node, if it is locked.
+pub(super) async fn unlock_node(
+    cluster: &Cluster,
+    machine: &MachineName,
+    key: Option<&SecretString>,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let swarm =
+        Swarm::new(&cluster.engine(cluster.machine(machine.as_str())?, context.cancel).await?);
+    let local = swarm.local(context.cancel).await?;
+    if local.state == LocalNodeState::Locked {
+        let key = key.ok_or_else(|| ClusterError::NotManager {
+            machine: machine.clone(),
+            local: Box::new(local),
+        })?;
+        let step = context.events.step(machine, "unlocking");
+        step.end_with(swarm.unlock(key, scaled(ELECTION_TIMEOUT), context.cancel).await)?;
+    }
+    Ok(())
+}
