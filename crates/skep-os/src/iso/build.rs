@@ -32,7 +32,7 @@ const MFORMAT: Tool = Tool { name: "mformat", package: "mtools" };
 
 /// Drivers for the hardware of VirtualBox, QEMU, VMware and physical machines: drives, network
 /// cards, keyboards and the power button.
-const DRIVERS: [&str; 41] = [
+const DRIVERS: [&str; 42] = [
     "drivers/ata",
     "drivers/cdrom",
     "drivers/dca",
@@ -73,6 +73,7 @@ const DRIVERS: [&str; 41] = [
     "drivers/usb/core",
     "drivers/usb/host",
     "drivers/usb/storage",
+    "drivers/virt/vboxguest",
     "fs/udf",
 ];
 
@@ -127,7 +128,12 @@ const DISKS: &str = include_str!("../../guest/iso/disks");
 /// The hook that adds [`FORMATTER`]'s files to the layer.
 const LAYER: &str = include_str!("../../guest/iso/layer");
 
-const FILES: [GuestFile; 3] = [
+const FILES: [GuestFile; 4] = [
+    GuestFile {
+        path: "/etc/sv/host-clock/run",
+        mode: 0o755,
+        content: include_str!("../../guest/iso/sv/host-clock/run"),
+    },
     GuestFile {
         path: "/usr/lib/skep/boot2docker",
         mode: 0o644,
