@@ -12,6 +12,7 @@ pub mod machine;
 pub mod network;
 pub mod node;
 pub mod objects;
+mod os;
 pub mod recovery;
 pub mod registry;
 pub mod service;
@@ -32,13 +33,13 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell as CompletionShell;
 use ipnet::Ipv4Net;
 use skep_model::{Bytes, ClusterName, Mount, Port, Role};
-use skep_os::import::{Digest, Name, Origin};
 use skep_swarm::Availability;
 use skep_terminal::progress::Progress;
 
 pub use self::cert::{Cert, Target};
 use self::format::InspectFormat;
 pub use self::node::{DrainArgs, Node, NodeLsArgs, Nodes};
+pub use self::os::Os;
 use self::verbs::{Deferred, Eager, Verbs};
 pub use snapshot::{Clone, Snapshot};
 
@@ -498,66 +499,6 @@ fn availability_parser() -> impl TypedValueParser<Value = Availability> {
         PossibleValue::new("drain").help("Move running tasks to other nodes"),
     ])
     .map(|word| word.to_ascii_lowercase().into())
-}
-
-/// `skep os …`
-#[derive(Debug, Subcommand)]
-pub enum Os {
-    /// Build the guest system if it is missing
-    Build {
-        /// Also build the image for virtual machines
-        #[arg(long)]
-        vm: bool,
-        /// Also build a bootable ISO (BIOS and UEFI)
-        ///
-        /// `skep os ls --format json` prints its path.
-        #[arg(long)]
-        iso: bool,
-        /// Docker Engine version
-        #[arg(long, value_name = "VERSION")]
-        engine_version: Option<skep_model::EngineVersion>,
-    },
-    /// List the engine versions that machines can get
-    Versions(Listing),
-    /// List guest systems
-    Ls(Listing),
-    /// Export the guest system to an archive
-    ///
-    /// Prints its SHA-256 digest. `skep os import` reads it on other hosts.
-    Export {
-        /// Export the image for virtual machines
-        #[arg(long)]
-        vm: bool,
-        /// Export the bootable ISO, for VirtualBox
-        #[arg(long, conflicts_with = "vm")]
-        iso: bool,
-        /// Docker Engine version
-        #[arg(long, value_name = "VERSION")]
-        engine_version: Option<skep_model::EngineVersion>,
-        /// File to write, usually named .tar.zst
-        file: PathBuf,
-    },
-    /// Import a guest system or an ISO image
-    ///
-    /// Takes archives of `skep os export`, and images such as boot2docker.iso.
-    Import {
-        /// File, or http(s) URL
-        #[arg(value_name = "PATH|URL")]
-        origin: Origin,
-        /// Expected SHA-256 digest
-        #[arg(long, value_name = "HEX")]
-        sha256: Option<Digest>,
-        /// Name of the imported ISO [default: the file's]
-        // `--name` is the cluster's.
-        #[arg(id = "as", long, value_name = "NAME")]
-        name: Option<Name>,
-    },
-    /// Remove guest systems and their engine images
-    Rm {
-        /// Digest prefixes, or names of imported systems
-        #[arg(required = true, value_name = "DIGEST|NAME")]
-        systems: Vec<String>,
-    },
 }
 
 fn progress_parser() -> impl TypedValueParser<Value = Progress> {

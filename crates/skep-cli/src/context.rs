@@ -242,7 +242,7 @@ impl Context {
         if let Some(owner) = owner.ok().map(|found| found.uid()).filter(|uid| *uid != me) {
             return Err(of_another_user(&root, owner, me));
         }
-        Ok(environment::settings(root, &self.command_line))
+        Ok(Settings { now: self.now(), ..environment::settings(root, &self.command_line) })
     }
 
     /// The engine of a manager: the one of `--engine`, else the cluster's first responding manager.

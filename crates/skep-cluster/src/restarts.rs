@@ -178,6 +178,7 @@ impl Restart<'_> {
             for load in done.iter().flatten().filter_map(|(_, interrupted)| *interrupted) {
                 ended.services.extend(load.services.clone());
                 ended.ids.extend(load.ids.iter().cloned());
+                ended.starting.clone_from(&load.starting);
             }
             if let Err(error) = ended.until_running_again(self.cluster, self.context).await {
                 // Missing tasks cannot be attributed to one of several machines.

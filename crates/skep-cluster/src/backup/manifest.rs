@@ -91,7 +91,7 @@ impl fmt::Display for Manifest {
             f,
             "{}, {} as of {time}",
             describe_objects(&self.objects),
-            count(self.volumes.len(), "volume")
+            format_count(self.volumes.len(), "volume")
         )
     }
 }
@@ -103,12 +103,12 @@ pub(crate) fn describe_objects(objects: &Objects) -> String {
         numbers
             .into_iter()
             .filter(|(number, _)| *number > 0)
-            .map(|(number, kind)| count(number, kind)),
+            .map(|(number, kind)| format_count(number, kind)),
     )
     .join(", ")
 }
 
-fn count(number: usize, noun: &str) -> String {
+fn format_count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 

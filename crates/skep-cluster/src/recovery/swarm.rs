@@ -345,6 +345,12 @@ pub(crate) async fn rejoin_node(
         swarm.nodes_once_led(scaled(ELECTION_TIMEOUT), cancel),
         swarm.tokens(cancel)
     )?;
+    // The first manager to join would complete a pending demotion of the only one.
+    if let [only] = Vec::from_iter(nodes.iter().filter(|node| node.manager.is_some()))[..]
+        && only.is_being_demoted()
+    {
+        swarm.update(&only.id, &NodeUpdate::promote(), cancel).await?;
+    }
     let former = nodes.iter().find(|node| Some(&node.id) == machine.node.as_ref());
     let mut options = JoinOptions::new(
         SocketAddr::new(cluster.address(manager)?, MANAGER_PORT),

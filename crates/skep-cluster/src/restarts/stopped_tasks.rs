@@ -31,6 +31,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub struct StoppedTasks {
     pub(crate) services: BTreeMap<Id, usize>,
     pub(crate) ids: BTreeSet<Id>,
+    /// Tasks that were starting before, and so replace none of them.
+    pub(crate) starting: BTreeSet<Id>,
 }
 
 fn is_always_restarted(service: &Service) -> bool {
@@ -130,7 +132,7 @@ impl StoppedTasks {
             let was_stopped = |task: &&Task| self.ids.contains(&task.id);
             let there = workload::running_tasks(&tasks)
                 .filter(is_own)
-                .filter(|task| !was_stopped(task))
+                .filter(|task| !was_stopped(task) && !self.starting.contains(&task.id))
                 .count();
             if there >= wanted {
                 continue;

@@ -39,6 +39,8 @@ pub(super) struct NodeLoad {
     /// The number of running tasks of each service, by its name.
     pub(super) tasks: BTreeMap<String, usize>,
     pub(super) ids: BTreeSet<Id>,
+    /// The tasks of the swarm that are about to run in addition to the present ones.
+    pub(super) starting: BTreeSet<Id>,
     /// The number of tasks in the whole swarm, for each service with tasks on this node. Omits
     /// jobs, which end by themselves.
     pub(super) services: BTreeMap<Id, usize>,
@@ -136,6 +138,12 @@ pub(super) fn compute_load(nodes: &[Node], services: &[Service], tasks: &[Task])
     // The last report about tasks on a node that is down is outdated.
     let live: Vec<&Task> =
         running_tasks(tasks).filter(|task| ready.contains(task.node_id.as_str())).collect();
+    let slots: BTreeSet<_> = live.iter().map(|task| (&task.service_id, task.slot)).collect();
+    let starting = tasks.iter().filter(|task| {
+        (TaskState::Assigned..TaskState::Running).contains(&task.status.state)
+            && !slots.contains(&(&task.service_id, task.slot))
+    });
+    let starting: BTreeSet<_> = starting.map(|task| task.id.clone()).collect();
     let mut loads: BTreeMap<String, NodeLoad> = BTreeMap::new();
     for node in nodes {
         let was_ready = node.state == NodeState::Ready;
@@ -151,6 +159,7 @@ pub(super) fn compute_load(nodes: &[Node], services: &[Service], tasks: &[Task])
             availability: node.availability.clone(),
             tasks: BTreeMap::new(),
             ids: BTreeSet::new(),
+            starting: starting.clone(),
             services: BTreeMap::new(),
         };
         for task in live.iter().filter(|task| task.node_id.as_str() == node.id.as_str()) {

@@ -16,12 +16,22 @@ use crate::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The nodes that must be ready.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Required {
+    /// Before a restart.
+    NodeAndManagers,
+    /// Afterwards: the loss of another manager is no reason to restart this one again.
+    Node,
+}
+
 /// Returns why a machine's node or a manager of its swarm is not ready. The list of nodes is some seconds behind, so the
 /// engines themselves must agree.
 pub(super) fn find_obstacle(
     cluster: &Cluster,
     survey: &Survey,
     machine: &MachineName,
+    required: Required,
 ) -> Option<String> {
     let Some(local) = survey.local(machine) else {
         return Some(format!("the engine of {machine} does not respond"));
@@ -35,8 +45,10 @@ pub(super) fn find_obstacle(
         }
         _ => return Some(format!("no manager lists {machine} as ready")),
     }
-    let mut managers =
-        survey.swarm_of(machine)?.nodes.iter().flatten().filter(|node| node.manager.is_some());
+    let mut managers = survey.swarm_of(machine)?.nodes.iter().flatten().filter(|node| {
+        node.manager.is_some()
+            && (required == Required::NodeAndManagers || local.node.as_ref() == Some(&node.id))
+    });
     let missing = managers.find(|node| {
         let is_silent = |name| {
             survey.local(name).is_none_or(|local| {
@@ -53,6 +65,7 @@ pub(super) fn find_obstacle(
 pub(super) async fn await_ready(
     cluster: &Cluster,
     machine: &MachineName,
+    required: Required,
     context: Context<'_>,
 ) -> Result<Survey, ClusterError> {
     let polled = poll_until(
@@ -64,7 +77,7 @@ pub(super) async fn await_ready(
                 survey_after_role_changes(cluster, std::slice::from_ref(machine), context.cancel)
                     .await?;
             let changing = changing.first().map(|name| format!("the role of {name} is changing"));
-            match changing.or_else(|| find_obstacle(cluster, &survey, machine)) {
+            match changing.or_else(|| find_obstacle(cluster, &survey, machine, required)) {
                 None => Ok(ControlFlow::Break(survey)),
                 Some(reason) if survey.locked().is_empty() => Ok(ControlFlow::Continue(reason)),
                 Some(reason) => Err(ClusterError::from(UpgradeError::NotReady { reason })),
@@ -72,6 +85,17 @@ pub(super) async fn await_ready(
         },
     );
     Ok(polled.await?.met().map_err(|reason| UpgradeError::NotReady { reason })?)
+}
+
+/// Returns the key of a swarm with autolock, if a manager can provide it.
+pub(super) async fn read_unlock_key(
+    survey: &Survey,
+    context: Context<'_>,
+) -> Result<Option<SecretString>, ClusterError> {
+    let mut locking =
+        survey.parts.iter().filter(|(_, part)| part.local().is_some_and(|local| local.auto_lock));
+    let Some(manager) = locking.find_map(|(name, _)| survey.engine(name)) else { return Ok(None) };
+    Ok(Swarm::new(manager).unlock_key(context.cancel).await?)
 }
 
 /// Unlocks a machine's node, if it is locked.

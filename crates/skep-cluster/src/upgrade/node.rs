@@ -7,11 +7,11 @@ use serde::Serialize;
 use skep_context::Context;
 use skep_model::{EngineVersion, MachineName};
 use skep_service::Services;
-use skep_swarm::{LocalNodeState, Node, Swarm};
+use skep_swarm::{LocalNodeState, Node};
 
 use super::{
     evacuation::Evacuation,
-    health::{await_ready, unlock_node},
+    health::{Required, await_ready, read_unlock_key, unlock_node},
     requests::{RequestCount, count_requests_during},
     systems::{SystemVersion, install_system, read_guest_system},
 };
@@ -96,30 +96,25 @@ impl NodeUpgrade {
         let (name, cancel) = (&self.machine, context.cancel);
         let (machine, mark) =
             (cluster.machine(name.as_str())?, marks::upgrade(&cluster.files(name)));
+        let is_resumed = mark.is_set();
         let mut found = survey(cluster, cancel).await?;
         // The swarm loses nothing with a machine that an interruption has left out of it.
-        let is_out = mark.is_set()
+        let is_out = is_resumed
             && found.local(name).is_none_or(|local| local.state != LocalNodeState::Active);
         if !is_out {
-            found = await_ready(cluster, name, context)
+            found = await_ready(cluster, name, Required::NodeAndManagers, context)
                 .await
                 .map_err(|error| self.stopped_by(&error))?;
         }
-        let is_installed = mark.is_set()
+        let is_installed = is_resumed
             && !is_out
             && read_guest_system(cluster, machine)
                 .await
                 .is_ok_and(|system| system == self.to.system);
         let node = find_node(&found, name).filter(|_| !is_out && !is_installed);
+        let unlock_key = read_unlock_key(&found, context).await?;
         let mut attempt =
-            Attempt { cluster, machine, before: self.before.clone(), unlock_key: None, context };
-        let mut locking = found
-            .parts
-            .iter()
-            .filter(|(_, part)| part.local().is_some_and(|local| local.auto_lock));
-        if let Some(manager) = locking.find_map(|(name, _)| found.engine(name)) {
-            attempt.unlock_key = Swarm::new(manager).unlock_key(cancel).await?;
-        }
+            Attempt { cluster, machine, before: self.before.clone(), unlock_key, context };
         let mut evacuation = Evacuation::default();
         if let Some((client, node)) = &node {
             evacuation = Evacuation::plan(client, node, cancel)
@@ -127,11 +122,10 @@ impl NodeUpgrade {
                 .map_err(|error| self.stopped_by(&error))?;
             attempt.before.tasks.extend(evacuation.tasks.clone());
             attempt.before.services.extend(evacuation.services.clone());
-            if node.manager.is_some() && !mark.is_set() {
+            if node.manager.is_some() && !is_resumed {
                 cluster.save_swarm_state(machine, "swarm-before-upgrade", cancel).await?;
             }
         }
-        let is_resumed = mark.is_set();
         mark.set(attempt.before.clone())?;
         let work = Box::pin(async {
             if let Some((client, node)) = &node
@@ -162,9 +156,8 @@ impl NodeUpgrade {
         was_replaced: bool,
     ) -> ClusterError {
         // Another system would be locked, too.
-        if attempt.context.cancel.is_cancelled()
-            || matches!(error, ClusterError::NotManager { ref local, .. } if local.state == LocalNodeState::Locked)
-        {
+        let is_locked = matches!(&error, ClusterError::NotManager { local, .. } if local.state == LocalNodeState::Locked);
+        if is_locked || attempt.context.cancel.is_cancelled() {
             return error;
         }
         attempt.context.events.warn(&self.machine, "its upgrade has failed: restoring it");
@@ -223,7 +216,8 @@ impl Attempt<'_> {
         let name = &machine.name;
         unlock_node(cluster, name, self.unlock_key.as_ref(), context).await?;
         let step = context.events.step(name, "waiting for its node");
-        let found = step.end_with(Box::pin(await_ready(cluster, name, context)).await)?;
+        let found =
+            step.end_with(Box::pin(await_ready(cluster, name, Required::Node, context)).await)?;
         let (version, is_node) = (read_version(&found, name)?, found.node_of(name).is_some());
         if to.engine.is_some_and(|expected| expected != version) {
             return Err(ClusterError::request(format!(
@@ -242,7 +236,7 @@ impl Attempt<'_> {
             give_back(cluster, machine, context.events).await?;
             let BeforeUpgrade { services, tasks, .. } = self.before.clone();
             Box::pin(
-                StoppedTasks { services, ids: tasks.into_iter().collect() }
+                StoppedTasks { services, ids: tasks.into_iter().collect(), ..Default::default() }
                     .until_running_again(cluster, context),
             )
             .await?;

@@ -10,7 +10,7 @@ use skep_swarm::Node;
 
 use super::{
     evacuation::Evacuation,
-    health::find_obstacle,
+    health::{Required, find_obstacle},
     node::{NodeUpgrade, find_node, read_version},
     packages::HostPackages,
     systems::{SystemVersion, find_guest_system, read_guest_system},
@@ -61,7 +61,9 @@ pub(crate) async fn plan_upgrades(
             }
             System::Skep | System::Found => {}
         }
-        if let Some(reason) = find_obstacle(cluster, survey, &machine.name).filter(|_| !is_resumed)
+        if let Some(reason) =
+            find_obstacle(cluster, survey, &machine.name, Required::NodeAndManagers)
+                .filter(|_| !is_resumed)
         {
             return Err(UpgradeError::NotReady { reason }.into());
         }
@@ -108,10 +110,13 @@ impl Planner<'_> {
                 }
                 (packages.list_installed(), SystemVersion { system, engine })
             }
-            (_, Some(before)) => (before.system.clone(), self.choose_guest(from, wanted).await?),
-            (_, None) => {
-                (read_guest_system(cluster, machine).await?, self.choose_guest(from, wanted).await?)
+            (_, Some(before)) => {
+                (before.system.clone(), self.choose_guest(name, from, wanted).await?)
             }
+            (_, None) => (
+                read_guest_system(cluster, machine).await?,
+                self.choose_guest(name, from, wanted).await?,
+            ),
         };
         if begun.is_none() && system == to.system && to.engine == Some(from) {
             return Ok(None);
@@ -148,6 +153,7 @@ impl Planner<'_> {
     /// Without a requested version, a machine gets the default engine, unless its own is newer.
     async fn choose_guest(
         &self,
+        machine: &MachineName,
         from: EngineVersion,
         wanted: Option<EngineVersion>,
     ) -> Result<SystemVersion, ClusterError> {
@@ -155,7 +161,9 @@ impl Planner<'_> {
         let Some(wanted) = wanted else {
             return find_guest_system(
                 self.cluster,
-                os.default_engine().map(|default| default.max(from)),
+                os.default_engine()
+                    .map(|default| default.max(from))
+                    .or(self.cluster.read_chosen_engine(machine)?),
             );
         };
         let mut known = self.newest.lock().await;

@@ -1,8 +1,9 @@
 //! What an upgrade replaces: the guest system of a machine that skep has created, or the packages of a host.
 
 use skep_context::Context;
-use skep_machine::{Provider, System, Work, roles::SystemReplacement};
+use skep_machine::{MachineError, Provider, System, Work, roles::SystemReplacement};
 use skep_model::{EngineVersion, MachineState};
+use skep_os::OsError;
 use skep_store::Journal;
 
 use crate::{
@@ -61,7 +62,13 @@ pub(crate) async fn prepare_guest_system(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let (driver, journal) = (open_driver(cluster, engine), open_journal(cluster)?);
-    Ok(require_replacement(&*driver)?.prepare_system(Work { journal: &journal, context }).await?)
+    match require_replacement(&*driver)?.prepare_system(Work { journal: &journal, context }).await {
+        Err(MachineError::Os(OsError::Preflight(check))) => Err(ClusterError::Preflight {
+            driver: cluster.record().driver.to_string(),
+            checks: vec![check],
+        }),
+        prepared => Ok(prepared?),
+    }
 }
 
 /// Gives a machine in any state a system, and waits until its engine responds.

@@ -104,6 +104,7 @@ impl Player {
             Command::Start => runner.execute(change::start(cluster, context)).await,
             Command::Upgrade(system) => {
                 self.bench.world.driver.release_system(system);
+                self.has_unfinished_upgrade.update(|had| had || !runner.is_undisturbed);
                 runner.execute(change::upgrade(cluster, &Default::default(), context)).await
             }
             Command::Recover => {

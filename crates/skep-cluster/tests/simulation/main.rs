@@ -36,7 +36,7 @@ use crate::{
 };
 
 /// Histories in each test.
-const HISTORIES: u64 = 100;
+const HISTORIES: u64 = 200;
 
 /// Failed histories after which a thread stops.
 const FAILURES: usize = 5;

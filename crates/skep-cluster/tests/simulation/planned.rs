@@ -139,7 +139,9 @@ impl Runner<'_> {
         self.player.say(&format!("## steps: {steps:?}\n## effects: {effects:?}"));
         effects.retain(|effect| {
             let is_resumed = matches!(effect.kind, EffectKind::Removed | EffectKind::NodeRemoved)
-                && condemned.contains(&effect.machine);
+                && condemned.contains(&effect.machine)
+                || effect.kind == EffectKind::AvailabilitySet
+                    && self.player.has_unfinished_upgrade.get();
             !is_resumed && !steps.iter().any(|step| effect.is_named_by(step))
         });
         if !effects.is_empty() {

@@ -58,6 +58,8 @@ pub(crate) struct Player {
     pub(crate) announced: Arc<Mutex<Vec<String>>>,
     /// The machines whose removal a command has begun, and a later one may complete.
     pub(crate) condemned: RefCell<BTreeSet<String>>,
+    /// Whether an upgrade may have left a node drained, which any later restart undoes.
+    pub(crate) has_unfinished_upgrade: Cell<bool>,
     /// How a plan has differed from its execution.
     pub(crate) wrong_plan: Cell<Option<String>>,
     pub(crate) played: RefCell<Played>,
@@ -122,6 +124,7 @@ impl Player {
             unlock_key: RefCell::default(),
             announced,
             condemned: RefCell::default(),
+            has_unfinished_upgrade: Cell::default(),
             wrong_plan: Cell::default(),
             played: RefCell::default(),
             events,

@@ -205,6 +205,21 @@ fn failed_histories_end_well() {
             Command::Start.into(),
             Command::Power { machine: 0, power: Power::On, force: false }.into(),
         ],
+        // Tasks that are still starting after a drain are not the replacements of restarted ones.
+        vec![
+            Up { managers: 3, workers: 0 }.into(),
+            Command::Deploy { replicas: 4 }.into(),
+            Command::Docker { machine: 3, change: Change::Drain }.into(),
+            Command::Roll(MachineAction::Power(Power::Again)).into(),
+        ],
+        // The only manager that remains for a recovery was being demoted.
+        vec![
+            Up { managers: 3, workers: 1 }.into(),
+            Remove { machine: 1, force: true }.into(),
+            Command::Docker { machine: 4, change: Change::Demote }.into(),
+            Remove { machine: 3, force: false }.into(),
+            Remove { machine: 3, force: true }.into(),
+        ],
     ];
     check_histories(&histories);
 }

@@ -65,13 +65,19 @@ impl Player {
             self.remove_singles(context).await?;
             result = plan_and_apply(spec).await;
         }
+        if let Err(ClusterError::Guarded { fix, .. }) = &result
+            && fix.words().is_some_and(|fix| fix.starts_with("start "))
+        {
+            change::start(&self.open_cluster()?, context).execute().await?;
+            result = plan_and_apply(spec).await;
+        }
         if let Err(ClusterError::NoSwarm { doubt, .. }) = &result {
             self.say(&format!("## no swarm: {doubt}"));
             match doubt {
                 SwarmConflict::NoQuorum { .. } => {
                     change::recover_swarm(&self.open_cluster()?, &Default::default(), context)
                         .execute()
-                        .await?
+                        .await?;
                 }
                 _ => spec.replace_swarm = true,
             }

@@ -29,7 +29,7 @@ pub const NO_REGISTRY: &str = "localhost:0";
 #[non_exhaustive]
 pub struct Workflow {
     pub builds: BTreeMap<String, Build>,
-    /// For each service, those that it waits for. There are no circles.
+    /// For each service, those that it waits for. They form no cycle.
     pub dependencies: BTreeMap<String, BTreeMap<String, Condition>>,
     pub watches: BTreeMap<String, Vec<WatchRule>>,
     /// The directory at which relative paths start.

@@ -61,7 +61,7 @@ impl Task {
 }
 
 impl FakeSwarms {
-    /// The number of nodes on which each service really runs, whatever its managers know.
+    /// The number of nodes on which each service really runs, which its managers may not know.
     pub fn count_nodes_of_services(&self) -> BTreeMap<String, usize> {
         let mut state = self.lock();
         state.settle();

@@ -36,7 +36,7 @@ pub(super) fn parse_with_versions(text: &str) -> Result<(File, EngineVersions), 
                 ));
             }
             ("machine", table) => {
-                versions.extend(take_version(table)?.map(|version| (None, version)))
+                versions.extend(take_version(table)?.map(|version| (None, version)));
             }
             ("node", DeValue::Array(entries)) => {
                 of_entries = entries

@@ -23,7 +23,7 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LocalImage {
-    /// The service runs `name`, whatever a registry has. A rollback needs `previous`, if the service's current image is a
+    /// The service runs `name`, regardless of registries. A rollback needs `previous`, if the service's current image is a
     /// name that moves.
     Built { name: String, previous: Option<String> },
     /// The same, unless a registry has the service's image.
