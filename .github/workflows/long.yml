@@ -18,6 +18,19 @@ jobs:
           persist-credentials: false
       - run: .github/in-debian sh -ec 'cargo xtask setup; cargo xtask e2e --long'
 
+  # The newest docker CLI, which Debian does not have.
+  docker-cli:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: $CONDA/bin/conda create --yes --prefix target/docker-cli --override-channels --channel conda-forge docker-cli=29
+      - run: >-
+          .github/in-debian sh -ec 'cargo xtask setup; ln -s "$PWD/target/docker-cli/bin/docker" /usr/local/bin;
+          for test in docker_cli:: the_oldest_engine; do cargo xtask e2e --long $test; done'
+
   # Other hosts, each in a virtual machine.
   lab:
     runs-on: ubuntu-24.04

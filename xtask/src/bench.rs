@@ -9,6 +9,7 @@ mod develop;
 mod docker_machine;
 mod figures;
 mod images;
+mod maintenance;
 mod mesh;
 mod plan;
 mod scale;
@@ -72,6 +73,10 @@ enum Subject {
     Plan,
     /// From changed code to running code, and volumes
     Develop,
+    /// Backup, restore and recovery
+    Recovery,
+    /// Requests that an upgrade loses
+    Upgrade,
     /// Large logs, stacks and clusters
     Scale,
     /// An open dashboard
@@ -117,6 +122,8 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         Subject::Machines => Some(bench.measure(options.driver, runs).await),
         Subject::Plan => Some(bench.plan(runs).await),
         Subject::Develop => Some(bench.develop(runs).await),
+        Subject::Recovery => Some(bench.measure_recovery(runs).await),
+        Subject::Upgrade => Some(bench.measure_upgrade().await),
         Subject::Scale => Some(bench.scale().await),
         Subject::View => Some(bench.view().await),
         Subject::Virtualbox => Some(bench.virtualbox(runs).await),
@@ -175,6 +182,8 @@ impl Bench<'_> {
         if driver != Driver::Qemu && find_program("docker").is_some() {
             self.remove_all().await?;
             figures.extend(self.develop(runs).await?);
+            figures.extend(self.measure_recovery(runs).await?);
+            figures.extend(self.measure_upgrade().await?);
             figures.extend(self.scale().await?);
             figures.extend(self.virtualbox(runs).await?);
         }

@@ -104,6 +104,7 @@ const VIRTUALBOX: Lab = Lab {
         ("prepare", Place::Inside),
         ("walkthrough", Place::Inside),
         ("cluster", Place::Inside),
+        ("upgrade", Place::Inside),
     ],
 };
 
@@ -152,6 +153,15 @@ async fn pack_payload(work: &Work, lab: &Lab, folder: &Path) -> Result<PathBuf> 
     strip.arg("-o").arg(payload.join("skep")).deadline(LAB_TIMEOUT).run(&work.cancel).await?;
     for kind in lab.guests {
         guests::export(work, &payload, kind).await?;
+    }
+    if lab.guests.contains(&"iso") {
+        guests::export_with(
+            work,
+            &payload.join("older-iso.tar.zst"),
+            "iso",
+            &["--engine-version", "20.10"],
+        )
+        .await?;
     }
     let scripts = work.root.join("xtask/src/lab");
     let copy = Program::new("cp").args(images::perform(work).await?).arg(scripts.join("lib.sh"));

@@ -155,8 +155,16 @@ fn main() -> ExitCode {
     tests.extend(
         tests!(&[Engine, DockerCli], reliability::{commands_keep_the_quorum_and_the_services}),
     );
-    tests.extend(tests!(&[Engine], recovery::{the_same_swarm_returns}));
-    tests.extend(tests!(&[Engine, Time], recovery::{faults_cost_no_swarm}));
+    tests.extend(tests!(&[Engine, Debootstrap], recovery::{the_same_swarm_returns}));
+    tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Time], recovery::{
+        faults_cost_no_swarm,
+        checks_find_each_problem,
+        the_oldest_engine_is_upgraded_to_the_newest,
+        hosts_are_upgraded_and_recovered,
+    }));
+    tests.extend(
+        tests!(&[Engine, Qemu, Debootstrap, Time], recovery::{an_upgrade_is_rehearsed_on_qemu}),
+    );
     tests.extend(tests!(&[Engine], released::{a_program_makes_a_cluster}));
     tests.extend(tests!(&[Engine], by_hand::{a_swarm_made_by_hand_is_the_clusters}));
     tests.extend(

@@ -1,31 +1,76 @@
-//! Swarms in each condition that `skep swarm recover` repairs, and their backups.
+//! Swarms in each condition that `skep swarm recover` repairs or `status --check` finds, their backups and their upgrades.
 
-use skep_tests::{Lab, images, session::Session};
+use std::time::Duration;
 
+use skep_tests::{
+    Lab,
+    hosts::{Host, USER},
+    images,
+    session::Session,
+};
+
+const FUNCTIONS: &str = include_str!("../../fixtures/sessions/functions.sh");
 const BASIC: &str = include_str!("../../fixtures/sessions/recovery.md");
-const FAULTS: &str = include_str!("../../fixtures/sessions/recovery-faults.md");
 
-/// `serves` waits for a task that has the secret and the data, on the node with the label.
-const PRELUDE: &str = r#"
-show() { skep "$@" service exec app sh -c 'cat /run/secrets/token /data/file | tr -d "\n"' | grep -x secretdata; }
-serves() { await show "$@" && skep "$@" status -q >/dev/null && echo served; }
-advice() { await "skep status 2>&1 | grep 'skep swarm recover'"; }
-while_stopped() { skep ssh $1 "sudo sv -w 60 stop docker && sudo sh -ec 'cd /var/lib/docker/swarm; $2' && sudo sv start docker"; }
-"#;
+/// Includes the installation of an engine.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) fn the_same_swarm_returns() {
-    follow(&[BASIC]);
+    follow_on_four_nodes(&[BASIC]);
 }
 
 pub(crate) fn faults_cost_no_swarm() {
-    follow(&[BASIC, FAULTS]);
+    follow_on_four_nodes(&[BASIC, include_str!("../../fixtures/sessions/recovery-faults.md")]);
 }
 
-fn follow(sessions: &[&str]) {
+pub(crate) fn checks_find_each_problem() {
+    follow_from_nothing(include_str!("../../fixtures/sessions/checks.md"));
+}
+
+pub(crate) fn the_oldest_engine_is_upgraded_to_the_newest() {
+    follow_from_nothing(include_str!("../../fixtures/sessions/upgrade.md"));
+}
+
+pub(crate) fn an_upgrade_is_rehearsed_on_qemu() {
+    follow_from_nothing(include_str!("../../fixtures/sessions/upgrade-qemu.md"));
+}
+
+pub(crate) fn hosts_are_upgraded_and_recovered() {
+    let lab = Lab::with_machines("upg");
+    lab.bare(["machine", "ls"]).succeeds();
+    let manager = Host::start(&lab);
+    let worker = manager.beside(&lab);
+    for (name, Host { address, key, .. }) in [("manager1", &manager), ("worker1", &worker)] {
+        let create = format!(
+            "machine create {name} -d ssh --install-engine --ssh-host {address} --ssh-user {USER} --ssh-key"
+        );
+        lab.skep(&create).args([key]).within(ADOPTION_TIMEOUT).succeeds();
+    }
+    open_session(&lab, "").follow(include_str!("../../fixtures/sessions/upgrade-hosts.md"));
+    lab.down().succeeds();
+    drop((worker, manager));
+    lab.is_clean();
+}
+
+fn follow_on_four_nodes(sessions: &[&str]) {
     let lab = Lab::with_machines("rec");
-    lab.up("--driver container --managers 3 --workers 1").succeeds();
-    let prelude = format!("IMAGE='{}'\n{PRELUDE}", images::archive("ping-latest").display());
-    let session = Session::new(&lab, "backups", &prelude);
+    lab.up("--driver container --managers 3 --workers 1 --engine-version worker1=20.10").succeeds();
+    let session = open_session(&lab, "");
     sessions.iter().for_each(|text| session.follow(text));
     lab.finish();
+}
+
+fn follow_from_nothing(session: &str) {
+    let lab = Lab::with_machines("upg");
+    let versions = lab.skep("os versions -q").succeeds();
+    let variables = format!("export SKEP_CLUSTER={} NEWEST={}", lab.cluster(), versions.lines()[0]);
+    open_session(&lab, &variables).follow(session);
+    lab.finish();
+}
+
+fn open_session<'a>(lab: &'a Lab, variables: &str) -> Session<'a> {
+    let [ping, nginx] = ["ping-latest", "nginx-1.26"].map(images::archive);
+    let prelude =
+        format!("IMAGE='{}' NGINX='{}'\n{variables}\n{FUNCTIONS}", ping.display(), nginx.display());
+    Session::new(lab, "backups", &prelude)
 }

@@ -30,10 +30,21 @@ pub(super) fn name_archive(kind: &str) -> String {
 
 /// Exports a guest system to `dist`.
 pub(crate) async fn export(work: &Work, dist: &Path, kind: &str) -> Result<()> {
+    export_with(work, &dist.join(name_archive(kind)), kind, &[]).await
+}
+
+/// Exports a guest system to a file, with options of `skep os export`.
+pub(crate) async fn export_with(
+    work: &Work,
+    file: &Path,
+    kind: &str,
+    options: &[&str],
+) -> Result<()> {
     let export = Program::new(skep::build(work, Profile::Dev).await?)
         .args(["os", "export"])
         .args((kind != "container").then(|| format!("--{kind}")))
-        .arg(dist.join(name_archive(kind)))
+        .args(options)
+        .arg(file)
         .env("SKEP_HOME", shared_store(work)?);
     work.shown(export, EXPORT_TIMEOUT, |_| {}).await
 }
