@@ -57,7 +57,10 @@ else
     exit 1
 fi
 running=$(docker version --format '{{.Server.Version}}') || running=none
-dockerd --version | grep -qF "$running" || echo 'the old engine still runs'
+case $(dockerd --version) in
+    *"$running"*) ;;
+    *) echo 'the old engine still runs' ;;
+esac
 "#;
 
 /// Returns a machine that skep can log in to.
