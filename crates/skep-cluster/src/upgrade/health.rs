@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) enum Required {
     /// Before a restart.
     NodeAndManagers,
-    /// Afterwards: the loss of another manager is no reason to restart this one again.
+    /// Afterwards: the loss of another manager must not restart this one again.
     Node,
 }
 
