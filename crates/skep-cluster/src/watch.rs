@@ -47,6 +47,8 @@ pub struct Watcher {
     rules: Vec<Rule>,
     /// By service.
     synced: BTreeMap<String, SyncedFiles>,
+    /// Warnings about the rules that are still to be shown.
+    notes: Vec<String>,
 }
 
 fn watch_error(path: &Path, error: notify::Error) -> ClusterError {
@@ -75,6 +77,7 @@ impl Watcher {
             watched: BTreeSet::new(),
             rules: Vec::new(),
             synced: BTreeMap::new(),
+            notes: Vec::new(),
         })
     }
 
@@ -87,7 +90,8 @@ impl Watcher {
         deployments: &[Deployment],
         files: &[PathBuf],
     ) -> Result<(), ClusterError> {
-        self.rules = list_rules(deployments, files)?;
+        self.notes.clear();
+        self.rules = list_rules(deployments, files, &mut self.notes)?;
         self.synced.retain(|service, _| {
             self.rules.iter().any(|rule| rule.service == *service && rule.target.is_some())
         });
@@ -121,6 +125,7 @@ impl Watcher {
         cluster: Option<&Cluster>,
         context: Context<'_>,
     ) -> Option<PathBuf> {
+        self.notes.drain(..).for_each(|note| context.events.warn("", note));
         loop {
             if let Some(cluster) = cluster.filter(|_| !self.synced.is_empty()) {
                 self.apply_changes(cluster, context).await;

@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use skep_service::stack::WatchAction;
+use serde_json::Value;
+use skep_service::stack::{StackService, WatchAction};
 
 use crate::{
     ClusterError,
@@ -66,9 +67,22 @@ impl Rule {
     }
 }
 
+/// Returns where a container has files of its node or of this host, from the `Mounts` of a service or container.
+pub(super) fn list_bind_targets(mounts: &Value) -> Vec<&Path> {
+    let is_bind = |mount: &&Value| {
+        let options = mount["VolumeOptions"]["DriverConfig"]["Options"]["o"].as_str();
+        mount["Type"] == "bind"
+            || options.is_some_and(|all| all.split(',').any(|one| matches!(one, "bind" | "rbind")))
+    };
+    let binds = mounts.as_array().into_iter().flatten().filter(is_bind);
+    binds.filter_map(|mount| mount["Target"].as_str()).map(Path::new).collect()
+}
+
+/// Returns the rules, and adds a note for each one that would copy into a bind.
 pub(super) fn list_rules(
     deployments: &[Deployment],
     files: &[PathBuf],
+    notes: &mut Vec<String>,
 ) -> Result<Vec<Rule>, ClusterError> {
     let mut rules: Vec<_> = files.iter().map(|file| Rule::deploying(file)).collect();
     let noise = Patterns::parse(NOISE)?;
@@ -83,7 +97,8 @@ pub(super) fn list_rules(
             .iter()
             .filter(|path| path.is_file() && !bound.contains(*path) && !has_rule(path));
         rules.extend(read.map(|file| Rule::deploying(file)));
-        for service in deployment.project.services.iter().map(|one| &one.name) {
+        for StackService { name: service, spec, .. } in &deployment.project.services {
+            let binds = list_bind_targets(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]);
             let (build, own) = (workflow.builds.get(service), workflow.watches.get(service));
             let mut ignored = Vec::new();
             if let Some((build, directory)) =
@@ -106,16 +121,32 @@ pub(super) fn list_rules(
                 }
             }
             for rule in own.into_iter().flatten() {
+                let (mut action, mut target) = (rule.action, rule.target.clone());
+                for bind in &binds {
+                    if target.take_if(|target| target.starts_with(bind)).is_some() {
+                        action = WatchAction::Restart;
+                    } else if !target.as_ref().is_some_and(|target| bind.starts_with(target)) {
+                        continue;
+                    }
+                    notes.push(format!(
+                        "{service} binds {}: its watch rule for {} does not copy files there",
+                        bind.display(),
+                        rule.path.display()
+                    ));
+                }
+                if rule.action == WatchAction::Sync && target.is_none() {
+                    continue;
+                }
                 let path = resolve_links(&rule.path);
                 let more =
                     [(path.clone(), noise.clone()), (path.clone(), Patterns::parse(&rule.ignore)?)];
                 rules.push(Rule {
                     service: service.clone(),
                     is_built: build.is_some(),
-                    action: rule.action,
+                    action,
                     path,
-                    target: rule.target.clone(),
-                    initial_sync: rule.initial_sync,
+                    initial_sync: rule.initial_sync && target.is_some(),
+                    target,
                     ignored: ignored.iter().cloned().chain(more).collect(),
                     included: rule
                         .include
@@ -128,4 +159,26 @@ pub(super) fn list_rules(
         }
     }
     Ok(rules)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_volume_with_the_option_bind_is_a_bind() {
+        let volume = |target: &str, options: &str| {
+            let options = json!({"DriverConfig": {"Options": {"o": options}}});
+            json!({"Type": "volume", "Target": target, "VolumeOptions": options})
+        };
+        let mounts = json!([
+            {"Type": "bind", "Target": "/src"},
+            {"Type": "volume", "Target": "/data"},
+            volume("/conf", "ro,bind"),
+            volume("/share", "addr=bind9"),
+        ]);
+        assert_eq!(list_bind_targets(&mounts), ["/src", "/conf"].map(Path::new));
+    }
 }

@@ -18,7 +18,7 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::rules::Rule;
+use super::rules::{Rule, list_bind_targets};
 use crate::{
     ClusterError,
     connect::nodes::SwarmAccess,
@@ -135,11 +135,27 @@ fn list_entries(files: &Files) -> Vec<(PathBuf, PathBuf)> {
     files.iter().map(|(target, source)| (source.clone(), target.clone())).collect()
 }
 
+/// Returns the files that can be written and removed without touching a bind, which may hold the user's own files.
+fn spare_binds(files: &Files, binds: &[&Path]) -> Files {
+    let mut files = files.clone();
+    files.retain(|target, _| {
+        !binds.iter().any(|bind| target.starts_with(bind) || bind.starts_with(target))
+    });
+    files
+}
+
 async fn copy_files(
     container: &TaskContainer,
     files: &Files,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
+    if files.is_empty() {
+        return Ok(());
+    }
+    // During an update, or after a failed one, a container has other mounts than the Compose file.
+    let path = format!("/containers/{}/json", container.id);
+    let found: Value = container.node.engine.get_json(&path, &[], cancel).await?;
+    let files = &spare_binds(files, &list_bind_targets(&found["HostConfig"]["Mounts"]));
     let gone: Vec<_> = files
         .iter()
         .filter(|(_, source)| source.symlink_metadata().is_err())
@@ -198,4 +214,21 @@ async fn add_layer(
         }
     }
     Err(ClusterError::request(format!("no node has the image {base}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neither_a_bind_nor_a_directory_above_it_is_touched() {
+        let targets =
+            ["/app/a", "/app/lib", "/app/lib/b", "/app/lib/src", "/app/lib/src/c", "/app/lib/src2"];
+        let files = targets.iter().map(|target| (target.into(), PathBuf::new())).collect();
+        let left = spare_binds(&files, &[Path::new("/app/lib/src/")]);
+        assert_eq!(
+            Vec::from_iter(left.keys()),
+            ["/app/a", "/app/lib/b", "/app/lib/src2"].map(Path::new)
+        );
+    }
 }
