@@ -91,16 +91,25 @@ fn depends_on(all: &Dependencies, service: &str, other: &str) -> bool {
     seen.contains(other)
 }
 
-/// Unless a service is a job, Swarm restarts a task that has completed, and pauses an update at one.
+/// Unless a service is a job, Swarm restarts a task that has completed, and counts it as the failure of an update: a
+/// rollback would then run the previous version again.
 fn allow_completion(spec: &mut Value) {
     if ["ReplicatedJob", "GlobalJob"].iter().any(|job| spec["Mode"].get(job).is_some()) {
         return;
     }
-    if spec.pointer("/TaskTemplate/RestartPolicy").is_none_or(Value::is_null) {
-        spec["TaskTemplate"]["RestartPolicy"] = json!({"Condition": "none"});
+    let policy = &mut spec["TaskTemplate"]["RestartPolicy"];
+    if policy.is_null() {
+        *policy = json!({"Condition": "none"});
+    } else if !matches!(policy["Condition"].as_str(), Some("none" | "on-failure")) {
+        policy["Condition"] = "on-failure".into();
     }
-    if spec.get("UpdateConfig").is_none_or(Value::is_null) {
-        spec["UpdateConfig"] = json!({"Parallelism": 1, "FailureAction": "continue"});
+    let update = &mut spec["UpdateConfig"];
+    if update.is_null() {
+        *update = json!({"Parallelism": 1});
+    }
+    update["FailureAction"] = "continue".into();
+    if update["Order"] == "start-first" {
+        update["Order"] = "stop-first".into();
     }
 }
 
@@ -121,5 +130,24 @@ pub(in crate::stack) fn sort_into_waves<'n>(
         }
         waves.push(wave);
         left = later;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_for_servers_never_run_a_completed_task_again() {
+        let mut spec = json!({
+            "TaskTemplate": {"RestartPolicy": {"Condition": "any", "MaxAttempts": 3}},
+            "UpdateConfig": {"Parallelism": 2, "FailureAction": "rollback", "Order": "start-first"},
+        });
+        allow_completion(&mut spec);
+        let wanted = json!({
+            "TaskTemplate": {"RestartPolicy": {"Condition": "on-failure", "MaxAttempts": 3}},
+            "UpdateConfig": {"Parallelism": 2, "FailureAction": "continue", "Order": "stop-first"},
+        });
+        assert_eq!(spec, wanted);
     }
 }
