@@ -310,6 +310,7 @@ async fn explain_full_disk(
     sources: &[&ImageSource],
     puts: &[LoadedImage],
 ) -> ImageError {
+    // The error is complete without the free space.
     let vitals = async {
         let guest = cluster.guest(cluster.machine(machine.as_str()).ok()?, context.cancel).await;
         guest.ok()?.vitals(context.cancel).await.ok()
@@ -331,6 +332,7 @@ async fn unneeded_files(
         if !node.spares_layers {
             return Vec::new();
         }
+        // Unknown layers are sent.
         layers::of_engine(&node.engine, &node.images, cancel).await.unwrap_or_default()
     });
     let there = join_all(each).await;

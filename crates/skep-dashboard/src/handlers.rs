@@ -62,6 +62,7 @@ pub(crate) async fn stream_state(
     let mut changes = state.live.subscribe();
     changes.mark_changed();
     let events = stream::unfold((changes, state), async |(mut changes, state)| {
+        // The stream ends with the server.
         changes.changed().await.ok()?;
         let seen = changes.borrow_and_update().clone();
         Some((Ok(state_event(&seen, &state.live.readings())), (changes, state)))

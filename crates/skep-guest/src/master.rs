@@ -45,6 +45,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// runs, not its machine.
 pub(crate) async fn query_pid(control: &Path) -> Option<Pid> {
     let ask = async { Connection::connect(control).await?.send_alive_check().await };
+    // A master that does not answer is of no use, and gets replaced.
     let pid = timeout(scaled(LOCAL_TIMEOUT), ask).await.ok()?.ok()?;
     Pid::from_raw(i32::try_from(pid.get()).ok()?)
 }

@@ -206,6 +206,7 @@ impl Lifecycle for ContainerDriver {
             }
             checks
         });
+        // `None` means cancelled, which the next step reports.
         looked.await.unwrap_or_default()
     }
 

@@ -9,6 +9,7 @@ const OLDEST: (u32, u32) = (8, 1);
 
 /// Returns a failed check if `ssh` is too old.
 pub(crate) async fn check_ssh(cancel: &CancellationToken) -> Option<Check> {
+    // The check of required programs reports a missing `ssh`.
     let (_, output) = Program::new("ssh").arg("-V").run_any(cancel).await.ok()?;
     check_version(&String::from_utf8_lossy(&output.stderr))
 }

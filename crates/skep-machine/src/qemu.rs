@@ -355,6 +355,7 @@ impl Lifecycle for QemuDriver {
             request,
             context.cancel,
         ));
+        // `None` means cancelled, which the next step reports.
         let mut checks = looked.await.unwrap_or_default();
         checks.extend(crate::openssh::check_ssh(context.cancel).await);
         checks

@@ -80,6 +80,7 @@ impl<'a> Readiness<'a> {
 
     /// Returns the last lines of the console, each after a newline; empty without output.
     async fn console(&self) -> String {
+        // The console only adds to another error.
         let console = self.driver.console(&self.id).await.unwrap_or_default();
         let tail: Vec<_> = console.trim().lines().rev().take(LINES).collect();
         tail.into_iter().rev().map(|line| format!("\n  {line}")).collect()

@@ -19,6 +19,7 @@ pub(crate) async fn await_shutdown<T>(
         Duration::MAX => scaled(SHUTDOWN_TIMEOUT),
         timeout => timeout.max(scaled(SHUTDOWN_TIMEOUT)),
     };
+    // `None` is the timeout.
     let ended = tokio::time::timeout(limit, shutdown).await.ok();
     if ended.is_none() {
         let text = format!("did not shut down within {} s, so its power is cut", limit.as_secs());

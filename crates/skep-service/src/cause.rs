@@ -65,6 +65,7 @@ impl Cause {
     /// Adds what only the engine of the task's node knows: that the task was killed at its memory limit, or the output of
     /// its last health check. Does nothing if that engine does not have its container.
     pub async fn add_details(&mut self, node: &Engine, cancel: &CancellationToken) {
+        // The cause is complete without these details.
         let inspect = async {
             let label = format!("com.docker.swarm.task.id={}", self.id);
             let filters = filters_json(&[("label", &label)]);

@@ -275,6 +275,7 @@ async fn subscribe_to_events(engine: &Engine, cancel: &CancellationToken) -> Opt
     let types = ["node", "service", "container"].map(|kind| ("type", kind));
     let events = ["create", "update", "remove", "start", "die"].map(|event| ("event", event));
     let filters = filters_json(&[types.as_slice(), &events].concat());
+    // The next poll reports an engine that does not answer.
     engine.get_stream("/events", &[("filters", &filters)], cancel).await.ok()
 }
 

@@ -108,6 +108,7 @@ fn list_cluster_reports(cluster: &Cluster) -> Vec<Report> {
 
 /// The report on the tasks of all services, if there are any.
 async fn find_tasks_report(skep: &Program, cancel: &CancellationToken) -> Option<Report> {
+    // The report of `service ls` has the error.
     let listed = skep.clone().args(["service", "ls", "--quiet"]).run(cancel).await.ok()?.text();
     if listed.is_empty() {
         return None;

@@ -171,6 +171,7 @@ impl Names {
             self.context.existing_home()?;
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+        // A shell cannot show an error while it completes a word.
         let asked = async { tokio::time::timeout(QUERY_TIMEOUT, self.ask(kind)).await.ok()? };
         let names = runtime.block_on(asked);
         runtime.shutdown_background();
@@ -179,6 +180,7 @@ impl Names {
 
     async fn ask(&self, kind: Kind) -> Option<Vec<String>> {
         let cancel = &self.context.cancel;
+        // Without an answer, there is nothing to offer.
         let engine = self.context.manager().await.ok()?;
         let services = Services::new(&engine);
         Some(match kind {

@@ -49,6 +49,7 @@ impl Cluster {
             return;
         }
         let (engine, cancel) = (services.engine(), context.cancel);
+        // These are only hints, and the wait for the services reports what does not answer.
         let list =
             async |path| engine.get_json::<Vec<Value>>(path, &[], cancel).await.unwrap_or_default();
         let (mut all, networks) = tokio::join!(list("/services"), list("/networks"));

@@ -56,6 +56,7 @@ pub async fn refused_by_cli(
         .env("DOCKER_CERT_PATH", &access.certificates)
         .env_remove("DOCKER_CONTEXT")
         .deadline(CONNECT_TIMEOUT);
+    // Without a docker CLI, none is too old.
     let (_, output) = version.run_any(cancel).await.ok()?;
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     // The text is in `client.go` of moby's client.

@@ -250,6 +250,7 @@ impl Cluster {
     ) -> Option<Engine> {
         let socket =
             machine.system().has_login().then(|| self.login(machine).access(None).engine)?;
+        // The caller logs in instead, and reports that error.
         Engine::connect(&socket, skep_context::scaled(CONNECT_TIMEOUT), cancel).await.ok()
     }
 

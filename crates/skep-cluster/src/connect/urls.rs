@@ -102,6 +102,7 @@ pub(crate) fn find_port_on(
 
 /// Returns the protocol at an address. A forwarded port accepts every connection, so only a response counts.
 async fn detect_scheme(address: SocketAddr, target_port: u16) -> Option<&'static str> {
+    // A port that does not answer has no URL to show.
     let ask = async {
         let mut stream = TcpStream::connect(address).await.ok()?;
         stream.write_all(b"HEAD / HTTP/1.0\r\n\r\n").await.ok()?;

@@ -125,6 +125,7 @@ async fn may_exist_on_a_node(
     cancel: &CancellationToken,
 ) -> bool {
     let command = &Command::new("test").arg("-e").arg(path.to_string_lossy()).as_root();
+    // `None` is unknown, and counts as a node that may have the path.
     let each = access.reached.iter().map(|node| async move {
         access.log_in(node, cancel).await.ok()?.run_any(command, cancel).await.ok()
     });

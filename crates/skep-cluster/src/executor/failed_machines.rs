@@ -47,6 +47,7 @@ fn is_its_own(error: &ClusterError) -> bool {
 async fn remove(cluster: &Cluster, driver: &dyn Provider, machine: &MachineRecord, work: Work<'_>) {
     let (id, events) = (cluster.id(machine), work.context.events);
     let log = cluster.home().layout().cluster(&cluster.record().name).failed_log(&machine.name);
+    // The console only adds to the error that the user gets.
     let printed = driver.console(&id).await.unwrap_or_default();
     let kept = !printed.is_empty() && skep_store::write_private(&log, printed.as_bytes()).is_ok();
     let step = events.step(&machine.name, "removing a machine that failed to start");

@@ -162,6 +162,7 @@ impl Run<'_> {
 /// Returns whether other nodes can take all tasks of a machine. Otherwise they start again with the machine, such as
 /// those of a database with a local volume.
 async fn can_drain(cluster: &Cluster, machine: &MachineRecord, context: Context<'_>) -> bool {
+    // If that is unknown, the tasks stay with their data.
     let planned = async {
         let (engine, _) = cluster.manager(context.cancel).await.ok()?;
         let node = Id::new(machine.node.as_ref()?.as_str());

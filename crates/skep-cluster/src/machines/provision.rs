@@ -246,6 +246,7 @@ pub(crate) async fn is_down(
     cancel: &CancellationToken,
 ) -> bool {
     let Ok((engine, _)) = cluster.manager(cancel).await else { return false };
+    // Only a report counts.
     let nodes = Swarm::new(&engine).nodes(cancel).await.unwrap_or_default();
     let own = nodes.iter().find(|node| Some(&node.id) == machine.node.as_ref());
     own.is_some_and(|node| node.state == NodeState::Down)

@@ -111,6 +111,7 @@ pub(crate) async fn resume(
     rebuild(home, name, context).await?;
     let files = home.layout().cluster(name);
     let is_down = || load(home, name).is_some_and(|begun| begun.verb == Verb::Down);
+    // A journal that cannot be read is opened below, which reports why.
     let nothing_leaves = || Journal::leaving_in(&files.journal()).is_ok_and(|all| all.is_empty());
     if !is_down() && nothing_leaves() {
         return Ok(has_lost_swarm(home, name));
@@ -135,6 +136,7 @@ pub(crate) async fn resume(
     // SSH masters of removed machines would delay the next connections.
     join_all(record.machines.iter().map(|machine| async {
         let id = MachineId { cluster: name.clone(), machine: machine.name.clone() };
+        // A master that stays only costs time.
         let _ = Guest::forget(&home.login(&id).access(None), cancel).await;
     }))
     .await;

@@ -103,6 +103,7 @@ pub async fn explain(
     }
     let pinned: Vec<_> = pinned.lines().filter_map(|line| line.split_once(' ')).collect();
     let Some((_, pinned)) = pinned.first() else { return error.into() };
+    // Without the new key, the original error stays.
     let shown = scan_keys(access, cancel).await.unwrap_or_default();
     let kind = |key: &str| key.split(' ').next().unwrap_or_default().to_owned();
     let same = shown.iter().find(|key| kind(key) == kind(pinned)).or(shown.first());

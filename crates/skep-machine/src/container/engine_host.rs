@@ -108,6 +108,7 @@ impl ContainerDriver {
         let config = HostConfig { pid_mode, network_mode, ..Default::default() };
         let script = "cat /proc/$(pgrep -ox dockerd)/status";
         let request = objects::script_request(&self.store, cluster, image, script, config);
+        // Unknown privileges count as all; creating the machine then reports what is missing.
         let docker = self.client().await.ok()?;
         let id = docker.create_container(None::<CreateContainerOptions>, request).await.ok()?.id;
         let attach = AttachContainerOptions { stream: true, stdout: true, ..Default::default() };
@@ -136,6 +137,7 @@ pub(super) async fn find_unmountable(
     let host_config = Some(HostConfig { mounts: Some(mounts), ..Default::default() });
     let container =
         ContainerCreateBody { image: Some(NO_IMAGE.into()), host_config, ..Default::default() };
+    // Another check reports an engine that does not answer.
     let docker = driver.client().await.ok()?;
     let refused = docker.create_container(None::<CreateContainerOptions>, container).await.err()?;
     if !is_status(&refused, 400) {

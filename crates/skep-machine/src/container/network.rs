@@ -111,6 +111,7 @@ impl ContainerDriver {
     /// Returns a failed check if another store has a cluster of this name, because their networks
     /// and machines would have the same names.
     pub(super) async fn check_name_conflict(&self, cluster: &ClusterName) -> Option<Check> {
+        // Creating the network finds the conflict, too.
         let docker = self.client().await.ok()?;
         let own = objects::cluster_labels(&self.store, cluster);
         let name = objects::network(cluster).name;

@@ -26,6 +26,7 @@ impl ContainerDriver {
     pub(super) async fn own_container(&self) -> Option<&str> {
         let find = async || {
             let mounts = self.host.text("/proc/self/mountinfo").ok()?;
+            // The engine does not know a container of another one. The next request reports other errors.
             let (id, docker) = (id_in(&mounts)?, self.client().await.ok()?);
             docker.inspect_container(id, None::<InspectContainerOptions>).await.ok()?.id
         };

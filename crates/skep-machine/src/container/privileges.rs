@@ -45,6 +45,7 @@ impl Privileges {
     /// Returns the privileges of the engine at `socket`. If its process cannot be inspected, it is
     /// assumed to have those of skep, or all if skep `is_contained` in one of its containers.
     pub(super) async fn of_engine(socket: &Path, host: &HostRoot, is_contained: bool) -> Self {
+        // The PID file is the second source.
         let listening = async {
             let stream = tokio::net::UnixStream::connect(socket).await.ok()?;
             stream.peer_cred().ok()?.pid()

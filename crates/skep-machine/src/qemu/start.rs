@@ -119,6 +119,7 @@ impl QemuDriver {
         }
         // Recorded before the effect, to recognize machines that ended by themselves.
         paths.record_desired_power(&mut record, DesiredPower::On)?;
+        // The semaphore is never closed.
         let turn = if has_memory { TURNS.acquire().await.ok() } else { None };
         if let Some(digest) = record.template.clone() {
             match self.start_from_template(paths, &cluster, &launch, &mut record, cancel).await {

@@ -334,6 +334,7 @@ async fn check_dhcp_range(
     cancel: &CancellationToken,
 ) -> Option<Check> {
     let net = there.iter().find(|one| one.wire == *wire)?.address?;
+    // This only selects a warning; other checks report a broken `VBoxManage`.
     let text = driver.vbox.run(Call::new(["list", "dhcpservers"]), cancel).await.ok()?;
     let network = wire.network();
     let server = parse::dhcpservers(&text).into_iter().find(|it| it.network == network)?;

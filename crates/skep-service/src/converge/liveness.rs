@@ -90,6 +90,7 @@ impl Services {
 
     /// The interval of the nodes' heartbeats.
     async fn heartbeat(&self, cancel: &CancellationToken) -> Duration {
+        // Swarm's default is the best guess.
         let swarm = self.engine.get_json::<Value>("/swarm", &[], cancel).await.unwrap_or_default();
         let period = swarm.pointer("/Spec/Dispatcher/HeartbeatPeriod").and_then(Value::as_u64);
         period.filter(|period| *period > 0).map_or(HEARTBEAT_INTERVAL, Duration::from_nanos)

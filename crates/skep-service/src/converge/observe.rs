@@ -79,6 +79,7 @@ impl Services {
         let mut overview = overview.lock().await;
         let begun = Instant::now();
         if cancel.is_cancelled() || overview.expires.is_none_or(|expires| expires <= begun) {
+            // The caller queries a service that is missing here, and gets the error.
             overview.services = self.observe_all(cancel).await.unwrap_or_default();
             overview.expires = Some(Instant::now() + MIN_INTERVAL.max(begun.elapsed()));
         }

@@ -56,6 +56,7 @@ impl Services {
         name: &str,
         cancel: &CancellationToken,
     ) -> Option<String> {
+        // The error is complete without this advice.
         let id = self.engine.image(name, cancel).await.ok()??.id;
         (!image::is_id(name))
             .then(|| format!("to use the loaded image without it, name the image {id}"))

@@ -162,6 +162,7 @@ async fn query_engine(
     let left = limit.saturating_sub(row.response_time);
     let query = EngineQuery::new(cluster, machine);
     let release = timeout(left, query.release(cancel));
+    // The row shows an unknown role.
     let role = async {
         match roles {
             true => timeout(left, query.role(cancel)).await.ok()?.ok(),

@@ -77,6 +77,7 @@ pub(in crate::commands) async fn or_service(
     if context.cluster_of(name).is_ok() {
         return ended;
     }
+    // Without an answer, the original error stays.
     let service = async {
         let services = Services::new(&context.manager().await.ok()?);
         services.service(name, &context.cancel).await.ok()

@@ -121,5 +121,6 @@ pub(crate) fn node_address(
 
 async fn has_ipvs(cluster: &Cluster, node: &str) -> Option<bool> {
     let machine = cluster.machine(node).ok()?;
+    // `None` is unknown, and only omits a hint.
     cluster.has_ipvs(machine, &CancellationToken::new()).await.ok()
 }

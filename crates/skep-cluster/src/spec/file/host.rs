@@ -66,6 +66,7 @@ impl Address {
             LOOKUP_TIMEOUT,
             tokio::net::lookup_host((host.as_str(), known.port)),
         );
+        // A host without an address is refused below.
         let found = found.await.ok().and_then(Result::ok).into_iter().flatten();
         let address = found.map(|address| address.ip()).find_map(|address| match address {
             std::net::IpAddr::V4(address) => Some(address),
