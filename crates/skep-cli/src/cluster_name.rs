@@ -30,6 +30,11 @@ pub(crate) fn find_file() -> Option<PathBuf> {
     file::find_nearest(&std::env::current_dir().ok()?)
 }
 
+/// The nearest cluster file, if it is not in the current directory.
+pub(crate) fn find_file_above() -> Option<PathBuf> {
+    find_file().filter(|path| path.starts_with(".."))
+}
+
 /// The cluster of the current directory's file, if there is one, or the reason why it is unknown.
 pub(crate) fn cluster_here() -> Result<Option<ClusterName>, String> {
     static HERE: OnceLock<Result<Option<ClusterName>, String>> = OnceLock::new();

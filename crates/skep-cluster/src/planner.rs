@@ -88,6 +88,16 @@ impl Plan {
             .collect()
     }
 
+    /// Returns whether the plan removes a service of a stack.
+    pub fn removes_services(&self) -> bool {
+        self.steps.iter().any(|step| match step {
+            Step::Stack { changes, .. } => {
+                changes.iter().any(|change| change.starts_with("remove service "))
+            }
+            step => matches!(step, Step::RemoveStack { .. }),
+        })
+    }
+
     /// Returns whether the plan loses data, a machine or all services.
     pub fn loses(&self) -> bool {
         self.stops_services || self.steps.iter().any(|step| step.cost() == Cost::Loss)

@@ -99,3 +99,41 @@ fn a_cluster_whose_record_is_lost_is_said_to_be_lost() {
     up.says("restore the file from a backup");
     assert!(!cluster.join("cluster.json").exists());
 }
+
+#[test]
+fn a_parent_directory_and_skep_use_must_agree_before_a_deletion() {
+    let lab = store_with_prod();
+    let file = lab.file("skep.toml", "name = \"prod\"");
+    let below = file.with_file_name("below");
+    fs_err::create_dir(&below).unwrap();
+    lab.bare(["use", "lab"]).succeeds();
+    for command in DELETING.into_iter().filter(|command| !command.starts_with("up ")) {
+        let ran = lab.bare(command.split(' ')).directory(&below).ends();
+        assert!(matches!(ran.code, Some(1 | 3)), "{ran}");
+        ran.says("`skep use` selects cluster lab").says("../skep.toml describes cluster prod");
+    }
+    // Flags describe another cluster, and only the file's own conflicts with them.
+    let up = |name| lab.bare(["up", "--dry-run", "--workers", "0", "-n", name]).directory(&below);
+    up("prod").exits(2).says("--workers conflicts with ../skep.toml");
+    let other = up("other").ends();
+    assert!(!other.stderr.contains("skep.toml"), "{other}");
+}
+
+#[test]
+fn a_cluster_of_another_directory_is_named_and_its_name_avoided() {
+    let lab = store_with_a_cluster();
+    let first = lab.file("skep.toml", "name = \"lab\"");
+    let origin = serde_json::json!({"schema": 1, "file": first.as_os_str()});
+    fs_err::write(lab.store().join("clusters/lab/origin.json"), origin.to_string()).unwrap();
+    let second = first.with_file_name("second");
+    fs_err::create_dir(&second).unwrap();
+    lab.bare(["file", "init"]).directory(&second).succeeds().says("so this one is lab-2");
+    assert!(fs_err::read_to_string(second.join("skep.toml")).unwrap().contains("\"lab-2\""));
+    fs_err::copy(&first, second.join("skep.toml")).unwrap();
+    for command in ["plan", "up -f skep.toml", "down -y"] {
+        let run = |directory| lab.bare(command.split(' ')).directory(directory).ends();
+        run(second.as_path()).says("cluster lab belongs to");
+        let own = run(first.parent().unwrap());
+        assert!(!own.stderr.contains("belongs to"), "{own}");
+    }
+}

@@ -1,12 +1,18 @@
 //! `skep file …`, `skep plan`, and `skep up` with a cluster file.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use skep_cluster::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, change,
     connect::nodes::SwarmAccess,
     execute::{apply, check_hosts},
-    file::{ClusterFile, File, NAME, STARTER, UserEnvironment, describe_directory},
+    file::{
+        ClusterFile, File, NAME, STARTER, UserEnvironment, describe_directory, find_other_origin,
+        record_origin,
+    },
     images,
     plan::{self, Preview},
     recovery::{rebuild::rebuild, unfinished::is_unfinished},
@@ -23,8 +29,10 @@ use super::{
 };
 use crate::{
     args::{self, Format, file::FileSelection},
-    cluster_name::{default_cluster, find_file, is_of_file, name_option, work_on},
-    context::{Context, variable_path, variables},
+    cluster_name::{
+        cluster_here, default_cluster, find_file, find_file_above, is_of_file, name_option, work_on,
+    },
+    context::{Context, check_chosen, variable_path, variables},
     failure::{Exit, Failure, is_permanent},
 };
 
@@ -107,6 +115,25 @@ impl SelectedFile {
         })
     }
 
+    /// Warns if the cluster belongs to a file in another directory, and returns that.
+    fn warn_of_origin(
+        &self,
+        context: &Context,
+        home: &Home,
+        name: &ClusterName,
+    ) -> Result<Option<PathBuf>, Failure> {
+        let origin = find_other_origin(home, name, self.file.path())?;
+        if let Some(origin) = &origin {
+            let text = format!(
+                "cluster {name} belongs to {}; for a cluster of its own, change `name` in {}",
+                origin.display(),
+                self.file.path().display()
+            );
+            context.events.warn("", text);
+        }
+        Ok(origin)
+    }
+
     /// A preview as text.
     fn render_preview(&self, Preview { plan, additional, unhealthy, .. }: &Preview) -> String {
         render_plan(plan, additional, unhealthy, &format!(" with {}", self.file.path().display()))
@@ -165,7 +192,8 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
                 described
                     .iter()
                     .for_each(|(_, files)| context.say(&format!("Found {}.", files.join(" and "))));
-                (described.map_or(STARTER.to_owned(), |(text, _)| text), Vec::new())
+                let text = described.map_or(STARTER.to_owned(), |(text, _)| text);
+                (avoid_taken_name(context, &path, text)?, Vec::new())
             };
             write_new(&path, &text)?;
             if !stacks.is_empty() {
@@ -203,6 +231,25 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
     }
 }
 
+/// Changes the name in the text of a new file, if that cluster belongs to another directory.
+fn avoid_taken_name(context: &Context, path: &Path, text: String) -> Result<String, Failure> {
+    let (Some(home), Ok(Some(name))) = (context.existing_home(), File::name_in(&text)) else {
+        return Ok(text);
+    };
+    let taken = home.clusters()?;
+    let Some(origin) = find_other_origin(&home, &name, path)? else {
+        if taken.contains(&name) {
+            context.events.warn("", format!("cluster {name} exists already: `skep up` changes it"));
+        }
+        return Ok(text);
+    };
+    let numbered = (2..).map_while(|number| format!("{name}-{number}").parse::<ClusterName>().ok());
+    // Without room for a number, `skep up` still names the other directory.
+    let Some(free) = numbered.into_iter().find(|one| !taken.contains(one)) else { return Ok(text) };
+    context.say(&format!("Cluster {name} belongs to {}, so this one is {free}.", origin.display()));
+    Ok(text.replacen(&format!("name = \"{name}\""), &format!("name = \"{free}\""), 1))
+}
+
 /// Creates the file, and never overwrites an existing one.
 fn write_new(path: &Path, text: &str) -> Result<(), Failure> {
     let new = fs::OpenOptions::new().write(true).create_new(true).open(path);
@@ -223,6 +270,7 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     let found = SelectedFile::require(&args.which)?;
     let home = context.home()?;
     let name = found.cluster(context, &home);
+    found.warn_of_origin(context, &home, &name)?;
     let spec = found.load_spec(context, &home, &name).await?;
     let preview = plan::preview(&home, &name, &spec, context.operation()).await?;
     preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
@@ -250,8 +298,29 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
 /// Applies the cluster file. Returns `false` if there is none.
 pub(super) async fn up(context: &Context, args: &args::Up) -> Result<bool, Failure> {
     context.needs_no_engine()?;
+    if is_about_another_cluster(context, args) {
+        return Ok(false);
+    }
     let Some(found) = SelectedFile::find(&args.which)? else { return Ok(false) };
     apply_file(context, args, found, None).await.map(|()| true)
+}
+
+/// Whether the file is in a parent directory, and the command selects another cluster: one with flags, or an existing one.
+fn is_about_another_cluster(context: &Context, args: &args::Up) -> bool {
+    let Some(name) = &context.global.name else { return false };
+    if args.which.file.is_some() || find_file_above().is_none() {
+        return false;
+    }
+    let (home, here) = (context.existing_home(), cluster_here());
+    if let Ok(Some(of)) = &here
+        && (of == name || home.as_ref().is_some_and(|home| is_of_file(home, name, of)))
+    {
+        return false;
+    }
+    let is_complete =
+        |home: Home| Cluster::open(&home, name).is_ok() && !is_unfinished(&home, name);
+    // A file without a name describes any cluster.
+    conflicting_flag(args).is_some() || here != Ok(None) && home.is_some_and(is_complete)
 }
 
 /// What `up --watch` follows.
@@ -278,6 +347,7 @@ async fn build_images(
     name: &ClusterName,
     spec: &ClusterSpec,
 ) -> Result<(), Failure> {
+    // Without a swarm that answers, this host builds, and the plan reports the rest.
     let access = async {
         SwarmAccess::of_cluster(&Cluster::open(home, name).ok()?, &context.cancel).await.ok()
     }
@@ -309,6 +379,7 @@ async fn apply_file(
         ))
         .with_fix("set it in the file, or run the command in another directory"));
     }
+    let origin = found.warn_of_origin(context, &home, &name)?;
     let operation = context.operation().within(args.timeout);
     let mut spec = found.load_spec(context, &home, &name).await?;
     if let Some(watched) = watched {
@@ -347,13 +418,18 @@ async fn apply_file(
     if args.dry_run || (preview.is_empty() && !shares_secrets) {
         print_text(&found.render_preview(&preview))?;
         if !args.dry_run {
+            record_origin(&home, &name, found.file.path())?;
             say_urls(context, &Cluster::open(&home, &name)?, &stacks).await;
         }
         return Ok(());
     }
     let plan = &preview.plan;
+    if plan.loses() && !found.is_typed && context.global.name.is_none() {
+        check_chosen(&home, &name)?;
+    }
     let is_confirmed = args.yes && found.confirms(context, &home, &name);
-    if plan.loses() && !is_confirmed {
+    let takes_over = origin.is_some() && plan.removes_services();
+    if (plan.loses() || takes_over) && !is_confirmed {
         let question = format!(
             "{}Apply these changes to cluster {name}? [y/N] ",
             found.render_preview(&preview)
@@ -373,9 +449,11 @@ async fn apply_file(
         }
     }
     let applied = apply(&home, &name, &spec, plan, operation).await;
+    let recorded = record_origin(&home, &name, found.file.path());
     if let Err(error) = applied {
         return Err(not_applied(context, &home, plan, error).await);
     }
+    recorded?;
     let cluster = Cluster::open(&home, &name)?;
     if driver.is_none() {
         machine_options::warn_of_ignored(context, cluster.record().driver, &args.machines);

@@ -10,7 +10,9 @@ use skep_model::ClusterName;
 
 use super::Context;
 use crate::{
-    cluster_name::{cluster_here, default_cluster, find_file, is_of_file, name_option, work_on},
+    cluster_name::{
+        cluster_here, default_cluster, find_file, find_file_above, is_of_file, name_option, work_on,
+    },
     failure::Failure,
     persona::Persona,
 };
@@ -35,6 +37,9 @@ impl Context {
             return Ok(name.clone());
         }
         if let Some(name) = self.cluster_here()? {
+            if self.deletes {
+                self.may_delete_by_file(home, &name)?;
+            }
             return Ok(name);
         }
         let there = home.clusters()?;
@@ -67,6 +72,21 @@ impl Context {
             .with_fix(format!("select one with --name {name} or --name {here}")));
         }
         self.show(format!("cluster {name} is selected by SKEP_CLUSTER; --name overrides it"));
+        Ok(())
+    }
+
+    /// Checks a cluster that only the nearest file selects before a deletion. Says if it belongs to another directory.
+    ///
+    /// # Errors
+    /// As [`check_chosen`].
+    fn may_delete_by_file(&self, home: &Home, name: &ClusterName) -> Result<(), Failure> {
+        check_chosen(home, name)?;
+        // A damaged store must not prevent the removal of a cluster.
+        let origin =
+            find_file().and_then(|path| file::find_other_origin(home, name, &path).ok()?);
+        if let Some(origin) = origin {
+            self.show(format!("cluster {name} belongs to {}", origin.display()));
+        }
         Ok(())
     }
 
@@ -235,6 +255,9 @@ impl Context {
             return Ok(());
         }
         let Some(meant) = self.cluster_here()?.or_else(|| home.chosen()) else { return Ok(()) };
+        if self.deletes {
+            self.may_delete_by_file(home, &meant)?;
+        }
         let own = found.iter().find(|(cluster, _)| cluster.record().name == meant);
         let others = found.iter().filter(|(cluster, _)| cluster.record().name != meant);
         for (cluster, names) in others {
@@ -271,6 +294,21 @@ impl Context {
             },
             _ => gone().into(),
         }
+    }
+}
+
+/// Checks the cluster `name` of the nearest file before a deletion.
+///
+/// # Errors
+/// A [`Failure`] that names both, if the file is in a parent directory and `skep use` has chosen another cluster.
+pub(crate) fn check_chosen(home: &Home, name: &ClusterName) -> Result<(), Failure> {
+    match (find_file_above(), home.chosen()) {
+        (Some(path), Some(chosen)) if chosen != *name => Err(Failure::preflight(format!(
+            "`skep use` selects cluster {chosen}, but {} describes cluster {name}: nothing was changed",
+            path.display()
+        ))
+        .with_fix(format!("select one with --name {chosen} or --name {name}"))),
+        _ => Ok(()),
     }
 }
 

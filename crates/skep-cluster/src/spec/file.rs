@@ -13,6 +13,7 @@ mod host;
 mod load;
 mod machine;
 mod node;
+mod origin;
 mod swarm;
 mod versions;
 mod written;
@@ -37,6 +38,7 @@ pub use self::{
     load::{ClusterFile, UserEnvironment},
     machine::Machine,
     node::{Availability, Node, Nodes},
+    origin::{find_other_origin, record_origin},
     swarm::{InitialSettings, Settings},
 };
 

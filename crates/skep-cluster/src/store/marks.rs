@@ -9,6 +9,7 @@
 //! | [`drained`] | the node is drained for a restart, with its previous availability | `restarts::drained` |
 //! | [`engine`] | the engine that a machine gets instead of the default; it stays | `machines::engine_versions` |
 //! | [`last_backup`] | the file and time of the newest backup; it stays | `backup` |
+//! | [`origin`] | the cluster file that was last applied; it stays | `spec::file::origin` |
 //! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
 //! | [`registry`] | the registry is being created or removed | `images::registry` |
 //! | [`restoration`] | the cluster was restored and has not run since | `snapshots` |
@@ -18,6 +19,7 @@
 
 use std::{
     collections::BTreeMap,
+    ffi::OsString,
     marker::PhantomData,
     path::{Path, PathBuf},
 };
@@ -152,6 +154,16 @@ pub(crate) struct LastBackup {
 
 pub(crate) fn last_backup(home: &Home, cluster: &ClusterName) -> Mark<LastBackup> {
     Mark::at(home.layout().cluster(cluster).directory().join("last-backup.json"))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    /// An absolute path without links, which need not be UTF-8.
+    pub(crate) file: OsString,
+}
+
+pub(crate) fn origin(home: &Home, cluster: &ClusterName) -> Mark<Origin> {
+    Mark::at(home.layout().cluster(cluster).directory().join("origin.json"))
 }
 
 #[derive(Debug, Serialize, Deserialize)]

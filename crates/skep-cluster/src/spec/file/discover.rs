@@ -11,7 +11,7 @@ use skep_model::ClusterName;
 use skep_service::stack::{LoadOptions, Project, Unsupported, collect_variables};
 
 use super::{NAME, STARTER, load::read_compose_file};
-use crate::deployment::list_host_binds;
+use crate::{deployment::list_host_binds, images::short_digest};
 
 /// The names that `docker compose` looks for, in its order, and those of stacks.
 const COMPOSE_NAMES: [&str; 4] = ["compose", "docker-compose", "docker-stack", "stack"];
@@ -27,6 +27,20 @@ pub fn find_nearest(directory: &Path) -> Option<PathBuf> {
         .then(|| Path::new(&"../".repeat(depth)).join(NAME))
 }
 
+/// Returns a cluster name for a directory. A digest stands for the letters that such a name cannot have.
+fn name_after(directory: &Path) -> String {
+    let own = directory.file_name().unwrap_or_default();
+    let lower = own.to_string_lossy().to_lowercase();
+    let words = lower.split(|one: char| !one.is_ascii_alphanumeric());
+    let plain = Vec::from_iter(words.filter(|word| !word.is_empty())).join("-");
+    if own.is_ascii() && plain.parse::<ClusterName>().is_ok() {
+        return plain;
+    }
+    let digest = &short_digest(own.as_encoded_bytes())[..6];
+    let name = format!("{plain}-{digest}");
+    if name.parse::<ClusterName>().is_ok() { name } else { format!("app-{digest}") }
+}
+
 /// Returns a cluster file for the Compose files in an absolute directory, and their names; `None` without any.
 pub fn describe_directory(
     directory: &Path,
@@ -40,12 +54,7 @@ pub fn describe_directory(
     };
     let (stem, first) = COMPOSE_NAMES.into_iter().find_map(|stem| Some((stem, find(stem)?)))?;
     let files: Vec<_> = [first].into_iter().chain(find(&format!("{stem}.override"))).collect();
-    let own = directory.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-    let words: Vec<_> = own
-        .split(|one: char| !one.is_ascii_alphanumeric())
-        .filter(|word| !word.is_empty())
-        .collect();
-    let name = words.join("-").parse::<ClusterName>().map_or("app".into(), |name| name.to_string());
+    let name = name_after(directory);
     let env_files = Vec::from_iter(Some(directory.join(".env")).filter(|path| path.is_file()));
     // Mistakes in the files are reported when they are deployed.
     let has_binds = || {
@@ -80,6 +89,17 @@ mod tests {
     use std::fs;
 
     use super::{super::File, *};
+
+    #[test]
+    fn directories_with_other_letters_get_other_names() {
+        let long = "a".repeat(70);
+        let directories =
+            ["pr", "pr-магазин", "pr-блог", "店舗", "ブログ", "café", "cafè", "_", &long];
+        let names = directories.map(|directory| name_after(Path::new(directory)));
+        assert!(names.iter().all(|name| name.parse::<ClusterName>().is_ok()), "{names:?}");
+        assert_eq!(std::collections::BTreeSet::from_iter(&names).len(), names.len(), "{names:?}");
+        assert_eq!(names[0], "pr");
+    }
 
     #[test]
     fn a_directory_is_described_with_its_files_and_found_from_below() {
