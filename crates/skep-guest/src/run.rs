@@ -149,6 +149,9 @@ impl Guest {
     ) -> Result<i32, Interruption> {
         #[cfg(feature = "fake")]
         if let Some(machines) = crate::fake::installed_machines() {
+            let mut piped = Vec::new();
+            tokio::io::copy(input, &mut piped).await.map_err(Interruption::Pipe)?;
+            let command = &command.clone().stdin(piped);
             let (code, output) =
                 machines.run(&self.access, command).await.ok_or(Interruption::Lost)?;
             stdout.write_all(&output).await.map_err(Interruption::Pipe)?;

@@ -51,7 +51,7 @@ struct Inner {
     networks: BTreeMap<ClusterName, Ipv4Net>,
     machines: BTreeMap<MachineId, MachineState>,
     disks: BTreeMap<MachineId, Disk>,
-    /// The seed of each machine's latest disk.
+    /// The seed with which each machine was last created.
     seeds: BTreeMap<MachineId, Seed>,
     /// The guest system of each machine, and that of new ones.
     systems: BTreeMap<MachineId, String>,
@@ -76,6 +76,7 @@ pub struct Disk {
 
 impl Inner {
     fn add_disk(&mut self, plan: &MachinePlan) {
+        self.seeds.insert(plan.id.clone(), plan.seed.clone());
         if self.disks.contains_key(&plan.id) {
             return;
         }
@@ -85,7 +86,6 @@ impl Inner {
         let certificate = certificate.unwrap_or_default();
         let disk = Disk { number: self.made, address: plan.address, certificate };
         self.disks.insert(plan.id.clone(), disk);
-        self.seeds.insert(plan.id.clone(), plan.seed.clone());
     }
 
     fn check_refusal(&self, id: &MachineId, transition: Transition) -> Result<(), MachineError> {
@@ -163,7 +163,7 @@ impl FakeDriver {
         inner.disks.iter().map(|(id, disk)| (id.clone(), state(id), disk.clone())).collect()
     }
 
-    /// Returns the seed with which a machine's latest disk was created.
+    /// Returns the seed with which a machine was last created.
     pub fn seed(&self, id: &MachineId) -> Option<Seed> {
         self.lock().seeds.get(id).cloned()
     }

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
+pub use self::hold::is_held;
 use crate::{
     ServiceError, Services,
     api::{Id, Mode, Node, Service, ServiceSpec, Task, TaskState},

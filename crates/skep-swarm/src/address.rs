@@ -1,6 +1,10 @@
 //! Listen and advertise addresses of nodes, in docker's format: `IP|INTERFACE[:PORT]`.
 
-use std::{fmt, net::IpAddr, str::FromStr};
+use std::{
+    fmt,
+    net::{IpAddr, SocketAddr},
+    str::FromStr,
+};
 
 /// An IP address or the name of a network interface, with or without a port. The node's engine
 /// resolves interfaces.
@@ -51,6 +55,12 @@ impl NodeAddress {
 impl From<IpAddr> for NodeAddress {
     fn from(address: IpAddr) -> Self {
         Self { host: address.to_string(), port: None }
+    }
+}
+
+impl From<SocketAddr> for NodeAddress {
+    fn from(address: SocketAddr) -> Self {
+        Self { host: address.ip().to_string(), port: Some(address.port()) }
     }
 }
 

@@ -90,9 +90,22 @@ impl Swarm {
         address: std::net::IpAddr,
         cancel: &CancellationToken,
     ) -> Result<(), SwarmError> {
+        self.restart_alone_at(&address.into(), cancel).await
+    }
+
+    /// As [`restart_alone`](Self::restart_alone), with all addresses of the node.
+    ///
+    /// # Errors
+    /// [`SwarmError::Refused`], [`SwarmError::Engine`].
+    pub async fn restart_alone_at(
+        &self,
+        addresses: &crate::Addresses,
+        cancel: &CancellationToken,
+    ) -> Result<(), SwarmError> {
         const INVALID: &str = "keep-the-settings";
-        let mut body =
-            init_body(&InitOptions { force_new_cluster: true, ..InitOptions::new(address) });
+        let mut options = InitOptions::new(std::net::Ipv4Addr::UNSPECIFIED.into());
+        (options.addresses, options.force_new_cluster) = (addresses.clone(), true);
+        let mut body = init_body(&options);
         body["Spec"]["CAConfig"]["ExternalCAs"] = json!([{"Protocol": INVALID}]);
         let is_last_step =
             |said: &str| said.contains("error updating cluster settings") && said.contains(INVALID);

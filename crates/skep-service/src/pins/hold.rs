@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     ServiceError, Services,
-    api::{Id, Node},
+    api::{Id, Node, ServiceSpec},
 };
 
 const LABEL: &str = "skep.placement";
@@ -19,6 +19,16 @@ const LABEL: &str = "skep.placement";
 /// A task that gets no node in this time lacks something else.
 const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Whether a service has the placement of [`Services::hold_tasks`] instead of its own.
+pub fn is_held(spec: &ServiceSpec) -> bool {
+    spec.labels.contains_key(LABEL)
+}
+
+/// A task in its restart delay has the desired state `ready`, and already has its node.
+fn select_tasks(service: &Id) -> [(&str, &str); 3] {
+    [("service", service.as_str()), ("desired-state", "running"), ("desired-state", "ready")]
+}
 
 impl Services {
     /// Limits a replicated service to the nodes that run it, and to its highest number of tasks on one of them.
@@ -30,7 +40,7 @@ impl Services {
         service: &Id,
         cancel: &CancellationToken,
     ) -> Result<(), ServiceError> {
-        let own = [("service", service.as_str()), ("desired-state", "running")];
+        let own = select_tasks(service);
         let (nodes, tasks) = tokio::try_join!(self.nodes(cancel), self.tasks(&own, cancel))?;
         let count_tasks = |node: &Node| tasks.iter().filter(|task| task.node_id == node.id).count();
         let mut hold = |spec: &mut Value| {
@@ -71,12 +81,8 @@ impl Services {
             Ok(())
         };
         for service in self.list(cancel).await? {
-            if service.spec.labels.contains_key(LABEL) {
-                let own = [
-                    ("service", service.id.as_str()),
-                    ("desired-state", "running"),
-                    ("desired-state", "ready"),
-                ];
+            if is_held(&service.spec) {
+                let own = select_tasks(&service.id);
                 let scheduled = poll_until(
                     cancel,
                     POLL_INTERVAL,

@@ -1,0 +1,155 @@
+//! The tasks of simulated swarms, which are spread over the active nodes that their placement allows.
+//!
+//! A task ends with its engine, or when its node is drained or no longer allowed. The leader replaces it once it knows,
+//! and never moves a task that runs.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::{FakeSwarms, Node, State, services::Workload, task::Task};
+
+/// Time until the replacement of a failed task starts: the delay of the default restart policy.
+const RESTART_DELAY: Duration = Duration::from_secs(5);
+/// Time until a task runs on its node.
+const START_TIME: Duration = Duration::from_secs(2);
+
+fn placement_of(service: &Value) -> &Value {
+    &service["Spec"]["TaskTemplate"]["Placement"]
+}
+
+/// Whether a node satisfies the constraints of a service, which name its ID or a label.
+fn is_allowed(node: &Node, service: &Value) -> bool {
+    let constraints = placement_of(service)["Constraints"].as_array().into_iter().flatten();
+    constraints.filter_map(Value::as_str).all(|constraint| {
+        let has = |(key, value): (&str, &str)| match key.strip_prefix("node.labels.") {
+            Some(label) => node.spec["Labels"][label] == value,
+            None => key == "node.id" && node.id == value,
+        };
+        constraint.split_once("==").is_some_and(has)
+            || constraint.split_once("!=").is_some_and(|pair| !has(pair))
+    })
+}
+
+impl FakeSwarms {
+    /// Lets the containers of all tasks on a machine fail.
+    pub fn crash_tasks(&self, host: &str) {
+        let mut state = self.lock();
+        state.settle();
+        state.end_tasks(host);
+        state.settle();
+    }
+}
+
+impl State {
+    /// Ends the tasks of an engine that stops.
+    pub(super) fn end_tasks(&mut self, host: &str) {
+        for cluster in &mut self.swarms {
+            for node in cluster.nodes.iter().filter(|node| node.host == host) {
+                let own = cluster.workload.tasks.iter_mut().filter(|task| task.is_on(node));
+                own.for_each(|task| task.has_ended = true);
+            }
+        }
+    }
+
+    /// Does the work of a swarm's leader: replaces tasks, assigns them to nodes, and notes that they run.
+    pub(super) fn schedule(&mut self, place: usize, now: Instant) {
+        let mut workload = std::mem::take(&mut self.swarms[place].workload);
+        let nodes = &self.swarms[place].nodes;
+        for service in &workload.list("services").to_vec() {
+            let own = workload.tasks.iter_mut().filter(|task| task.is_of(service));
+            let mut own: Vec<_> = own.filter(|task| task.is_desired()).collect();
+            for task in own.iter_mut().filter(|task| task.node.is_some()) {
+                task.state = match nodes.iter().find(|node| task.is_on(node)) {
+                    None => "shutdown",
+                    Some(node) if self.is_down(node) || !is_allowed(node, service) => "shutdown",
+                    Some(node) if node.spec["Availability"] == "drain" => "shutdown",
+                    Some(node) if !self.runs(node) => task.state,
+                    Some(_) if task.has_ended => "failed",
+                    Some(_) if now >= task.due => "running",
+                    Some(_) if now + START_TIME >= task.due => "starting",
+                    Some(_) => task.state,
+                };
+                task.has_run |= task.state == "running";
+            }
+            // An update replaces one task at a time.
+            own.retain(|task| task.is_desired());
+            if own.iter().all(|task| task.state == "running")
+                && let Some(task) = own.into_iter().find(|task| task.is_outdated(service))
+            {
+                task.state = "shutdown";
+            }
+            workload.fill_slots(service, now);
+            self.assign_tasks(nodes, &mut workload.tasks, service, now);
+        }
+        self.swarms[place].workload = workload;
+    }
+
+    fn assign_tasks(&self, nodes: &[Node], tasks: &mut [Task], service: &Value, now: Instant) {
+        let most = placement_of(service)["MaxReplicas"].as_u64().filter(|most| *most > 0);
+        for at in 0..tasks.len() {
+            if tasks[at].node.is_some() || !tasks[at].is_of(service) {
+                continue;
+            }
+            let load = |node: &&Node| {
+                let own = tasks.iter().filter(|other| other.is_desired() && other.is_on(node));
+                (own.clone().filter(|other| other.is_of(service)).count(), own.count())
+            };
+            let is_eligible = |node: &&Node| {
+                self.runs(node)
+                    && node.spec["Availability"] == "active"
+                    && is_allowed(node, service)
+                    && most.is_none_or(|most| (load(node).0 as u64) < most)
+            };
+            if let Some(node) = nodes.iter().filter(is_eligible).min_by_key(load) {
+                let task = &mut tasks[at];
+                task.state = if task.due > now + START_TIME { "ready" } else { "starting" };
+                (task.node, task.service) = (Some(node.id.clone()), service.clone());
+                task.due = task.due.max(now + START_TIME);
+            }
+        }
+    }
+}
+
+impl Workload {
+    /// Creates a task for each slot without one. Each slot keeps one former task.
+    fn fill_slots(&mut self, service: &Value, now: Instant) {
+        let spec = &service["Spec"];
+        let delay = spec["TaskTemplate"]["RestartPolicy"]["Delay"].as_u64();
+        let delay = delay.map_or(RESTART_DELAY, Duration::from_nanos);
+        for slot in 1..=spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1) {
+            let is_own = |task: &Task| task.slot == slot && task.is_of(service);
+            let last = self.tasks.iter().rfind(|task| is_own(task));
+            if last.is_some_and(Task::is_desired) {
+                continue;
+            }
+            let has_failed = last.is_some_and(|task| task.state == "failed");
+            let due = now + START_TIME + if has_failed { delay } else { Duration::ZERO };
+            if self.tasks.iter().filter(|task| is_own(task)).count() > 1 {
+                let oldest = self.tasks.iter().position(is_own);
+                oldest.map(|at| self.tasks.remove(at));
+            }
+            let id = self.issue('t');
+            self.tasks.push(Task {
+                id,
+                service: service.clone(),
+                slot,
+                node: None,
+                state: "pending",
+                due,
+                has_run: false,
+                has_ended: false,
+            });
+        }
+    }
+
+    /// Lets an earlier state know that only the containers of a `later` one can still run.
+    pub(super) fn follow(&mut self, later: &Self) {
+        self.issued = self.issued.max(later.issued);
+        for task in &mut self.tasks {
+            let runs = later.tasks.iter().any(|other| other.id == task.id && other.is_running());
+            task.has_ended |= task.node.is_some() && !runs;
+        }
+    }
+}
