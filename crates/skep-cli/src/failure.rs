@@ -329,7 +329,10 @@ impl From<ClusterError> for Failure {
             ClusterError::Upgrade(stopped) => {
                 let exit = match stopped {
                     UpgradeError::Due { untouched: false, .. } => Exit::NotConverged,
-                    UpgradeError::Stopped { .. } | UpgradeError::NotRestored { .. } => Exit::Partly,
+                    UpgradeError::Stopped { .. }
+                    | UpgradeError::Unfinished { .. }
+                    | UpgradeError::KeptNewer { .. }
+                    | UpgradeError::NotRestored { .. } => Exit::Partly,
                     _ => Exit::Preflight,
                 };
                 Failure::of(exit, &error).with_fix(fixes::of_upgrade(stopped))

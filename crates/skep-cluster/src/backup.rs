@@ -92,6 +92,7 @@ impl Backup {
 
     /// Returns the engines that new machines need to read its state; none if the default engine can.
     pub fn needed_engines(&self, home: &Home) -> EngineVersions {
+        // Without a guest system, the creation of machines fails with the reason.
         let default = home.os().ok().and_then(|os| os.default_engine());
         let own = EngineVersion::of_release(&self.manifest.engine).map(EngineVersion::major);
         own.filter(|own| default.is_some_and(|default| default < *own))
@@ -100,14 +101,14 @@ impl Backup {
             .collect()
     }
 
-    /// Writes its volumes to the `machines` that replace its nodes. None is replaced before all are complete.
-    pub(crate) async fn restore_volumes(
+    /// Unpacks its volumes beside those of the `machines` that replace its nodes.
+    pub(crate) async fn stage_volumes(
         &self,
         cluster: &Cluster,
         machines: &BTreeMap<String, MachineName>,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let (mut reader, mut staged) = (Reader::open(&self.path, &self.key), BTreeMap::new());
+        let mut reader = Reader::open(&self.path, &self.key);
         if Manifest::parse(&reader.read_entry(MANIFEST).await?, &self.path)? != self.manifest {
             return Err(RecoveryError::DamagedBackup {
                 path: self.path.clone(),
@@ -121,8 +122,10 @@ impl Backup {
                 .machine(machines.get(&volume.node).map_or(&*volume.node, MachineName::as_str))?;
             let files =
                 VolumeFiles::of_machine(cluster, machine, &volume.name, context.cancel).await?;
+            // It fails for a volume that cannot be replaced.
+            files.inspect(context.cancel).await?;
             let step =
-                context.events.step(&machine.name, format!("restoring volume {}", volume.name));
+                context.events.step(&machine.name, format!("unpacking volume {}", volume.name));
             let ((mut writer, input), reader) = (duplex(BUFFER), &mut reader);
             let feed = async move {
                 for number in 0.. {
@@ -138,11 +141,28 @@ impl Backup {
             step.end_with(tokio::try_join!(feed, async {
                 Ok(files.stage(input, "", context.cancel).await?)
             }))?;
-            staged.insert((&machine.name, &volume.name), (files, &volume.labels));
         }
-        reader.finish().await?;
-        for (files, labels) in staged.into_values() {
-            files.commit(labels, context).await?;
+        reader.finish().await
+    }
+
+    /// Replaces volumes by the unpacked ones.
+    pub(crate) async fn commit_volumes(
+        &self,
+        cluster: &Cluster,
+        machines: &BTreeMap<String, MachineName>,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        // A machine that replaces several nodes has one volume of each name.
+        let mut staged = BTreeMap::new();
+        for volume in &self.manifest.volumes {
+            let machine = machines.get(&volume.node).map_or(&*volume.node, MachineName::as_str);
+            staged.insert((machine, &volume.name), &volume.labels);
+        }
+        for ((machine, name), labels) in staged {
+            let machine = cluster.machine(machine)?;
+            let files = VolumeFiles::of_machine(cluster, machine, name, context.cancel).await?;
+            let step = context.events.step(&machine.name, format!("restoring volume {name}"));
+            step.end_with(files.commit(labels, context).await)?;
         }
         Ok(())
     }

@@ -11,6 +11,7 @@
 
 mod binds;
 mod build;
+mod data;
 mod history;
 mod images;
 mod pins;
@@ -24,15 +25,19 @@ use skep_service::{
     api::{Service, Task},
     stack::{self, Project, ResolveImage, Stacks, Workflow},
 };
+use tokio::sync::OnceCell;
+use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{binds::list_host_binds, build::Builder, history::record_deployment};
 pub use self::{
-    build::ImageBuilds, history::plan_rollback, images::remove_old_images, pins::VolumePin,
+    build::ImageBuilds, data::warn_of_new_anonymous_volumes, history::plan_rollback,
+    images::remove_old_images, pins::VolumePin,
 };
 use crate::{
     ClusterError, ClusterRecord,
     connect::nodes::SwarmAccess,
     images::{ImageSource, ImageTransfer},
+    volumes::{DataGap, Depth, Inventory},
 };
 
 /// A stack with the options of its deployment.
@@ -74,6 +79,10 @@ pub struct Preparations {
     pub directories: Vec<PathBuf>,
     /// Services that Swarm may move away from their data, each with these volumes.
     pub unpinned: Vec<(String, String)>,
+    /// The data that new tasks would lack.
+    pub(crate) gaps: Vec<DataGap>,
+    /// Why the deployment must wait for a node. A plan only shows that, because its earlier steps may repair the node.
+    pub(crate) unanswered: Vec<String>,
 }
 
 /// A swarm before a deployment.
@@ -81,9 +90,16 @@ struct Current<'a> {
     access: &'a SwarmAccess,
     services: Vec<Service>,
     tasks: Vec<Task>,
+    inventory: OnceCell<Inventory>,
 }
 
 impl Current<'_> {
+    /// Asks the nodes once, and only if a deployment needs it.
+    async fn take_inventory(&self, cancel: &CancellationToken) -> Result<&Inventory, ClusterError> {
+        let take = || Box::pin(Inventory::take(self.access, Depth::Names, cancel));
+        self.inventory.get_or_try_init(take).await
+    }
+
     fn find_service(&self, name: &str) -> Option<&Service> {
         self.services.iter().find(|service| service.spec.name == name)
     }
@@ -144,7 +160,7 @@ impl Deployment {
         let filters = [("label", label.as_str())];
         let (services, tasks) =
             tokio::try_join!(services.list(cancel), services.tasks(&filters, cancel))?;
-        let current = Current { access, services, tasks };
+        let current = Current { access, services, tasks, inventory: OnceCell::new() };
         let (mut project, mut needs, mut warnings) =
             (self.project.clone(), Preparations::default(), Vec::new());
         if let Some(cluster) = &access.cluster {
@@ -155,7 +171,10 @@ impl Deployment {
         Box::pin(self.plan_pins(&mut project, &current, &mut needs, &mut warnings, cancel)).await?;
         let (built, builds) =
             Box::pin(build::find_built(&self.builds, host, Some(access), cancel)).await?;
-        let choices = Box::pin(self.choose_images(&current, host, &built, loaded, cancel)).await?;
+        let images = Box::pin(self.choose_images(&current, host, &built, loaded, cancel)).await?;
+        warnings.extend(images.warnings);
+        needs.unanswered.extend(images.unanswered);
+        let choices = images.choices;
         let stacks = stacks
             .clone()
             .with_local_images(choices.iter().map(images::ImageChoice::to_entry).collect());
@@ -163,6 +182,10 @@ impl Deployment {
         needs.transfers =
             Box::pin(images::plan_transfers(&choices, &plan, access, &mut warnings, cancel))
                 .await?;
+        needs.gaps = Box::pin(data::find_gaps(&project, &plan, &current, cancel)).await?;
+        // Those that a pin would close are in `unpinned`.
+        warnings.extend(needs.gaps.iter().filter(|gap| !gap.lacks_pin).map(ToString::to_string));
+        warnings.extend(needs.unanswered.iter().cloned());
         plan.warnings.extend(warnings);
         Ok((plan, Preparations { builds, ..needs }))
     }

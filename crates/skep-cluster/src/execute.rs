@@ -23,13 +23,16 @@ use skep_store::Lock;
 
 use crate::{
     Cluster, ClusterError, ClusterSpec, Home, drivers,
-    executor::{Executor, services::list_healthy},
+    executor::{
+        Executor,
+        services::{list_all, list_healthy},
+    },
     images::plan_copies_for_services,
     machines::engine_versions::check_engines,
     observe::{Observed, observe_cluster},
     operation::{Operation, Phase, Step},
     planner::{Plan, phases::Phases, plan_additional, preview_of},
-    recovery::unfinished,
+    recovery::{diagnosis::clear_obsolete_marks, unfinished},
     spec::Nodes,
     state::survey::survey,
     store::{edit::update_record, locks, marks},
@@ -102,9 +105,12 @@ async fn execute_plan(
         marks::recovery(home, name).clear_with_attachment()?;
     }
     // A spec that lists all nodes may remove some, so the services are waited for.
-    let healthy = match matches!(spec.nodes, Nodes::Exactly(_)) && !is_new {
-        true => list_healthy(home, name, context).await,
-        false => Vec::new(),
+    let healthy = match &observed.cluster {
+        // The plan may be what brings the managers back. Until then, `None` says that the services are unknown.
+        Some(cluster) if matches!(spec.nodes, Nodes::Exactly(_)) => {
+            list_healthy(cluster, context).await.ok()
+        }
+        _ => Some(Vec::new()),
     };
     let executor = Executor::new(home, name, context);
     executor.note_shown(plan.steps.iter().map(Step::to_line));
@@ -128,6 +134,16 @@ async fn execute_plan(
     let copies = plan_copies_for_services(&cluster, &list_newcomers(&report), &[], context).await?;
     let mut rest: Vec<_> =
         copies.into_iter().map(|copy| Operation::copy_image(copy, false).into()).collect();
+    let healthy = match healthy {
+        Some(healthy) => healthy,
+        // Any service may need a machine that goes.
+        None if plan.steps.iter().any(|step| matches!(step, Step::Remove { .. }))
+            && cluster.record().swarm.is_some() =>
+        {
+            list_all(&cluster, context).await?
+        }
+        None => Vec::new(),
+    };
     // Only a manager knows the swarm, and machines that return get roles, labels and availability from former nodes.
     if observed.state.lacks_leader
         || assembles && observed.cluster.is_some() && !spec.named().is_empty()
@@ -143,6 +159,7 @@ async fn execute_plan(
     }
     run_each(&executor, rest).await?;
     let cluster = Cluster::open(home, name)?;
+    Box::pin(clear_obsolete_marks(&cluster, context.cancel)).await?;
     if assembles && !spec.engine_versions.is_empty() {
         check_engines(&survey(&cluster, context.cancel).await?, &spec.engine_versions, false)?;
     }

@@ -5,6 +5,7 @@
 
 mod key;
 mod log;
+mod objects;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -22,12 +23,18 @@ use skep_guest::Command;
 use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
 
-use self::{key::NodeKey, log::LogEnd};
+pub(crate) use self::objects::NodeLabels;
+use self::{
+    key::NodeKey,
+    log::{LogEnd, list_requests},
+    objects::{StoredObjects, read_snapshot_file},
+};
 use crate::{Cluster, ClusterError, MachineRecord, error::RecoveryError};
 
 const KEY: &str = "certificates/swarm-node.key";
 const CERTIFICATES: [&str; 2] = ["certificates/swarm-node.crt", "certificates/swarm-root-ca.crt"];
 const LOGS: &str = "raft/wal-v3-encrypted/";
+const SNAPSHOTS: &str = "raft/snap-v3-encrypted/";
 
 /// A log file has 64 MB, and a snapshot what the managers keep in memory.
 pub(crate) const MAX_BYTES: u64 = 2 << 30;
@@ -167,9 +174,46 @@ impl ManagerState {
         Ok(())
     }
 
+    /// Returns the nodes and services after all entries. The key must be unlocked.
+    pub(crate) fn read_objects(&self) -> Result<StoredObjects, RecoveryError> {
+        let key = self.read_key()?;
+        let list_files = |directory: &'static str, extension: &'static str| {
+            let is_meant =
+                move |path: &str| path.starts_with(directory) && path.ends_with(extension);
+            self.files.iter().filter(move |(path, _)| is_meant(path)).map(|(_, file)| &file[..])
+        };
+        let read = || {
+            let (mut objects, mut applied) = (StoredObjects::default(), 0);
+            if let Some(file) = list_files(SNAPSHOTS, ".snap").next_back() {
+                let (index, sealed) = read_snapshot_file(file)?;
+                (objects, applied) = (StoredObjects::of_snapshot(&key.decrypt(sealed)?)?, index);
+            }
+            for sealed in list_requests(list_files(LOGS, ".wal"), applied)? {
+                objects.apply(&key.decrypt(&sealed)?)?;
+            }
+            Some(objects)
+        };
+        read().ok_or_else(unknown_objects)
+    }
+
+    /// Replaces the labels of nodes, and commits all entries.
+    pub(crate) fn set_labels(&mut self, labels: &NodeLabels) -> Result<(), RecoveryError> {
+        if !labels.is_empty() {
+            let request =
+                self.read_objects()?.request_labels(labels).ok_or_else(unknown_objects)?;
+            let request = self.read_key()?.encrypt_entry(&request)?;
+            self.end.append_request(self.files.entry(self.log.clone()).or_default(), request);
+        }
+        Ok(())
+    }
+
     fn read_key(&self) -> Result<NodeKey, RecoveryError> {
         NodeKey::parse(self.files.get(KEY).map_or(&[], Vec::as_slice))
     }
+}
+
+fn unknown_objects() -> RecoveryError {
+    RecoveryError::damaged("its objects have an unknown format")
 }
 
 fn read_files(archive: impl Read) -> io::Result<BTreeMap<String, Vec<u8>>> {

@@ -25,7 +25,7 @@ use crate::{
     certificates::{tls, trust},
     drivers::{choose_as_step, require_passed},
     machines::engine_versions::{check_engines, choose_engines},
-    recovery::{diagnosis::check_recovered, unfinished},
+    recovery::{diagnosis::check_recovered, gone, unfinished},
     spec::{
         Nodes,
         file::{Availability, Settings},
@@ -101,6 +101,13 @@ pub(crate) async fn observe_cluster(
             Box::pin(check_recovered(cluster, &survey, cancel)).await?;
         }
         survey.only_one_swarm(cluster.record())?;
+        let stays = |name: &MachineName| match &spec.nodes {
+            Nodes::Exactly(nodes) => nodes.iter().any(|node| node.name == *name),
+            _ => true,
+        };
+        if !silent {
+            Box::pin(gone::check_repair(cluster, &survey, stays)).await?;
+        }
     }
     let (before, mut target) = current_and_desired(home, name, spec, &survey).await?;
     let is_running =

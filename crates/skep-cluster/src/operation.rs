@@ -78,6 +78,10 @@ pub enum Operation {
     PrepareGuestSystem(Option<skep_model::EngineVersion>),
     /// Replaces a machine's guest system or packages while its node is drained, and restores them if that fails.
     UpgradeNode(Box<NodeUpgrade>),
+    /// Gives services their own placement again, which an unfinished upgrade has limited.
+    ReleaseServices {
+        names: Vec<String>,
+    },
     /// `keys` are those of `settings` that change.
     ConfigureEngine {
         machine: MachineName,
@@ -180,7 +184,9 @@ pub enum Operation {
         manager: MachineName,
         request: Box<BackupRequest>,
     },
-    /// Records what another run needs to continue.
+    /// Only shows what a recovery has found, and what it keeps or loses.
+    ExplainRecovery(Arc<Recovery>),
+    /// Unpacks the volumes of a backup, and records what another run needs to continue.
     BeginRecovery(Arc<Recovery>),
     /// Saves a manager's files on its own disk.
     SaveSwarmState {
@@ -190,7 +196,7 @@ pub enum Operation {
     ResetNode {
         machine: MachineName,
     },
-    /// `machines` has the one for each node of the backup.
+    /// Replaces volumes by the unpacked ones. `machines` has the one for each node of the backup.
     RestoreVolumes {
         backup: Arc<Backup>,
         machines: BTreeMap<String, MachineName>,

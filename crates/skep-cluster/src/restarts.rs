@@ -43,7 +43,9 @@ use self::{
     plan::{describe_restarts, next_wave},
     workload::{NodeLoad, SwarmLoad},
 };
-use crate::{Cluster, ClusterError, MachineRecord, connect::answers::Answer};
+use crate::{
+    Cluster, ClusterError, MachineRecord, connect::answers::Answer, volumes::warn_of_ending_tasks,
+};
 
 /// Timeout for nodes to be ready after their engines have restarted.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -67,6 +69,7 @@ pub async fn engines(
 ) -> Result<Vec<Answer<()>>, ClusterError> {
     let machines = cluster.machines(names)?;
     let how = RestartOptions { drain, certain: true };
+    warn_of_ending_tasks(cluster, names, context).await;
     in_order(cluster, &machines, how, context, async |machine| {
         let guest = cluster.guest(machine, context.cancel).await?;
         let step = context.events.step(&machine.name, "restarting the engine");
@@ -229,6 +232,7 @@ impl Restart<'_> {
         // On some hosts these are different directories: see `skep_guest::adopt::profile`.
         let script = "cat /run/docker.pid /var/run/docker.pid 2>/dev/null || :";
         let ask = skep_guest::Command::script("checking the running engine", script).as_root();
+        // An unknown process counts as a restart, which is then waited for.
         let guest = self.cluster.guest(machine, self.context.cancel).await.ok()?;
         let text = guest.run(&ask, self.context.cancel).await.ok()?.text();
         Some(text).filter(|text| !text.is_empty())

@@ -2,10 +2,11 @@
 //!
 //! ```text
 //!  all ready? ─► mark ─► hold local data ─► drain ─► new system ─► node ready ─► activate ─► tasks run ─► release
-//!                                                        └───────────┴─── if one fails ────────┘
-//!                                                        the same with the old system; the upgrade stops
+//!                                                        └─────┬─────┘            └─────┬─────┘
+//!                       if one fails, the old system returns ───┘   the new engine stays ┘
 //! ```
 //!
+//! After a failure the upgrade stops. A manager keeps a newer major version that may have written its state.
 //! A machine with a mark is the first of the next upgrade. [`change::upgrade`](crate::change::upgrade()) runs one.
 
 mod evacuation;

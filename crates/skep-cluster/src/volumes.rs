@@ -1,34 +1,42 @@
 //! The volumes of all nodes. Each node has its own volumes, so one name can have several copies with different data.
 
+mod contents;
 mod data;
+mod gaps;
+mod inventory;
 mod moving;
+#[cfg(test)]
+mod tests;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::BTreeSet;
 
-use futures_util::future::{join_all, try_join_all};
 use serde_json::Value;
 use skep_context::scaled;
 use skep_engine::{Engine, EngineError, filters_json};
 use skep_model::MachineName;
-use skep_service::pins::{format_label, is_pinned, uses_volume};
+use skep_service::{api::Id, pins::format_label};
 use skep_swarm::{NodeId, NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
-pub use self::{data::export_volume, moving::VolumeMove};
+use self::contents::{SIZE_TIMEOUT, is_local, is_of_task};
+pub use self::{
+    contents::{Data, DataKind, read_machines},
+    data::export_volume,
+    gaps::DataGap,
+    inventory::Inventory,
+    moving::VolumeMove,
+};
 pub(crate) use self::{
+    contents::{classify_volume, is_anonymous, list_of_engine, read_machine},
     data::{VolumeFiles, copy_volume, import_volume},
+    gaps::warn_of_ending_tasks,
+    inventory::Depth,
     moving::plan_moves,
 };
-use crate::{Cluster, ClusterError, connect::nodes::SwarmAccess};
-
-/// An engine reads the size of every file for it.
-const SIZE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
-
-/// A warning about volumes does not wait longer for an engine.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+use crate::{
+    Cluster, ClusterError,
+    connect::nodes::{Silence, SwarmAccess},
+};
 
 /// A volume of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,6 +68,26 @@ impl Volume {
     pub fn is_local(&self) -> bool {
         is_local(&self.details)
     }
+
+    /// Whether it is local, and neither a container nor a service has it.
+    pub fn is_unused(&self) -> bool {
+        self.is_local() && !self.has_container && self.services.is_empty()
+    }
+}
+
+impl From<Data> for Volume {
+    fn from(data: Data) -> Self {
+        Self {
+            size: data.size(),
+            name: data.name,
+            node: data.node,
+            services: Vec::from_iter(data.services),
+            is_mounted: data.is_mounted,
+            has_container: data.has_container,
+            is_pinned: data.is_pinned,
+            details: data.details,
+        }
+    }
 }
 
 /// The place of a volume, which need not exist.
@@ -81,44 +109,7 @@ impl From<&Volume> for VolumePlace {
     }
 }
 
-fn is_anonymous(name: &str) -> bool {
-    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
-}
-
-fn is_of_task(container: &Value) -> bool {
-    container["Labels"].get("com.docker.swarm.task.id").is_some()
-}
-
-fn is_local(details: &Value) -> bool {
-    details["Driver"] == "local"
-        && details["Options"].as_object().is_none_or(|options| options.is_empty())
-}
-
-/// Returns an engine's volumes by name.
-async fn list_of_engine(
-    engine: &Engine,
-    with_sizes: bool,
-    cancel: &CancellationToken,
-) -> Result<BTreeMap<String, Value>, EngineError> {
-    let mut answers: Vec<Value> = vec![engine.get_json("/volumes", &[], cancel).await?];
-    if with_sizes {
-        answers.push(
-            engine
-                .with_deadline(scaled(SIZE_TIMEOUT))
-                .get_json("/system/df", &[("type", "volume")], cancel)
-                .await?,
-        );
-    }
-    let lists = answers.iter().filter_map(|answer| {
-        answer["Volumes"].as_array().or(answer["VolumeUsage"]["Items"].as_array())
-    });
-    Ok(lists
-        .flatten()
-        .filter_map(|one| Some((one["Name"].as_str()?.to_owned(), one.clone())))
-        .collect())
-}
-
-/// Lists the volumes of the nodes that are reached, by name and node.
+/// Lists the volumes of the nodes that are reached, by name and node. [`SwarmAccess::list_unreached`] has the others.
 ///
 /// # Errors
 /// [`ClusterError::Engine`], [`ClusterError::Service`].
@@ -127,53 +118,15 @@ pub async fn list_volumes(
     with_sizes: bool,
     cancel: &CancellationToken,
 ) -> Result<Vec<Volume>, ClusterError> {
-    let services = &access.services().list(cancel).await?;
-    let each = access.reached.iter().map(|node| async move {
-        let containers =
-            node.engine.get_json::<Vec<Value>>("/containers/json", &[("all", "1")], cancel);
-        let (volumes, containers) =
-            tokio::try_join!(list_of_engine(&node.engine, with_sizes, cancel), containers)?;
-        let (stopped, running): (Vec<_>, Vec<_>) = containers
-            .into_iter()
-            .partition(|one| matches!(one["State"].as_str(), Some("exited" | "dead")));
-        let describe = |(name, details): (String, Value)| {
-            let has_label = access
-                .nodes
-                .iter()
-                .any(|one| one.id == node.id && one.labels.contains_key(&format_label(&name)));
-            let specs = services.iter().map(|service| &service.spec);
-            let users = specs
-                .filter(|spec| uses_volume(spec, &name) && (has_label || !is_pinned(spec, &name)));
-            let mounts = |one: &&Value| {
-                one["Mounts"]
-                    .as_array()
-                    .is_some_and(|all| all.iter().any(|mount| mount["Name"] == *name))
-            };
-            let of_tasks = running
-                .iter()
-                .filter(mounts)
-                .filter_map(|one| one["Labels"]["com.docker.swarm.service.name"].as_str());
-            let services: BTreeSet<_> =
-                users.map(|spec| spec.name.clone()).chain(of_tasks.map(Into::into)).collect();
-            Volume {
-                node: node.name.clone(),
-                size: details["UsageData"]["Size"].as_u64(),
-                services: Vec::from_iter(services),
-                is_mounted: running.iter().any(|one| mounts(&one)),
-                has_container: running
-                    .iter()
-                    .chain(stopped.iter().filter(|one| !is_of_task(one)))
-                    .any(|one| mounts(&one)),
-                is_pinned: has_label,
-                name,
-                details,
-            }
-        };
-        Ok::<Vec<_>, EngineError>(volumes.into_iter().map(describe).collect())
-    });
-    let mut all = try_join_all(each).await?.concat();
-    all.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(all)
+    let depth = if with_sizes { Depth::Sizes } else { Depth::Names };
+    let Inventory { data, silent, .. } = Inventory::take(access, depth, cancel).await?;
+    for node in silent {
+        if let Silence::Failed(error) = node.silence {
+            return Err(*error);
+        }
+    }
+    let volumes = data.into_iter().filter(|(_, data)| data.kind != DataKind::Directory);
+    Ok(volumes.map(|(_, data)| data.into()).collect())
 }
 
 /// Returns the copies that `[NODE:]NAME` selects.
@@ -209,55 +162,18 @@ pub fn select_copy<'v>(all: &'v [Volume], text: &str) -> Result<&'v Volume, Clus
 }
 
 /// Returns the named volumes on the disks of machines. Omits machines that have none, or do not respond at once.
+#[deprecated(note = "use `read_machines`, which tells unknown from empty")]
 pub async fn list_stored(
     cluster: &Cluster,
     machines: &[MachineName],
     cancel: &CancellationToken,
 ) -> Vec<(MachineName, Vec<String>)> {
-    let states = cluster
-        .home()
-        .provider(cluster.record().driver)
-        .states(&cluster.record().name)
-        .await
-        .unwrap_or_default();
-    let running = machines
-        .iter()
-        .filter(|name| states.get(*name) == Some(&skep_model::MachineState::Running));
-    let each = running.map(async |name| {
-        let listed = async {
-            list_of_engine(
-                &cluster.engine(cluster.machine(name.as_str()).ok()?, cancel).await.ok()?,
-                false,
-                cancel,
-            )
-            .await
-            .ok()
-        };
-        let mut volumes = tokio::time::timeout(scaled(QUERY_TIMEOUT), listed).await.ok()??;
-        volumes.retain(|name, details| is_local(details) && !is_anonymous(name));
-        (!volumes.is_empty()).then(|| (name.clone(), volumes.into_keys().collect()))
+    let all = read_machines(cluster, machines, cancel).await.into_iter();
+    let named = all.filter_map(|(machine, data)| {
+        let named = data?.into_iter().filter(|data| data.kind == DataKind::Named);
+        Some((machine, Vec::from_iter(named.map(|data| data.name))))
     });
-    join_all(each).await.into_iter().flatten().collect()
-}
-
-/// Returns the nodes of each local volume, and the names of the other volumes.
-pub(crate) async fn find_copies(
-    access: &SwarmAccess,
-    cancel: &CancellationToken,
-) -> Result<(BTreeMap<String, BTreeSet<NodeId>>, BTreeSet<String>), ClusterError> {
-    let lists =
-        try_join_all(access.reached.iter().map(|node| list_of_engine(&node.engine, false, cancel)))
-            .await?;
-    let (mut copies, mut remote) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeSet::new());
-    for (node, volumes) in access.reached.iter().zip(lists) {
-        for (name, details) in volumes {
-            match is_local(&details) {
-                true => copies.entry(name).or_default().insert(node.id.clone()),
-                false => remote.insert(name),
-            };
-        }
-    }
-    Ok((copies, remote))
+    named.filter(|(_, names)| !names.is_empty()).collect()
 }
 
 /// Sets or removes the labels of volumes on a node, in one update.
@@ -292,6 +208,11 @@ async fn list_containers(
             cancel,
         )
         .await
+}
+
+/// Whether a container is a task of one of these services.
+fn is_of_services(container: &Value, services: &[Id]) -> bool {
+    services.iter().any(|id| container["Labels"]["com.docker.swarm.service.id"] == id.as_str())
 }
 
 /// Removes a volume with the stopped containers of tasks, which a swarm keeps for their logs.

@@ -23,6 +23,16 @@ pub enum ReadingKind {
     ServicesLackingTasks,
     /// Seconds since the last one.
     Backup,
+    /// Copies of volumes that their services have left behind.
+    StrayData,
+    /// Machines whose upgrade has not ended, and services whose placement it still limits.
+    UnfinishedUpgrade,
+    /// Volumes whose move has not ended.
+    UnfinishedMove,
+    /// Recoveries or restorations that have not ended.
+    UnfinishedRecovery,
+    /// Machines that have not answered a check.
+    Unanswered,
 }
 
 impl ReadingKind {
@@ -40,6 +50,11 @@ impl ReadingKind {
             Self::PausedUpdates => "paused-updates",
             Self::ServicesLackingTasks => "lacking-tasks",
             Self::Backup => "backup",
+            Self::StrayData => "stray-data",
+            Self::UnfinishedUpgrade => "unfinished-upgrade",
+            Self::UnfinishedMove => "unfinished-move",
+            Self::UnfinishedRecovery => "unfinished-recovery",
+            Self::Unanswered => "unanswered",
         }
     }
 }
@@ -63,6 +78,9 @@ pub struct Reading {
     pub text: String,
     #[serde(rename = "problem")]
     pub is_problem: bool,
+    /// The volumes that its problem is about.
+    #[serde(skip)]
+    pub volumes: Vec<String>,
 }
 
 impl Reading {
@@ -74,6 +92,6 @@ impl Reading {
         text: String,
         is_problem: bool,
     ) -> Self {
-        Self { kind, machine: machine.into(), value, text, is_problem }
+        Self { kind, machine: machine.into(), value, text, is_problem, volumes: Vec::new() }
     }
 }

@@ -4,11 +4,12 @@ use skep_tests::{Lab, host, images, session::Session};
 
 const PAGE: &str = include_str!("../../../docs/develop.md");
 const DAILY: &str = include_str!("../../fixtures/sessions/daily-work.md");
+const DATA: &str = include_str!("../../fixtures/sessions/data.md");
 const MOUNTS: &str = include_str!("../../fixtures/sessions/mounts.md");
 const FAULTS: &str = include_str!("../../fixtures/sessions/application-faults.md");
 
 pub(crate) fn the_page_is_followed_on_containers() {
-    follow("container", &[DAILY]);
+    follow("container", &[DAILY, DATA]);
 }
 
 pub(crate) fn the_page_is_followed_on_qemu() {

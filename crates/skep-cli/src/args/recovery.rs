@@ -13,7 +13,7 @@ use super::DryRun;
 pub struct BackupArgs {
     /// Backup file
     pub file: PathBuf,
-    /// Include the named volumes of all nodes
+    /// Include the volumes of all nodes
     #[arg(long)]
     pub volumes: bool,
     /// Encrypt for a public key of age (repeatable)

@@ -25,15 +25,17 @@ pub(super) async fn print_readings(
         _ => print_text(&render_readings(&readings))?,
     }
     let mut failure = Failure::new(Exit::NotConverged, "the cluster needs attention");
-    for Reading { kind, machine, text, .. } in readings.iter().filter(|one| one.is_problem) {
+    for reading in readings.iter().filter(|one| one.is_problem) {
+        let Reading { kind, machine, text, .. } = reading;
         let of = if machine.is_empty() { "" } else { " of " };
-        let fix = describe_fix(*kind, machine, &name_option(&cluster.record().name));
+        let fix = describe_fix(reading, &name_option(&cluster.record().name));
         failure.causes.push(format!("{}{of}{machine}: {text}; {fix}", kind.as_str()).into());
     }
     Ok(Some(failure).filter(|failure| !failure.causes.is_empty()))
 }
 
-fn describe_fix(kind: ReadingKind, machine: &str, option: &str) -> String {
+fn describe_fix(Reading { kind, machine, volumes, .. }: &Reading, option: &str) -> String {
+    let volume = volumes.first().map_or("VOLUME", String::as_str);
     match kind {
         ReadingKind::NodeCertificate | ReadingKind::SwarmCa => {
             format!("renew it with `skep swarm ca{option} --rotate`")
@@ -52,6 +54,14 @@ fn describe_fix(kind: ReadingKind, machine: &str, option: &str) -> String {
         }
         ReadingKind::ServicesLackingTasks => format!("`skep service ps{option} SERVICE` shows why"),
         ReadingKind::Backup => format!("take one with `skep swarm backup{option} FILE`"),
+        ReadingKind::StrayData => format!(
+            "to use that copy, scale the service to 0 and run `skep volume copy{option} {machine}:{volume} NODE`; then remove it with `skep volume rm{option} --force {machine}:{volume}`"
+        ),
+        ReadingKind::UnfinishedUpgrade => format!("complete it with `skep upgrade{option}`"),
+        ReadingKind::UnfinishedMove => {
+            format!("repeat the move, or end it with `skep volume move{option} {volume} {machine}`")
+        }
+        ReadingKind::UnfinishedRecovery => format!("complete it with `skep swarm recover{option}`"),
         _ => format!("repair it with `skep up{option}`"),
     }
 }

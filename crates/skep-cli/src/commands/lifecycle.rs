@@ -146,6 +146,7 @@ fn down_question(home: &Home, name: &ClusterName, args: &Down) -> Option<String>
 async fn remove_services(context: &Context, args: &Down) -> Result<(), Failure> {
     let services = Services::new(&context.manager().await?);
     let all = services.list(&context.cancel).await?;
+    interruptions::warn_of_removed_services(context, &services, |_| true).await;
     if !args.yes && !args.dry.dry_run && !all.is_empty() {
         let names: Vec<_> = all.iter().map(|service| service.spec.name.as_str()).collect();
         let whose = match &context.global.engine {
@@ -189,6 +190,9 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
     if !args.yes && !args.keep_machines {
         // Machines that are created after the question are then not deleted. A damaged record has no plan.
         let _ = down.plan().await;
+    } else if !args.yes {
+        // The plan warns of data before the question, and the execution repeats its error.
+        let _ = dissolve.plan().await;
     }
     if let Some(question) = down_question(&home, &name, args).filter(|_| !args.yes)
         && !may_go(context, &question).await?

@@ -9,7 +9,7 @@ use std::{
 use serde_json::json;
 use skep_cluster::{
     Cluster, change,
-    deployment::{Deployment, plan_rollback, remove_old_images},
+    deployment::{Deployment, plan_rollback, remove_old_images, warn_of_new_anonymous_volumes},
     plan::Operation,
 };
 use skep_model::natural;
@@ -24,7 +24,9 @@ use skep_service::{
 };
 
 use super::{
-    hand_on, print_json_with, print_lines, print_list, print_text,
+    hand_on,
+    interruptions::{is_of_stacks, warn_of_new_tasks, warn_of_removed_services},
+    print_json_with, print_lines, print_list, print_text,
     service::{
         change::{forward_ports, registry_credentials},
         logs, view, watch,
@@ -182,6 +184,7 @@ async fn deploy_stack(context: &Context, args: &DeployArgs) -> Result<(), Failur
         let _ = io::stderr().lock().write_all(visible::text(&plan).as_bytes());
     }
     apply_plan(context, &stacks, &plan, deployment.workflow(), args).await?;
+    warn_of_new_anonymous_volumes(&access, &plan, &needs, operation).await;
     remove_old_images(&access, &plan, &context.cancel).await?;
     if let Some(cluster) = context.own_cluster()?.filter(|_| !args.wait.detach && !args.wait.quiet)
     {
@@ -195,6 +198,7 @@ pub(super) async fn say_urls(context: &Context, cluster: &Cluster, stacks: &[&st
     if stacks.is_empty() {
         return;
     }
+    // `skep stack services` shows the ports later.
     for (service, url) in
         Box::pin(cluster.find_urls(stacks, &context.cancel)).await.unwrap_or_default()
     {
@@ -227,6 +231,9 @@ async fn roll_back(
         return Err(Failure::preflight(text)
             .with_fix("`skep service rollback SERVICE` undoes the last change of one"));
     }
+    let mut rolled_back = services.list(&context.cancel).await?;
+    rolled_back.retain(|service| due.iter().any(|(_, id)| *id == service.id));
+    warn_of_new_tasks(context, &services, &Vec::from_iter(&rolled_back), true).await;
     if dry.dry_run {
         return print_lines(due.iter().map(|(name, _)| format!("~ roll back service {name}")));
     }
@@ -379,6 +386,7 @@ async fn remove_stacks(context: &Context, names: &[String], wait: &Wait) -> Resu
     // Resolve all names before removing anything.
     names.iter().try_for_each(|name| check_name(name))?;
     let stacks = Stacks::new(&context.manager().await?);
+    warn_of_removed_services(context, stacks.services(), |one| is_of_stacks(one, names)).await;
     let (mut removed, mut failures) = (0, Vec::new());
     for name in names {
         let parts = stacks.parts(name, &context.cancel).await;

@@ -75,6 +75,7 @@ async fn node_certificates(context: &Context, cluster: &Cluster) -> Option<Strin
 
 /// Whether managers are locked after a start.
 async fn needs_key(context: &Context, cluster: &Cluster) -> bool {
+    // This only selects a reminder; a start asks for the key in any case.
     let settings = async {
         let (engine, _) = cluster.manager(&context.cancel).await.ok()?;
         Swarm::new(&engine).settings(&context.cancel).await.ok()
@@ -92,7 +93,7 @@ pub(super) async fn start_cluster(context: &Context, args: &StartArgs) -> Result
     let record = cluster.record();
     let option = name_option(&record.name);
     let rested = change.execute().await?;
-    let machines = record.machines.len();
+    let machines = record.machines.len() - skep_cluster::recovery::list_gone(&cluster)?.len();
     let did = if rested { "is running again" } else { "is running already" };
     context.say(&format!(
         "Cluster {} {did}: {machines} machine{}.\nShow its status:    skep status{option}",

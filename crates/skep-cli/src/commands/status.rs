@@ -5,9 +5,10 @@ use skep_cluster::{
     Cluster, ClusterError,
     certificates::trust::outdated_machines,
     connect::engines::swarm_part,
+    error::RecoveryError,
     execute::SwarmConflict,
     recovery::{
-        check_recovered,
+        check_recovered, list_gone,
         unfinished::{Removal, removal},
     },
     state::{
@@ -74,6 +75,12 @@ pub(super) async fn run(context: &Context, args: view::Status) -> Result<(), Fai
     let mut failure = not_as_desired(&cluster, &status, &failed, are_own);
     if let Some(fix) = way_out_of_lost_quorum(context, &cluster, &status).await {
         failure = failure.with_fix(fix);
+    }
+    let gone = list_gone(&cluster)?;
+    if !gone.is_empty() && status.swarm.is_ok() {
+        let error = RecoveryError::Gone { machines: gone };
+        failure.causes.push(error.to_string().into());
+        failure = failure.with_fix(of_recovery(&error));
     }
     failure.causes.extend(behind.iter().map(|one| format!("{}: {one}", one.machine).into()));
     failure.causes.extend(problems.into_iter().flat_map(|problems| problems.causes));
@@ -201,6 +208,7 @@ async fn know_own_managers(context: &Context, cluster: &Cluster, nodes: &[Machin
 async fn find_failed_nodes(context: &Context, cluster: &Cluster, status: &Status) -> FailedNodes {
     let failed = status.machines.iter().filter(|one| one.membership == Some(LocalNodeState::Error));
     let states = failed.map(async |machine| {
+        // The machine is reported in any case, only without its engine's words.
         let local = swarm_part(cluster, machine.name.as_str(), &context.cancel).await.ok()?;
         (local.state == LocalNodeState::Error).then(|| (machine.name.clone(), local))
     });
@@ -219,6 +227,7 @@ async fn way_out_of_lost_quorum(
     };
     status.machines.iter().find(remains).filter(|_| status.quorum_is_lost())?;
     let option = name_option(&cluster.record().name);
+    // Without an answer, the general advice stays: it destroys nothing.
     cluster.has_lost_quorum(&context.cancel).await.ok()?.then(|| {
         format!(
             "the other managers have lost the swarm's state: continue with the remaining copy, which has \

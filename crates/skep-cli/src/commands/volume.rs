@@ -15,7 +15,9 @@ use skep_terminal::cluster::volume_ls;
 
 use super::{
     confirmation::{ask_yes_no, no_answer_error},
-    dry_run, print_list, print_text,
+    dry_run,
+    interruptions::describe_stranded,
+    print_list, print_text,
 };
 use crate::{
     args::{DryRun, volume::Volume as Verb},
@@ -68,13 +70,9 @@ pub(super) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
                 .await
                 .map(drop)
         }
-        Verb::Move { volume, node, dry } => dry_run::execute(
-            context,
-            dry,
-            change::move_volume(access, &place(&node, &volume), operation),
-        )
-        .await
-        .map(drop),
+        Verb::Move { volume, node, dry } => {
+            move_volume(context, access, &place(&node, &volume), dry).await
+        }
         Verb::Export { volume, output } => {
             write_archive(context, access, &select_copy(all, &volume)?.into(), output.as_deref())
                 .await
@@ -104,10 +102,8 @@ pub(super) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
             remove_volumes(context, access, &select(&volumes)?, force, dry).await
         }
         Verb::Prune { all: named, force, dry } => {
-            let is_unused =
-                |one: &&Volume| one.is_local() && !one.has_container && one.services.is_empty();
             let unused: Vec<_> =
-                all.iter().filter(is_unused).filter(|one| named || one.is_anonymous()).collect();
+                all.iter().filter(|one| one.is_unused() && (named || one.is_anonymous())).collect();
             if !force && !dry.dry_run && !unused.is_empty() {
                 let names: String =
                     unused.iter().map(|one| format!("  {}\n", VolumePlace::from(*one))).collect();
@@ -120,6 +116,27 @@ pub(super) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
             remove_volumes(context, access, &unused, false, dry).await
         }
     }
+}
+
+async fn move_volume(
+    context: &Context,
+    access: &SwarmAccess,
+    to: &VolumePlace,
+    dry: DryRun,
+) -> Result<(), Failure> {
+    let moving = change::move_volume(access, to, context.operation());
+    let plan = moving.plan().await?;
+    if dry.dry_run {
+        return dry_run::show(context, &plan);
+    }
+    for operation in &plan.operations {
+        if let Operation::MoveVolumes(one) = operation {
+            one.left_behind
+                .iter()
+                .for_each(|data| context.events.warn("", describe_stranded(data)));
+        }
+    }
+    Ok(moving.execute().await?)
 }
 
 async fn remove_volumes(

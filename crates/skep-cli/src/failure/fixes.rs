@@ -118,8 +118,31 @@ pub(crate) fn way_out_of_broken_managers<'a>(
 }
 
 /// The fix for a refused backup, restoration or recovery; may be empty.
-pub(crate) fn of_recovery(error: &RecoveryError) -> &'static str {
-    match error {
+pub(crate) fn of_recovery(error: &RecoveryError) -> String {
+    let fix = match error {
+        RecoveryError::Interrupted { backup: Some(file) } => {
+            return format!(
+                "continue with `skep swarm restore {}`, or keep the last working swarm with `skep swarm recover`",
+                skep_guest::command::quote(&file.to_string_lossy())
+            );
+        }
+        RecoveryError::OtherSwarm { manager } => {
+            return format!(
+                "if the new swarm has nothing to keep, delete it with `skep swarm leave --force {manager}`, and recover \
+                 again; `skep up --new-swarm` keeps it, and abandons the old one"
+            );
+        }
+        RecoveryError::Gone { machines } => {
+            let names = Vec::from_iter(machines.iter().map(MachineName::as_str)).join(" ");
+            return format!(
+                "`skep start` starts the other machines. Then `skep machine start {names}` resets the old nodes and \
+                 keeps the volumes, or `skep machine rm {names}` deletes the disks"
+            );
+        }
+        RecoveryError::Autolock { .. } => {
+            "if the quorum is lost, run `skep swarm recover --unlock-key-file FILE`; otherwise demote the other \
+             managers with `skep node demote`"
+        }
         RecoveryError::ManagersMayRun { .. } => {
             "start them with `skep start`. Only if they never return, recover with --gone, or restore with --force"
         }
@@ -127,17 +150,17 @@ pub(crate) fn of_recovery(error: &RecoveryError) -> &'static str {
             "name a backup with --backup, or create an empty swarm with `skep up --new-swarm`"
         }
         RecoveryError::NeedsUnlockKey => "use --unlock-key-file or --backup",
-        RecoveryError::Interrupted { backup: Some(_) } => "continue with `skep swarm restore FILE`",
-        RecoveryError::Interrupted { .. } | RecoveryError::AddressChanged { .. } => {
-            "run `skep swarm recover`"
-        }
+        RecoveryError::Interrupted { .. }
+        | RecoveryError::Stopped { .. }
+        | RecoveryError::AddressChanged { .. } => "run `skep swarm recover`",
         RecoveryError::SwarmRuns { .. } => {
             "replace it with --force, or name a new cluster with --name"
         }
         RecoveryError::NeedsPassphrase => "use --passphrase-file",
         RecoveryError::NeedsIdentity => "use --identity",
         _ => "",
-    }
+    };
+    fix.into()
 }
 
 /// The fix for an upgrade that is due, refused or stopped.
@@ -150,7 +173,10 @@ pub(super) fn of_upgrade(error: &UpgradeError) -> String {
         UpgradeError::Downgrade { .. } => {
             "restore a snapshot or a backup from before its upgrade".into()
         }
-        UpgradeError::NotRestored { machine, .. } => {
+        UpgradeError::Unfinished { .. } => {
+            "run the command again to keep waiting; `skep service ps SERVICE` shows why a task does not run".into()
+        }
+        UpgradeError::NotRestored { machine, .. } | UpgradeError::KeptNewer { machine, .. } => {
             format!("see `skep logs {machine}`, and run the command again; or replace the machine")
         }
         _ => "correct the cause; the same command continues".into(),

@@ -1,12 +1,18 @@
-//! The entries of a backup file, which a thread reads or writes.
+//! The entries of a backup file, each of which a thread reads or writes.
+//!
+//! No thread waits for the next entry: that would stop the clock of the simulation.
 
 use std::{
+    fs::File,
     io::{self, BufRead as _, BufReader, Read, Write},
     path::{Path, PathBuf},
 };
 
 use sha2::{Digest as _, Sha256};
-use tokio::{sync::mpsc, task::spawn_blocking};
+use tokio::{
+    sync::mpsc,
+    task::{JoinHandle, spawn_blocking},
+};
 
 use super::BackupKey;
 use crate::{
@@ -24,6 +30,9 @@ const CHECKSUM: &str = "sha256";
 /// tar needs the size of an entry first, so volumes are cut into pieces. A shorter piece is the last.
 pub(super) const PIECE_BYTES: usize = 4 << 20;
 
+/// tar pads each entry to a multiple of it.
+const BLOCK_BYTES: u64 = 512;
+
 /// A name and a content.
 pub(super) type Entry = (String, Vec<u8>);
 
@@ -37,33 +46,46 @@ pub(super) async fn write_file<T, P: Future<Output = Result<T, ClusterError>>>(
     let directory = path.parent().unwrap_or(Path::new("."));
     let file =
         tempfile::Builder::new().prefix(".skep-backup").tempfile_in(directory).map_err(failed())?;
-    let (output, key, of_thread) = (file.reopen().map_err(failed())?, key.clone(), failed());
-    let (sender, entries) = mpsc::channel(1);
-    let written = spawn_blocking(move || {
+    let (output, (sender, entries)) = (file.reopen().map_err(failed())?, mpsc::channel(1));
+    let written = async {
         let written = match key {
-            BackupKey::None => write_entries(output, entries),
+            BackupKey::None => write_entries(output, entries, Ok).await,
             #[cfg(feature = "encryption")]
-            _ => super::cipher::encrypt(output, &key)?
-                .and_then(|output| write_entries(output, entries)?.finish()),
+            _ => {
+                let key = key.clone();
+                let encrypted = spawn_blocking(move || super::cipher::encrypt(output, &key)).await;
+                let output = encrypted.map_err(io::Error::from).map_err(failed())??;
+                write_entries(output.map_err(failed())?, entries, age::stream::StreamWriter::finish)
+                    .await
+            }
             #[cfg(not(feature = "encryption"))]
             _ => return Err(lacks_encryption()),
         };
-        written.and_then(|output| output.sync_all()).map_err(of_thread)
-    });
-    let written = async { written.await.map_err(io::Error::from).map_err(failed())? };
+        written.map_err(failed())
+    };
     let ((), result) = tokio::try_join!(written, produce(sender))?;
     file.persist(path).map_err(io::Error::from).map_err(failed())?;
     Ok(result)
 }
 
-fn write_entries<W: Write>(output: W, mut entries: mpsc::Receiver<Entry>) -> io::Result<W> {
+async fn write_entries<W: Write + Send + 'static>(
+    output: W,
+    mut entries: mpsc::Receiver<Entry>,
+    finish: fn(W) -> io::Result<File>,
+) -> io::Result<()> {
     let (mut archive, mut digest) = (tar::Builder::new(output), Sha256::new());
-    while let Some((name, bytes)) = entries.blocking_recv() {
-        digest.update(&bytes);
-        append_file(&mut archive, &name, &bytes)?;
+    while let Some((name, bytes)) = entries.recv().await {
+        let append = move || {
+            digest.update(&bytes);
+            append_file(&mut archive, &name, &bytes).map(|()| (archive, digest))
+        };
+        (archive, digest) = spawn_blocking(append).await??;
     }
-    append_file(&mut archive, CHECKSUM, format_digest(digest).as_bytes())?;
-    archive.into_inner()
+    let end = move || {
+        append_file(&mut archive, CHECKSUM, format_digest(digest).as_bytes())?;
+        finish(archive.into_inner()?)?.sync_all()
+    };
+    spawn_blocking(end).await?
 }
 
 fn format_digest(digest: Sha256) -> String {
@@ -78,28 +100,62 @@ fn lacks_encryption() -> ClusterError {
 /// The entries of a file, in order.
 pub(super) struct Reader {
     path: PathBuf,
-    /// `None` follows a correct checksum.
-    entries: mpsc::Receiver<Result<Option<Entry>, ClusterError>>,
+    /// The entry that is read ahead.
+    next: Option<JoinHandle<Result<NextEntry, ClusterError>>>,
+}
+
+/// An entry with the rest of its file; `None` for a correct checksum.
+type NextEntry = Option<(Entry, Remainder)>;
+
+/// A file from the beginning of an entry, and the digest of those before.
+struct Remainder {
+    input: Box<dyn Read + Send>,
+    digest: Sha256,
+}
+
+impl Remainder {
+    fn read_entry(mut self) -> io::Result<NextEntry> {
+        let truncated = || io::Error::other("it is truncated");
+        let mut archive = tar::Archive::new(&mut self.input);
+        let entry = archive.entries()?.next().ok_or_else(truncated)??;
+        let (name, size) = (entry.path()?.to_string_lossy().into_owned(), entry.size());
+        let bytes = skep_read::to_end(entry, MAX_BYTES)?;
+        if bytes.len() as u64 != size {
+            return Err(truncated());
+        }
+        if name == CHECKSUM {
+            let is_correct = bytes == format_digest(self.digest).as_bytes();
+            return is_correct
+                .then_some(None)
+                .ok_or_else(|| io::Error::other("its checksum is wrong"));
+        }
+        self.digest.update(&bytes);
+        let padding = size.next_multiple_of(BLOCK_BYTES) - size;
+        io::copy(&mut self.input.by_ref().take(padding), &mut io::sink())?;
+        Ok(Some(((name, bytes), self)))
+    }
 }
 
 impl Reader {
     pub(super) fn open(path: &Path, key: &BackupKey) -> Self {
-        let ((sender, entries), own, key) = (mpsc::channel(1), path.to_owned(), key.clone());
-        spawn_blocking(move || {
-            let read = open_plain(&own, &key).and_then(|input| {
-                read_entries(input, |entry| sender.blocking_send(Ok(Some(entry))).is_ok())
-                    .map_err(|error| describe_damage(&own, error))
-            });
-            let _ = sender.blocking_send(read.map(|()| None));
+        let (own, key) = (path.to_owned(), key.clone());
+        let first = spawn_blocking(move || {
+            let all = Remainder { input: open_plain(&own, &key)?, digest: Sha256::new() };
+            all.read_entry().map_err(|error| describe_damage(&own, error))
         });
-        Self { path: path.into(), entries }
+        Self { path: path.into(), next: Some(first) }
     }
 
     async fn read_next(&mut self) -> Result<Option<Entry>, ClusterError> {
-        self.entries
-            .recv()
-            .await
-            .unwrap_or_else(|| Err(describe_damage(&self.path, "it is truncated")))
+        let path = self.path.clone();
+        let next = self.next.take().ok_or_else(|| describe_damage(&path, "it is truncated"))?;
+        let Some((entry, rest)) = next.await.map_err(|error| describe_damage(&path, error))??
+        else {
+            return Ok(None);
+        };
+        let read = move || rest.read_entry().map_err(|error| describe_damage(&path, error));
+        self.next = Some(spawn_blocking(read));
+        Ok(Some(entry))
     }
 
     /// Returns the content of the next entry, which must have this name.
@@ -116,7 +172,7 @@ impl Reader {
 }
 
 #[cfg_attr(not(feature = "encryption"), expect(unused_variables, reason = "nothing is decrypted"))]
-fn open_plain(path: &Path, key: &BackupKey) -> Result<Box<dyn Read>, ClusterError> {
+fn open_plain(path: &Path, key: &BackupKey) -> Result<Box<dyn Read + Send>, ClusterError> {
     let mut input =
         BufReader::new(skep_read::open(path).map_err(ClusterError::of_file("read", path))?);
     match input.fill_buf().map_err(ClusterError::of_file("read", path))? {
@@ -131,29 +187,6 @@ fn open_plain(path: &Path, key: &BackupKey) -> Result<Box<dyn Read>, ClusterErro
         #[cfg(not(feature = "encryption"))]
         _ => Err(lacks_encryption()),
     }
-}
-
-/// Passes on entries until `receive` returns `false`.
-fn read_entries(input: impl Read, receive: impl Fn(Entry) -> bool) -> io::Result<()> {
-    let (mut archive, mut digest) = (tar::Archive::new(input), Sha256::new());
-    for entry in archive.entries()? {
-        let entry = entry?;
-        let (name, size) = (entry.path()?.to_string_lossy().into_owned(), entry.size());
-        let bytes = skep_read::to_end(entry, MAX_BYTES)?;
-        if bytes.len() as u64 != size {
-            break;
-        }
-        if name == CHECKSUM {
-            return (bytes == format_digest(digest).as_bytes())
-                .then_some(())
-                .ok_or_else(|| io::Error::other("its checksum is wrong"));
-        }
-        digest.update(&bytes);
-        if !receive((name, bytes)) {
-            break;
-        }
-    }
-    Err(io::Error::other("it is truncated"))
 }
 
 fn describe_damage(path: &Path, reason: impl std::fmt::Display) -> ClusterError {

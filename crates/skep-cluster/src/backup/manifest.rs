@@ -11,11 +11,11 @@ use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skep_engine::Engine;
-use skep_model::Role;
+use skep_model::{Events, Role};
 use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
 
-use crate::{ClusterError, error::RecoveryError};
+use crate::{ClusterError, error::RecoveryError, volumes::is_anonymous};
 
 pub(super) const FORMAT: u64 = 1;
 
@@ -36,6 +36,17 @@ pub struct Manifest {
     pub(crate) nodes: Vec<SavedNode>,
     pub(crate) objects: Objects,
     pub(crate) volumes: Vec<SavedVolume>,
+    /// The data of nodes that a backup with volumes lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) omitted: Vec<OmittedData>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OmittedData {
+    pub(crate) node: String,
+    /// That of a volume, or a path.
+    pub(crate) name: String,
+    pub(crate) reason: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +72,9 @@ pub(crate) struct SavedVolume {
     pub(crate) labels: Value,
     /// Whether its services may start on another node.
     pub(crate) unpinned: bool,
+    /// The service and the path of an anonymous volume: `shop_db at /data`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) anonymous: Option<String>,
 }
 
 impl SavedVolume {
@@ -70,6 +84,26 @@ impl SavedVolume {
 }
 
 impl Manifest {
+    /// Returns what it lacks: one line for each reason.
+    pub(crate) fn list_omissions(&self) -> Vec<String> {
+        let mut places = BTreeMap::<_, Vec<_>>::new();
+        for OmittedData { node, name, reason } in &self.omitted {
+            let name = if is_anonymous(name) { &name[..12] } else { name };
+            places.entry(reason).or_default().push(format!("{node}:{name}"));
+        }
+        let describe = |(reason, places): (_, Vec<_>)| {
+            format!("the backup lacks {}: {reason}", places.join(", "))
+        };
+        places.into_iter().map(describe).collect()
+    }
+
+    /// Names the data of nodes that it lacks, although it has their volumes.
+    pub fn warn_of_omitted(&self, events: &Events) {
+        for text in self.list_omissions() {
+            events.warn("", text);
+        }
+    }
+
     pub(super) fn parse(bytes: &[u8], path: &Path) -> Result<Self, RecoveryError> {
         let damaged = |error: serde_json::Error| RecoveryError::DamagedBackup {
             path: path.into(),

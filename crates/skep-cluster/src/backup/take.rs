@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     BackupKey,
     file::{Entry, MANIFEST, PIECE_BYTES, STATE, write_file},
-    manifest::{FORMAT, Manifest, Objects, SavedNode, SavedVolume, list_objects},
+    manifest::{FORMAT, Manifest, Objects, OmittedData, SavedNode, SavedVolume, list_objects},
 };
 use crate::{
     Cluster, ClusterError, MachineRecord,
@@ -27,7 +27,7 @@ use crate::{
     manager_state::ManagerState,
     store::marks,
     tree::BUFFER,
-    volumes::{VolumePlace, export_volume, list_volumes},
+    volumes::{DataKind, Depth, Inventory, VolumePlace, export_volume},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -41,7 +41,7 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct BackupRequest {
     pub path: PathBuf,
     pub key: BackupKey,
-    /// Whether it includes the named local volumes of all nodes.
+    /// Whether it includes the local volumes of all nodes: the named ones, and the anonymous ones of tasks.
     pub volumes: bool,
 }
 
@@ -117,17 +117,10 @@ async fn send_entries(
     if state.is_locked() {
         state.unlock(&swarm.unlock_key(cancel).await?.ok_or(RecoveryError::NeedsUnlockKey)?)?;
     }
-    let volumes =
-        if with_volumes { list_volumes(&access, false, cancel).await? } else { Vec::new() };
-    let volumes =
-        volumes.into_iter().filter(|one| one.is_local() && !one.is_anonymous()).map(|one| {
-            SavedVolume {
-                unpinned: !one.is_pinned && !one.services.is_empty() && access.nodes.len() > 1,
-                labels: one.details["Labels"].clone(),
-                node: one.node,
-                name: one.name,
-            }
-        });
+    let (volumes, omitted) = match with_volumes {
+        true => select_volumes(&Inventory::take(&access, Depth::Names, cancel).await?)?,
+        false => Default::default(),
+    };
     let now = cluster.home().now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let manifest = Manifest {
         format: FORMAT,
@@ -136,8 +129,10 @@ async fn send_entries(
         engine: access.manager.release().into(),
         nodes: list_nodes(cluster, &access),
         objects,
-        volumes: volumes.collect(),
+        volumes,
+        omitted,
     };
+    manifest.warn_of_omitted(events);
     let _ = sender.send((MANIFEST.into(), serde_json::json!(manifest).to_string().into())).await;
     let _ = sender.send((STATE.into(), state.pack()?)).await;
     for volume in &manifest.volumes {
@@ -157,6 +152,41 @@ async fn send_entries(
         step.end_with(tokio::join!(export_volume(&access, &place, output, context), cut).0)?;
     }
     Ok(manifest)
+}
+
+/// Returns the volumes to save, and the data that is left out. Refuses if that of a node is unknown.
+fn select_volumes(
+    inventory: &Inventory,
+) -> Result<(Vec<SavedVolume>, Vec<OmittedData>), ClusterError> {
+    if let Some(silent) = inventory.silent.first() {
+        return Err(silent.refuse("read the volumes"));
+    }
+    let (mut saved, mut omitted) = (Vec::new(), Vec::new());
+    for data in inventory.list_data() {
+        let (node, name) = (data.node.clone(), data.name.clone());
+        let task = data.mounts.first().filter(|_| data.kind == DataKind::Anonymous);
+        let reason = match data.kind {
+            DataKind::Anonymous if task.is_none() => "it is anonymous, and no task uses it",
+            DataKind::Device => "its options name a directory or disk of the node",
+            DataKind::Directory => "it is a directory of the node",
+            DataKind::Remote => "its data is not on the node",
+            DataKind::Named | DataKind::Anonymous => {
+                let may_move = !data.is_pinned && !data.services.is_empty();
+                saved.push(SavedVolume {
+                    node,
+                    name,
+                    labels: data.details["Labels"].clone(),
+                    unpinned: task.is_none() && may_move && inventory.nodes.len() > 1,
+                    anonymous: task.map(|task| format!("{} at {}", task.service, task.target)),
+                });
+                continue;
+            }
+        };
+        omitted.push(OmittedData { node, name, reason: reason.into() });
+    }
+    // The anonymous volume of a task that keeps failing is soon removed.
+    saved.sort_by_key(|volume| volume.anonymous.is_none());
+    Ok((saved, omitted))
 }
 
 /// Lists one node for each name, and prefers those that are reached to stale entries.

@@ -45,6 +45,19 @@ async fn format_1_opens_and_a_newer_one_is_refused() {
 }
 
 #[tokio::test]
+async fn what_a_backup_lacks_is_kept_in_its_manifest() {
+    let manifest = open_bytes(FORMAT_1, BackupKey::None).await.unwrap().manifest;
+    assert_eq!(manifest.list_omissions(), [""; 0]);
+    let mut written = serde_json::json!(manifest);
+    written["omitted"] = serde_json::json!([
+        {"node": "a", "name": "/srv", "reason": "why"},
+        {"node": "b", "name": "f".repeat(64), "reason": "why"},
+    ]);
+    let read = Manifest::parse(written.to_string().as_bytes(), Path::new("backup")).unwrap();
+    assert_eq!(read.list_omissions(), ["the backup lacks a:/srv, b:ffffffffffff: why"]);
+}
+
+#[tokio::test]
 async fn a_truncated_or_changed_file_is_refused() {
     for length in (0..FORMAT_1.len() - 1536).step_by(256) {
         assert!(

@@ -13,6 +13,7 @@ use crate::{
         switch_all::{StandbyMode, can_rest},
     },
     operation::{Operation, Order, Phase},
+    recovery::gone,
     restarts::{RestartOptions, StoppedTasks},
     state::status::states,
 };
@@ -107,6 +108,9 @@ async fn plan_power(
     power: Power,
     cancel: &CancellationToken,
 ) -> Result<Vec<Phase>, ClusterError> {
+    if matches!(power, Power::On | Power::Again) {
+        Box::pin(gone::check_start(cluster, names, power == Power::On, cancel)).await?;
+    }
     let found = states(cluster).await?;
     let is_last = names.len() == found.len();
     let named = names.iter().filter_map(|name| found.iter().find(|(one, _)| one.name == *name));
@@ -151,7 +155,11 @@ impl ClusterAction {
             found.into_iter().map(|(one, state)| (one.name, state)).collect()
         };
         let operation = match self {
-            Self::Start => Operation::StartCluster { states: named(states(cluster).await?) },
+            Self::Start => {
+                let (mut found, gone) = (states(cluster).await?, gone::list_gone(cluster)?);
+                found.retain(|(machine, _)| !gone.contains(&machine.name));
+                Operation::StartCluster { states: named(found) }
+            }
             Self::Rest(how) => {
                 can_rest(cluster.record(), how)?;
                 Operation::StopCluster { how, states: named(states(cluster).await?) }

@@ -46,7 +46,8 @@ pub fn back_up_swarm<'a>(
 }
 
 /// Brings back a swarm whose quorum is lost, whose certificates have expired, whose managers have other addresses, or
-/// whose state is damaged. It has no steps if the swarm works.
+/// whose state is damaged. It has no steps if the swarm works. After a restoration that has not started its swarm, it
+/// returns to the state and the volumes before it.
 pub fn recover_swarm<'a>(
     cluster: &'a Cluster,
     options: &'a RecoveryOptions,
@@ -91,8 +92,9 @@ fn list_phases(recovery: Recovery) -> Vec<Phase> {
         manager: recovery.manager.clone(),
     });
     vec![
-        Operation::BeginRecovery(recovery.clone()).into(),
+        Operation::ExplainRecovery(recovery.clone()).into(),
         Phase::new(Order::Parallel, saves),
+        Operation::BeginRecovery(recovery.clone()).into(),
         Phase::new(Order::Parallel, resets),
         Phase::new(Order::Sequence, volumes.into_iter().chain(restart)),
         Phase::new(Order::Parallel, joins),

@@ -7,7 +7,7 @@ use std::{
 
 use serde::Serialize;
 use skep_context::Context;
-use skep_service::Services;
+use skep_service::{Services, pins::is_held};
 
 use super::{
     planned::Change,
@@ -69,10 +69,19 @@ async fn plan_phases(
             copies.insert(copy.image.clone(), Operation::copy_image(copy, false));
         }
     }
+    // The upgrade of any node ends by itself what one from another host, or of a removed machine, has left.
+    let mut names = Vec::new();
+    if upgrades.is_empty() && survey.swarms.iter().any(|swarm| swarm.nodes.is_some()) {
+        let services = Services::new(&cluster.manager(context.cancel).await?.0);
+        let held =
+            services.list(context.cancel).await?.into_iter().filter(|one| is_held(&one.spec));
+        names.extend(held.map(|service| service.spec.name));
+    }
+    let release = (!names.is_empty()).then_some(Operation::ReleaseServices { names });
     let upgrades = upgrades.into_iter().map(|upgrade| Operation::UpgradeNode(upgrade.into()));
     Ok([
         Phase::new(Order::Sequence, engines.into_iter().map(Operation::PrepareGuestSystem)),
-        Phase::new(Order::Sequence, copies.into_values().chain(upgrades)),
+        Phase::new(Order::Sequence, copies.into_values().chain(upgrades).chain(release)),
     ])
 }
 
@@ -102,7 +111,7 @@ pub async fn rehearse_upgrade(
     // A build would take the processors from twice as many machines.
     let [preparation, _] = Box::pin(plan_phases(cluster, wanted, &newest, context)).await?;
     Change::<()>::of_phase(Executor::of_cluster(cluster, context), preparation).execute().await?;
-    let healthy = list_healthy(home, &record.name, context).await;
+    let healthy = list_healthy(cluster, context).await?;
     let trial = Box::pin(async {
         // No other node can reach the clone's, so its swarm needs no new CA.
         clone_cluster(home, &record.name, None, &names, Identity::Same, context).execute().await?;

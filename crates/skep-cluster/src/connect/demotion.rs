@@ -53,9 +53,10 @@ impl Cluster {
                 POLL_INTERVAL,
                 deadline_after(scaled(ROLE_CHANGE_TIMEOUT)),
                 async || {
-                    Ok::<_, Infallible>(break_if(
-                        !self.has_manager_certificate(machine, cancel).await,
-                    ))
+                    Ok::<_, Infallible>(break_if(!matches!(
+                        self.has_manager_certificate(machine, cancel).await,
+                        Ok(true)
+                    )))
                 },
             )
             .await;

@@ -104,7 +104,13 @@ impl Cluster {
         if !self.forwards_ports() {
             return;
         }
-        let services = Services::new(manager).list(context.cancel).await.unwrap_or_default();
+        let services = match Services::new(manager).list(context.cancel).await {
+            Ok(services) => services,
+            Err(_) if context.cancel.is_cancelled() => return,
+            Err(error) => {
+                return context.events.warn("", format!("cannot open published ports: {error}"));
+            }
+        };
         let ports = ports_of(&services);
         match self.publish(&ports, context.cancel).await {
             Err(ClusterError::Store(StoreError::Locked { .. })) => {}

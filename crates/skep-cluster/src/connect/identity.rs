@@ -46,22 +46,25 @@ impl Cluster {
         &self,
         machine: &MachineRecord,
         cancel: &CancellationToken,
-    ) -> Option<String> {
-        let file =
-            node_certificate(&self.engine(machine, cancel).await.ok()?, cancel).await.ok()?;
+    ) -> Result<Option<String>, ClusterError> {
+        if !machine.system().has_login() {
+            return Ok(None);
+        }
+        let file = node_certificate(&self.engine(machine, cancel).await?, cancel).await?;
         let read = Command::new("openssl").args(["x509", "-noout", "-subject", "-in", &file]);
-        let guest = self.guest(machine, cancel).await.ok()?;
-        Some(guest.run(&read.as_root().deadline(QUERY_TIMEOUT), cancel).await.ok()?.text())
+        let guest = self.guest(machine, cancel).await?;
+        let output = guest.run_any(&read.as_root().deadline(QUERY_TIMEOUT), cancel).await?;
+        Ok((output.code == 0).then(|| output.text()))
     }
 
-    /// Returns whether a machine's node is known to have the certificate of a manager.
+    /// Returns whether a machine's node has the certificate of a manager.
     pub(crate) async fn has_manager_certificate(
         &self,
         machine: &MachineRecord,
         cancel: &CancellationToken,
-    ) -> bool {
-        let subject = self.node_subject(machine, cancel).await;
-        subject.is_some_and(|subject| subject.contains("swarm-manager"))
+    ) -> Result<bool, ClusterError> {
+        let subject = self.node_subject(machine, cancel).await?;
+        Ok(subject.is_some_and(|subject| subject.contains("swarm-manager")))
     }
 
     /// Returns the data directory of a machine's engine.

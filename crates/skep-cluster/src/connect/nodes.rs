@@ -1,6 +1,6 @@
 //! The engines of a swarm's nodes, as far as this host reaches them.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use futures_util::future::join_all;
 use serde_json::Value;
@@ -12,7 +12,7 @@ use skep_service::Services;
 use skep_swarm::{Node, NodeId, NodeState};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cluster, ClusterError};
+use crate::{Cluster, ClusterError, error::with_causes};
 
 /// An engine that takes longer counts as unreachable.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,11 +35,69 @@ pub(crate) struct NodeEngine {
     pub(crate) engine: Engine,
 }
 
+/// What the nodes of a swarm have answered. Each node is in one of the two lists, so a caller must decide what it means
+/// that one is silent.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct NodeAnswers<'a, T> {
+    pub(crate) answered: Vec<(&'a NodeEngine, T)>,
+    pub(crate) silent: Vec<SilentNode>,
+}
+
+/// A node whose answer is unknown. It is displayed with the reason.
+#[derive(Debug)]
+pub(crate) struct SilentNode {
+    pub(crate) id: NodeId,
+    pub(crate) name: String,
+    pub(crate) silence: Silence,
+}
+
+/// Why a node has not answered.
+#[derive(Debug)]
+pub(crate) enum Silence {
+    /// It is not a machine of the cluster, so it is never asked.
+    Foreign,
+    /// The swarm lists it as down.
+    Down,
+    Unreachable,
+    Failed(Box<ClusterError>),
+}
+
+impl SilentNode {
+    /// Whether it should have answered, and may do so the next time.
+    pub(crate) fn is_unexpected(&self) -> bool {
+        matches!(self.silence, Silence::Unreachable | Silence::Failed(_))
+    }
+
+    /// Returns the refusal of an `action` that needs its answer, such as `read the volumes`.
+    pub(crate) fn refuse(&self, action: &str) -> ClusterError {
+        let fix = match self.is_unexpected() {
+            true => "run the command again, or restart that machine",
+            false => "start its machine, or remove the node",
+        };
+        ClusterError::refusal(format!("cannot {action}: {self}"), fix)
+    }
+}
+
+impl fmt::Display for SilentNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = &self.name;
+        match &self.silence {
+            Silence::Foreign => write!(f, "skep has no connection to node {name}"),
+            Silence::Down => write!(f, "node {name} is down"),
+            Silence::Unreachable => write!(f, "node {name} does not respond"),
+            Silence::Failed(error) => {
+                write!(f, "node {name} has not answered ({})", with_causes(error))
+            }
+        }
+    }
+}
+
 impl SwarmAccess {
     /// Connects to the nodes that are machines of `cluster` and not down. Without a cluster, only the manager is reached.
     ///
     /// # Errors
-    /// [`ClusterError::Service`] if the manager does not list the nodes.
+    /// [`ClusterError::Service`] if the manager does not list the nodes; [`ClusterError::Engine`].
     pub async fn connect(
         manager: &Engine,
         cluster: Option<&Cluster>,
@@ -48,7 +106,11 @@ impl SwarmAccess {
         let mut nodes = Services::new(manager).nodes(cancel).await?;
         nodes.sort_by(|one, other| natural(one.called(), other.called()));
         let own: &Value = &match cluster {
-            None => manager.get_json("/info", &[], cancel).await.unwrap_or_default(),
+            None => match manager.get_json("/info", &[], cancel).await {
+                // A proxy may forbid this request. Then no node is reached, so all are silent.
+                Err(error) if matches!(error.api(), Some((400..500, _))) => Value::Null,
+                info => info?,
+            },
             Some(_) => Value::Null,
         };
         let each = nodes.iter().map(|node| async move {
@@ -62,6 +124,7 @@ impl SwarmAccess {
                         scaled(CONNECT_TIMEOUT),
                         cluster.engine(machine, cancel),
                     );
+                    // A node that is not reached is silent in every answer.
                     (machine.name.to_string(), engine.await.ok()?.ok()?)
                 }
                 _ => return None,
@@ -96,6 +159,41 @@ impl SwarmAccess {
     /// Returns the nodes whose engines are not reached.
     pub fn list_unreached(&self) -> Vec<&Node> {
         self.nodes.iter().filter(|node| self.reached.iter().all(|one| one.id != node.id)).collect()
+    }
+
+    /// Asks all nodes at once.
+    ///
+    /// # Errors
+    /// [`ClusterError::Cancelled`].
+    pub(crate) async fn ask_nodes<'a, T, F: Future<Output = Result<T, ClusterError>>>(
+        &'a self,
+        cancel: &CancellationToken,
+        ask: impl Fn(&'a NodeEngine) -> F,
+    ) -> Result<NodeAnswers<'a, T>, ClusterError> {
+        let results = join_all(self.reached.iter().map(ask)).await;
+        if cancel.is_cancelled() {
+            return Err(ClusterError::Cancelled);
+        }
+        let unreached = self.list_unreached().into_iter().map(|node| {
+            let silence = match self.cluster.as_ref().and_then(|cluster| cluster.machine_of(node)) {
+                _ if node.state == NodeState::Down => Silence::Down,
+                None => Silence::Foreign,
+                Some(_) => Silence::Unreachable,
+            };
+            SilentNode { id: node.id.clone(), name: node.called().into(), silence }
+        });
+        let mut answers = NodeAnswers { answered: Vec::new(), silent: unreached.collect() };
+        for (node, result) in self.reached.iter().zip(results) {
+            match result {
+                Ok(answer) => answers.answered.push((node, answer)),
+                Err(error) => answers.silent.push(SilentNode {
+                    id: node.id.clone(),
+                    name: node.name.clone(),
+                    silence: Silence::Failed(error.into()),
+                }),
+            }
+        }
+        Ok(answers)
     }
 
     /// Returns the engine of a node, by its name or ID.

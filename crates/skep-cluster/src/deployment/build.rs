@@ -71,7 +71,8 @@ impl Builder {
         access: Option<&SwarmAccess>,
         cancel: &CancellationToken,
     ) -> Option<Self> {
-        if let Some(engine) = connect_to_host(host, cancel).await
+        // The manager builds just as well if this engine does not respond.
+        if let Ok(Some(engine)) = connect_to_host(host, cancel).await
             && let Ok(info) = engine.info(cancel).await
             && access.is_none_or(|access| {
                 access.nodes.iter().any(|node| {

@@ -63,12 +63,20 @@ pub async fn plan_rollback(
         .map(|cluster| marks::deployment(cluster.home(), &cluster.record().name, stack).get())
         .transpose()?
         .flatten();
+    let filters = filters_json(&[("label", &format!("{NAMESPACE_LABEL}={stack}"))]);
+    let tasks: Vec<Value> = manager.get_json("/tasks", &[("filters", &filters)], cancel).await?;
+    let has_completed = |service: &Value| {
+        let own = tasks.iter().filter(|task| task["ServiceID"] == service["ID"]);
+        let newest = own.max_by_key(|task| task["Version"]["Index"].as_u64());
+        newest.is_some_and(|task| task["Status"]["State"] == "complete")
+    };
     let due = services.iter().filter_map(|service| {
         let (spec, previous) = (&service["Spec"], service.get("PreviousSpec")?);
-        let is_job =
-            ["ReplicatedJob", "GlobalJob"].iter().any(|job| spec["Mode"].get(job).is_some())
-                || spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none"
-                    && spec["UpdateConfig"]["FailureAction"] == "continue";
+        let condition = &spec["TaskTemplate"]["RestartPolicy"]["Condition"];
+        let runs_once = spec["UpdateConfig"]["FailureAction"] == "continue"
+            && (condition == "none" || condition == "on-failure" && has_completed(service));
+        let is_job = runs_once
+            || ["ReplicatedJob", "GlobalJob"].iter().any(|job| spec["Mode"].get(job).is_some());
         let is_updated = match &last {
             Some(last) => last.replaced.contains(&short_digest(previous.to_string())),
             None => !service["UpdateStatus"]["State"]

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Current, Deployment};
 use crate::{
     ClusterError,
-    connect::nodes::SwarmAccess,
+    connect::nodes::{NodeAnswers, NodeEngine, SilentNode, SwarmAccess},
     images::{
         FoundImage, ImageSource, ImageTransfer, connect_to_host, is_same_architecture,
         list_needed_images,
@@ -48,6 +48,21 @@ pub(super) struct ImageChoice {
     previous: Option<FoundImage>,
 }
 
+/// The images of services, and what is unknown about them.
+#[derive(Default)]
+pub(super) struct ImageChoices {
+    pub(super) choices: Vec<ImageChoice>,
+    pub(super) warnings: Vec<String>,
+    /// Reasons that prevent the deployment.
+    pub(super) unanswered: Vec<String>,
+}
+
+impl From<ImageChoice> for ImageChoices {
+    fn from(choice: ImageChoice) -> Self {
+        Self { choices: vec![choice], ..Self::default() }
+    }
+}
+
 impl ImageChoice {
     pub(super) fn to_entry(&self) -> (String, LocalImage) {
         (self.service.clone(), self.local.clone())
@@ -62,13 +77,18 @@ impl Deployment {
         built: &BTreeMap<String, FoundImage>,
         loaded: &[ImageSource],
         cancel: &CancellationToken,
-    ) -> Result<Vec<ImageChoice>, ClusterError> {
-        let (services, host) = (&self.project.services, connect_to_host(host, cancel).await);
+    ) -> Result<ImageChoices, ClusterError> {
+        let (services, mut all) = (&self.project.services, ImageChoices::default());
         let names: BTreeSet<_> = services
             .iter()
             .filter(|one| self.find_build(one).is_none())
             .map(|one| with_tag(&one.image))
             .collect();
+        let host = connect_to_host(host, cancel).await.unwrap_or_else(|reason| {
+            all.warnings
+                .extend(names.first().map(|_| format!("cannot check for newer images: {reason}")));
+            None
+        });
         let meanings = names
             .iter()
             .map(|name| self.find_meaning(name, current.access, host.as_ref(), loaded, cancel));
@@ -78,7 +98,7 @@ impl Deployment {
             .zip(&names)
             .map(|(one, name)| (name, one))
             .collect();
-        let containers = &list_containers(current.access, cancel).await;
+        let containers = &list_containers(current.access, cancel).await?;
         let each = services.iter().map(|wanted| {
             let build = self.find_build(wanted).map(|service| built.get(service).cloned());
             let meaning = match &build {
@@ -90,7 +110,12 @@ impl Deployment {
             };
             choose_image(wanted, meaning, build.is_some(), current, containers, cancel)
         });
-        Ok(try_join_all(each).await?.into_iter().flatten().collect())
+        for one in try_join_all(each).await? {
+            all.choices.extend(one.choices);
+            all.warnings.extend(one.warnings);
+            all.unanswered.extend(one.unanswered);
+        }
+        Ok(all)
     }
 
     /// Returns the service whose build results in the image of `wanted`.
@@ -116,7 +141,7 @@ impl Deployment {
         {
             return Ok(Meaning::Elsewhere);
         }
-        if self.resolve != ResolveImage::Never && is_pushed(name, access, cancel).await {
+        if self.resolve != ResolveImage::Never && is_pushed(name, access, cancel).await? {
             return Ok(Meaning::Pushed);
         }
         if let Some(digest) = loaded.iter().rev().find_map(|source| source.find_digest(name)) {
@@ -149,43 +174,45 @@ impl Deployment {
 }
 
 /// Whether the cluster's registry has an image. Engines look there before Docker Hub.
-async fn is_pushed(name: &str, access: &SwarmAccess, cancel: &CancellationToken) -> bool {
+async fn is_pushed(
+    name: &str,
+    access: &SwarmAccess,
+    cancel: &CancellationToken,
+) -> Result<bool, ClusterError> {
     let Some(own) = access.cluster.as_ref().and_then(|cluster| cluster.record().registry.as_ref())
     else {
-        return false;
+        return Ok(false);
     };
     let path = match registry(name) {
         "docker.io" => format!("/distribution/{}/{name}/json", own.address()),
         host if host.replace("127.0.0.1", "localhost") == own.address() => {
             format!("/distribution/{name}/json")
         }
-        _ => return false,
+        _ => return Ok(false),
     };
-    access.manager.get_json::<Value>(&path, &[], cancel).await.is_ok()
+    match access.manager.get_json::<Value>(&path, &[], cancel).await {
+        Ok(_) => Ok(true),
+        // Nodes cannot pull what the engine does not find there.
+        Err(error) if error.api().is_some() => Ok(false),
+        Err(error) => Err(error.into()),
+    }
 }
 
-/// The ID of each container, with its node's engine and the ID of its image.
-type Containers<'a> = BTreeMap<String, (&'a Engine, String)>;
+/// The containers of each node, with the IDs of their images.
+type Containers<'a> = NodeAnswers<'a, BTreeMap<String, String>>;
 
 async fn list_containers<'a>(
     access: &'a SwarmAccess,
     cancel: &CancellationToken,
-) -> Containers<'a> {
-    let each = access.reached.iter().map(|node| async move {
-        let all: Vec<Value> = node
-            .engine
-            .get_json("/containers/json", &[("all", "1")], cancel)
-            .await
-            .unwrap_or_default();
-        let entry = |one: &Value| {
-            Some((
-                one["Id"].as_str()?.to_owned(),
-                (&node.engine, one["ImageID"].as_str()?.to_owned()),
-            ))
-        };
-        all.iter().filter_map(entry).collect::<Vec<_>>()
-    });
-    join_all(each).await.into_iter().flatten().collect()
+) -> Result<Containers<'a>, ClusterError> {
+    let list = async |node: &NodeEngine| {
+        let all: Vec<Value> =
+            node.engine.get_json("/containers/json", &[("all", "1")], cancel).await?;
+        let entry =
+            |one: &Value| Some((one["Id"].as_str()?.into(), one["ImageID"].as_str()?.into()));
+        Ok(all.iter().filter_map(entry).collect())
+    };
+    access.ask_nodes(cancel, list).await
 }
 
 async fn choose_image(
@@ -195,7 +222,7 @@ async fn choose_image(
     current: &Current<'_>,
     containers: &Containers<'_>,
     cancel: &CancellationToken,
-) -> Result<Option<ImageChoice>, ClusterError> {
+) -> Result<ImageChoices, ClusterError> {
     let (service, plain) = (wanted.name.clone(), with_tag(&wanted.image));
     let known = current.find_service(&service);
     let running = known.map_or("", |one| &one.spec.task_template.container_spec.image);
@@ -206,24 +233,30 @@ async fn choose_image(
             (digest, image)
         }
         Meaning::Pushed => {
-            return Ok(Some(ImageChoice {
-                service,
-                local: LocalImage::Pushed,
-                written: None,
-                image: None,
-                previous: None,
-            }));
+            let local = LocalImage::Pushed;
+            return Ok(
+                ImageChoice { service, local, written: None, image: None, previous: None }.into()
+            );
         }
-        _ => return Ok(None),
+        _ => return Ok(ImageChoices::default()),
     };
     let mut stale = None;
     if let Some(known) = known.filter(|_| running == plain) {
-        let ids = list_current_tasks(known, &current.tasks)
-            .into_iter()
-            .filter_map(|task| task.status.container_status.as_ref());
+        let tasks = list_current_tasks(known, &current.tasks);
+        let has_task =
+            |node: &&SilentNode| tasks.iter().any(|task| task.node_id.as_str() == node.id.as_str());
+        if let Some(node) =
+            containers.silent.iter().filter(has_task).find(|node| node.is_unexpected())
+        {
+            let unanswered = vec![format!("cannot check the image of {service}: {node}")];
+            return Ok(ImageChoices { unanswered, ..ImageChoices::default() });
+        }
+        let ids = tasks.iter().filter_map(|task| task.status.container_status.as_ref());
         let images: BTreeMap<_, _> = ids
-            .filter_map(|one| containers.get(&one.container_id))
-            .map(|(engine, id)| (id, *engine))
+            .filter_map(|one| {
+                let mut nodes = containers.answered.iter();
+                nodes.find_map(|(node, all)| Some((all.get(&one.container_id)?, &node.engine)))
+            })
             .collect();
         for (id, engine) in images {
             stale = FoundImage::find(engine, id, cancel)
@@ -236,8 +269,17 @@ async fn choose_image(
         && known.and_then(|one| one.spec.labels.get("com.docker.stack.image"))
             == Some(&wanted.image);
     // Nodes that are not reached only know the name.
-    if !is_built && !is_exact && !list_ready_unreached(current.access).is_empty() {
-        return Ok(None);
+    let unreached = list_ready_unreached(current.access);
+    if !is_built && !is_exact && !unreached.is_empty() {
+        let text = format!(
+            "{service} runs an older {plain}, and the newer one cannot be sent to {}",
+            unreached.join(", ")
+        );
+        let (text, none) = (Vec::from_iter(stale.map(|_| text)), ImageChoices::default());
+        return Ok(match containers.silent.iter().any(SilentNode::is_unexpected) {
+            true => ImageChoices { unanswered: text, ..none },
+            false => ImageChoices { warnings: text, ..none },
+        });
     }
     let exact = |digest: &str| format!("{}:{digest}", local_repository(&service));
     let previous = stale.as_ref().map(|one| exact(&one.digest));
@@ -247,7 +289,7 @@ async fn choose_image(
         false => LocalImage::Loaded { name: plain.clone(), previous },
     };
     let written = Some(plain).filter(|name| !is_built || !name.starts_with(NO_REGISTRY));
-    Ok(Some(ImageChoice { service, local, written, image, previous: stale }))
+    Ok(ImageChoice { service, local, written, image, previous: stale }.into())
 }
 
 /// Returns the running tasks of a service; without any, the last one that had a container.
@@ -356,6 +398,7 @@ pub async fn remove_old_images(
     }
     let needed = &list_needed_images(&access.manager, cancel).await?;
     let each = access.reached.iter().map(|node| async move {
+        // A node that does not answer keeps its images until a later call.
         for image in node.engine.images(cancel).await.unwrap_or_default() {
             for name in &image.repo_tags {
                 let is_own = name.rsplit_once(':').is_some_and(|(one, tag)| {

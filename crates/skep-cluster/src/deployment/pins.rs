@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 use skep_service::{
-    api::Service,
+    api::{Service, TaskState},
     pins::{
         HERE, MOVING, VolumeGroup, add_constraint, format_label, group_volumes, is_pinned,
         list_local_volumes,
@@ -16,7 +16,7 @@ use skep_swarm::Node;
 use tokio_util::sync::CancellationToken;
 
 use super::{Current, Deployment, Preparations};
-use crate::{ClusterError, volumes::find_copies};
+use crate::{ClusterError, connect::nodes::Silence};
 
 /// Volumes that a node keeps.
 #[derive(Debug, Clone)]
@@ -30,7 +30,7 @@ pub struct VolumePin {
 }
 
 /// Returns the desired services, with the IDs of those that exist.
-fn list_desired(project: &Project, current: Option<&Current<'_>>) -> Vec<Service> {
+pub(super) fn list_desired(project: &Project, current: Option<&Current<'_>>) -> Vec<Service> {
     let services = project.services.iter().filter_map(|wanted| {
         let id = current
             .and_then(|current| current.find_service(&wanted.name))
@@ -63,11 +63,11 @@ impl Deployment {
         if group_volumes(&desired, &BTreeSet::new()).is_empty() {
             return Ok(());
         }
-        let (copies, remote) = find_copies(current.access, cancel).await?;
-        let running =
-            current.access.services().tasks(&[("desired-state", "running")], cancel).await?;
+        let inventory = current.take_inventory(cancel).await?;
+        let mut running = inventory.tasks.clone();
+        running.retain(|task| task.desired_state <= TaskState::Running);
         let mut nodes = current.access.nodes.clone();
-        for group in group_volumes(&desired, &remote) {
+        for group in inventory.group_volumes(&desired) {
             let (volumes, labels) = (
                 group.format_volumes(),
                 Vec::from_iter(group.volumes.iter().map(|one| format_label(one))),
@@ -88,7 +88,20 @@ impl Deployment {
                 }
                 continue;
             }
-            let holders = group.locate(&nodes, &current.tasks, &copies);
+            let holders = match inventory.locate(&group, &nodes) {
+                Ok(holders) => holders,
+                Err(silent) => {
+                    needs.unanswered.push(format!("cannot find the data of {volumes}: {silent}"));
+                    continue;
+                }
+            };
+            if holders.is_empty() {
+                let down = inventory.silent.iter().filter(|one| {
+                    matches!(one.silence, Silence::Down)
+                        && inventory.explain_silence(&one.name).is_some()
+                });
+                warnings.extend(down.map(|one| format!("{one}, and may have data of {volumes}")));
+            }
             let staying = nodes.iter().filter(|node| {
                 self.outlook.leaving.iter().all(|one| one.as_str() != node.hostname)
             });

@@ -23,9 +23,22 @@ pub enum RecoveryError {
     DamagedState { reason: String },
     #[error("{machine} no longer has the address {address} at which the nodes know it")]
     AddressChanged { machine: MachineName, address: String },
-    /// With a `backup`, only that can continue it.
+    /// With a `backup`, it was the restoration of that file.
     #[error("the swarm's recovery was interrupted")]
     Interrupted { backup: Option<PathBuf> },
+    #[error("the swarm's recovery was interrupted, and {manager} has started another swarm since")]
+    OtherSwarm { manager: MachineName },
+    #[error(
+        "the swarm has continued without {}, whose old state could start a second one",
+        Vec::from_iter(.machines.iter().map(MachineName::as_str)).join(", ")
+    )]
+    Gone { machines: Vec<MachineName> },
+    #[error(
+        "{machine} has autolock, with which its engine would stop the swarm and not restart it"
+    )]
+    Autolock { machine: MachineName },
+    #[error("the node of {machine} has stopped, but its disk still has the swarm's state")]
+    Stopped { machine: MachineName },
     #[error("cluster {cluster} runs a swarm with {content}")]
     SwarmRuns { cluster: ClusterName, content: String },
     #[error(

@@ -18,6 +18,14 @@ pub enum UpgradeError {
     /// The machine is as it was before. Those before it keep their upgrade.
     #[error("the upgrade has stopped at {machine}, which keeps Docker {version}: {reason}")]
     Stopped { machine: MachineName, version: EngineVersion, reason: String },
+    /// The machine's new engine works, but its services have not returned.
+    #[error("the upgrade has stopped at {machine}, which runs Docker {version}: {reason}")]
+    Unfinished { machine: MachineName, version: EngineVersion, reason: String },
+    /// A manager's new engine has failed, and may have written its state in a form that the old one cannot read.
+    #[error(
+        "the upgrade has stopped at {machine}: {reason}\nit cannot return to Docker {before}, because the newer engine may have changed its copy of the swarm's state"
+    )]
+    KeptNewer { machine: MachineName, before: EngineVersion, reason: String },
     /// The machine's previous system has failed, too.
     #[error(
         "the upgrade has stopped at {machine}: {reason}\nrestoring it has failed: {restoration}"

@@ -3,7 +3,10 @@
 use skep_context::Context;
 use skep_swarm::LocalState;
 
-use crate::{Cluster, ClusterError, MachineRecord, recovery::swarm::reset_node};
+use crate::{
+    Cluster, ClusterError, MachineRecord,
+    recovery::{addresses, nodes::reset_node},
+};
 
 /// A node that cannot start.
 pub(super) struct BrokenNode<'a> {
@@ -17,11 +20,12 @@ impl BrokenNode<'_> {
     /// Leaves its swarm if that is the running one with this ID, whose managers have all its data. Returns whether it has
     /// left.
     pub(super) async fn leave_to_rejoin(&self, swarm_id: &str) -> Result<bool, ClusterError> {
-        let subject = self.cluster.node_subject(self.machine, self.context.cancel).await;
+        let subject = self.cluster.node_subject(self.machine, self.context.cancel).await?;
         if !subject.is_some_and(|subject| subject.contains(swarm_id)) {
             return Ok(false);
         }
         let text = format!("its node cannot start, so it joins again: {}", self.local.problem());
+        addresses::remember(self.cluster, self.machine, self.context).await?;
         self.leave(text).await.map(|()| true)
     }
 

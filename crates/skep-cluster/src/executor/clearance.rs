@@ -12,8 +12,10 @@ use crate::{
     ClusterError, ClusterRecord,
     guard::{GuardApproval, Loss, guard, guard_demotion, membership},
     images::plan_copies_for_drain,
+    machines::switch_all::StandbyMode,
     operation::{Locks, Operation, Order, Phase, Risk},
     store::locks,
+    volumes::warn_of_ending_tasks,
 };
 
 /// Timeout for the cluster's lock, which is only needed to write the record.
@@ -26,6 +28,8 @@ pub(super) struct Needs {
     /// The machines of the operations that need locks.
     pub(super) machines: Vec<MachineName>,
     pub(super) risk: Option<Risk>,
+    /// Whether the tasks of all machines end.
+    stops_cluster: bool,
 }
 
 impl Needs {
@@ -42,6 +46,9 @@ impl Needs {
             needs.locks = needs.locks.max(description.locks);
             needs.risk = needs.risk.or(description.risk);
         }
+        let mut operations = phases.iter().flat_map(|phase| &phase.operations);
+        needs.stops_cluster = operations
+            .any(|one| matches!(one, Operation::StopCluster { how: StandbyMode::Stopped, .. }));
         needs
     }
 }
@@ -112,6 +119,12 @@ impl Executor<'_> {
         &self,
         needs: &Needs,
     ) -> Result<(GuardApproval, Phase), ClusterError> {
+        if needs.stops_cluster {
+            let cluster = self.open_cluster()?;
+            let all = Vec::from_iter(cluster.record().machines.iter().map(|one| one.name.clone()));
+            let context = Context { events: &self.warn_once(), ..self.context };
+            warn_of_ending_tasks(&cluster, &all, context).await;
+        }
         let (Some(risk), Some(_)) = (&needs.risk, &self.place) else {
             return Ok((GuardApproval::default(), Phase::new(Order::Sequence, [])));
         };
@@ -147,7 +160,12 @@ impl Executor<'_> {
             }
             Risk::Dissolution => {
                 cleared.survey = membership::guard_dissolution(&cluster, context).await?;
+                let all = cluster.record().machines.iter().map(|one| one.name.clone());
+                warn_of_ending_tasks(&cluster, &Vec::from_iter(all), context).await;
             }
+        }
+        if matches!(risk, Risk::Loss { loss: Loss::Stop | Loss::Restart, .. } | Risk::Leaving) {
+            warn_of_ending_tasks(&cluster, machines, context).await;
         }
         // A machine that stops or is removed goes in any case, but a drain can wait until its images are copied.
         let is_optional = force || matches!(risk, Risk::Loss { .. });

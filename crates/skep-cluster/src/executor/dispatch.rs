@@ -16,7 +16,7 @@ use crate::{
         remove::remove_cleared, switch::switch_and_check, switch_all,
     },
     operation::Operation,
-    recovery::swarm as recovery,
+    recovery::nodes as recovery,
     snapshots::{self, clones},
     state::problems::set_clock,
     upgrade::systems::prepare_guest_system,
@@ -80,6 +80,11 @@ impl Run<'_> {
             Operation::UpgradeNode(upgrade) => {
                 boxed(async move { upgrade.run(&open()?, context).await })
             }
+            Operation::ReleaseServices { .. } => boxed(async move {
+                Ok(Services::new(executor.find_swarm().await?.engine())
+                    .release_held_tasks(cancel)
+                    .await?)
+            }),
             Operation::ConfigureEngine { machine, settings, .. } => boxed(async move {
                 maintenance::configure_engine(&open()?, machine, settings, context).await
             }),
@@ -158,7 +163,10 @@ impl Run<'_> {
             Operation::BackUpSwarm { manager, request } => {
                 boxed(async move { take_backup(&open()?, manager, request, context).await })
             }
-            Operation::BeginRecovery(recovery) => boxed(async move { recovery.begin(&open()?) }),
+            Operation::ExplainRecovery(_) => boxed(async { Ok(()) }),
+            Operation::BeginRecovery(recovery) => {
+                boxed(async move { recovery.begin(&open()?, context).await })
+            }
             Operation::SaveSwarmState { machine } => {
                 boxed(async move { recovery::save_state(&open()?, machine, context).await })
             }
@@ -166,7 +174,7 @@ impl Run<'_> {
                 boxed(async move { recovery::reset_node(&open()?, machine, context).await })
             }
             Operation::RestoreVolumes { backup, machines } => {
-                boxed(async move { backup.restore_volumes(&open()?, machines, context).await })
+                boxed(async move { backup.commit_volumes(&open()?, machines, context).await })
             }
             Operation::RestartSwarm(recovery) => {
                 boxed(async move { recovery.restart_swarm(&open()?, context).await })

@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use super::broken_nodes::BrokenNode;
 use crate::{
     Cluster, ClusterError, ClusterSpec, MachineFailure, MachineRecord,
+    recovery::addresses,
     spec::Nodes,
     state::first_manager::{Decision, Part, Seen, choose_swarm},
     state::participation::{is_on_its_way, membership_of},
@@ -509,6 +510,7 @@ impl<'a> Membership<'a> {
         }
         let token = entry.tokens.of(role).clone();
         let mut options = JoinOptions::new(entry.address, token, self.address_of(&machine.name)?);
+        options.addresses = addresses::load(self.cluster, machine)?;
         let is_member = |id: &NodeId| entry.nodes.iter().any(|node| node.id == *id);
         // Engines that join in parallel respond late, so the user's time limit applies.
         options.deadline = self.context.timeout;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
-use skep_guest::certificate::Listed;
+use skep_guest::certificate::{Listed, restart_due};
 use skep_model::{ClusterName, MachineName};
 use skep_pki::{Anchor, CaCertificate, Registry};
 use skep_service::drain::DrainPlan;
@@ -151,6 +151,7 @@ impl Executor<'_> {
         if let Ok(cluster) = Cluster::open(home, &name) {
             let new = std::slice::from_ref(&new.name);
             let copies = images::plan_copies_for_services(&cluster, &[], new, self.context).await;
+            // Copies that cannot be planned yet are announced when they run.
             steps.extend(
                 copies
                     .into_iter()
@@ -198,7 +199,17 @@ async fn preview_trust(
         (!lacking.is_empty())
             .then(|| format!("+ trust {} on {}", anchor.certificate.subject(), lacking.join(", ")))
     };
-    Ok(Anchor::all_for(roots, registry).into_iter().filter_map(step).collect())
+    let mut steps: Vec<_> = Anchor::all_for(roots, registry).into_iter().filter_map(step).collect();
+    // An interrupted installation has copied the files, but not restarted all engines.
+    if steps.is_empty() && registry.is_none() {
+        let Scope { cluster, context, .. } = scope;
+        for (name, _) in &listed {
+            let guest = cluster.guest(cluster.machine(name.as_str())?, context.cancel).await?;
+            let is_due = restart_due(&guest, context.cancel).await?;
+            steps.extend(is_due.then(|| format!("~ restart the engine of {name}")));
+        }
+    }
+    Ok(steps)
 }
 
 async fn preview_distrust(

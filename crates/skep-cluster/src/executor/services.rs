@@ -2,7 +2,6 @@
 
 use futures_util::future::join_all;
 use skep_context::Context;
-use skep_model::ClusterName;
 use skep_service::{
     Services,
     api::{Id, Service},
@@ -12,9 +11,12 @@ use skep_service::{
 
 use super::Executor;
 use crate::{
-    Cluster, ClusterError, Home, HostEngine,
+    Cluster, ClusterError, HostEngine,
     connect::nodes::SwarmAccess,
-    deployment::{Deployment, Preparations, record_deployment, remove_old_images},
+    deployment::{
+        Deployment, Preparations, record_deployment, remove_old_images,
+        warn_of_new_anonymous_volumes,
+    },
     operation::{Operation, Order, Phase},
     store::edit::update_record,
 };
@@ -24,6 +26,7 @@ pub(super) struct Deployed {
     access: SwarmAccess,
     stacks: Stacks,
     plan: stack::Plan,
+    needs: Preparations,
     services: Vec<Id>,
 }
 
@@ -47,6 +50,12 @@ impl Executor<'_> {
                 vec!["the builder has succeeded, but its engine does not have the image".into()];
             return Err(ClusterError::Build { service: builds.services().join(", "), output });
         }
+        if let Some(reason) = needs.unanswered.first() {
+            return Err(ClusterError::refusal(
+                reason,
+                "run the command again, or restart that machine",
+            ));
+        }
         self.run(&[Phase::new(Order::Sequence, Operation::of_preparations(&needs))], &|_, _| {})
             .await?;
         if let Some(cluster) = &access.cluster {
@@ -66,7 +75,7 @@ pub(super) async fn deploy_stack(
     let (project, access) = (&deployment.project, SwarmAccess::of_cluster(cluster, cancel).await?);
     let (stacks, executor) =
         (Stacks::new(&access.manager).with_pruning(true), Executor::of_cluster(cluster, context));
-    let (plan, _) =
+    let (plan, needs) =
         executor.prepare_stack(deployment, &stacks, &access, cluster.home().engine()).await?;
     // Recorded first, so that the stack is known to belong to the cluster file.
     update_record(cluster.home(), &cluster.record().name, context, |record| {
@@ -88,7 +97,7 @@ pub(super) async fn deploy_stack(
     let ids: Vec<_> = deployed.iter().map(|one| one.id.clone()).collect();
     cluster.publish_services(stacks.services(), ids.iter(), context).await;
     let services = stacks.list_unsettled(&plan, &deployed, cluster.home().now(), cancel).await?;
-    Ok(Deployed { access, stacks, plan, services })
+    Ok(Deployed { access, stacks, plan, needs, services })
 }
 
 /// Waits for deployed stacks. If one does not converge, or with `is_last`, also waits for the other services of `stacks`
@@ -117,31 +126,40 @@ async fn wait_and_prune(
     deployed: Vec<Deployed>,
     context: Context<'_>,
 ) -> Result<Vec<Shortfall>, ClusterError> {
-    let waits = deployed.iter().map(|Deployed { access, stacks, plan, services }| async move {
-        let broken = stacks.services().converge_all(services, context).await?;
-        if broken.is_empty() {
-            stacks.prune(plan, |_| {}, context.cancel).await?;
-            stacks.remove_old_versions(plan, |_| {}, context.cancel).await?;
-            remove_old_images(access, plan, context.cancel).await?;
-        }
-        Ok::<_, ClusterError>(broken)
-    });
+    let waits =
+        deployed.iter().map(|Deployed { access, stacks, plan, needs, services }| async move {
+            let broken = stacks.services().converge_all(services, context).await?;
+            warn_of_new_anonymous_volumes(access, plan, needs, context).await;
+            if broken.is_empty() {
+                stacks.prune(plan, |_| {}, context.cancel).await?;
+                stacks.remove_old_versions(plan, |_| {}, context.cancel).await?;
+                remove_old_images(access, plan, context.cancel).await?;
+            }
+            Ok::<_, ClusterError>(broken)
+        });
     let broken: Result<Vec<_>, _> = join_all(waits).await.into_iter().collect();
     Ok(broken?.into_iter().flatten().collect())
 }
 
-/// Returns the healthy services, or none if no manager responds.
-pub(crate) async fn list_healthy(home: &Home, name: &ClusterName, context: Context<'_>) -> Vec<Id> {
-    let found = async {
-        let cluster = Cluster::open(home, name)?;
-        let services = Services::new(&cluster.manager(context.cancel).await?.0);
-        let all = services.list(context.cancel).await?;
-        let unhealthy = services.unhealthy(|_| true, home.now(), context.cancel).await?;
-        let is_ill = |id: &Id| unhealthy.iter().any(|one| one.service.id == *id);
-        let ids = all.into_iter().map(|service| service.id).filter(|id| !is_ill(id)).collect();
-        Ok::<_, ClusterError>(ids)
-    };
-    found.await.unwrap_or_default()
+/// Returns the healthy services.
+pub(crate) async fn list_healthy(
+    cluster: &Cluster,
+    context: Context<'_>,
+) -> Result<Vec<Id>, ClusterError> {
+    let services = Services::new(&cluster.manager(context.cancel).await?.0);
+    let all = services.list(context.cancel).await?;
+    let unhealthy = services.unhealthy(|_| true, cluster.home().now(), context.cancel).await?;
+    let is_ill = |id: &Id| unhealthy.iter().any(|one| one.service.id == *id);
+    Ok(all.into_iter().map(|service| service.id).filter(|id| !is_ill(id)).collect())
+}
+
+/// Returns all services.
+pub(crate) async fn list_all(
+    cluster: &Cluster,
+    context: Context<'_>,
+) -> Result<Vec<Id>, ClusterError> {
+    let services = Services::new(&cluster.manager(context.cancel).await?.0);
+    Ok(services.list(context.cancel).await?.into_iter().map(|service| service.id).collect())
 }
 
 /// Waits for services that should run but do not: those of the file's stacks, and those that ran `before`. Returns

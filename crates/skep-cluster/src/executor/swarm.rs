@@ -17,6 +17,7 @@ use crate::{
     Cluster, ClusterError,
     guard::enforce,
     operation::{JoinRequest, Operation},
+    recovery::gone,
     state::{stale_nodes::orphaned_nodes, survey::remember},
 };
 
@@ -51,6 +52,9 @@ impl Run<'_> {
         let (cluster, cancel) = (self.executor.open_cluster()?, self.executor.context.cancel);
         let swarm = self.connect(&cluster, machine).await?;
         let joined = swarm.init(options, cancel).await?;
+        if options.force_new_cluster {
+            gone::mark_missing(&cluster, &self.cleared.survey)?;
+        }
         remember(&cluster, cancel).await?;
         let has_other_settings = joined.already && !has_settings(&swarm, options, cancel).await?;
         let unlock_key = match options.settings.autolock == Some(true) && !joined.already {

@@ -7,6 +7,9 @@ use skep_swarm::{LocalNodeState, LocalState};
 use super::{decision::GuardDecision, guard_leaving_with, survey_after_role_changes};
 use crate::{
     Cluster, ClusterError, MachineRecord,
+    connect::engines::swarm_part,
+    error::RecoveryError,
+    manager_state::ManagerState,
     state::survey::{Part, Survey, survey},
 };
 
@@ -31,6 +34,9 @@ pub(crate) async fn guard_initialization(
     }
     if !force_new_cluster {
         return found.may_found(machine, cluster.record()).map(|()| found);
+    }
+    if has_autolock(cluster, machine, &found, context).await? {
+        return Err(RecoveryError::Autolock { machine: machine.clone() }.into());
     }
     let others = |is_wanted: &dyn Fn(&MachineName, &Part) -> bool| -> Vec<&str> {
         let others =
@@ -61,6 +67,25 @@ pub(crate) async fn guard_initialization(
         context.events.warn("", text);
     }
     Ok(found)
+}
+
+/// Whether a manager's key is encrypted. Its engine only reports the setting while it has a quorum.
+async fn has_autolock(
+    cluster: &Cluster,
+    name: &MachineName,
+    found: &Survey,
+    context: Context<'_>,
+) -> Result<bool, ClusterError> {
+    let machine = cluster.machine(name.as_str())?;
+    let local = match found.local(name) {
+        Some(local) => local.clone(),
+        None => swarm_part(cluster, name.as_str(), context.cancel).await?,
+    };
+    if !local.is_manager || local.auto_lock || local.cluster.is_some() {
+        return Ok(local.auto_lock);
+    }
+    // A damaged state is an error as well: the engine could not restart with it.
+    Ok(Box::pin(ManagerState::read_from(cluster, machine, context.cancel)).await?.is_locked())
 }
 
 /// Refuses that machines leave if the swarm loses its quorum, or its latest state.

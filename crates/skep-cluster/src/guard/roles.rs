@@ -71,7 +71,8 @@ async fn is_changing_role(
         Some(Part::Known(local)) => {
             node.role == Role::Manager
                 || local.is_manager
-                || cluster.has_manager_certificate(machine, cancel).await
+                // Without an answer, the word of its engine and of the managers counts.
+                || matches!(cluster.has_manager_certificate(machine, cancel).await, Ok(true))
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::{
     connect::{answers::Scope, nodes::NodeEngine},
 };
 
-/// This host counts as without an engine if that takes longer.
+/// An engine that takes longer counts as unresponsive.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns twelve hexadecimal digits.
@@ -27,11 +27,17 @@ pub(crate) fn short_digest(content: impl AsRef<[u8]>) -> String {
     content_digest(content)["sha256:".len()..][..12].to_owned()
 }
 
+/// Connects to this host's engine. Returns `None` if there is none to use, and a reason if it does not answer.
 pub(crate) async fn connect_to_host(
     host: &HostEngine,
     cancel: &CancellationToken,
-) -> Option<Engine> {
-    tokio::time::timeout(scaled(CONNECT_TIMEOUT), Box::pin(host.connect(cancel))).await.ok()?.ok()
+) -> Result<Option<Engine>, &'static str> {
+    match tokio::time::timeout(scaled(CONNECT_TIMEOUT), Box::pin(host.connect(cancel))).await {
+        Err(_) | Ok(Err(EngineError::Deadline { .. })) => {
+            Err("this host's engine does not respond")
+        }
+        Ok(connected) => Ok(connected.ok()),
+    }
 }
 
 /// An image of an engine.

@@ -52,13 +52,12 @@ impl Incomplete {
     /// Refuses a machine whose engine has containers or images, or is a node. It counts as complete from then on,
     /// because its engine may not respond the next time.
     pub(super) async fn refuse_used(&self, cancel: &CancellationToken) -> Result<(), ClusterError> {
-        let info = async {
-            let engine = self.cluster.engine(&self.machine, cancel).await.ok()?;
-            engine.get_json::<serde_json::Value>("/info", &[], cancel).await.ok()
-        };
-        let Ok(Some(info)) = tokio::time::timeout(scaled(QUERY_TIMEOUT), info).await else {
+        // An engine that has never responded is the usual result of an interrupted creation.
+        let engine = self.cluster.engine(&self.machine, cancel);
+        let Ok(Ok(engine)) = tokio::time::timeout(scaled(QUERY_TIMEOUT), engine).await else {
             return Ok(());
         };
+        let info: serde_json::Value = engine.get_json("/info", &[], cancel).await?;
         let has = |key: &str| info[key].as_u64().is_some_and(|count| count > 0);
         if !has("Containers") && !has("Images") && info["Swarm"]["LocalNodeState"] == "inactive" {
             return Ok(());

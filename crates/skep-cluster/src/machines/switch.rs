@@ -20,6 +20,7 @@ use crate::{
     guard::Loss,
     images::registry::setup as registry,
     machines::incomplete,
+    recovery::gone,
     state::problems::set_clock,
 };
 
@@ -63,7 +64,11 @@ pub(crate) async fn switch_and_check(
 ) -> Result<(), ClusterError> {
     let machine = cluster.machine(name.as_str())?;
     let driver = cluster.home().provider(cluster.record().driver);
-    switch_power(cluster, machine, power, from, driver.as_ref(), context).await?;
+    let switch = Box::pin(switch_power(cluster, machine, power, from, driver.as_ref(), context));
+    match power {
+        Power::On => Box::pin(gone::start_alone(cluster, name, switch, context)).await?,
+        Power::Off | Power::Cut | Power::Again => switch.await?,
+    }
     if matches!(power, Power::On | Power::Again) {
         check_node(cluster, machine, context).await?;
     }

@@ -18,6 +18,7 @@ use crate::{
         incomplete,
         switch::{Power, all_at_once, check_node, run_as_step, switch_power},
     },
+    recovery::gone::{clear_returned, list_gone},
     state::{status::states, survey::survey},
     store::{locks, marks},
 };
@@ -83,6 +84,7 @@ pub(crate) async fn put_to_rest(
     let names: Vec<_> = record.machines.iter().map(|machine| machine.name.clone()).collect();
     if let Ok((survey, _)) = survey_after_role_changes(cluster, &names, context.cancel).await {
         survey.save_in(home, &record.name, |_| {})?;
+        clear_returned(cluster, &survey)?;
     }
     let all: Vec<_> = record.machines.iter().collect();
     let driver = home.provider(record.driver);
@@ -110,7 +112,11 @@ pub(crate) async fn start_all(
     context: Context<'_>,
 ) -> Result<bool, ClusterError> {
     let (record, home) = (cluster.record(), cluster.home());
-    let found = states(cluster).await?;
+    let (mut found, gone) = (states(cluster).await?, list_gone(cluster)?);
+    found.retain(|(machine, _)| !gone.contains(&machine.name));
+    for name in &gone {
+        context.events.warn(name, "it is not started, because the swarm has continued without it");
+    }
     let rested = found.iter().any(|(_, state)| *state != MachineState::Running);
     // A machine that was saved in VirtualBox's window needs its clock set, which requires a login.
     let is_suspended = |state| state == MachineState::Saved && record.driver.features().suspends;
@@ -148,7 +154,10 @@ pub(crate) async fn start_all(
 /// Waits for the nodes of the swarm. Only checks which machines are nodes if that takes long,
 /// because the check needs a login to each machine.
 async fn members_ready(cluster: &Cluster, context: Context<'_>) -> Result<(), ClusterError> {
-    let machines = cluster.record().machines.iter().filter(|machine| machine.role.is_some());
+    let gone = list_gone(cluster)?;
+    let is_member =
+        |machine: &&MachineRecord| machine.role.is_some() && !gone.contains(&machine.name);
+    let machines = cluster.record().machines.iter().filter(is_member);
     let expected = |machine: &MachineRecord| Expected::host(machine.name.as_str());
     let all: Vec<_> = machines.clone().map(expected).collect();
     let first = context.timeout.min(scaled(NODES_TIMEOUT));

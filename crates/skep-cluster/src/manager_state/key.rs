@@ -17,6 +17,9 @@ use crate::error::RecoveryError;
 /// The headers with keys of the log. A manager writes with the first that exists.
 const LOG_KEYS: [&str; 2] = ["raft-dek-pending", "raft-dek"];
 
+/// The algorithm of data that is not encrypted.
+const PLAIN: i32 = 0;
+
 /// The algorithm of all swarms but those in FIPS mode.
 const SECRETBOX: i32 = 1;
 
@@ -78,6 +81,19 @@ impl NodeKey {
         let nonce = XSalsa20Poly1305::generate_nonce(OsRng);
         let data = cipher.encrypt(&nonce, data).map_err(|_| invalid_key())?;
         Ok(Sealed { algorithm: SECRETBOX, data, nonce: nonce.to_vec() }.encode_to_vec())
+    }
+
+    /// Decrypts the data of a log entry or a snapshot. The key must be unlocked.
+    pub(super) fn decrypt(&self, sealed: &[u8]) -> Option<Vec<u8>> {
+        let sealed = Sealed::decode(sealed).ok()?;
+        if sealed.algorithm == PLAIN {
+            return Some(sealed.data);
+        }
+        let nonce = <[u8; 24]>::try_from(sealed.nonce).ok()?;
+        self.list_log_keys().find_map(|(_, key)| {
+            let cipher = XSalsa20Poly1305::new_from_slice(&key.data).ok()?;
+            cipher.decrypt(&nonce.into(), &*sealed.data).ok()
+        })
     }
 
     fn list_log_keys(&self) -> impl Iterator<Item = (&'static str, Sealed)> {

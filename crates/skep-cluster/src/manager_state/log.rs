@@ -14,6 +14,9 @@ const STATE: i64 = 3;
 const CHECKSUM: i64 = 4;
 const SNAPSHOT: i64 = 5;
 
+/// The kind of an entry that changes objects.
+const NORMAL: i32 = 0;
+
 /// The kind of an entry that changes the members.
 const CONF_CHANGE: i32 = 1;
 
@@ -142,16 +145,20 @@ impl LogEnd {
         AddMember { raft_id: member.raft_id, member }.encode_to_vec()
     }
 
-    /// Appends an entry to the last file, and commits it with all before it, as a new leader would.
     pub(super) fn append_member_change(&mut self, file: &mut Vec<u8>, data: Vec<u8>) {
+        self.append_entry(file, CONF_CHANGE, data);
+    }
+
+    pub(super) fn append_request(&mut self, file: &mut Vec<u8>, data: Vec<u8>) {
+        self.append_entry(file, NORMAL, data);
+    }
+
+    /// Appends an entry to the last file, and commits it with all before it, as a new leader would.
+    fn append_entry(&mut self, file: &mut Vec<u8>, kind: i32, data: Vec<u8>) {
         let (term, index) =
             (self.state.term.max(self.position.0), self.position.1.saturating_add(1));
         (self.position, self.state.term, self.state.commit) = ((term, index), term, index);
-        self.append_record(
-            file,
-            ENTRY,
-            Entry { kind: CONF_CHANGE, term, index, data }.encode_to_vec(),
-        );
+        self.append_record(file, ENTRY, Entry { kind, term, index, data }.encode_to_vec());
         self.append_record(file, STATE, self.state.encode_to_vec());
     }
 
@@ -164,6 +171,28 @@ impl LogEnd {
         record.resize(record.len().next_multiple_of(8), 0);
         file.extend(record);
     }
+}
+
+/// Returns the data of the entries after the index `applied` that change objects. The files have only complete frames.
+pub(super) fn list_requests<'a>(
+    files: impl Iterator<Item = &'a [u8]>,
+    applied: u64,
+) -> Option<Vec<Vec<u8>>> {
+    let mut entries: Vec<Entry> = Vec::new();
+    for mut rest in files {
+        while let Some((&[a, b, c, d, ..], body)) = rest.split_first_chunk::<8>() {
+            let size = u32::from_le_bytes([a, b, c, d]) as usize;
+            let record = Record::decode(body.get(..size)?).ok()?;
+            rest = body.get(size.next_multiple_of(8)..)?;
+            if record.kind == ENTRY {
+                let entry = Entry::decode(&*record.data).ok()?;
+                // A new leader overwrites what its predecessor has not committed.
+                entries.truncate(entries.partition_point(|earlier| earlier.index < entry.index));
+                entries.extend((entry.index > applied).then_some(entry));
+            }
+        }
+    }
+    Some(entries.into_iter().filter(|entry| entry.kind == NORMAL).map(|entry| entry.data).collect())
 }
 
 fn is_blank(bytes: &[u8]) -> bool {

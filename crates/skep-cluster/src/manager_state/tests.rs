@@ -26,6 +26,24 @@ fn a_locked_state_moves_only_with_its_key() {
     assert_eq!((copy.is_locked(), copy.position()), (false, (term, index + 1)));
 }
 
+#[test]
+fn labels_change_in_a_copy() {
+    let mut state = read_recorded();
+    assert!(state.read_objects().is_err());
+    state.unlock(&UNLOCK_KEY.into()).unwrap();
+    let read = |state: &ManagerState| {
+        let copy = ManagerState::unpack(&*state.pack().unwrap()).unwrap();
+        copy.read_objects().unwrap().list_labels().unwrap()
+    };
+    assert_eq!(Vec::from_iter(read(&state).into_keys()), [state.node()]);
+    for own in [&[("a", "1"), ("b", "")][..], &[("b", "2")], &[]] {
+        let own = own.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+        let labels = NodeLabels::from([(state.node(), own)]);
+        state.set_labels(&labels).unwrap();
+        assert_eq!(read(&state), labels);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
 

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     guard::Loss,
     machines::{switch::Power, switch_all::StandbyMode},
-    volumes::VolumeMove,
+    recovery::swarm::Source,
 };
 
 const MAY_RESTART: &str = "restarts its engine, if necessary";
@@ -144,6 +144,11 @@ impl Operation {
             // It needs more than the guard does, and at a later time: all managers, right before its restart.
             Self::UpgradeNode(upgrade) => Description::of_steps(upgrade.list_steps())
                 .for_machine(&upgrade.machine, Locks::Quorum),
+            Self::ReleaseServices { names } => step(
+                format!("~ restore the placement of {}", names.join(", ")),
+                "an upgrade has limited it",
+            )
+            .with_locks(Locks::Quorum),
             Self::ConfigureEngine { machine, keys, .. } => {
                 let keys = keys.iter().cloned().collect();
                 Description::from(Step::Configure { machine: machine.clone(), keys })
@@ -281,14 +286,16 @@ impl Operation {
                     "no engine pauses",
                 )
             }
-            Self::BeginRecovery(recovery) => Description::of_steps(
+            Self::ExplainRecovery(recovery) => Description::of_steps(
                 recovery
                     .findings
                     .iter()
                     .map(|(text, consequence)| (format!("! {text}"), *consequence)),
             )
-            .with_locks(Locks::Cluster { waits: false })
             .deleting(),
+            Self::BeginRecovery(_) => {
+                Description::default().with_locks(Locks::Cluster { waits: false })
+            }
             Self::SaveSwarmState { machine } => {
                 step(format!("+ save the state of {machine} on its disk"), "")
                     .for_machine(machine, Locks::Machines)
@@ -307,7 +314,11 @@ impl Operation {
                 }))
             }
             Self::RestartSwarm(recovery) => {
-                step(format!("~ restart the swarm on {}", recovery.manager), "")
+                let verb = match recovery.source {
+                    Source::Restarted => "complete the restart of",
+                    _ => "restart",
+                };
+                step(format!("~ {verb} the swarm on {}", recovery.manager), "")
             }
             Self::RejoinNode { machine, role, .. } => {
                 step(format!("+ join {machine} as {role}"), "with its labels, and a new node ID")
@@ -373,9 +384,8 @@ impl Operation {
                     "its services only run there",
                 )
             }
-            Self::MoveVolumes(VolumeMove { group, from, to }) => {
-                let text = format!("~ move volume {} from {from} to {to}", group.format_volumes());
-                step(text, "its services stop meanwhile; the old copy stays").for_nodes([from, to])
+            Self::MoveVolumes(one) => {
+                Description::of_steps(one.list_steps()).for_nodes([&one.from, &one.to])
             }
             Self::CopyVolume { from, to } => {
                 step(format!("+ copy volume {from} to {to}"), "").for_nodes([&to.node])

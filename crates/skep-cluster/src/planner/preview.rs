@@ -309,5 +309,10 @@ async fn stack_changes(
         };
         Some(format!("{verb} {} {}", step.kind, step.name))
     };
-    Ok((plan.steps.iter().filter_map(change).collect(), needs))
+    let mut changes: Vec<_> = plan.steps.iter().filter_map(change).collect();
+    if !changes.is_empty() {
+        changes.extend(needs.gaps.iter().map(|gap| gap.effect.clone()));
+    }
+    changes.extend(needs.unanswered.iter().cloned());
+    Ok((changes, needs))
 }

@@ -1,5 +1,9 @@
 //! Finds out what a swarm suffers from, and which state it continues with.
 
+mod effects;
+mod interruption;
+mod restoration;
+
 use std::{collections::BTreeMap, net::Ipv4Addr, ops::ControlFlow, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
@@ -10,20 +14,23 @@ use skep_model::{MachineName, MachineState, Role};
 use skep_swarm::{LocalNodeState, LocalState, Node, NodeState, quorum::needed};
 use tokio_util::sync::CancellationToken;
 
-use super::swarm::{Recovery, Source};
+pub(crate) use self::restoration::plan_restoration;
+use super::{
+    gone::{clear_returned, list_gone},
+    swarm::{Recovery, Source, clear_marks},
+};
 use crate::{
     Cluster, ClusterError, MachineRecord,
-    backup::{Backup, describe_objects, list_objects},
+    backup::Backup,
     error::RecoveryError,
-    manager_state::{MAX_BYTES, ManagerState},
-    state::survey::{ELECTION_TIMEOUT, Part, Survey, survey_once_led},
-    store::marks,
+    manager_state::ManagerState,
+    state::survey::{ELECTION_TIMEOUT, Part, Survey, survey, survey_once_led},
+    store::marks::{self, RecoveryStage},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const KEEPS_ALL: &str = "keeps services, secrets, configs, networks and node labels";
-const LOSES_CHANGES: &str = "later changes are lost";
 
 /// What the user contributes to a recovery.
 #[derive(Debug, Clone, Default)]
@@ -38,6 +45,9 @@ pub struct RecoveryOptions {
     pub addresses: BTreeMap<MachineName, Ipv4Addr>,
 }
 
+/// A manager with its state.
+type Candidate<'a> = (&'a MachineRecord, &'a LocalState, ManagerState);
+
 /// A cluster and the responses of its engines.
 struct Examination<'a> {
     cluster: &'a Cluster,
@@ -48,14 +58,25 @@ struct Examination<'a> {
 /// Returns an error if only a recovery can repair a cluster, although its engines do not say so.
 ///
 /// # Errors
-/// [`RecoveryError::Interrupted`], [`RecoveryError::AddressChanged`].
+/// [`RecoveryError::Interrupted`], [`RecoveryError::Stopped`], [`RecoveryError::AddressChanged`].
 pub async fn check_recovered(
     cluster: &Cluster,
     survey: &Survey,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    if let Some(mark) = marks::recovery(cluster.home(), &cluster.record().name).get()? {
-        return Err(RecoveryError::Interrupted { backup: mark.backup }.into());
+    check_interruption(cluster, survey)?;
+    let examination = Examination { cluster, survey, cancel };
+    if survey.swarms.iter().all(|swarm| swarm.managers.is_empty()) {
+        for (machine, local) in examination.list_members() {
+            // A new swarm would replace its files.
+            if local.state == LocalNodeState::Inactive
+                && machine.role == Some(Role::Manager)
+                && machine.node.is_some()
+                && examination.may_have_state(machine, local).await?
+            {
+                return Err(RecoveryError::Stopped { machine: machine.name.clone() }.into());
+            }
+        }
     }
     let nodes = survey.swarm_of_cluster(cluster.record()).and_then(|swarm| swarm.nodes.as_ref());
     if nodes.is_some_and(|nodes| nodes.iter().all(|node| node.state == NodeState::Ready))
@@ -63,14 +84,48 @@ pub async fn check_recovered(
     {
         return Ok(());
     }
-    match (Examination { cluster, survey, cancel })
-        .find_moved(&BTreeMap::new())
-        .await?
-        .into_iter()
-        .next()
-    {
+    match examination.find_moved(&BTreeMap::new()).await?.into_iter().next() {
         Some((machine, address)) => Err(RecoveryError::AddressChanged { machine, address }.into()),
         None => Ok(()),
+    }
+}
+
+/// Returns an error if a recovery was interrupted at a point where only another one can continue.
+fn check_interruption(cluster: &Cluster, survey: &Survey) -> Result<(), ClusterError> {
+    let Some(mark) = marks::recovery(cluster.home(), &cluster.record().name).get()? else {
+        return Ok(());
+    };
+    let working = survey.swarm_of_cluster(cluster.record()).and_then(|swarm| swarm.id.as_ref());
+    let earlier = mark.replaced.as_ref().map_or(&mark.swarm, |replaced| &replaced.swarm);
+    match mark.stage {
+        RecoveryStage::Joining => Ok(()),
+        RecoveryStage::Leaving if working.is_some() && working == earlier.as_ref() => Ok(()),
+        _ => Err(RecoveryError::Interrupted { backup: mark.backup }.into()),
+    }
+}
+
+/// Clears the marks of a recovery that a repair of the cluster has made obsolete.
+pub(crate) async fn clear_obsolete_marks(
+    cluster: &Cluster,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let (home, record) = (cluster.home(), cluster.record());
+    let mut files = record.machines.iter().map(|machine| cluster.files(&machine.name));
+    if !marks::recovery(home, &record.name).is_set()
+        && !files.any(|files| marks::addresses(&files).is_set() || marks::gone(&files).is_set())
+    {
+        return Ok(());
+    }
+    // The command that has the lock may be a recovery, which clears its own marks.
+    let Ok(_lock) = home.lock(&record.name) else { return Ok(()) };
+    let found = survey(cluster, cancel).await?;
+    clear_returned(cluster, &found)?;
+    match check_interruption(cluster, &found) {
+        Err(ClusterError::Recovery(_)) => Ok(()),
+        checked => {
+            checked?;
+            clear_marks(cluster, cancel).await
+        }
     }
 }
 
@@ -82,40 +137,35 @@ pub(crate) async fn plan_recovery(
 ) -> Result<Option<Recovery>, ClusterError> {
     cluster.machines(options.addresses.keys().map(MachineName::as_str))?;
     let survey = &Box::pin(survey_running(cluster, cancel)).await?;
+    let mark = marks::recovery(cluster.home(), &cluster.record().name).get()?;
+    let as_recorded = Examination { cluster, survey, cancel };
+    let cluster = &as_recorded.revert_record(mark.as_ref());
     let (examination, record) = (Examination { cluster, survey, cancel }, cluster.record());
-    let mark = marks::recovery(cluster.home(), &record.name);
     let moved = examination.find_moved(&options.addresses).await?;
-    let mut recovery = match (mark.get()?, examination.find_quorum(&moved)) {
-        (Some(marks::Recovering { backup: backup @ Some(_), .. }), _) => {
-            return Err(RecoveryError::Interrupted { backup }.into());
-        }
-        (Some(marks::Recovering { manager, displaced, .. }), _) => {
-            let path = mark.attachment();
-            let state = ManagerState::unpack(
-                &*skep_read::bytes(&path, MAX_BYTES)
-                    .map_err(ClusterError::of_file("read", &path))?,
-            )?;
-            let recovery = examination.plan_restart(
-                &manager,
-                Source::Copy(state.into()),
-                "an earlier recovery was interrupted",
-                |_| false,
-            );
-            let joining =
-                recovery.joining.iter().filter_map(|(name, ..)| record.machine(name.as_str()));
-            let joining = joining
-                .map(|one| (one.name.clone(), one.role.unwrap_or(Role::Worker), one.node.clone()))
-                .collect();
-            Recovery { displaced, joining, ..recovery }
-        }
-        (None, Some((manager, nodes))) => examination.plan_rejoins(manager, nodes, &moved),
+    let mut recovery = match (&mark, examination.find_quorum(&moved)) {
+        (Some(mark), Some(quorum)) => examination.plan_completion(mark, quorum, &moved)?,
+        (None, Some((manager, nodes))) => match examination.plan_rejoins(manager, nodes, &moved) {
+            recovery if recovery.joining.is_empty() => return Ok(None),
+            recovery => recovery,
+        },
         (None, None) if examination.list_members().is_empty() && record.swarm.is_none() => {
             return Ok(None);
         }
-        (None, None) => {
+        (_, None) => {
             survey.only_one_swarm(record)?;
-            examination.check_missing_managers(options.managers_are_gone).await?;
-            examination.plan_without_quorum(options, &moved).await?
+            // The manager that a restoration has started may have been a worker before.
+            let mut gone = as_recorded.check_missing_managers(options.managers_are_gone).await?;
+            if mark.is_some() {
+                gone.extend(examination.check_missing_managers(options.managers_are_gone).await?);
+                gone.sort_unstable();
+                gone.dedup();
+            }
+            let newest = Box::pin(examination.read_newest_state()).await?;
+            let recovery = match mark.as_ref().filter(|mark| mark.stage != RecoveryStage::Joining) {
+                Some(mark) => examination.plan_continuation(mark, newest, options, &moved)?,
+                None => examination.plan_without_quorum(newest, true, options, &moved)?,
+            };
+            Recovery { gone, ..recovery }
         }
     };
     recovery.addresses.clone_from(&options.addresses);
@@ -123,41 +173,8 @@ pub(crate) async fn plan_recovery(
         (RecoveryError::AddressChanged { machine, address }.to_string(), "")
     });
     recovery.findings.splice(..0, moves);
-    Ok(Some(recovery).filter(|recovery| {
-        !matches!(recovery.source, Source::Running) || !recovery.joining.is_empty()
-    }))
-}
-
-/// Plans to replace a cluster's swarm, which must be empty or broken unless `force` is set.
-pub(crate) async fn plan_restoration(
-    cluster: &Cluster,
-    backup: &Arc<Backup>,
-    force: bool,
-    cancel: &CancellationToken,
-) -> Result<Recovery, ClusterError> {
-    let survey = &Box::pin(survey_running(cluster, cancel)).await?;
-    let (examination, name) = (Examination { cluster, survey, cancel }, &cluster.record().name);
-    if !force && !marks::recovery(cluster.home(), name).is_set() {
-        examination.check_missing_managers(false).await?;
-        for manager in Vec::from_iter(
-            survey
-                .swarms
-                .iter()
-                .filter(|swarm| swarm.nodes.is_some())
-                .filter_map(|swarm| survey.engine(swarm.managers.first()?)),
-        ) {
-            let mut objects = list_objects(manager, cancel).await?;
-            objects.retain(|_, object| object.kind != "node");
-            if !objects.is_empty() {
-                return Err(RecoveryError::SwarmRuns {
-                    cluster: name.clone(),
-                    content: describe_objects(&objects),
-                }
-                .into());
-            }
-        }
-    }
-    examination.plan_from_backup(backup, true)
+    Box::pin(examination.add_effects(&mut recovery)).await?;
+    Ok(Some(recovery))
 }
 
 /// Waits for the engines of all managers that accept a login, because such a manager is not gone, and may have the newest
@@ -174,6 +191,7 @@ async fn survey_running(
             let survey = survey_once_led(cluster, cancel).await?;
             for machine in &cluster.record().machines {
                 let is_silent = matches!(survey.part(&machine.name), Some(Part::Silent(_)));
+                // A manager without a login counts as missing, which only the user can accept.
                 if is_silent
                     && machine.role == Some(Role::Manager)
                     && cluster.guest(machine, cancel).await.is_ok()
@@ -319,7 +337,7 @@ impl<'a> Examination<'a> {
     fn add_reset(&self, recovery: &mut Recovery, machine: &MachineRecord, local: &LocalState) {
         let name = &machine.name;
         recovery.saved.extend(local.may_be_manager().then(|| name.clone()));
-        if *name != recovery.manager || !matches!(recovery.source, Source::InPlace) {
+        if *name != recovery.manager || !matches!(recovery.source, Source::InPlace(_)) {
             recovery.leaving.push(name.clone());
         }
         if *name != recovery.manager {
@@ -353,7 +371,11 @@ impl<'a> Examination<'a> {
     }
 
     /// Refuses while managers that may have the swarm's state do not respond: they could continue as a second swarm.
-    async fn check_missing_managers(&self, are_gone: bool) -> Result<(), ClusterError> {
+    /// Returns their machines if they `are_gone`.
+    async fn check_missing_managers(
+        &self,
+        are_gone: bool,
+    ) -> Result<Vec<MachineName>, ClusterError> {
         let (record, members) = (self.cluster.record(), self.list_members());
         let disks = self.cluster.home().provider(record.driver).disks(&record.name).await?;
         let known: Vec<_> = members.iter().flat_map(|(_, local)| &local.managers).collect();
@@ -365,12 +387,10 @@ impl<'a> Examination<'a> {
                     || known.iter().any(|one| Some(&one.node) == machine.node.as_ref())
             }
         };
-        let mut managers: Vec<_> = record
-            .machines
-            .iter()
-            .filter(may_run)
-            .map(|machine| machine.name.to_string())
-            .collect();
+        let gone = list_gone(self.cluster)?;
+        let missing = record.machines.iter().filter(may_run).map(|machine| machine.name.clone());
+        let missing: Vec<_> = missing.filter(|name| !gone.contains(name)).collect();
+        let mut managers: Vec<_> = missing.iter().map(ToString::to_string).collect();
         for manager in known {
             let host =
                 manager.address.parse::<std::net::SocketAddrV4>().ok().map(|address| *address.ip());
@@ -384,24 +404,36 @@ impl<'a> Examination<'a> {
             );
         }
         if are_gone || managers.is_empty() {
-            Ok(())
+            Ok(missing)
         } else {
             Err(RecoveryError::ManagersMayRun { managers }.into())
         }
     }
 
-    /// Returns the manager with the newest intact state; the first of equals.
-    async fn read_newest_state(
+    /// Whether a machine has the files of a manager, and its engine has not found them damaged.
+    async fn may_have_state(
         &self,
-    ) -> Result<Option<(&'a MachineRecord, &'a LocalState, ManagerState)>, ClusterError> {
-        let mut candidates = Vec::new();
+        machine: &MachineRecord,
+        local: &LocalState,
+    ) -> Result<bool, ClusterError> {
+        let is_inactive = local.state == LocalNodeState::Inactive;
+        if local.is_broken() && !local.has_expired() || !is_inactive && !local.may_be_manager() {
+            return Ok(false);
+        }
+        if !is_inactive && self.find_role(machine) == Role::Manager {
+            return Ok(true);
+        }
+        // An engine also reports no swarm after its node has failed to restart.
+        let engine = self.cluster.engine(machine, self.cancel).await?;
+        Ok(self.cluster.has_identity(machine, &engine, self.cancel).await?
+            && self.cluster.has_manager_certificate(machine, self.cancel).await?)
+    }
+
+    /// Returns the manager with the newest intact state; the first of equals.
+    async fn read_newest_state(&self) -> Result<Option<Candidate<'a>>, ClusterError> {
+        let (mut candidates, gone) = (Vec::new(), list_gone(self.cluster)?);
         for (machine, local) in self.list_members() {
-            let is_damaged = local.is_broken() && !local.has_expired();
-            if local.may_be_manager()
-                && !is_damaged
-                && (self.find_role(machine) == Role::Manager
-                    || self.cluster.has_manager_certificate(machine, self.cancel).await)
-            {
+            if !gone.contains(&machine.name) && self.may_have_state(machine, local).await? {
                 candidates.push((machine, local));
             }
         }
@@ -419,13 +451,16 @@ impl<'a> Examination<'a> {
         Ok(intact.into_iter().rev().max_by_key(|(.., state)| state.position()))
     }
 
-    async fn plan_without_quorum(
+    /// Plans to continue with the `newest` state, or else with a backup. A manager that `may_stay` and can keeps its files.
+    fn plan_without_quorum(
         &self,
+        newest: Option<Candidate<'a>>,
+        may_stay: bool,
         options: &RecoveryOptions,
         moved: &BTreeMap<MachineName, String>,
     ) -> Result<Recovery, ClusterError> {
         let record = self.cluster.record();
-        let (machine, local, mut state) = match (self.read_newest_state().await?, &options.backup) {
+        let (machine, local, mut state) = match (newest, &options.backup) {
             (Some(newest), _) if !newest.2.is_locked() || options.unlock_key.is_some() => newest,
             (_, Some(backup))
                 if record.swarm.as_ref().is_some_and(|id| *id != backup.manifest.swarm) =>
@@ -453,18 +488,18 @@ impl<'a> Examination<'a> {
             Some(key) if state.is_locked() => {
                 state.unlock(key).map(|()| Source::Copy(state.into()))?
             }
-            _ if local.is_manager && !has_moved => Source::InPlace,
+            _ if may_stay && local.is_manager && !has_moved => Source::InPlace(state.into()),
             _ => Source::Copy(state.into()),
         };
         let finding = match local.state {
             _ if local.has_expired() => "the managers' certificates have expired",
             LocalNodeState::Locked => "the managers are locked",
-            LocalNodeState::Error => "no manager starts",
+            LocalNodeState::Error | LocalNodeState::Inactive => "no manager starts",
             _ if has_moved => "the nodes cannot reach their manager",
             _ => "the quorum is lost",
         };
         let address = match source {
-            Source::InPlace => local.address.clone(),
+            Source::InPlace(_) => local.address.clone(),
             _ => self.cluster.address(machine)?.to_string(),
         };
         // A worker that has lost its managers cannot renew its certificate either.
@@ -475,99 +510,11 @@ impl<'a> Examination<'a> {
                 && !moved.values().any(|old| *old == worker.address)
                 && worker.managers.iter().any(|one| one.address.starts_with(&format!("{address}:")))
         };
-        Ok(self.plan_restart(
-            &machine.name,
-            source,
-            &format!("{finding}; {} has the newest state", machine.name),
-            can_stay,
-        ))
-    }
-
-    /// Gives each node of a backup the machine with its name, or else the next free one. The state's own node gets one first.
-    fn plan_from_backup(
-        &self,
-        backup: &Arc<Backup>,
-        with_volumes: bool,
-    ) -> Result<Recovery, ClusterError> {
-        let (manifest, own) = (&backup.manifest, backup.state.node());
-        let mut free: Vec<_> =
-            self.list_members().into_iter().map(|(machine, _)| machine).collect();
-        let mut nodes: Vec<_> = manifest.nodes.iter().collect();
-        free.sort_by_key(|machine| self.find_role(machine) != Role::Manager);
-        nodes.sort_by_key(|node| (node.id != own, node.role != Role::Manager));
-        let mut machines = BTreeMap::new();
-        for node in &nodes {
-            let is_spare = |machine: &&MachineRecord| {
-                nodes.iter().all(|other| other.name != machine.name.as_str())
-            };
-            let place = free
-                .iter()
-                .position(|machine| machine.name.as_str() == node.name)
-                .or_else(|| free.iter().position(is_spare));
-            machines
-                .extend(place.map(|place| (node.name.clone(), free.remove(place).name.clone())));
+        let finding = format!("{finding}; {} has the newest state", machine.name);
+        let mut recovery = self.plan_restart(&machine.name, source, &finding, can_stay);
+        if !recovery.saved.contains(&machine.name) {
+            recovery.saved.push(machine.name.clone());
         }
-        let volumes = manifest.volumes.iter().filter(|_| with_volumes);
-        let find = |node: &str| {
-            machines.get(node).ok_or_else(|| {
-                ClusterError::refusal(
-                    format!("no running machine is left for node {node} of the backup"),
-                    "start or add machines",
-                )
-            })
-        };
-        let first = nodes.iter().copied().find(|node| machines.contains_key(&node.name));
-        let manager = find(first.or(nodes.first().copied()).map_or("", |node| &node.name))?;
-        volumes.clone().try_for_each(|volume| find(&volume.node).map(drop))?;
-        self.check_engine(manager, &manifest.engine)?;
-
-        let source = Source::Backup(backup.clone(), with_volumes.then(|| machines.clone()));
-        let mut recovery = self.plan_restart(manager, source, "", |_| false);
-        recovery.displaced = first.map(|node| node.id.clone()).filter(|id| *id != own);
-        recovery.findings = vec![(format!("the backup has {manifest}"), LOSES_CHANGES)];
-        for (machine, role, former) in &mut recovery.joining {
-            let node = nodes.iter().find(|node| machines.get(&node.name) == Some(machine));
-            (*role, *former) =
-                (node.map_or(*role, |node| node.role), node.map(|node| node.id.clone()));
-        }
-        for node in nodes {
-            match machines.get(&node.name) {
-                Some(machine) if machine.as_str() == node.name => {}
-                Some(machine) => recovery.findings.push((
-                    format!("{machine} replaces node {}", node.name),
-                    "constraints on its name no longer match",
-                )),
-                None if node.id != own && self.cluster.record().machine(&node.name).is_some() => {}
-                None => {
-                    recovery.findings.push((
-                        format!("no machine replaces node {}", node.name),
-                        "its labels are lost",
-                    ));
-                    recovery.dropped.extend((node.id != own).then(|| node.id.clone()));
-                }
-            }
-        }
-        let unpinned = volumes.filter(|volume| volume.unpinned);
-        recovery.findings.extend(unpinned.map(|volume| {
-            (
-                format!("volume {}:{} is not pinned", volume.node, volume.name),
-                "its services may start on another node",
-            )
-        }));
         Ok(recovery)
-    }
-
-    /// An older engine drops the fields that it does not know.
-    fn check_engine(&self, machine: &MachineName, backup: &str) -> Result<(), RecoveryError> {
-        let major = |release: &str| Some(skep_model::EngineVersion::of_release(release)?.major());
-        let engine = self.survey.engine(machine).map_or("", |engine| engine.release());
-        match major(engine).zip(major(backup)).is_some_and(|(engine, backup)| engine < backup) {
-            true => Err(RecoveryError::OlderEngine {
-                machine: machine.clone(),
-                engine: engine.into(),
-                backup: backup.into(),
-            }),
-            false => Ok(()),
-        }
     }
 }

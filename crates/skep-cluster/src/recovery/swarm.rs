@@ -1,38 +1,42 @@
 //! The steps that bring a swarm back from the state of one manager.
 //!
 //! ```text
-//!  record the roles ─► save all states ─► nodes leave ─► one manager restarts the swarm ─► nodes join ─► old entries go
-//!  └─────────────────── a copy of the state waits in the store ──────────────────────┘
+//!  save all states ─► unpack volumes ─► mark ─► nodes leave ─► one manager restarts ─► nodes join ─► old entries go
+//!  └─────── can fail without harm ───────┘ └─── a copy of the state is in the store ───┘
 //! ```
 //!
 //! Once the swarm runs, the record has all that another run needs: each machine's role and former node.
 
 use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
     sync::Arc,
     time::Duration,
 };
 
 use serde_json::{Value, json};
 use skep_context::{Context, Polled, break_if, deadline_after, poll_until, scaled};
-use skep_guest::{Command, certificate::restart_engine};
+use skep_guest::Command;
 use skep_model::{MachineName, Role, Span};
-use skep_swarm::{
-    Expected, JoinOptions, LocalNodeState, NodeId, NodeUpdate, Swarm, options::MANAGER_PORT,
-};
+use skep_service::pins::HERE;
+use skep_swarm::{Expected, NodeId, NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
+use super::{
+    addresses,
+    pins::{Corrections, Successors, compare_pins, read_disks},
+};
 use crate::{
     Cluster, ClusterError, MachineRecord,
     backup::Backup,
     certificates::lifetimes::machine_lifetimes,
-    manager_state::ManagerState,
+    manager_state::{ManagerState, NodeLabels},
     state::{
         stale_nodes,
         survey::{ELECTION_TIMEOUT, survey},
     },
-    store::marks,
+    store::marks::{self, NodeAddresses, Recovering, RecoveryStage, Replaced},
+    volumes::{VolumeFiles, label_node},
 };
 
 /// A worker tries each lost manager before it finds the remaining one.
@@ -65,6 +69,19 @@ pub struct Recovery {
     pub(crate) displaced: Option<NodeId>,
     /// New addresses among the nodes.
     pub(crate) addresses: BTreeMap<MachineName, Ipv4Addr>,
+    /// The addresses of the manager's node, and of those that join.
+    pub(crate) node_addresses: BTreeMap<MachineName, NodeAddresses>,
+    /// Managers that must not start again.
+    pub(crate) gone: Vec<MachineName>,
+    pub(crate) pins: Corrections,
+    /// Whether the state's pins cannot be read, so that they are corrected once the swarm runs.
+    pub(crate) has_unchecked_pins: bool,
+    /// The swarm's Raft settings, if an interrupted run may have changed them.
+    pub(crate) raft: Option<Value>,
+    /// What a restoration replaces, and any other recovery returns to.
+    pub(crate) replaced: Option<Replaced>,
+    /// The state that a restoration replaces, unless the store has it already.
+    pub(crate) replaced_state: Option<Arc<ManagerState>>,
 }
 
 /// Where a manager gets the swarm's state from.
@@ -72,59 +89,125 @@ pub struct Recovery {
 pub(crate) enum Source {
     /// The swarm has its quorum.
     Running,
+    /// An interrupted run has restarted it.
+    Restarted,
     /// Its node restarts with its own files, and keeps its tasks.
-    InPlace,
+    InPlace(Arc<ManagerState>),
     Copy(Arc<ManagerState>),
     /// With the machines for the backup's nodes, if its volumes are restored.
     Backup(Arc<Backup>, Option<BTreeMap<String, MachineName>>),
 }
 
 impl Source {
-    fn state(&self) -> Option<&ManagerState> {
+    /// Returns the state that replaces the manager's files.
+    pub(super) fn state(&self) -> Option<&ManagerState> {
         match self {
-            Self::Running | Self::InPlace => None,
+            Self::Running | Self::Restarted | Self::InPlace(_) => None,
             Self::Copy(state) => Some(state),
             Self::Backup(backup, _) => Some(&backup.state),
         }
+    }
+
+    pub(super) fn list_restored_volumes(&self) -> BTreeSet<(MachineName, String)> {
+        let Self::Backup(backup, Some(machines)) = self else { return BTreeSet::new() };
+        let volumes = backup.manifest.volumes.iter();
+        volumes
+            .filter_map(|one| Some((machines.get(&one.node)?.clone(), one.name.clone())))
+            .collect()
     }
 }
 
 impl Recovery {
     pub(crate) fn new(manager: &MachineName, source: Source) -> Self {
-        let (findings, saved, leaving, joining, dropped, addresses) = Default::default();
         Self {
-            findings,
+            findings: Vec::new(),
             manager: manager.clone(),
             source,
-            saved,
-            leaving,
-            joining,
-            dropped,
+            saved: Vec::new(),
+            leaving: Vec::new(),
+            joining: Vec::new(),
+            dropped: Vec::new(),
             displaced: None,
-            addresses,
+            addresses: BTreeMap::new(),
+            node_addresses: BTreeMap::new(),
+            gone: Vec::new(),
+            pins: Corrections::default(),
+            has_unchecked_pins: false,
+            raft: None,
+            replaced: None,
+            replaced_state: None,
         }
     }
 
-    /// Stores what cannot be observed after the nodes have left.
-    pub(crate) fn begin(&self, cluster: &Cluster) -> Result<(), ClusterError> {
+    /// Takes over what an interrupted run with the same state had left to do.
+    pub(super) fn continue_from(&mut self, mark: &Recovering) {
+        self.displaced.clone_from(&mark.displaced);
+        self.dropped.clone_from(&mark.dropped);
+        self.raft.clone_from(&mark.raft);
+        self.has_unchecked_pins |= mark.has_unchecked_pins;
+    }
+
+    /// Unpacks the volumes of a backup, and stores what cannot be observed after the nodes have left.
+    pub(crate) async fn begin(
+        &self,
+        cluster: &Cluster,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let begun = async {
+            if let Source::Backup(backup, Some(machines)) = &self.source {
+                Box::pin(backup.stage_volumes(cluster, machines, context)).await?;
+            }
+            self.write_marks(cluster)
+        };
+        let begun = begun.await;
+        if begun.is_err() {
+            // The services that keep running need the space, also after an interrupt.
+            let lasting = CancellationToken::new();
+            for (machine, name) in self.source.list_restored_volumes() {
+                if let Err(error) = discard_staged(cluster, &machine, &name, &lasting).await {
+                    let text = format!("the unpacked copy of volume {name} stays: {error}");
+                    context.events.warn(&machine, text);
+                }
+            }
+        }
+        begun
+    }
+
+    fn write_marks(&self, cluster: &Cluster) -> Result<(), ClusterError> {
         let (home, mut record) = (cluster.home(), cluster.record().clone());
         let mark = marks::recovery(home, &record.name);
-        match &self.source {
-            Source::Running | Source::InPlace => {}
-            Source::Backup(backup, Some(_)) => mark.set(marks::Recovering {
-                manager: self.manager.clone(),
-                backup: Some(backup.path.clone()),
-                displaced: None,
-            })?,
-            Source::Copy(_) | Source::Backup(_, None) => {
-                let archive = self.source.state().map(ManagerState::pack).transpose()?;
-                skep_store::write_private(&mark.attachment(), &archive.unwrap_or_default())?;
-                mark.set(marks::Recovering {
-                    manager: self.manager.clone(),
-                    backup: None,
-                    displaced: self.displaced.clone(),
-                })?;
+        let (attached, backup) = match &self.source {
+            Source::Backup(backup, Some(_)) => {
+                (self.replaced_state.as_deref(), Some(backup.path.clone()))
             }
+            source => (source.state(), None),
+        };
+        if let Some(replaced) = self.replaced.as_ref().filter(|_| backup.is_none()) {
+            replaced.apply_to(&mut record);
+        }
+        for (name, addresses) in &self.node_addresses {
+            marks::addresses(&cluster.files(name)).set(*addresses)?;
+        }
+        match attached {
+            Some(state) => skep_store::write_private(&mark.attachment(), &state.pack()?)?,
+            None if !mark.is_set() => mark.clear_with_attachment()?,
+            None => {}
+        }
+        if self.source.state().is_some() {
+            mark.set(Recovering {
+                manager: self.manager.clone(),
+                backup,
+                displaced: self.displaced.clone(),
+                stage: RecoveryStage::Leaving,
+                swarm: match &self.source {
+                    Source::Backup(backup, _) => Some(backup.manifest.swarm.clone()),
+                    _ => record.swarm.clone(),
+                },
+                dropped: self.dropped.clone(),
+                raft: self.raft.clone(),
+                has_unchecked_pins: self.has_unchecked_pins,
+                replaced: self.replaced.clone(),
+            })?;
         }
         for machine in &mut record.machines {
             machine.address = self.addresses.get(&machine.name).copied().or(machine.address);
@@ -138,6 +221,12 @@ impl Recovery {
             } else if machine.node == self.source.state().map(ManagerState::node) {
                 machine.node = None;
             }
+            let gone = marks::gone(&cluster.files(&machine.name));
+            if self.gone.contains(&machine.name) {
+                gone.set(marks::Gone { node: machine.node.clone(), is_declared: true })?;
+            } else if self.leaving.contains(&machine.name) {
+                gone.clear()?;
+            }
         }
         Ok(record.save(home)?)
     }
@@ -150,52 +239,77 @@ impl Recovery {
     ) -> Result<(), ClusterError> {
         let (machine, cancel) = (cluster.machine(self.manager.as_str())?, context.cancel);
         let swarm = Swarm::new(&cluster.engine(machine, cancel).await?);
+        let is_restoration = matches!(self.source, Source::Backup(_, Some(_)));
+        let returning = self.replaced.iter().filter(|_| !is_restoration);
+        for volume in Vec::from_iter(returning.flat_map(|replaced| &replaced.volumes)) {
+            let holder = cluster.machine(volume.machine.as_str())?;
+            let files = VolumeFiles::of_machine(cluster, holder, &volume.name, cancel).await?;
+            files.discard_staged(cancel).await?;
+            Box::pin(files.undo_commit(&volume.existing, context)).await?;
+        }
         let step = context.events.step(&machine.name, "restarting the swarm");
         let restarted = Box::pin(async {
-            let mut address = cluster.address(machine)?;
-            match self.source.state().cloned() {
-                None => {
-                    address =
-                        swarm.local(cancel).await?.address.parse::<IpAddr>().unwrap_or(address);
-                }
-                Some(mut state) => {
-                    state.set_address(&SocketAddr::new(address, MANAGER_PORT).to_string())?;
-                    state.write_to(cluster, machine, cancel).await?;
-                }
+            if let Some(mut state) = self.source.state().cloned() {
+                state.set_labels(&self.pins.labels)?;
+                state.set_address(
+                    &addresses::load_marked(cluster, machine)?.advertise.to_string(),
+                )?;
+                update_mark(cluster, |mark| {
+                    mark.stage = RecoveryStage::Restarting;
+                    mark.replaced = mark.replaced.take().filter(|_| is_restoration);
+                })?;
+                state.write_to(cluster, machine, cancel).await?;
             }
-            swarm.restart_alone(address, cancel).await?;
-            let nodes = swarm.nodes_once_led(scaled(ELECTION_TIMEOUT), cancel).await?;
+            if !matches!(self.source, Source::Restarted) {
+                swarm.restart_alone_at(&addresses::load(cluster, machine)?, cancel).await?;
+            }
+            swarm.nodes_once_led(scaled(ELECTION_TIMEOUT), cancel).await?;
+            self.inherit_settings(&swarm, cancel).await?;
+            if self.has_unchecked_pins {
+                correct_pins(cluster, &swarm, context).await?;
+            }
             await_valid_certificate(cluster, machine, &step, context).await?;
-            if let Some(state) = self.source.state() {
-                let find = |id: &NodeId| nodes.iter().find(|node| node.id == *id);
-                if let (Some(own), Some(other)) =
-                    (find(&state.node()), self.displaced.as_ref().and_then(find))
-                {
-                    let label_rm = own
-                        .labels
-                        .keys()
-                        .filter(|key| !other.labels.contains_key(*key))
-                        .cloned()
-                        .collect();
-                    let (label_add, availability) =
-                        (other.labels.clone(), Some(other.availability.clone()));
-                    swarm
-                        .update(
-                            &own.id,
-                            &NodeUpdate { availability, role: None, label_add, label_rm },
-                            cancel,
-                        )
-                        .await?;
-                }
-                compact_log(cluster, machine, &swarm, cancel).await?;
+            if !matches!(self.source, Source::InPlace(_)) {
+                compact_log(cluster, machine, &swarm, self.raft.as_ref(), cancel).await?;
             }
-            for node in self.dropped.iter().chain(&self.displaced) {
+            for node in &self.dropped {
                 swarm.remove(node, true, cancel).await?;
             }
-            Ok(marks::recovery(cluster.home(), &cluster.record().name).clear_with_attachment()?)
+            // Only a restoration must be told from a new one, which would replace the swarm again.
+            let mark = marks::recovery(cluster.home(), &cluster.record().name);
+            if mark.get()?.is_some_and(|mark| mark.backup.is_some()) {
+                update_mark(cluster, |mark| {
+                    (mark.stage, mark.replaced) = (RecoveryStage::Joining, None);
+                })?;
+                return Ok(skep_store::file::remove(&mark.attachment())?);
+            }
+            Ok(mark.clear_with_attachment()?)
         });
         let restarted = restarted.await;
         step.end_with(restarted)
+    }
+
+    /// Gives the manager the labels and the availability of the node that it displaces, and removes that.
+    async fn inherit_settings(
+        &self,
+        swarm: &Swarm,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        let Some(displaced) = &self.displaced else { return Ok(()) };
+        let (local, nodes) = tokio::try_join!(swarm.local(cancel), swarm.nodes(cancel))?;
+        let find = |id: &NodeId| nodes.iter().find(|node| node.id == *id);
+        if let (Some(own), Some(other)) = (local.node.as_ref().and_then(find), find(displaced)) {
+            let removed = own.labels.keys().filter(|key| !other.labels.contains_key(*key));
+            let update = NodeUpdate {
+                availability: Some(other.availability.clone()),
+                role: None,
+                label_add: other.labels.clone(),
+                label_rm: removed.cloned().collect(),
+            };
+            swarm.update(&own.id, &update, cancel).await?;
+            swarm.remove(displaced, true, cancel).await?;
+        }
+        Ok(())
     }
 
     /// Waits for the nodes of all running machines, and then removes their former ones, whose tasks thereby move.
@@ -229,8 +343,77 @@ impl Recovery {
                 stale_nodes::remove(&swarm, node, cancel).await?;
             }
         }
-        Ok(found.save_in(cluster.home(), &cluster.record().name, |_| {})?)
+        for (machine, volume) in &self.pins.after_joining {
+            if let Some(node) = found.local(machine).and_then(|local| local.node.as_ref()) {
+                let volumes = [volume.clone()].into();
+                label_node(swarm.engine(), node, &volumes, Some(HERE), cancel).await?;
+            }
+        }
+        found.save_in(cluster.home(), &cluster.record().name, |_| {})?;
+        clear_marks(cluster, cancel).await
     }
+}
+
+fn update_mark(
+    cluster: &Cluster,
+    change: impl FnOnce(&mut Recovering),
+) -> Result<(), ClusterError> {
+    let mark = marks::recovery(cluster.home(), &cluster.record().name);
+    let Some(mut recovering) = mark.get()? else { return Ok(()) };
+    change(&mut recovering);
+    Ok(mark.set(recovering)?)
+}
+
+/// Clears the marks of a recovery whose nodes have all joined, and removes what an abandoned restoration has unpacked.
+pub(super) async fn clear_marks(
+    cluster: &Cluster,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let mark = marks::recovery(cluster.home(), &cluster.record().name);
+    for volume in mark.get()?.and_then(|mark| mark.replaced).map_or(Vec::new(), |one| one.volumes) {
+        if cluster.record().machine(volume.machine.as_str()).is_some() {
+            discard_staged(cluster, &volume.machine, &volume.name, cancel).await?;
+        }
+    }
+    for machine in &cluster.record().machines {
+        marks::addresses(&cluster.files(&machine.name)).clear()?;
+    }
+    Ok(mark.clear_with_attachment()?)
+}
+
+async fn discard_staged(
+    cluster: &Cluster,
+    machine: &MachineName,
+    volume: &str,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let machine = cluster.machine(machine.as_str())?;
+    VolumeFiles::of_machine(cluster, machine, volume, cancel).await?.discard_staged(cancel).await
+}
+
+/// Corrects the pins of a swarm that only its first manager has joined. The others inherit those of their former nodes.
+async fn correct_pins(
+    cluster: &Cluster,
+    swarm: &Swarm,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let nodes = swarm.nodes(context.cancel).await?;
+    let labels: NodeLabels = nodes.into_iter().map(|node| (node.id, node.labels)).collect();
+    let machines = cluster.record().machines.iter();
+    let successors: Successors =
+        machines.filter_map(|one| Some((one.node.clone()?, Some(one.name.clone())))).collect();
+    let disks = read_disks(cluster, |_| true, &labels, context.cancel).await?;
+    let found = compare_pins(&labels, &successors, &disks, &BTreeSet::new());
+    for (node, label_add) in found.labels {
+        let removed = labels[&node].keys().filter(|key| !label_add.contains_key(*key));
+        let label_rm = removed.cloned().collect();
+        let update = NodeUpdate { label_add, label_rm, ..NodeUpdate::default() };
+        swarm.update(&node, &update, context.cancel).await?;
+    }
+    for (text, consequence) in found.changes.into_iter().chain(found.doubts) {
+        context.events.warn("", format!("{text}: {consequence}"));
+    }
+    Ok(())
 }
 
 /// A manager leads with an expired certificate, but no node can join it. Its first renewal fails if that precedes its own
@@ -269,10 +452,12 @@ async fn compact_log(
     cluster: &Cluster,
     machine: &MachineRecord,
     swarm: &Swarm,
+    marked: Option<&Value>,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     let before: Value = swarm.engine().get_json("/swarm", &[], cancel).await?;
-    let raft = &before["Spec"]["Raft"];
+    let raft = marked.unwrap_or(&before["Spec"]["Raft"]);
+    update_mark(cluster, |mark| mark.raft = Some(raft.clone()))?;
     swarm
         .set_raft_options(&json!({"SnapshotInterval": 1, "LogEntriesForSlowFollowers": 1}), cancel)
         .await?;
@@ -284,87 +469,4 @@ async fn compact_log(
         .args([cluster.data_root(machine, cancel).await?, index.to_string()]);
     cluster.guest(machine, cancel).await?.run(&wait.as_root(), cancel).await?;
     Ok(swarm.set_raft_options(raft, cancel).await?)
-}
-
-pub(crate) async fn save_state(
-    cluster: &Cluster,
-    machine: &MachineName,
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    let name = format!("swarm-{}", humantime::format_rfc3339_millis(cluster.home().now()))
-        .replace(':', "");
-    let step = context.events.step(machine, format!("saving its state as {name}.tar.gz"));
-    step.end_with(
-        cluster
-            .save_swarm_state(cluster.machine(machine.as_str())?, &name, context.cancel)
-            .await
-            .map(drop),
-    )
-}
-
-/// Makes a machine leave its swarm, in any state of its node.
-pub(crate) async fn reset_node(
-    cluster: &Cluster,
-    machine: &MachineName,
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    let (machine, cancel) = (cluster.machine(machine.as_str())?, context.cancel);
-    let swarm = Swarm::new(&cluster.engine(machine, cancel).await?);
-    let local = swarm.local(cancel).await?;
-    let step = context.events.step(&machine.name, "leaving the swarm");
-    step.end_with(swarm.leave(true, cancel).await)?;
-    let guest = cluster.guest(machine, cancel).await?;
-    // A manager that has failed on its Raft log keeps the swarm's port open. After an interruption only that shows it.
-    let listens = Command::new("grep").args([
-        "-q",
-        &format!(":{MANAGER_PORT:04X} 0*:0000 0A"),
-        "/proc/net/tcp",
-        "/proc/net/tcp6",
-    ]);
-    if local.state == LocalNodeState::Error && !local.has_expired()
-        || guest.run_any(&listens, cancel).await?.code == 0
-    {
-        let step = context.events.step(&machine.name, "restarting the engine");
-        step.end_with(restart_engine(&guest, cancel).await)?;
-    }
-    Ok(())
-}
-
-/// Joins a machine with the labels and the availability of the node in its record.
-pub(crate) async fn rejoin_node(
-    cluster: &Cluster,
-    machine: &MachineName,
-    role: Role,
-    manager: &MachineName,
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    let (machine, manager, cancel) =
-        (cluster.machine(machine.as_str())?, cluster.machine(manager.as_str())?, context.cancel);
-    let swarm = Swarm::new(&cluster.engine(manager, cancel).await?);
-    let (nodes, tokens) = tokio::try_join!(
-        swarm.nodes_once_led(scaled(ELECTION_TIMEOUT), cancel),
-        swarm.tokens(cancel)
-    )?;
-    // The first manager to join would complete a pending demotion of the only one.
-    if let [only] = Vec::from_iter(nodes.iter().filter(|node| node.manager.is_some()))[..]
-        && only.is_being_demoted()
-    {
-        swarm.update(&only.id, &NodeUpdate::promote(), cancel).await?;
-    }
-    let former = nodes.iter().find(|node| Some(&node.id) == machine.node.as_ref());
-    let mut options = JoinOptions::new(
-        SocketAddr::new(cluster.address(manager)?, MANAGER_PORT),
-        tokens.of(role).clone(),
-        cluster.address(machine)?,
-    );
-    options.availability = former.map_or(options.availability, |node| node.availability.clone());
-    let step = context.events.step(&machine.name, format!("joining as {role}"));
-    let joined = step.end_with(
-        Swarm::new(&cluster.engine(machine, cancel).await?).join(&options, cancel).await,
-    )?;
-    let label_add = former.map(|node| node.labels.clone()).unwrap_or_default();
-    Ok(swarm
-        .update(&joined.node, &NodeUpdate { label_add, ..NodeUpdate::default() }, cancel)
-        .await
-        .map(drop)?)
 }

@@ -51,6 +51,7 @@ impl StoppedTasks {
         if nodes.is_empty() {
             return Self::default();
         }
+        // A start must not depend on the managers. `status` reports the services that stay without tasks.
         let find = async {
             let services = Services::new(&cluster.manager(cancel).await.ok()?.0);
             let mut all = services.list(cancel).await.ok()?;
@@ -77,32 +78,38 @@ impl StoppedTasks {
         cluster: &Cluster,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
+        self.until_running_within(cluster, Duration::ZERO, context).await
+    }
+
+    /// As [`until_running_again`](Self::until_running_again), for at least this long.
+    pub(crate) async fn until_running_within(
+        &self,
+        cluster: &Cluster,
+        timeout: Duration,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let timeout = timeout.max(scaled(RECOVERY_TIMEOUT));
         if self.services.is_empty() {
             return Ok(());
         }
         let step = context.events.step("", "waiting for the tasks to run again");
-        let (replaced, context) = (Mutex::default(), context.within(scaled(RECOVERY_TIMEOUT)));
-        let back = poll_until(
-            context.cancel,
-            POLL_INTERVAL,
-            deadline_after(scaled(RECOVERY_TIMEOUT)),
-            async || {
-                let missing = match self.start_missing(cluster, &replaced, context).await {
-                    Ok(missing) if missing.is_empty() => return Ok(ControlFlow::Break(())),
-                    Ok(missing) => missing.join(", "),
-                    Err(error) if error.is_cancelled() => return Err(ClusterError::Cancelled),
-                    // The manager that was queried may be the one that restarted.
-                    Err(error) => error.to_string(),
-                };
-                step.progress(&missing);
-                Ok(ControlFlow::Continue(missing))
-            },
-        );
+        let (replaced, context) = (Mutex::default(), context.within(timeout));
+        let back = poll_until(context.cancel, POLL_INTERVAL, deadline_after(timeout), async || {
+            let missing = match self.start_missing(cluster, &replaced, context).await {
+                Ok(missing) if missing.is_empty() => return Ok(ControlFlow::Break(())),
+                Ok(missing) => missing.join(", "),
+                Err(error) if error.is_cancelled() => return Err(ClusterError::Cancelled),
+                // The manager that was queried may be the one that restarted.
+                Err(error) => error.to_string(),
+            };
+            step.progress(&missing);
+            Ok(ControlFlow::Continue(missing))
+        });
         let back = back.await.and_then(|polled| match polled {
             Polled::Met(()) => Ok(()),
             Polled::Cancelled(_) => Err(ClusterError::Cancelled),
             Polled::Late(missing) => {
-                let seconds = scaled(RECOVERY_TIMEOUT).as_secs();
+                let seconds = timeout.as_secs();
                 let text = format!("some tasks are not running again after {seconds} s: {missing}");
                 Err(ClusterError::Request { reason: Reason::new(text, Advice::ShowTasks) })
             }

@@ -74,21 +74,21 @@ pub(super) async fn observe_load(
         Err(error) if error.is_cancelled() => return Err(ClusterError::Cancelled),
         Err(error) => error.to_string(),
     };
-    // There is no swarm, or no manager responds: the machines' own engines know which.
+    // There is no swarm, or no manager responds: the machines' own engines know which, or else the record.
     let asked = machines.iter().map(|machine| async {
-        let engine = cluster.engine(machine, cancel).await.ok()?;
-        let state = engine.info(cancel).await.ok()?.swarm.local_node_state;
-        Some(!matches!(state.as_str(), "inactive" | ""))
+        let info = async {
+            Ok::<_, ClusterError>(cluster.engine(machine, cancel).await?.info(cancel).await?)
+        };
+        match info.await {
+            Ok(info) => !matches!(info.swarm.local_node_state.as_str(), "inactive" | ""),
+            Err(_) => machine.node.is_some(),
+        }
     });
     let in_one = futures_util::future::join_all(asked).await;
     if cancel.is_cancelled() {
         return Err(ClusterError::Cancelled);
     }
-    if in_one.contains(&Some(true)) {
-        Ok(SwarmLoad::Silent { reason })
-    } else {
-        Ok(SwarmLoad::None)
-    }
+    Ok(if in_one.contains(&true) { SwarmLoad::Silent { reason } } else { SwarmLoad::None })
 }
 
 /// Converts the error of a query about services.

@@ -1,4 +1,6 @@
-//! Measures what precedes failures: certificates, the quorum, disks, clocks, versions, services, backups.
+//! Measures what precedes failures: certificates, the quorum, disks, clocks, versions, services, data, backups.
+
+mod data;
 
 use std::{
     collections::BTreeSet,
@@ -27,7 +29,7 @@ const CERTIFICATE_MARGIN: i64 = 30 * DAY;
 
 const MAX_DISK_PERCENT: u64 = 90;
 
-/// Takes all readings in parallel, and omits those of machines or managers that do not respond. The age of the last
+/// Takes all readings in parallel. `unanswered` names the machines whose readings are missing. The age of the last
 /// backup is only a problem beyond `max_backup_age`.
 pub async fn take_readings(
     cluster: &Cluster,
@@ -42,11 +44,31 @@ pub async fn take_readings(
             tokio::time::timeout(query_timeout(record), read_machine(cluster, machine, cancel))
         })
         .collect();
-    let swarm = async { read_swarm(&cluster.manager(cancel).await?.0, home.now(), cancel).await };
+    let swarm = async {
+        let manager = cluster.manager(cancel).await?.0;
+        let (swarm, data) = tokio::join!(
+            read_swarm(&manager, home.now(), cancel),
+            data::read_data(cluster, &manager, cancel)
+        );
+        Ok::<_, ClusterError>((swarm?, data?))
+    };
     let (machines, certificates, swarm) =
         tokio::join!(join_all(machines), lifetimes(cluster, cancel), Box::pin(swarm));
-    let (mut all, node_margin) = swarm.unwrap_or_default();
-    all.extend(machines.into_iter().flatten().flatten().flatten());
+    let mut unanswered = BTreeSet::new();
+    if swarm.is_err() && record.swarm.is_some() {
+        unanswered.insert("the managers".to_owned());
+    }
+    let ((mut all, node_margin), data) = swarm.unwrap_or_default();
+    all.extend(data.readings);
+    all.extend(data::judge_marks(cluster, &data.held));
+    unanswered.extend(data.unanswered);
+    for (machine, readings) in record.machines.iter().zip(machines) {
+        match readings {
+            Ok(Ok(readings)) => all.extend(readings),
+            _ => unanswered.extend(machine.system().has_login().then(|| machine.name.to_string())),
+        }
+    }
+    all.push(judge_names(Kind::Unanswered, &Vec::from_iter(unanswered)));
     all.extend(certificates.into_iter().map(|one| match one.holder {
         "node" => judge_certificate(
             Kind::NodeCertificate,
@@ -119,17 +141,8 @@ async fn read_swarm(
             _ => {}
         }
     }
-    all.extend([(Kind::PausedUpdates, paused), (Kind::ServicesLackingTasks, lacking)].map(
-        |(kind, names)| {
-            Reading::new(
-                kind,
-                "",
-                names.len().try_into().ok(),
-                if names.is_empty() { "none".into() } else { names.join(", ") },
-                !names.is_empty(),
-            )
-        },
-    ));
+    all.push(judge_names(Kind::PausedUpdates, &paused));
+    all.push(judge_names(Kind::ServicesLackingTasks, &lacking));
     // swarmkit renews when 50 to 80 % of the time have passed.
     Ok((
         all,
@@ -137,6 +150,12 @@ async fn read_swarm(
             * 15
             / 100,
     ))
+}
+
+/// Each name is a problem.
+fn judge_names(kind: Kind, names: &[String]) -> Reading {
+    let text = if names.is_empty() { "none".into() } else { names.join(", ") };
+    Reading::new(kind, "", names.len().try_into().ok(), text, !names.is_empty())
 }
 
 fn judge_nodes(nodes: &[Node]) -> [Reading; 2] {

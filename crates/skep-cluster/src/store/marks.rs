@@ -3,11 +3,13 @@
 //!
 //! | mark | meaning | used by |
 //! |---|---|---|
+//! | [`addresses`] | the addresses of a node that leaves to join again | `recovery::addresses` |
 //! | [`command`] | an `up` or `down` was not completed | `recovery::unfinished` |
 //! | [`creation`] | a machine is being created individually | `machines::create` |
 //! | [`deployment`] | the versions that the last deployment of a stack replaced; it stays | `deployment::history` |
 //! | [`drained`] | the node is drained for a restart, with its previous availability | `restarts::drained` |
 //! | [`engine`] | the engine that a machine gets instead of the default; it stays | `machines::engine_versions` |
+//! | [`gone`] | the swarm has continued without this manager | `recovery::gone` |
 //! | [`last_backup`] | the file and time of the newest backup; it stays | `backup` |
 //! | [`origin`] | the cluster file that was last applied; it stays | `spec::file::origin` |
 //! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
@@ -18,14 +20,15 @@
 //! What drivers create and remove is in the journal instead: see [`journal`](super::journal).
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ffi::OsString,
     marker::PhantomData,
+    net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
 };
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use skep_model::{ClusterName, EngineVersion, MachineName};
+use skep_model::{ClusterName, EngineVersion, MachineName, Role};
 use skep_store::{
     StoreError,
     layout::{ClusterLayout, MachineLayout},
@@ -33,7 +36,7 @@ use skep_store::{
 };
 use skep_swarm::{Availability, NodeId};
 
-use crate::Home;
+use crate::{ClusterRecord, Home};
 
 /// The newest schema of the files.
 const SCHEMA: u64 = 1;
@@ -166,14 +169,92 @@ pub(crate) fn origin(home: &Home, cluster: &ClusterName) -> Mark<Origin> {
     Mark::at(home.layout().cluster(cluster).directory().join("origin.json"))
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Recovering {
     /// The machine that gets the state.
     pub(crate) manager: MachineName,
-    /// The file that is being restored.
+    /// The file that is being restored. Then the attachment has the state before it.
     pub(crate) backup: Option<PathBuf>,
     /// The machine's node, if the state is another's.
     pub(crate) displaced: Option<NodeId>,
+    #[serde(default)]
+    pub(crate) stage: RecoveryStage,
+    /// The ID of the swarm that returns.
+    pub(crate) swarm: Option<String>,
+    /// Nodes that no machine replaces.
+    #[serde(default)]
+    pub(crate) dropped: Vec<NodeId>,
+    /// The swarm's Raft settings, which a snapshot changes for a moment.
+    pub(crate) raft: Option<serde_json::Value>,
+    /// Whether pins are compared with the disks once the swarm runs.
+    #[serde(default)]
+    pub(crate) has_unchecked_pins: bool,
+    pub(crate) replaced: Option<Replaced>,
+}
+
+/// What a recovery may be doing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum RecoveryStage {
+    /// A swarm that works is the earlier one.
+    Leaving,
+    /// All nodes have left, so a swarm that works is the restarted one.
+    #[default]
+    Restarting,
+    /// Any repair of the cluster completes it.
+    Joining,
+}
+
+/// A cluster before a restoration.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Replaced {
+    /// The machine whose state is in the attachment, if there is one.
+    pub(crate) manager: MachineName,
+    pub(crate) swarm: Option<String>,
+    pub(crate) nodes: BTreeMap<MachineName, (Option<Role>, Option<NodeId>)>,
+    pub(crate) volumes: Vec<ReplacedVolume>,
+}
+
+impl Replaced {
+    pub(crate) fn apply_to(&self, record: &mut ClusterRecord) {
+        record.swarm.clone_from(&self.swarm);
+        for machine in &mut record.machines {
+            if let Some(node) = self.nodes.get(&machine.name) {
+                (machine.role, machine.node) = node.clone();
+            }
+        }
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ReplacedVolume {
+    pub(crate) machine: MachineName,
+    pub(crate) name: String,
+    /// All volumes of the machine, none of which gets the earlier data.
+    pub(crate) existing: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct NodeAddresses {
+    pub(crate) advertise: SocketAddr,
+    pub(crate) listen: SocketAddr,
+    pub(crate) data_path: IpAddr,
+}
+
+pub(crate) fn addresses(machine: &MachineLayout) -> Mark<NodeAddresses> {
+    Mark::at(machine.directory().join("node-addresses.json"))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Gone {
+    /// The mark is obsolete once the machine has another node.
+    pub(crate) node: Option<NodeId>,
+    /// Whether the user has said that it never returns.
+    pub(crate) is_declared: bool,
+}
+
+pub(crate) fn gone(machine: &MachineLayout) -> Mark<Gone> {
+    Mark::at(machine.directory().join("gone.json"))
 }
 
 pub(crate) fn recovery(home: &Home, cluster: &ClusterName) -> Mark<Recovering> {

@@ -12,7 +12,11 @@ use skep_service::{
 use skep_swarm::{Availability, Node};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cluster, ClusterError, MachineRecord, restarts::drain_node};
+use crate::{
+    Cluster, ClusterError, MachineRecord,
+    restarts::drain_node,
+    volumes::{Data, DataKind},
+};
 
 /// The tasks of a node.
 #[derive(Debug, Default)]
@@ -20,8 +24,10 @@ pub(super) struct Evacuation {
     pub(super) tasks: Vec<Id>,
     /// Their services, each with the number of its tasks on all nodes.
     pub(super) services: BTreeMap<Id, usize>,
-    /// The services whose tasks wait for the node.
-    pub(super) staying: Vec<Service>,
+    /// The services whose tasks wait for the node, each with the reason.
+    pub(super) staying: Vec<(Service, &'static str)>,
+    /// The data that no new task gets, wherever it runs.
+    pub(super) anonymous: Vec<Data>,
     /// Those of them that Swarm would move away from their data.
     held: Vec<Id>,
     /// The services that could run elsewhere but run only here, as after the upgrade of their other node.
@@ -34,16 +40,19 @@ impl Evacuation {
     pub(super) async fn plan(
         client: &Services,
         node: &Node,
+        data: &[Data],
         cancel: &CancellationToken,
     ) -> Result<Self, ClusterError> {
         let (services, mut tasks, (drain, _)) = tokio::try_join!(
             client.list(cancel),
-            client.tasks(&[("desired-state", "running")], cancel),
+            client.tasks(&[("desired-state", "running"), ("desired-state", "ready")], cancel),
             client.before_drain(std::slice::from_ref(&node.id), cancel)
         )?;
-        // A task that is still starting has its data here, too.
+        // A task that is still starting, or in its restart delay, has its data here, too.
         tasks.retain(|task| !task.status.state.is_over());
-        let mut plan = Self::default();
+        let anonymous =
+            data.iter().filter(|one| one.kind == DataKind::Anonymous && !one.services.is_empty());
+        let mut plan = Self { anonymous: anonymous.cloned().collect(), ..Self::default() };
         for service in services.into_iter().filter(|service| !service.spec.mode.is_job()) {
             let own = tasks.iter().filter(|task| task.service_id == service.id);
             let here: Vec<_> = own
@@ -64,7 +73,13 @@ impl Evacuation {
                 .iter()
                 .find(|one| one.service == service.spec.name)
                 .map_or(0, |one| one.tasks);
-            let is_held = has_local_data(&service.spec)
+            // The container of a task that was just assigned may not exist yet.
+            let has_volume = has_local_data(&service.spec);
+            let has_data = has_volume
+                || data
+                    .iter()
+                    .any(|one| one.needs_its_node() && one.services.contains(&service.spec.name));
+            let is_held = has_data
                 && unplaceable < here.len()
                 && matches!(service.spec.mode, Mode::Replicated { .. });
             // Any change of the service would resume its update.
@@ -83,7 +98,12 @@ impl Evacuation {
                 || unplaceable > 0
                 || service.spec.task_template.restart_policy.condition == RestartCondition::None
             {
-                plan.staying.push(service);
+                let reason = match (has_volume, has_data) {
+                    (true, _) => "it has a local volume",
+                    (false, true) => "it has data on that node",
+                    (false, false) => "no other node takes its tasks",
+                };
+                plan.staying.push((service, reason));
             } else if runs_only_here && Trouble::paused(&service).is_none() {
                 plan.concentrated.push(service.id);
             }
@@ -121,7 +141,7 @@ impl Evacuation {
             client.hold_tasks(service, context.cancel).await?;
         }
         let staying = Vec::from_iter(
-            self.staying.iter().map(|service| &service.id).chain(&self.absent).cloned(),
+            self.staying.iter().map(|(service, _)| &service.id).chain(&self.absent).cloned(),
         );
         drain_node(cluster, machine, &node.id, &node.availability, &staying, context).await
     }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use secrecy::SecretString;
 use serde::Serialize;
 use skep_context::Context;
-use skep_model::{EngineVersion, MachineName};
+use skep_guest::Command;
+use skep_model::{EngineVersion, MachineName, MachineState, Role};
 use skep_service::Services;
 use skep_swarm::{LocalNodeState, Node};
 
@@ -21,7 +22,15 @@ use crate::{
     restarts::{StoppedTasks, give_back},
     state::survey::{Survey, survey},
     store::marks::{self, BeforeUpgrade},
+    volumes::read_machine,
 };
+
+/// The name of a manager's saved state, in its engine's directory.
+const SAVED_STATE: &str = "swarm-before-upgrade";
+
+/// Succeeds if no engine has started the node since its state was saved: each start writes `docker-state.json`.
+const IS_UNTOUCHED: &str =
+    r#"[ -f "$1/$2.tar.gz" ] && ! [ "$1/swarm/docker-state.json" -nt "$1/$2.tar.gz" ]"#;
 
 /// The planned upgrade of a machine.
 #[derive(Debug, Clone)]
@@ -113,65 +122,120 @@ impl NodeUpgrade {
                 .is_ok_and(|system| system == self.to.system);
         let node = find_node(&found, name).filter(|_| !is_out && !is_installed);
         let unlock_key = read_unlock_key(&found, context).await?;
-        let mut attempt =
-            Attempt { cluster, machine, before: self.before.clone(), unlock_key, context };
+        let is_manager = found.role_of(name).or(machine.role) == Some(Role::Manager);
+        let before = self.before.clone();
+        let mut attempt = Attempt {
+            cluster,
+            machine,
+            before,
+            is_manager,
+            is_resumed,
+            data_root: None,
+            unlock_key,
+            context,
+        };
         let mut evacuation = Evacuation::default();
         if let Some((client, node)) = &node {
-            evacuation = Evacuation::plan(client, node, cancel)
-                .await
-                .map_err(|error| self.stopped_by(&error))?;
+            let planned = async {
+                let data = read_machine(cluster, machine, cancel).await?;
+                Evacuation::plan(client, node, &data, cancel).await
+            };
+            evacuation = planned.await.map_err(|error| self.stopped_by(&error))?;
             attempt.before.tasks.extend(evacuation.tasks.clone());
             attempt.before.services.extend(evacuation.services.clone());
+            if is_manager {
+                attempt.data_root = Some(cluster.data_root(machine, cancel).await?);
+            }
             if node.manager.is_some() && !is_resumed {
-                cluster.save_swarm_state(machine, "swarm-before-upgrade", cancel).await?;
+                cluster.save_swarm_state(machine, SAVED_STATE, cancel).await?;
             }
         }
+        let running = read_version(&found, name).unwrap_or(self.before.version);
         mark.set(attempt.before.clone())?;
         let work = Box::pin(async {
             if let Some((client, node)) = &node
                 && let Err(error) = evacuation.run(client, cluster, machine, node, context).await
             {
-                return Err(self.restore(&attempt, error, is_resumed).await);
+                return Err(self.abandon_drain(&attempt, error, running).await);
             }
             let upgraded = if is_installed {
                 attempt.await_node(&self.to).await
             } else {
                 attempt.install(&self.to).await
             };
-            match upgraded {
-                Err(error) => Err(self.restore(&attempt, error, true).await),
-                upgraded => upgraded,
-            }
+            let version = match upgraded {
+                Ok(version) => version,
+                Err(error) => return Err(self.restore(&attempt, error).await),
+            };
+            // The engine works, so another restart would not help a service that is slow.
+            attempt.return_tasks().await.map_err(|error| UpgradeError::Unfinished {
+                machine: name.clone(),
+                version,
+                reason: describe_cause(&error),
+            })?;
+            Ok(version)
         });
         let client = node.as_ref().map(|(client, _)| client);
         let (after, requests) = count_requests_during(cluster, client, name, work, cancel).await?;
         Ok(UpgradedNode { machine: name.clone(), before: self.before.version, after, requests })
     }
 
-    /// Returns a machine to its tasks, and with `was_replaced` to its old system. Returns the error of the upgrade.
-    async fn restore(
+    /// Returns a machine to its tasks after its drain has failed. Returns the error of the upgrade.
+    async fn abandon_drain(
         &self,
         attempt: &Attempt<'_>,
         error: ClusterError,
-        was_replaced: bool,
+        running: EngineVersion,
     ) -> ClusterError {
+        if attempt.context.cancel.is_cancelled() {
+            return error;
+        }
+        attempt.context.events.warn(&self.machine, "its upgrade has failed: restoring it");
+        self.conclude(&error, running, attempt.return_tasks().await)
+    }
+
+    /// Gives a machine whose new engine has failed its old system and its tasks. Returns the error of the upgrade.
+    async fn restore(&self, attempt: &Attempt<'_>, error: ClusterError) -> ClusterError {
         // Another system would be locked, too.
         let is_locked = matches!(&error, ClusterError::NotManager { local, .. } if local.state == LocalNodeState::Locked);
         if is_locked || attempt.context.cancel.is_cancelled() {
             return error;
         }
+        let from = self.before.version;
+        let is_newer = self.to.engine.is_none_or(|to| to.major() > from.major());
+        if attempt.is_manager && is_newer && !attempt.has_untouched_state().await {
+            return UpgradeError::KeptNewer {
+                machine: self.machine.clone(),
+                before: from,
+                reason: describe_cause(&error),
+            }
+            .into();
+        }
         attempt.context.events.warn(&self.machine, "its upgrade has failed: restoring it");
-        let old =
-            SystemVersion { system: self.before.system.clone(), engine: Some(self.before.version) };
-        let restored = match was_replaced {
-            true => attempt.install(&old).await.map(drop),
-            false => attempt.return_tasks().await,
+        let old = SystemVersion { system: self.before.system.clone(), engine: Some(from) };
+        let restored = async {
+            attempt.install(&old).await?;
+            attempt.return_tasks().await
         };
+        self.conclude(&error, from, Box::pin(restored).await)
+    }
+
+    fn conclude(
+        &self,
+        error: &ClusterError,
+        version: EngineVersion,
+        restored: Result<(), ClusterError>,
+    ) -> ClusterError {
         match restored {
-            Ok(()) => self.stopped_by(&error),
+            Ok(()) => UpgradeError::Stopped {
+                machine: self.machine.clone(),
+                version,
+                reason: describe_cause(error),
+            }
+            .into(),
             Err(other) => UpgradeError::NotRestored {
                 machine: self.machine.clone(),
-                reason: describe_cause(&error),
+                reason: describe_cause(error),
                 restoration: describe_cause(&other),
             }
             .into(),
@@ -200,6 +264,11 @@ struct Attempt<'a> {
     cluster: &'a Cluster,
     machine: &'a MachineRecord,
     before: BeforeUpgrade,
+    is_manager: bool,
+    /// Whether an earlier command has begun it.
+    is_resumed: bool,
+    /// That of a manager, if its engine has responded before the upgrade.
+    data_root: Option<String>,
     unlock_key: Option<SecretString>,
     context: Context<'a>,
 }
@@ -210,7 +279,26 @@ impl Attempt<'_> {
         self.await_node(to).await
     }
 
-    /// Waits until the node and its services are back. Returns the engine's version.
+    /// Whether it is certain that the new engine has not run with a manager's state.
+    async fn has_untouched_state(&self) -> bool {
+        let Self { cluster, machine, context: Context { cancel, .. }, .. } = *self;
+        let checked = async {
+            let record = cluster.record();
+            let states = cluster.home().provider(record.driver).states(&record.name).await?;
+            if states.get(&machine.name) != Some(&MachineState::Running) {
+                // Its new system was not installed, or has not started.
+                return Ok(!self.is_resumed);
+            }
+            let Some(root) = &self.data_root else { return Ok(false) };
+            let check = Command::script("comparing the swarm's state", IS_UNTOUCHED);
+            let check = check.args([root.as_str(), SAVED_STATE]).as_root();
+            cluster.guest(machine, cancel).await?.run(&check, cancel).await?;
+            Ok::<_, ClusterError>(true)
+        };
+        matches!(checked.await, Ok(true))
+    }
+
+    /// Waits until the node is back. Returns the engine's version.
     async fn await_node(&self, to: &SystemVersion) -> Result<EngineVersion, ClusterError> {
         let Self { cluster, machine, context, .. } = *self;
         let name = &machine.name;
@@ -227,7 +315,7 @@ impl Attempt<'_> {
         if self.before.is_node && !is_node {
             return Err(ClusterError::request("its engine has lost its swarm"));
         }
-        self.return_tasks().await.map(|()| version)
+        Ok(version)
     }
 
     async fn return_tasks(&self) -> Result<(), ClusterError> {
@@ -237,7 +325,7 @@ impl Attempt<'_> {
             let BeforeUpgrade { services, tasks, .. } = self.before.clone();
             Box::pin(
                 StoppedTasks { services, ids: tasks.into_iter().collect(), ..Default::default() }
-                    .until_running_again(cluster, context),
+                    .until_running_within(cluster, context.timeout, context),
             )
             .await?;
             Services::new(&cluster.manager(context.cancel).await?.0)

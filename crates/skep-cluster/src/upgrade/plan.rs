@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use skep_context::Context;
 use skep_machine::System;
 use skep_model::{EngineVersion, MachineName, Role};
-use skep_service::pins::has_local_data;
 use skep_swarm::Node;
 
 use super::{
@@ -21,6 +20,7 @@ use crate::{
     spec::EngineVersions,
     state::survey::Survey,
     store::marks::{self, BeforeUpgrade},
+    volumes::read_machine,
 };
 
 /// The complete version for each requested one. A command reads the sources once, and installs what it has shown.
@@ -121,23 +121,27 @@ impl Planner<'_> {
         if begun.is_none() && system == to.system && to.engine == Some(from) {
             return Ok(None);
         }
+        // After an interruption, the new engine may have written the state already.
+        let newest = read_version(survey, name).map_or(from, |running| running.max(from));
         if let Some(to) =
-            to.engine.filter(|to| to.major() < from.major() && is_manager(survey, machine))
+            to.engine.filter(|to| to.major() < newest.major() && is_manager(survey, machine))
         {
-            return Err(UpgradeError::Downgrade { machine: name.clone(), from, to }.into());
+            return Err(UpgradeError::Downgrade { machine: name.clone(), from: newest, to }.into());
         }
         if let Some((client, node)) = find_node(survey, name) {
-            for service in Evacuation::plan(&client, node, context.cancel).await?.staying {
-                let reason = if has_local_data(&service.spec) {
-                    "it has a local volume"
-                } else {
-                    "no other node takes its tasks"
-                };
-                notes.push((
-                    format!("! {} stops on {name} until that is back", service.spec.name),
-                    reason,
-                ));
-            }
+            let data = match survey.engine(name) {
+                Some(_) => read_machine(cluster, machine, context.cancel).await?,
+                // An interruption has left it off, so its tasks have ended.
+                None => Vec::new(),
+            };
+            let evacuation = Evacuation::plan(&client, node, &data, context.cancel).await?;
+            notes.extend(evacuation.staying.iter().map(|(service, reason)| {
+                (format!("! {} stops on {name} until that is back", service.spec.name), *reason)
+            }));
+            notes.extend(evacuation.anonymous.iter().map(|data| {
+                let text = format!("! {} loses its {data} on {name}", data.format_services());
+                (text, "its next task gets an empty one")
+            }));
         }
         let local = survey.local(name);
         if local.is_some_and(|local| local.auto_lock) {

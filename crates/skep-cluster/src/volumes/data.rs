@@ -3,16 +3,21 @@
 //! New data is unpacked beside the volumes, and takes its place with one `rename`. Data that is there already becomes the volume
 //! `NAME.old`. So a volume is never partly written, and nothing is deleted.
 
+mod undo;
+
 use std::{path::Path, time::Duration};
 
 use serde_json::{Value, json};
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_guest::{Command, Guest, GuestError};
+use skep_service::api::Id;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader, duplex, empty, sink};
 use tokio_util::sync::CancellationToken;
 
-use super::{VolumePlace, delete_volume, is_local, list_containers, list_of_engine};
+use super::{
+    VolumePlace, delete_volume, is_local, is_of_services, list_containers, list_of_engine,
+};
 use crate::{Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAccess, tree::BUFFER};
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
@@ -67,6 +72,8 @@ pub(crate) struct VolumeFiles {
     guest: Guest,
     /// The engine's data directory.
     root: String,
+    /// The services whose tasks may keep it mounted while its files are replaced.
+    pub(super) shared_with: Vec<Id>,
 }
 
 impl VolumeFiles {
@@ -113,7 +120,8 @@ impl VolumeFiles {
                 "invalid volume name `{name}`: use two or more letters, digits, `_`, `.` and `-`"
             )));
         }
-        Ok(Self { root: engine.info(cancel).await?.data_root, place, engine, guest })
+        let root = engine.info(cancel).await?.data_root;
+        Ok(Self { place, engine, guest, root, shared_with: Vec::new() })
     }
 
     fn data_path(&self, name: &str) -> String {
@@ -148,7 +156,8 @@ impl VolumeFiles {
         &self,
         cancel: &CancellationToken,
     ) -> Result<bool, ClusterError> {
-        Ok(!list_containers(&self.engine, &self.place.name, false, cancel).await?.is_empty())
+        let containers = list_containers(&self.engine, &self.place.name, false, cancel).await?;
+        Ok(containers.iter().any(|container| !is_of_services(container, &self.shared_with)))
     }
 
     pub(crate) async fn check_unused(
@@ -251,7 +260,7 @@ impl VolumeFiles {
     pub(super) async fn retire(&self, context: Context<'_>) -> Result<(), ClusterError> {
         self.set_aside(context).await?;
         match delete_volume(&self.engine, &self.place.name, context.cancel).await {
-            // A stopped container keeps the empty volume.
+            // A stopped container, or a global service, keeps the empty volume.
             Err(error) if matches!(error.api(), Some((409, _))) => Ok(()),
             deleted => Ok(deleted?),
         }

@@ -10,12 +10,21 @@
 use std::time::Duration;
 
 use skep_context::{Context, break_if, poll_until};
-use skep_service::pins::{HERE, MOVING, VolumeGroup, format_label, group_volumes, uses_volume};
+use skep_service::{
+    api::{Mode, Service, Task},
+    pins::{HERE, MOVING, VolumeGroup, format_label, uses_volume},
+};
 use skep_swarm::{Node, NodeId};
 use tokio_util::sync::CancellationToken;
 
-use super::{VolumePlace, data::VolumeFiles, find_copies, label_node, list_containers};
-use crate::{ClusterError, connect::nodes::SwarmAccess};
+use super::{
+    Data, Depth, Inventory, VolumePlace, data::VolumeFiles, is_of_services, label_node,
+    list_containers,
+};
+use crate::{
+    ClusterError,
+    connect::nodes::{NodeEngine, SwarmAccess},
+};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -26,6 +35,10 @@ pub struct VolumeMove {
     pub group: VolumeGroup,
     pub from: String,
     pub to: String,
+    /// The other data of its services, which stays on the source.
+    pub left_behind: Vec<Data>,
+    /// The global services that mount the volumes. They keep running, and restart afterwards to see the new files.
+    agents: Vec<Service>,
 }
 
 fn has_label(node: &Node, group: &VolumeGroup, value: &str) -> bool {
@@ -42,14 +55,17 @@ pub(crate) async fn plan_moves(
     single: Option<&VolumePlace>,
     cancel: &CancellationToken,
 ) -> Result<Vec<VolumeMove>, ClusterError> {
-    let client = access.services();
-    let (services, tasks) = tokio::try_join!(client.list(cancel), client.tasks(&[], cancel))?;
-    let (copies, remote) = find_copies(access, cancel).await?;
-    let mut groups = group_volumes(&services, &remote);
+    let inventory = Inventory::take(access, Depth::Names, cancel).await?;
+    let Inventory { services, tasks, .. } = &inventory;
+    let mut groups = inventory.group_volumes(services);
     if let Some(VolumePlace { name, .. }) = single {
         groups.retain(|group| group.volumes.contains(name));
         if groups.is_empty() {
-            if services.iter().any(|one| uses_volume(&one.spec, name)) || !copies.contains_key(name)
+            if let Some(silent) = inventory.silent.iter().find(|one| one.is_unexpected()) {
+                return Err(silent.refuse(&format!("find volume {name}")));
+            }
+            if services.iter().any(|one| uses_volume(&one.spec, name))
+                || !inventory.list_copies().contains_key(name)
             {
                 return Err(ClusterError::request(format!(
                     "{name} is not a local volume of services with one task"
@@ -61,7 +77,10 @@ pub(crate) async fn plan_moves(
     }
     let (mut moves, mut nodes) = (Vec::new(), access.nodes.clone());
     for group in groups {
-        let (holders, volumes) = (group.locate(&nodes, &tasks, &copies), group.format_volumes());
+        let volumes = group.format_volumes();
+        let holders = inventory
+            .locate(&group, &nodes)
+            .map_err(|silent| silent.refuse(&format!("find the data of {volumes}")))?;
         let is_source = |node: &&Node| single.is_some() || leaving.contains(&node.id);
         let interrupted =
             nodes.iter().filter(is_source).find(|node| has_label(node, &group, MOVING));
@@ -81,8 +100,14 @@ pub(crate) async fn plan_moves(
                 ));
             }
             ([holder], _) if holder.id != from.id => holder.id.as_str(),
-            (_, Some(place)) => &place.node,
-            _ => match group.choose_node(others, &tasks) {
+            (_, Some(place)) => {
+                let named = &access.find_node(&place.node)?.id;
+                if let Some(node) = nodes.iter().find(|one| one.id == *named && one.id != from.id) {
+                    check_target(&group, node, tasks)?;
+                }
+                &place.node
+            }
+            _ => match group.choose_node(others, tasks) {
                 Some(node) => node.id.as_str(),
                 None => {
                     return Err(ClusterError::refusal(
@@ -97,34 +122,96 @@ pub(crate) async fn plan_moves(
             continue;
         }
         access.log_in(source, cancel).await?;
-        for (volume, node) in group
-            .volumes
-            .iter()
-            .flat_map(|volume| [(volume, source), (volume, target)])
-            .collect::<Vec<_>>()
-        {
-            for container in list_containers(&node.engine, volume, false, cancel).await? {
-                let service = &container["Labels"]["com.docker.swarm.service.id"];
-                if group.services.iter().all(|own| service != own.id.as_str()) {
-                    let name =
-                        container["Names"][0].as_str().unwrap_or_default().trim_start_matches('/');
-                    return Err(ClusterError::refusal(
-                        format!("container {name} on {} also uses volume {volume}", node.name),
-                        "stop it first",
-                    ));
-                }
-            }
+        // What the source has is unknown, or whether the target has room for it.
+        let is_needed = |id: &NodeId| *id == source.id || *id == target.id;
+        if let Some(silent) = inventory.silent.iter().find(|one| is_needed(&one.id)) {
+            return Err(silent.refuse(&format!("move {volumes}")));
         }
+        let agents = list_agents(&group, services);
+        check_containers(&group, &agents, [source, target], cancel).await?;
         for node in nodes.iter_mut().filter(|node| node.id == target.id) {
             node.labels
                 .extend(group.volumes.iter().map(|volume| (format_label(volume), HERE.into())));
         }
-        moves.push(VolumeMove { group, from: source.name.clone(), to: target.name.clone() });
+        let (from, to) = (source.name.clone(), target.name.clone());
+        let left_behind = list_left_behind(&inventory, &group, &from);
+        moves.push(VolumeMove { group, from, to, left_behind, agents });
     }
     Ok(moves)
 }
 
+/// Refuses a node on which a service of the group could not run. One without tasks may get other constraints later.
+pub(super) fn check_target(
+    group: &VolumeGroup,
+    node: &Node,
+    tasks: &[Task],
+) -> Result<(), ClusterError> {
+    let mut running = group.clone();
+    running.services.retain(|one| one.spec.mode != Mode::Replicated { replicas: Some(0) });
+    let Some(obstacle) = running.list_obstacles(node, tasks).into_iter().next() else {
+        return Ok(());
+    };
+    let volumes = group.format_volumes();
+    Err(ClusterError::refusal(
+        format!("the services of {volumes} cannot run on {}: {obstacle}", node.called()),
+        "choose another node, or scale the services to 0 until they can run there",
+    ))
+}
+
+fn list_agents(group: &VolumeGroup, services: &[Service]) -> Vec<Service> {
+    let is_agent = |Service { spec, .. }: &&Service| {
+        spec.mode == Mode::Global {} && group.volumes.iter().any(|name| uses_volume(spec, name))
+    };
+    services.iter().filter(is_agent).cloned().collect()
+}
+
+fn list_left_behind(inventory: &Inventory, group: &VolumeGroup, source: &str) -> Vec<Data> {
+    let stays = |data: &&Data| {
+        data.node == source
+            && data.is_stored()
+            && !group.volumes.contains(&data.name)
+            && group.services.iter().any(|one| data.services.contains(&one.spec.name))
+    };
+    inventory.list_data().filter(stays).cloned().collect()
+}
+
+/// Refuses volumes that a container mounts which the move neither stops nor restarts.
+async fn check_containers(
+    group: &VolumeGroup,
+    agents: &[Service],
+    nodes: [&NodeEngine; 2],
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let known: Vec<_> = group.services.iter().chain(agents).map(|one| one.id.clone()).collect();
+    for volume in &group.volumes {
+        for node in nodes {
+            let containers = list_containers(&node.engine, volume, false, cancel).await?;
+            if let Some(other) = containers.iter().find(|one| !is_of_services(one, &known)) {
+                let name = other["Names"][0].as_str().unwrap_or_default().trim_start_matches('/');
+                return Err(ClusterError::refusal(
+                    format!("container {name} on {} also uses volume {volume}", node.name),
+                    "stop it first",
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
 impl VolumeMove {
+    pub(crate) fn list_steps(&self) -> Vec<(String, &'static str)> {
+        let Self { group, from, to, left_behind, agents } = self;
+        let text = format!("~ move volume {} from {from} to {to}", group.format_volumes());
+        let mut steps = vec![(text, "its services stop meanwhile; the old copy stays")];
+        steps.extend(agents.iter().map(|agent| {
+            (format!("~ restart {}", agent.spec.name), "it then has the data on the new node only")
+        }));
+        steps.extend(left_behind.iter().map(|data| {
+            (format!("! {data} stays on {from}"), "the new tasks start without that data")
+        }));
+        steps
+    }
+
     pub(crate) async fn run(
         &self,
         access: &SwarmAccess,
@@ -143,10 +230,13 @@ impl VolumeMove {
         for name in &group.volumes {
             let [source, target] = [&self.from, &self.to]
                 .map(|node| VolumePlace { node: node.clone(), name: name.clone() });
-            pairs.push(tokio::try_join!(
+            let (mut source, mut target) = tokio::try_join!(
                 VolumeFiles::open(access, &source, cancel),
                 VolumeFiles::open(access, &target, cancel)
-            )?);
+            )?;
+            source.shared_with = self.agents.iter().map(|agent| agent.id.clone()).collect();
+            target.shared_with.clone_from(&source.shared_with);
+            pairs.push((source, target));
         }
         if !is(to, HERE) {
             if !is(from, MOVING) {
@@ -162,6 +252,9 @@ impl VolumeMove {
         }
         for (source, _) in &pairs {
             source.retire(context).await?;
+        }
+        for agent in &self.agents {
+            access.services().replace_tasks(&agent.id, cancel).await?;
         }
         label(from, None).await
     }

@@ -70,7 +70,7 @@ impl Player {
             }
             Command::Down => {
                 let machines = self.bench.world.driver.machines().into_iter();
-                self.condemned.borrow_mut().extend(machines.map(|(id, ..)| id.machine.to_string()));
+                machines.for_each(|(id, ..)| self.condemn(&id.machine));
                 runner.execute(change::down(home, &self.name, context)).await
             }
             Command::Dissolve => runner.execute(change::dissolve(home, &self.name, context)).await,
@@ -104,12 +104,10 @@ impl Player {
             Command::Start => runner.execute(change::start(cluster, context)).await,
             Command::Upgrade(system) => {
                 self.bench.world.driver.release_system(system);
-                self.has_unfinished_upgrade.update(|had| had || !runner.is_undisturbed);
                 runner.execute(change::upgrade(cluster, &Default::default(), context)).await
             }
-            Command::Recover => {
-                runner.execute(change::recover_swarm(cluster, &Default::default(), context)).await
-            }
+            Command::Recover => Box::pin(self.recover(false, runner)).await,
+            Command::Data(command) => Box::pin(self.run_on_data(cluster, command, runner)).await,
             Command::Roll(action) => {
                 let machines = cluster.record().machines.iter();
                 let names: Vec<_> = machines.map(|machine| machine.name.to_string()).collect();
@@ -176,7 +174,7 @@ impl Player {
         let act = |action, force| change::machines(cluster, &names, action, force, context);
         match *command {
             Command::Remove { force, .. } => {
-                self.condemned.borrow_mut().insert(machine.to_string());
+                self.condemn(machine);
                 runner.execute(act(MachineAction::Remove, force)).await
             }
             Command::Power { power, force, .. } => {
@@ -266,7 +264,7 @@ impl Player {
         self.with_driver(spec)
     }
 
-    fn with_driver(&self, mut spec: ClusterSpec) -> ClusterSpec {
+    pub(crate) fn with_driver(&self, mut spec: ClusterSpec) -> ClusterSpec {
         (spec.driver, spec.remove_failed) = (Some(self.driver.get()), true);
         spec
     }
@@ -286,7 +284,7 @@ fn init_swarm<'a>(
 }
 
 /// Returns the spec of a file with a cluster's recorded nodes, and one more setting; `None` without a manager.
-fn edit_spec(cluster: &Cluster, edit: Edit, directory: &Path) -> Option<ClusterSpec> {
+pub(crate) fn edit_spec(cluster: &Cluster, edit: Edit, directory: &Path) -> Option<ClusterSpec> {
     let machines = cluster.record().machines.iter();
     let mut nodes: Vec<_> =
         machines.filter_map(|one| Some(Node::new(one.name.clone(), one.role?))).collect();
@@ -311,14 +309,16 @@ fn edit_spec(cluster: &Cluster, edit: Edit, directory: &Path) -> Option<ClusterS
         }
         Edit::Image => spec.images.push(save_image(directory)),
         Edit::Registry(exists) => spec.registry = Some(exists),
-        Edit::Stack(exists) => spec.stacks = Some(Vec::from_iter(exists.then(load_stack))),
+        Edit::Stack(exists) => {
+            let text = "services:\n  web:\n    image: localhost/app:1\n";
+            spec.stacks = Some(Vec::from_iter(exists.then(|| load_stack(text.into()))));
+        }
     }
     spec.nodes = Nodes::Exactly(nodes);
     Some(spec)
 }
 
-fn load_stack() -> Project {
-    let text = "services:\n  web:\n    image: localhost/app:1\n".to_owned();
+pub(crate) fn load_stack(text: String) -> Project {
     let files = [ComposeFile { name: "compose.yaml".into(), text }];
     Project::load("shop", &files, Path::new("/"), &Default::default()).unwrap()
 }
@@ -361,8 +361,16 @@ async fn deploy(
     });
     let (manager, _) = cluster.manager(cancel).await?;
     manager.post_json("/services/create", &[], &spec, cancel).await?;
+    await_tasks(&manager, cancel).await
+}
+
+/// Waits until new tasks run.
+pub(crate) async fn await_tasks(
+    manager: &skep_engine::Engine,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
     // The simulated leader assigns tasks when it is queried.
-    Services::new(&manager).tasks(&[], cancel).await?;
+    Services::new(manager).tasks(&[], cancel).await?;
     tokio::time::sleep(DEPLOY_TIME).await;
     Ok(())
 }

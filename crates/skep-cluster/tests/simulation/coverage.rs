@@ -7,26 +7,21 @@ use skep_model::Role;
 
 use crate::{
     history::{
-        Change, Command, Damage, Edit, Event, Fault, ImageCommand, SnapshotCommand, SwarmCommand,
+        Change, Command, Damage, DataCommand, Edit, Event, Fault, ImageCommand, SnapshotCommand,
+        SwarmCommand,
     },
     run,
 };
 
 /// The kinds that need real hosts, disks or a streamed response, each with the end-to-end test that covers it.
-const NOT_SIMULATED: [(&str, &str); 15] = [
+const NOT_SIMULATED: [(&str, &str); 9] = [
+    ("ReleaseServices", "developing::the_page_is_followed_on_containers"),
     ("AdoptHost", "hosts::a_host_is_taken_over_ssh_and_given_back"),
     ("ImportMachine", "iso::a_disk_of_docker_machines_is_taken_over"),
     ("CloneCluster", "copies::clones_are_isolated_on_qemu"),
     ("CopyImage", "images::machines_added_one_by_one_have_them"),
     ("BuildImages", "developing::the_page_is_followed_on_containers"),
     ("SendImage", "developing::the_page_is_followed_on_containers"),
-    ("PinVolumes", "developing::the_page_is_followed_on_containers"),
-    ("MoveVolumes", "developing::the_page_is_followed_on_containers"),
-    ("CopyVolume", "developing::the_page_is_followed_on_containers"),
-    ("ImportVolume", "developing::the_page_is_followed_on_containers"),
-    ("RemoveVolume", "developing::the_page_is_followed_on_containers"),
-    ("BackUpSwarm", "recovery::the_same_swarm_returns"),
-    ("RestoreVolumes", "recovery::the_same_swarm_returns"),
     ("Remount", "developing::faults_cost_no_data"),
     ("CreateDirectory", "developing::faults_cost_no_data"),
 ];
@@ -108,6 +103,17 @@ fn scripts() -> Vec<Vec<Event>> {
             Command::Image(ImageCommand::Load),
             Command::Image(ImageCommand::Prune),
             Command::Edit(Edit::Image),
+        ]),
+        // Data.
+        without_faults([
+            Up { managers: 1, workers: 1 },
+            Command::Data(DataCommand::Deploy(0)),
+            Command::Data(DataCommand::Copy(0)),
+            Command::Data(DataCommand::Import(0)),
+            Command::Data(DataCommand::Backup),
+            Command::Data(DataCommand::Evacuate(1)),
+            Command::Data(DataCommand::Prune),
+            Command::Data(DataCommand::Restore),
         ]),
         // The secrets of a swarm.
         without_faults([

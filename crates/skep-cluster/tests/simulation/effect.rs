@@ -64,6 +64,7 @@ impl Effect {
             }
             EffectKind::EngineRestarted => &[
                 "~ provision #",
+                "~ restart the engine of #",
                 "~ upgrade the engine of #",
                 "~ renew the certificates of #'s engine",
                 "~ set debug of #'s engine",
@@ -104,8 +105,15 @@ impl Effect {
             EffectKind::AvailabilitySet => {
                 &["~ set # to *", REMOVE, RESIZE, UPGRADE, TRUST, DISTRUST]
             }
-            EffectKind::Labeled => &["~ label # *"],
-            EffectKind::NodeRemoved => &["- remove node #", REMOVE],
+            EffectKind::Labeled => &[
+                "~ label # *",
+                "+ keep *",
+                "~ move volume *",
+                "- remove volume #:*",
+                "~ restart the swarm on #",
+            ],
+            // A machine that gets the state of another node loses its own.
+            EffectKind::NodeRemoved => &["- remove node #", "~ restart the swarm on #", REMOVE],
         };
         // A machine that joins again inherits the settings of its stale node entry, which is demoted and removed.
         let replacements: &[&str] = match self.kind {

@@ -10,6 +10,8 @@ use skep_guest::{
 use skep_model::Role;
 use skep_pki::CaCertificate;
 
+use crate::volumes::Volumes;
+
 /// The time at which the simulation begins, in seconds since 1970.
 pub(crate) const NOW: u64 = 1_700_000_000;
 
@@ -26,6 +28,8 @@ pub(crate) struct Guest {
     process: usize,
     pub(crate) has_crashed_engine: bool,
     pub(crate) has_image: bool,
+    pub(crate) has_full_disk: bool,
+    pub(crate) volumes: Volumes,
     /// How far its clock is behind, in seconds.
     pub(crate) clock_lag: u64,
 }
@@ -41,12 +45,13 @@ pub(crate) struct Output {
 }
 
 impl Guest {
-    pub(crate) fn new<'a>(
-        certificate: String,
-        roots: impl Iterator<Item = &'a CaCertificate>,
-    ) -> Self {
+    pub(crate) fn new(certificate: String) -> Self {
+        Self { certificate, ..Self::default() }
+    }
+
+    pub(crate) fn set_roots<'a>(&mut self, roots: impl Iterator<Item = &'a CaCertificate>) {
         let roots = roots.map(|root| (root_path(&root.file_name()), root.pem().to_owned()));
-        Self { certificate, roots: roots.collect(), ..Self::default() }
+        self.roots = roots.collect();
     }
 
     pub(crate) fn start_engine(&mut self) {
@@ -56,6 +61,13 @@ impl Guest {
 
     /// Runs a command. `role` is the one in the certificate of the machine's node.
     pub(crate) fn run(&mut self, command: &Command, role: Option<Role>) -> Output {
+        let needs_space = ["writing volume ", "saving the swarm's state"];
+        if self.has_full_disk && needs_space.iter().any(|one| command.what().starts_with(one)) {
+            return Output { code: 2, ..Output::default() };
+        }
+        if let Some(output) = self.volumes.run(command) {
+            return output;
+        }
         let mut output = Output::default();
         let restart = if self.is_restart_due { "@ restart\n" } else { "" };
         let input = || String::from_utf8_lossy(input_of(command)).into_owned();
@@ -104,11 +116,12 @@ impl Guest {
             "starting the registry" => self.has_registry = true,
             "removing the registry" => self.has_registry = false,
 
-            "reading the swarm's state" => output.archive = Some(MANAGER_FILES.clone()),
             // Nothing listens on the swarm's port after a node has left.
             "`grep`" => output.code = 1,
             "`cat`"
             | "saving the swarm's state"
+            | "comparing the swarm's state"
+            | "waiting for a Raft snapshot"
             | "diagnosing: the engine"
             | "watching the engine start"
             | "reading the registry's configuration"
@@ -120,21 +133,6 @@ impl Guest {
         output
     }
 }
-
-/// Stands for the files of every manager, because simulated managers have the same state: valid PEM and an empty log.
-static MANAGER_FILES: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(|| {
-    let pem = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
-    let files = ["node.key", "node.crt", "root-ca.crt"]
-        .map(|name| (format!("certificates/swarm-{name}"), pem));
-    let mut archive =
-        tar::Builder::new(flate2::write::GzEncoder::new(Vec::new(), Default::default()));
-    for (path, text) in files.into_iter().chain([("raft/wal-v3-encrypted/0.wal".into(), "")]) {
-        let mut header = tar::Header::new_gnu();
-        header.set_size(text.len() as u64);
-        archive.append_data(&mut header, path, text.as_bytes()).unwrap();
-    }
-    archive.into_inner().unwrap().finish().unwrap()
-});
 
 fn root_path(name: &str) -> String {
     format!("{SYSTEM_DIRECTORY}/{name}")

@@ -79,6 +79,7 @@ pub(crate) enum Command {
     Swarm(SwarmCommand),
     Image(ImageCommand),
     Snapshot(SnapshotCommand),
+    Data(DataCommand),
     /// A command of the docker CLI, without skep.
     Docker {
         machine: usize,
@@ -148,6 +149,31 @@ pub(crate) enum SnapshotCommand {
     Remove,
 }
 
+/// Commands about the volume of the only service that has one.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum DataCommand {
+    /// `up` with a stack that has this service, in some version.
+    Deploy(usize),
+    /// `docker service create` with a long restart delay, and without a pin.
+    Create,
+    /// `docker secret create`.
+    CreateSecret(usize),
+    /// `volume move` to a machine.
+    Move(usize),
+    /// `node drain --move-volumes`, without the drain.
+    Evacuate(usize),
+    /// `volume copy` to another name on a machine.
+    Copy(usize),
+    /// `volume import` under that name.
+    Import(usize),
+    /// `volume rm` of all volumes that no service names.
+    Prune,
+    /// `swarm backup --volumes`.
+    Backup,
+    /// `swarm restore --force` of the last backup.
+    Restore,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Damage {
     CrashedEngine,
@@ -173,6 +199,12 @@ pub(crate) enum Fault {
     Pause(usize, Duration),
     /// An engine executes requests, but responds late while the command runs.
     Delay(usize, Duration),
+    /// An engine does not answer one query, after so many others.
+    Miss(usize),
+    /// The disk of a machine is full while the command runs.
+    Full(usize),
+    /// The tasks of a machine have just failed, so their successors are in their restart delay.
+    Crash(usize),
     /// A second command begins after some time.
     Beside(Command, Duration),
 }
@@ -226,6 +258,42 @@ pub(crate) fn history(random: &mut Random) -> Vec<Event> {
     events
 }
 
+/// Generates a random history of a cluster with data.
+pub(crate) fn history_with_data(random: &mut Random) -> Vec<Event> {
+    let service = if random.one_in(4) { DataCommand::Create } else { DataCommand::Deploy(0) };
+    let cluster = Command::Up { managers: random.pick([1, 1, 2, 3]), workers: 1 + random.below(2) };
+    let mut events = vec![cluster.into(), Command::Data(service).into()];
+    events.extend(random.one_in(2).then(|| Command::Data(DataCommand::Backup).into()));
+    for number in 0..=random.below(5) {
+        let (machine, command) = (random.below(5), data_command(random, service, number));
+        let fault = match random.below(8) {
+            0 | 1 => Some(Fault::Miss(random.below(120))),
+            2 => Some(random.pick([Fault::Full(machine), Fault::Crash(machine)])),
+            3 => Some(Fault::Kill(1 + random.below(120))),
+            _ => fault(random),
+        };
+        events.push(Event { command, fault });
+    }
+    events
+}
+
+fn data_command(random: &mut Random, service: DataCommand, number: usize) -> Command {
+    let machine = random.below(5);
+    Command::Data(match random.below(16) {
+        0..3 => DataCommand::Move(machine),
+        3 => DataCommand::Evacuate(machine),
+        4 if service != DataCommand::Create => DataCommand::Deploy(number),
+        5 => DataCommand::CreateSecret(number),
+        6 => random.pick([DataCommand::Copy(machine), DataCommand::Prune]),
+        7 => DataCommand::Backup,
+        8 | 9 => DataCommand::Restore,
+        10 => return Command::Docker { machine: 0, change: Change::Leave },
+        11 => return Command::Recover,
+        12 => return Command::Upgrade("new"),
+        _ => return command(random),
+    })
+}
+
 fn command(random: &mut Random) -> Command {
     let (managers, workers) = (1 + random.below(3), random.below(3));
     let (machine, force) = (random.below(5), random.one_in(4));
@@ -264,7 +332,7 @@ fn command(random: &mut Random) -> Command {
 
 fn fault(random: &mut Random) -> Option<Fault> {
     let most = if random.one_in(3) { 20 } else { 300 };
-    Some(match random.below(13) {
+    Some(match random.below(14) {
         0..3 => Fault::Kill(1 + random.below(most)),
         3 => Fault::Interrupt(Duration::from_millis(random.below(20_000) as u64)),
         4 if random.one_in(2) => Fault::Prune(random.below(5)),
@@ -273,6 +341,7 @@ fn fault(random: &mut Random) -> Option<Fault> {
         6 => Fault::Silence(random.below(5)),
         7 => Fault::Delay(random.below(5), Duration::from_millis(100 << random.below(10))),
         8 => Fault::Beside(command(random), Duration::from_millis(1 << random.below(13))),
+        9 => Fault::Miss(random.below(most)),
         _ => return None,
     })
 }

@@ -1,11 +1,11 @@
-//! What no command may cost: the quorum, the swarm, or all tasks of a service.
+//! What no command may cost: the quorum, the swarm, its objects, or all tasks of a service.
 
 use std::collections::BTreeMap;
 
 use skep_cluster::{machines::power::Power, plan::MachineAction};
 
 use crate::{
-    history::{Change, Command, Edit, Event, Fault},
+    history::{Change, Command, DataCommand, Edit, Event, Fault},
     player::Outcome,
     world::World,
 };
@@ -29,6 +29,8 @@ pub(crate) struct Before {
     has_pending_demotion: bool,
     /// The services that run on several nodes of a swarm with a leader.
     services: Vec<String>,
+    /// The services and secrets of a swarm that works.
+    objects: Vec<String>,
 }
 
 impl Before {
@@ -44,7 +46,8 @@ impl Before {
         let remaining: Vec<_> = remaining.map(|(hostname, _)| hostname).collect();
         let mut names = disks.values().flatten().filter_map(|disk| world.name_of(disk));
         let has_pending_demotion = names.any(|name| !remaining.contains(&name.to_string()));
-        Self { managers: swarms.managers(), disks, has_pending_demotion, services }
+        let objects = swarms.list_objects();
+        Self { managers: swarms.managers(), disks, has_pending_demotion, services, objects }
     }
 
     pub(crate) fn check_event(
@@ -64,12 +67,18 @@ impl Before {
         // The user has demoted one manager, and forces the removal of another: none may be left.
         let is_forced = |command: &Command| matches!(command, Command::Remove { force: true, .. });
         let abandons_swarm = self.has_pending_demotion && event.commands().any(is_forced);
-        if !abandons_swarm && !event.commands().any(ends_swarm) {
+        // Until a recovery has restarted the swarm, its state may only be in the store.
+        let is_in_store =
+            event.commands().any(|one| *one == Command::Recover) && world.has_stored_state();
+        if !abandons_swarm && !is_in_store && !event.commands().any(ends_swarm) {
             let removes = |command: &Command| matches!(command, Command::Remove { .. });
             self.check_swarm(world, excuses.is_abandoned || event.commands().any(removes))?;
         }
         if is_rolling(event) {
             self.check_services(world)?;
+        }
+        if event.commands().all(is_repair) && !excuses.is_abandoned {
+            self.check_objects(world)?;
         }
         let is_complete = matches!(outcome, Some(Ok(())));
         for command in event.commands() {
@@ -111,6 +120,16 @@ impl Before {
         }
     }
 
+    /// Checks that a repair has deleted no object of a swarm that worked.
+    pub(crate) fn check_objects(&self, world: &World) -> Result<(), String> {
+        let after = world.swarms.list_objects();
+        let missing = self.objects.iter().find(|object| !after.contains(object));
+        match missing.filter(|_| world.swarms.has_leader()) {
+            Some(object) => Err(format!("has deleted {object}")),
+            None => Ok(()),
+        }
+    }
+
     fn check_services(&self, world: &World) -> Result<(), String> {
         let outages = world.take_outages();
         match self.services.iter().find(|service| outages.contains(*service)) {
@@ -126,9 +145,35 @@ fn ends_swarm(command: &Command) -> bool {
         command,
         Command::Down
             | Command::Dissolve
+            | Command::Data(DataCommand::Restore)
             | Command::Leave { force: true, .. }
             | Command::Docker { change: Change::Leave, .. }
     )
+}
+
+fn is_repair(command: &Command) -> bool {
+    matches!(command, Command::Up { .. } | Command::Start | Command::Recover | Command::Roll(_))
+}
+
+/// Returns whether skep promises that an event leaves a service with its data, even without a pin.
+pub(crate) fn keeps_tasks_in_place(event: &Event) -> bool {
+    let is_harmless = match event.command {
+        Command::Data(DataCommand::Restore) => false,
+        Command::Up { .. } => event.fault.is_none(),
+        Command::Data(_) | Command::Upgrade(_) | Command::Deploy { .. } => true,
+        _ => false,
+    };
+    is_harmless
+        && event.fault.as_ref().is_none_or(|fault| {
+            matches!(
+                fault,
+                Fault::Kill(_)
+                    | Fault::Interrupt(_)
+                    | Fault::Miss(_)
+                    | Fault::Full(_)
+                    | Fault::Crash(_)
+            )
+        })
 }
 
 /// Returns whether the user or the host may stop managers that the quorum needs.

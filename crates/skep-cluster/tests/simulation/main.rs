@@ -10,18 +10,23 @@
 mod commands;
 mod concurrency;
 mod coverage;
+mod data;
+mod data_commands;
 mod effect;
 mod guest;
 mod history;
 mod images;
 mod invariants;
+mod ledger;
 mod maintenance;
+mod manager_files;
 mod planned;
 mod player;
 mod random;
 mod regressions;
 mod repair;
 mod sizes;
+mod volumes;
 mod world;
 
 use std::{
@@ -30,16 +35,16 @@ use std::{
 };
 
 use crate::{
-    history::{Event, history},
+    history::{Event, history, history_with_data},
     player::{HISTORY_TIMEOUT, Played, play},
     random::Random,
 };
 
-/// Histories in each test.
-const HISTORIES: u64 = 200;
+/// Histories in each test. Every third has data.
+const HISTORIES: u64 = 300;
 
 /// Failed histories after which a thread stops.
-const FAILURES: usize = 5;
+const FAILURES: usize = 10;
 
 fn run(history: &[Event], is_loud: bool) -> Result<Played, String> {
     // A history that panics is shortened and shown, too.
@@ -79,7 +84,8 @@ fn shorten(mut history: Vec<Event>) -> Vec<Event> {
 
 /// Returns the error and the shortest history if the history of a seed fails.
 fn failure(seed: u64, is_loud: bool) -> Option<String> {
-    let history = history(&mut Random::new(seed));
+    let generate = if seed % 3 == 2 { history_with_data } else { history };
+    let history = generate(&mut Random::new(seed));
     let error = run(&history, false).err()?;
     let shortest = shorten(history);
     let error = run(&shortest, is_loud).err().unwrap_or(error);

@@ -28,7 +28,7 @@ fn kill_and_repeat(before: &[Event], command: &Command, stride: usize, system: &
             (vec![], BTreeSet::from([system.into(), "active".into()])),
             "{steps}"
         );
-        if played.kills == 0 {
+        if played.hits == 0 {
             return assert!(steps > 10 * stride, "only {steps} steps");
         }
     }
@@ -36,8 +36,8 @@ fn kill_and_repeat(before: &[Event], command: &Command, stride: usize, system: &
 
 #[test]
 fn a_killed_upgrade_continues() {
-    kill_and_repeat(&create_swarm(1), &Command::Upgrade("new"), 23, "new");
-    kill_and_repeat(&create_swarm(3), &Command::Upgrade("new"), 41, "new");
+    kill_and_repeat(&create_swarm(1), &Command::Upgrade("new"), 11, "new");
+    kill_and_repeat(&create_swarm(3), &Command::Upgrade("new"), 37, "new");
 }
 
 #[test]

@@ -53,6 +53,12 @@ impl Runner<'_> {
         result
     }
 
+    /// As [`execute`](Self::execute), for a command that always shows its plan first.
+    pub(crate) async fn execute_shown<T>(self, change: Change<'_, T>) -> Result<(), ClusterError> {
+        self.note_told(change.plan().await?.steps.iter().map(|(step, _)| step));
+        self.execute(change).await
+    }
+
     /// Runs `up`, which makes its own plan. That of a dry run must be the same.
     pub(crate) async fn up(self, spec: &ClusterSpec) -> Result<(), ClusterError> {
         let (home, name) = (&self.player.bench.home, &self.player.name);
@@ -73,14 +79,16 @@ impl Runner<'_> {
         let (home, name) = (&self.player.bench.home, &self.player.name);
         let preview = self.make_plan(Box::pin(preview(home, name, spec, self.context))).await?;
         let is_uncertain = self.is_uncertain(&preview.plan);
-        let removals = preview.plan.steps.iter().filter_map(|step| match step {
-            Step::Remove { machine, .. } => Some(machine.to_string()),
-            _ => None,
-        });
-        self.player.condemned.borrow_mut().extend(removals);
+        for step in &preview.plan.steps {
+            if let Step::Remove { machine, .. } = step {
+                self.player.condemn(machine);
+            }
+        }
+        self.note_told(&list_steps(&preview));
         let result = Box::pin(apply(home, name, spec, &preview.plan, self.context)).await;
         if result.is_ok() {
             self.note_played(&preview.operations);
+            self.note_played(&preview.additional);
         }
         if !self.is_undisturbed {
             return result;
@@ -141,11 +149,18 @@ impl Runner<'_> {
             let is_resumed = matches!(effect.kind, EffectKind::Removed | EffectKind::NodeRemoved)
                 && condemned.contains(&effect.machine)
                 || effect.kind == EffectKind::AvailabilitySet
-                    && self.player.has_unfinished_upgrade.get();
+                    && self.player.left_drained.borrow().contains(&effect.machine);
             !is_resumed && !steps.iter().any(|step| effect.is_named_by(step))
         });
         if !effects.is_empty() {
             self.fail(format!("is {steps:?}, and does not name {effects:?}"));
+        }
+    }
+
+    fn note_told<'t>(self, steps: impl IntoIterator<Item = &'t String>) {
+        for step in steps {
+            self.player.say(&format!("## shown: {step}"));
+            self.player.bench.world.with_ledger(|ledger| ledger.note_told(step));
         }
     }
 

@@ -19,8 +19,8 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    history::{Event, Fault},
-    invariants::{Before, Excuses},
+    history::{Command, Event, Fault},
+    invariants::{Before, Excuses, keeps_tasks_in_place},
     world::Bench,
 };
 
@@ -43,7 +43,12 @@ pub(crate) struct Played {
     pub(crate) operations: BTreeSet<String>,
     /// The events whose commands have failed, with their errors.
     pub(crate) errors: Vec<String>,
-    pub(crate) kills: usize,
+    /// The kills and missed queries that came before the end of their commands.
+    pub(crate) hits: usize,
+    /// The volumes of the nodes before the repair, as `NODE:NAME`.
+    pub(crate) volumes: BTreeSet<String>,
+    /// The services and secrets then.
+    pub(crate) objects: Vec<String>,
     /// The guest systems of the machines, and the availabilities of the nodes, before the repair.
     pub(crate) found: BTreeSet<String>,
 }
@@ -58,8 +63,8 @@ pub(crate) struct Player {
     pub(crate) announced: Arc<Mutex<Vec<String>>>,
     /// The machines whose removal a command has begun, and a later one may complete.
     pub(crate) condemned: RefCell<BTreeSet<String>>,
-    /// Whether an upgrade may have left a node drained, which any later restart undoes.
-    pub(crate) has_unfinished_upgrade: Cell<bool>,
+    /// The nodes that a disturbed upgrade has left drained, which any later restart undoes.
+    pub(crate) left_drained: RefCell<BTreeSet<String>>,
     /// How a plan has differed from its execution.
     pub(crate) wrong_plan: Cell<Option<String>>,
     pub(crate) played: RefCell<Played>,
@@ -73,20 +78,25 @@ pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<Played, Str
     let world = &player.bench.world;
     for event in history {
         player.say(&format!("## {event}"));
+        world.with_ledger(|ledger| ledger.may_drift |= !keeps_tasks_in_place(event));
         let victim = player.inject_fault(event).await;
-        let before = Before::observe(world);
+        let (before, drained) = (Before::observe(world), player.list_drained());
         let outcome = Box::pin(player.run_event(event)).await;
         player.say(&format!("## ended: {outcome:?}"));
         if let Some(victim) = &victim {
             world.silence(victim, Duration::ZERO);
             world.delay(victim, Duration::ZERO);
+            world.fill_disk(victim, false);
         }
+        let has_missed = matches!(event.fault, Some(Fault::Miss(_))) && !world.miss_query(None);
+        player.note_drained(event, &drained);
+        player.check_data().map_err(|text| format!("{event} {text}"))?;
         if let Some(text) = player.wrong_plan.take() {
             return Err(format!("the plan of {event} {text}"));
         }
         let checked = before.check_event(world, event, &outcome, &mut excuses);
         checked.map_err(|text| format!("{event} {text}"))?;
-        player.played.borrow_mut().kills += usize::from(outcome.is_none());
+        player.played.borrow_mut().hits += usize::from(outcome.is_none() || has_missed);
         if let Some(Err(error)) = outcome {
             player.played.borrow_mut().errors.push(format!("{event}: {error}: {error:?}"));
         }
@@ -98,7 +108,12 @@ pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<Played, Str
     let availabilities =
         nodes.filter_map(|(_, spec)| spec["Availability"].as_str().map(String::from));
     player.played.borrow_mut().found = systems.chain(availabilities).collect();
+    player.played.borrow_mut().volumes = world.list_volumes();
+    player.played.borrow_mut().objects = world.swarms.list_objects();
+    world.follow_tasks();
     sleep(DETECTION_TIME).await;
+    player.check_data().map_err(|text| format!("the last command {text}"))?;
+    world.with_ledger(|ledger| ledger.may_drift = true);
     Box::pin(player.repair_and_remove(&excuses)).await?;
     Ok(player.played.take())
 }
@@ -107,24 +122,26 @@ impl Player {
     fn new(is_loud: bool) -> Self {
         let announced = Arc::<Mutex<Vec<String>>>::default();
         let (steps, start) = (announced.clone(), tokio::time::Instant::now());
+        let bench = Bench::new();
+        let world = Arc::downgrade(&bench.world);
         let events = Events::new(move |event| {
             if is_loud {
                 eprintln!("{:?} {event:?}", start.elapsed());
             }
-            if let skep_model::Event::Warning { text, .. } = &event
-                && let Some(lines) = text.strip_prefix("the plan has changed:\n")
-            {
+            let skep_model::Event::Warning { text, .. } = &event else { return };
+            world.upgrade().unwrap().with_ledger(|ledger| ledger.note_told(text));
+            if let Some(lines) = text.strip_prefix("the plan has changed:\n") {
                 steps.lock().unwrap().extend(lines.lines().map(|line| line.trim().to_owned()));
             }
         });
         Self {
-            bench: Bench::new(),
+            bench,
             name: "demo".parse().unwrap(),
             driver: Cell::new(DriverKind::Container),
             unlock_key: RefCell::default(),
             announced,
             condemned: RefCell::default(),
-            has_unfinished_upgrade: Cell::default(),
+            left_drained: RefCell::default(),
             wrong_plan: Cell::default(),
             played: RefCell::default(),
             events,
@@ -152,6 +169,31 @@ impl Player {
         (!names.is_empty()).then(|| names[number % names.len()].clone())
     }
 
+    /// Notes that the user has confirmed the removal of a machine.
+    pub(crate) fn condemn(&self, machine: &MachineName) {
+        self.condemned.borrow_mut().insert(machine.to_string());
+        self.bench.world.with_ledger(|ledger| ledger.condemn(machine.to_string()));
+    }
+
+    pub(crate) fn check_data(&self) -> Result<(), String> {
+        self.bench.world.follow_tasks();
+        self.bench.world.with_ledger(|ledger| ledger.violation.take()).map_or(Ok(()), Err)
+    }
+
+    fn list_drained(&self) -> BTreeSet<String> {
+        let nodes = self.bench.world.swarms.node_specs().into_values();
+        nodes.filter(|(_, spec)| spec["Availability"] == "drain").map(|(name, _)| name).collect()
+    }
+
+    /// Notes the nodes that an upgrade has drained since `before`, and forgets those that are active again.
+    fn note_drained(&self, event: &Event, before: &BTreeSet<String>) {
+        let (drained, mut left) = (self.list_drained(), self.left_drained.borrow_mut());
+        if event.fault.is_some() && event.commands().any(|one| matches!(one, Command::Upgrade(_))) {
+            left.extend(&drained - before);
+        }
+        left.retain(|node| drained.contains(node));
+    }
+
     /// Injects a fault of a machine, and returns that machine.
     async fn inject_fault(&self, event: &Event) -> Option<MachineId> {
         let world = &self.bench.world;
@@ -159,7 +201,16 @@ impl Player {
             Some(MachineId { cluster: self.name.clone(), machine: self.machine(*number)? })
         };
         match event.fault.as_ref()? {
-            Fault::Lose(number) => find(number).inspect(|id| world.driver.lose(id)),
+            Fault::Lose(number) => find(number).inspect(|id| {
+                world.with_ledger(|ledger| ledger.condemn(id.machine.to_string()));
+                world.driver.lose(id);
+            }),
+            Fault::Full(number) => find(number).inspect(|id| world.fill_disk(id, true)),
+            Fault::Crash(number) => find(number).inspect(|id| world.crash_tasks(&id.machine)),
+            Fault::Miss(after) => {
+                world.miss_query(Some(*after));
+                None
+            }
             Fault::Prune(number) => find(number).inspect(|id| world.driver.prune(id)),
             Fault::Cut(number) => {
                 let id = find(number)?;

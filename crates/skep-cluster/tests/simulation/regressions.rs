@@ -6,7 +6,7 @@ use skep_cluster::{machines::power::Power, plan::MachineAction};
 
 use crate::{
     check_histories,
-    history::{Change, Command, Edit, Fault},
+    history::{Change, Command, DataCommand, Edit, Fault},
 };
 
 #[test]
@@ -219,6 +219,24 @@ fn failed_histories_end_well() {
             Command::Docker { machine: 4, change: Change::Demote }.into(),
             Remove { machine: 3, force: false }.into(),
             Remove { machine: 3, force: true }.into(),
+        ],
+        // A manager that a restoration has continued without still runs.
+        vec![
+            Up { managers: 2, workers: 1 }.into(),
+            Command::Data(DataCommand::Backup).into(),
+            Command::Data(DataCommand::Restore).with(Fault::Silence(1)),
+        ],
+        // It starts again, and has the node ID with which another machine has restarted the swarm.
+        vec![
+            Up { managers: 1, workers: 2 }.into(),
+            Command::Data(DataCommand::Backup).into(),
+            Command::Data(DataCommand::Restore).with(Fault::Cut(0)),
+        ],
+        // A plan names the restart that an interrupted installation has left.
+        vec![
+            Command::Swap { managers: 2, workers: 0 }.into(),
+            Command::Trust { drain: false }.with(Fault::Kill(14)),
+            Command::Trust { drain: false }.into(),
         ],
     ];
     check_histories(&histories);

@@ -3,9 +3,10 @@
 
 use skep_cluster::{
     ClusterError, ClusterSpec, change,
+    error::RecoveryError,
     execute::{SwarmConflict, apply},
-    machines::down::down,
-    plan::{MachineAction, plan},
+    machines::{down::down, power::Power},
+    plan::{MachineAction, Step, plan},
     spec::Conflict,
     state::status::status,
 };
@@ -14,18 +15,28 @@ use skep_machine::roles::Discovery as _;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    history::DataCommand,
     invariants::{Before, Excuses},
+    planned::Runner,
     player::Player,
 };
+
+/// The number of errors whose advice a user follows.
+const MAX_ADVICE: usize = 5;
 
 impl Player {
     pub(crate) async fn repair_and_remove(&self, excuses: &Excuses) -> Result<(), String> {
         let (home, world, cancel) = (&self.bench.home, &self.bench.world, CancellationToken::new());
         let (context, before) = (self.context(&cancel), Before::observe(world));
         let mut spec = self.spec([("manager", 2), ("worker", 1)]);
-        let repaired = self.repair(&mut spec, context).await;
+        let repaired = Box::pin(self.repair(&mut spec, context)).await;
         repaired.map_err(|error| format!("one more `up` fails: {error}: {error:?}"))?;
         let checked = before.check_swarm(world, excuses.is_abandoned);
+        let checked = checked.and_then(|()| self.check_data());
+        let checked = checked.and_then(|()| match excuses.is_abandoned {
+            true => Ok(()),
+            false => before.check_objects(world),
+        });
         checked.map_err(|text| format!("one more `up` {text}"))?;
         let plan = plan(home, &self.name, &spec, context).await;
         let plan = plan.map_err(|error| format!("a second plan fails: {error:?}"))?;
@@ -58,32 +69,93 @@ impl Player {
         let plan_and_apply = async |spec: &ClusterSpec| {
             let plan = Box::pin(plan(home, &self.name, spec, context)).await?;
             self.say(&format!("## plan {:?}", plan.steps));
+            for step in &plan.steps {
+                if let Step::Remove { machine, .. } = step {
+                    self.condemn(machine);
+                }
+            }
             Box::pin(apply(home, &self.name, spec, &plan, context)).await
         };
         let mut result = plan_and_apply(spec).await;
-        if let Err(ClusterError::Conflict(Conflict::ByThemselves { .. })) = &result {
-            self.remove_singles(context).await?;
-            result = plan_and_apply(spec).await;
-        }
-        if let Err(ClusterError::Guarded { fix, .. }) = &result
-            && fix.words().is_some_and(|fix| fix.starts_with("start "))
-        {
-            change::start(&self.open_cluster()?, context).execute().await?;
-            result = plan_and_apply(spec).await;
-        }
-        if let Err(ClusterError::NoSwarm { doubt, .. }) = &result {
-            self.say(&format!("## no swarm: {doubt}"));
-            match doubt {
-                SwarmConflict::NoQuorum { .. } => {
-                    change::recover_swarm(&self.open_cluster()?, &Default::default(), context)
-                        .execute()
-                        .await?;
-                }
-                _ => spec.replace_swarm = true,
-            }
-            result = plan_and_apply(spec).await;
+        for _ in 0..MAX_ADVICE {
+            let Err(error) = result else { break };
+            self.say(&format!("## refused: {error}"));
+            result = match Box::pin(self.follow_advice(error, spec, context)).await {
+                Ok(()) => plan_and_apply(spec).await,
+                failed => failed,
+            };
         }
         result
+    }
+
+    /// Does what an error advises. Returns it if there is no advice.
+    async fn follow_advice(
+        &self,
+        error: ClusterError,
+        spec: &mut ClusterSpec,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let (cluster, runner) =
+            (self.open_cluster(), Runner { player: self, context, is_undisturbed: false });
+        match &error {
+            ClusterError::Conflict(Conflict::ByThemselves { .. }) => {
+                self.remove_singles(context).await
+            }
+            ClusterError::Guarded { fix, .. }
+                if fix.words().is_some_and(|fix| fix.starts_with("start ")) =>
+            {
+                change::start(&cluster?, context).execute().await.map(drop)
+            }
+            ClusterError::NoSwarm { doubt: SwarmConflict::NoQuorum { .. }, .. } => {
+                self.recover(false, runner).await
+            }
+            ClusterError::NoSwarm { .. }
+            | ClusterError::Recovery(RecoveryError::NoState { .. }) => {
+                spec.replace_swarm = true;
+                Ok(())
+            }
+            ClusterError::Recovery(RecoveryError::Interrupted { backup: Some(_) }) => {
+                match self.recover(false, runner).await {
+                    // There was no working swarm to keep.
+                    Err(ClusterError::Recovery(RecoveryError::Interrupted { .. })) => {
+                        self.run_on_data(&cluster?, DataCommand::Restore, runner).await
+                    }
+                    recovered => recovered,
+                }
+            }
+            ClusterError::Recovery(RecoveryError::Gone { machines }) => {
+                let (cluster, names) =
+                    (cluster?, Vec::from_iter(machines.iter().map(ToString::to_string)));
+                change::start(&cluster, context).execute().await?;
+                let act = |action| change::machines(&cluster, &names, action, false, context);
+                match act(MachineAction::Power(Power::On)).execute().await {
+                    // Only its disk is left.
+                    Err(error) if format!("{error:?}").contains("NoSuchMachine") => {
+                        machines.iter().for_each(|machine| self.condemn(machine));
+                        act(MachineAction::Remove).execute().await
+                    }
+                    started => started,
+                }
+            }
+            ClusterError::Recovery(RecoveryError::ManagersMayRun { managers }) => {
+                let cluster = cluster?;
+                if managers.iter().all(|name| cluster.machine(name).is_err()) {
+                    return self.recover(true, runner).await;
+                }
+                // The machines run afterwards, also if their swarm does not work.
+                drop(change::start(&cluster, context).execute().await);
+                Ok(())
+            }
+            ClusterError::Recovery(_) => self.recover(false, runner).await,
+            // A service that is pinned to a removed machine rightly waits.
+            ClusterError::NotConverged(short)
+                if short.service.ends_with("db")
+                    && self.bench.world.with_ledger(|ledger| ledger.is_empty()) =>
+            {
+                Ok(())
+            }
+            _ => Err(error),
+        }
     }
 
     /// Removes the machines outside of the swarm, which `up` keeps because they were created individually.

@@ -13,21 +13,23 @@ use skep_cluster::{Home, Settings};
 use skep_engine::memory::{Answering, Asked, Engines};
 use skep_guest::{
     Access, Command, Obstacle,
-    fake::{Machines, Running},
+    fake::{Machines, Running, input_of},
 };
 use skep_machine::{
     Login, MachineId,
     fake::{Disk, FakeDriver},
 };
 use skep_model::{MachineName, MachineState};
-use skep_swarm::fake::FakeSwarms;
+use skep_swarm::fake::{FakeSwarms, RunningTask};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
 use crate::{
     effect::{Effect, EffectKind, compare_nodes},
-    guest::{Guest, NOW},
+    guest::{Guest, NOW, Output},
     images,
+    ledger::Ledger,
+    manager_files::ManagerFiles,
 };
 
 /// The duration of an engine's request.
@@ -68,12 +70,17 @@ struct State {
     effects: Vec<Effect>,
     /// The services that have run on no node after one of the effects.
     outages: BTreeSet<String>,
+    /// The number of queries to engines until one gets no answer.
+    miss: Option<usize>,
+    ledger: Ledger,
+    manager_files: ManagerFiles,
 }
 
 struct Machine {
     id: MachineId,
     address: String,
     state: MachineState,
+    has_booted: bool,
     /// When it got this state.
     since: Instant,
     /// Its SSH and engine sockets.
@@ -131,6 +138,59 @@ impl World {
         self.lock().delays.insert(machine.clone(), time);
     }
 
+    /// Lets an engine miss a query, after so many others. Returns whether the previous one was still to come.
+    pub(crate) fn miss_query(&self, after: Option<usize>) -> bool {
+        std::mem::replace(&mut self.lock().miss, after).is_some()
+    }
+
+    pub(crate) fn fill_disk(&self, id: &MachineId, is_full: bool) {
+        for machine in self.lock().machines.values_mut().filter(|one| one.id == *id) {
+            machine.guest.has_full_disk = is_full;
+        }
+    }
+
+    /// Lets the tasks of a machine fail.
+    pub(crate) fn crash_tasks(&self, name: &MachineName) {
+        let hosts = Vec::from_iter(self.lock().machines.keys().cloned());
+        let host = hosts.iter().find(|host| self.name_of(host).as_ref() == Some(name)).unwrap();
+        self.swarms.crash_tasks(host);
+    }
+
+    /// Whether the store has the state of a swarm that is being recovered.
+    pub(crate) fn has_stored_state(&self) -> bool {
+        let cluster = self.layout.cluster(&"demo".parse().unwrap());
+        cluster.directory().join("recovery.tar.gz").exists()
+    }
+
+    /// Reads or changes what is known about the data.
+    pub(crate) fn with_ledger<T>(&self, visit: impl FnOnce(&mut Ledger) -> T) -> T {
+        visit(&mut self.lock().ledger)
+    }
+
+    /// Returns the volumes of all nodes, as `NODE:NAME`.
+    pub(crate) fn list_volumes(&self) -> BTreeSet<String> {
+        let (state, mut all) = (self.lock(), BTreeSet::new());
+        for (host, Machine { id, guest, .. }) in &state.machines {
+            let names = guest.volumes.names().iter().filter(|_| self.swarms.is_listed(host));
+            all.extend(names.map(|name| format!("{}:{name}", id.machine)));
+        }
+        all
+    }
+
+    /// Lets the tasks that run write, and checks the data. Returns the tasks.
+    pub(crate) fn follow_tasks(&self) -> Vec<RunningTask> {
+        let tasks = self.swarms.running_tasks();
+        let State { machines, ledger, .. } = &mut *self.lock();
+        ledger.check_disks(
+            &machines.values().map(|one| (one.id.machine.as_str(), &one.guest.volumes)),
+        );
+        for task in &tasks {
+            let Machine { id, guest, .. } = machines.get_mut(&task.host).unwrap();
+            ledger.write(task, id.machine.as_str(), &mut guest.volumes);
+        }
+        tasks
+    }
+
     /// Changes the system of a machine from outside.
     pub(crate) fn damage(&self, name: &MachineName, damage: impl FnOnce(&mut Guest)) {
         let mut state = self.lock();
@@ -165,6 +225,7 @@ impl World {
     }
 
     fn note(&self, effects: Vec<Effect>) {
+        self.follow_tasks();
         let services = self.swarms.count_nodes_of_services().into_iter();
         let mut state = self.lock();
         state.effects.extend(effects);
@@ -195,8 +256,14 @@ impl World {
             if !was.exists() && now.exists() {
                 let kind = if had_disk { EffectKind::Rebuilt } else { EffectKind::Created };
                 effects.push(machine.effect(kind));
+                machine.has_booted = false;
             }
             let runs = now == MachineState::Running;
+            if runs && !std::mem::replace(&mut machine.has_booted, true) {
+                // A machine that is created around its disk reads a new seed, too.
+                let anchors = self.driver.seed(&machine.id).unwrap().certificates;
+                machine.guest.set_roots(anchors.iter().map(|one| &one.certificate));
+            }
             if runs != (was == MachineState::Running) {
                 machine.since = Instant::now();
                 machine.guest.start_engine();
@@ -216,14 +283,14 @@ impl World {
 
     fn new_machine(&self, id: MachineId, disk: Disk) -> Machine {
         let access = Login::new(&self.layout, &self.runtime, &self.store, &id).access(None);
-        let anchors = self.driver.seed(&id).unwrap().certificates;
         Machine {
             id,
             address: disk.address.to_string(),
             state: MachineState::Absent,
+            has_booted: false,
             since: Instant::now(),
             sockets: [access.control, access.engine],
-            guest: Guest::new(disk.certificate, anchors.iter().map(|one| &one.certificate)),
+            guest: Guest::new(disk.certificate),
         }
     }
 
@@ -276,6 +343,15 @@ impl Engines for World {
             Err(Obstacle::NoAnswer) => return Box::pin(std::future::pending()),
             _ => return Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }),
         };
+        if asked.request.starts_with("GET ") {
+            let miss = &mut self.lock().miss;
+            if miss.take_if(|left| *left == 0).is_some() {
+                return Box::pin(std::future::pending());
+            }
+            *miss = miss.map(|left| left - 1);
+        }
+        let mut tasks = self.follow_tasks();
+        tasks.retain(|task| task.host == host);
         let (status, body) = match asked.request.split('?').next().unwrap_or_default() {
             "GET /_ping" => (200, json!("OK")),
             "GET /info" => {
@@ -287,7 +363,17 @@ impl Engines for World {
                 let mut state = self.lock();
                 images::answer(request, &mut state.machines.get_mut(&host).unwrap().guest.has_image)
             }
-            _ => self.ask_swarm(&host, &asked),
+            _ => {
+                let own = self
+                    .lock()
+                    .machines
+                    .get_mut(&host)
+                    .unwrap()
+                    .guest
+                    .volumes
+                    .answer(&asked, &tasks);
+                own.unwrap_or_else(|| self.ask_swarm(&host, &asked))
+            }
         };
         let mut state = self.lock();
         state.requests.push(asked.request);
@@ -314,10 +400,22 @@ impl Machines for World {
             Err(Obstacle::NoAnswer) => return Box::pin(std::future::pending()),
             Err(_) => return Box::pin(async { None }),
         };
+        self.follow_tasks();
         let (mut state, mut effects) = (self.lock(), Vec::new());
-        let machine = state.machines.get_mut(&host).unwrap();
+        let State { machines, manager_files, .. } = &mut *state;
+        let machine = machines.get_mut(&host).unwrap();
         let lag = machine.guest.clock_lag;
-        let output = machine.guest.run(command, self.swarms.role(&host));
+        let output = match command.what() {
+            "reading the swarm's state" => {
+                let archive = self.swarms.read_state(&host).map(|copy| manager_files.pack(copy));
+                Output { archive, ..Output::default() }
+            }
+            "writing the swarm's state" => {
+                self.swarms.write_state(&host, manager_files.unpack(input_of(command)));
+                Output::default()
+            }
+            _ => machine.guest.run(command, self.swarms.role(&host)),
+        };
         effects
             .extend((machine.guest.clock_lag != lag).then(|| machine.effect(EffectKind::ClockSet)));
         if output.restarts_engine {

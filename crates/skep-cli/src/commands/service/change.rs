@@ -8,7 +8,7 @@ use skep_engine::registry_auth;
 use skep_read::limit;
 use skep_service::{
     Kind, ServiceError, Services,
-    api::{Id, Service},
+    api::{Id, Mode, Service},
     find::find,
     make::{Made, Resolve},
     spec::{ServiceUpdate, Swapping, env, image},
@@ -17,7 +17,10 @@ use skep_service::{
 use super::watch::{all_converged, combine_failures, show_rollback, until_converged};
 use crate::{
     args::service::{CreateArgs, ScaleArgs, ServicesArgs, UpdateArgs, Wait, flags::RegistryFlags},
-    commands::print_text,
+    commands::{
+        interruptions::{warn_of_new_tasks, warn_of_removed_services},
+        print_text,
+    },
     context::{Context, docker_config},
     failure::{Exit, Failure},
     input,
@@ -38,10 +41,16 @@ pub(super) async fn create_service(context: &Context, args: CreateArgs) -> Resul
     let swapping = args.flags.swapping();
     let (service, registry, wait) = args.service(env);
     // Reject invalid options before searching for a manager.
-    service.spec(&skep_service::spec::Resolved::default()).map_err(ServiceError::from)?;
+    let spec =
+        service.spec(&skep_service::spec::Resolved::default()).map_err(ServiceError::from)?;
     let plain = Services::new(&context.manager().await?);
     let services = with_credentials(context, plain, &registry, &service.image).await?;
     let services = services.with_swapping(swapping);
+    if let Ok(new) = serde_json::from_value(serde_json::json!({"Spec": spec}))
+        && has_mounts(&new)
+    {
+        warn_of_new_tasks(context, &services, &[&new], false).await;
+    }
     let made = services.create(&service, resolve_mode(&registry), &context.cancel).await?;
     emit_warnings(context, &made);
     print_text(&format!("{}\n", made.id))?;
@@ -77,6 +86,7 @@ pub(super) async fn update_service(context: &Context, args: UpdateArgs) -> Resul
         with_credentials(context, plain, &registry, image).await?.with_swapping(swapping);
     let made = services.update(&service, &update, resolve_mode(&registry), &context.cancel).await?;
     emit_warnings(context, &made);
+    warn_of_update(context, &services, &service).await;
     print_text(&format!("{name}\n"))?;
     forward_ports(context, &services, [&made.id]).await;
     until_converged(context, &services, &made.id, &wait).await
@@ -90,6 +100,7 @@ pub(super) async fn roll_back(context: &Context, name: &str, wait: &Wait) -> Res
     }
     let made = services.roll_back(&service.id, &context.cancel).await?;
     emit_warnings(context, &made);
+    warn_of_update(context, &services, &service).await;
     print_text(&format!("{name}\n"))?;
     until_converged(context, &services, &service.id, wait).await
 }
@@ -105,6 +116,7 @@ pub(super) async fn restart_services(
         .iter()
         .map(|name| find(Kind::Service, &all, name))
         .collect::<Result<_, _>>()?;
+    warn_of_new_tasks(context, &services, &targets, true).await;
     let (update, mut ids) = (ServiceUpdate { force: true, ..ServiceUpdate::default() }, Vec::new());
     for service in targets {
         let made = services.update(service, &update, Resolve::Never, &context.cancel).await;
@@ -125,6 +137,18 @@ pub(super) async fn scale_services(context: &Context, args: ScaleArgs) -> Result
             .map_err(|error| Failure::usage(format!("{}: {error}", scale.service)))?;
         targets.push((service, scale.replicas));
     }
+    let mut grown = Vec::new();
+    for (service, count) in &targets {
+        let Mode::Replicated { replicas } = service.spec.mode else { continue };
+        if *count > replicas.unwrap_or(1) && has_mounts(service) {
+            let mut service = (*service).clone();
+            service.spec.mode = Mode::Replicated { replicas: Some(*count) };
+            grown.push(service);
+        }
+    }
+    if !grown.is_empty() {
+        warn_of_new_tasks(context, &services, &Vec::from_iter(&grown), false).await;
+    }
     for (place, ((service, count), scale)) in targets.iter().zip(&args.services).enumerate() {
         let made = services.scale(&service.id, *count, &context.cancel).await;
         let made = made.map_err(|error| Failure::partly(error, place))?;
@@ -141,12 +165,30 @@ pub(super) async fn remove_services(context: &Context, args: &[String]) -> Resul
     let all = services.list(&context.cancel).await?;
     let targets: Vec<_> =
         args.iter().map(|name| find(Kind::Service, &all, name)).collect::<Result<_, _>>()?;
+    warn_of_removed_services(context, &services, |one| targets.iter().any(|own| own.id == one.id))
+        .await;
     for (place, (service, name)) in targets.iter().zip(args).enumerate() {
         let removed = services.remove(&service.id, &context.cancel).await;
         removed.map_err(|error| Failure::partly(error, place))?;
         print_text(&format!("{name}\n"))?;
     }
     Ok(())
+}
+
+/// Names the data that the new tasks of a changed service lack. Only the engine knows what it has made of the change.
+async fn warn_of_update(context: &Context, services: &Services, before: &Service) {
+    // The wait that follows reports a manager that does not answer.
+    let Ok(after) = services.service(before.id.as_str(), &context.cancel).await else { return };
+    let (old, new) = (&before.spec.task_template, &after.spec.task_template);
+    let replaces = old.container_spec != new.container_spec || old.force_update != new.force_update;
+    let places = old.placement != new.placement || before.spec.mode != after.spec.mode;
+    if replaces || places && has_mounts(&after) {
+        warn_of_new_tasks(context, services, &[&after], replaces).await;
+    }
+}
+
+fn has_mounts(service: &Service) -> bool {
+    service.spec.task_template.container_spec.rest.contains_key("Mounts")
 }
 
 fn emit_warnings(context: &Context, made: &Made) {

@@ -5,7 +5,10 @@ use skep_service::{Services, api::Mode, rebalance::Spread};
 
 use super::watch::until_converged;
 use crate::{
-    args::service::ServicesArgs, commands::print_text, context::Context, failure::Failure,
+    args::service::ServicesArgs,
+    commands::{interruptions::warn_of_new_tasks, print_text},
+    context::Context,
+    failure::Failure,
     table::Table,
 };
 
@@ -46,6 +49,7 @@ pub(super) async fn rebalance_services(
                 ),
             );
         }
+        warn_of_new_tasks(context, &services, &[&service], true).await;
         let begun = services.replace_tasks(&service.id, &context.cancel).await;
         begun.map_err(|error| Failure::partly(error, replaced))?;
         replaced += 1;

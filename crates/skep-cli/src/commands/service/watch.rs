@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use serde_json::Value;
-use skep_cluster::{Cluster, ClusterError};
+use skep_cluster::{Cluster, ClusterError, deployment::plan_rollback};
 use skep_model::Events;
 use skep_service::{
     Services,
@@ -123,8 +123,17 @@ pub(in crate::commands) async fn convergence_failure(
     let services = Services::new(&cluster.manager(&context.cancel).await?.0);
     let failures = all.iter().map(|short| fallen_short(context, &services, short));
     let failures = futures_util::future::join_all(failures).await;
+    let mut replaced: Vec<_> = all.iter().map(|short| short.service.clone()).collect();
     let failure = combine_failures(failures).err().ok_or(ClusterError::SeveralNotConverged(all))?;
-    Ok(note_updated_services(context, &services, updated, failure).await)
+    // A service that waits for a failed dependency has not changed.
+    for stack in &cluster.record().stacks {
+        let due = plan_rollback(Some(cluster), services.engine(), stack, &context.cancel).await;
+        // Without an answer, the failure only lacks this remark.
+        replaced.extend(due.into_iter().flatten().map(|(name, _)| name));
+    }
+    let mut updated = updated.to_vec();
+    updated.retain(|name| replaced.iter().any(|one| one == name));
+    Ok(note_updated_services(context, &services, &updated, failure).await)
 }
 
 async fn wait_for_service(
@@ -235,6 +244,7 @@ pub(in crate::commands) async fn note_updated_services(
         updated.contains(&service.spec.name.as_str())
             && matches!(state, None | Some(UpdateState::None | UpdateState::Completed))
     };
+    // Without an answer, the failure only lacks this remark.
     let all = services.list(&context.cancel).await.unwrap_or_default();
     let mut kept: Vec<_> = all.into_iter().filter(is_updated).map(|one| one.spec.name).collect();
     kept.sort();

@@ -1,6 +1,6 @@
 //! `skep swarm init`
 
-use skep_cluster::{ClusterError, change};
+use skep_cluster::{ClusterError, change, recovery::read_node_addresses};
 use skep_machine::subnet::overlay_pools;
 use skep_model::Role;
 use skep_swarm::InitOptions;
@@ -30,6 +30,9 @@ pub(super) async fn init_swarm(context: &Context, args: &InitArgs) -> Result<(),
     };
     let mut options = InitOptions::new(cluster.address(machine)?);
     options.availability = args.availability.clone();
+    if args.force_new_cluster && args.advertise_addr.is_none() {
+        options.addresses = read_node_addresses(&cluster, machine, &context.cancel).await?;
+    }
     options.addresses = options.addresses.with(
         args.advertise_addr.as_ref(),
         args.data_path_addr.as_ref(),

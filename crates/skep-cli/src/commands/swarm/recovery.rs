@@ -3,7 +3,10 @@
 use std::{
     io::{self, IsTerminal as _},
     path::Path,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use secrecy::{ExposeSecret as _, SecretString};
@@ -13,7 +16,7 @@ use skep_cluster::{
     change::{self, Change},
     error::RecoveryError,
     execute::up,
-    plan::{ActionPlan, preview},
+    plan::{ActionPlan, Operation, preview},
     recovery::RecoveryOptions,
 };
 use skep_read::limit;
@@ -27,7 +30,7 @@ use crate::{
     cluster_name::name_option,
     commands::{confirmation::confirm_plan, dry_run, machine_options::parse_driver, print_text},
     context::Context,
-    failure::Failure,
+    failure::{Exit, Failure},
     input,
 };
 
@@ -35,6 +38,7 @@ pub(super) async fn back_up_swarm(context: &Context, args: &BackupArgs) -> Resul
     if args.verify {
         let backup = open_backup(context, &args.file, &args.key).await?;
         let spec = describe_machines(context, &backup, &args.machines)?;
+        backup.manifest().warn_of_omitted(&context.events);
         change::verify_backup(&context.home()?, &backup, spec, context.operation()).await?;
         return print_text(&format!("Verified {}: {}.\n", args.file.display(), backup.manifest()));
     }
@@ -88,7 +92,7 @@ pub(super) async fn restore_swarm(context: &Context, args: &RestoreArgs) -> Resu
     }
     let change = change::restore_swarm(&cluster, &backup, args.force, context.operation());
     let plan = change.plan().await?;
-    confirm_and_execute(context, &cluster, change, &plan, args.dry, args.yes || is_new).await
+    confirm_and_execute(context, &cluster, change, &plan, true, args.dry, args.yes || is_new).await
 }
 
 pub(super) async fn recover_swarm(context: &Context, args: &RecoverArgs) -> Result<(), Failure> {
@@ -114,8 +118,10 @@ pub(super) async fn recover_swarm(context: &Context, args: &RecoverArgs) -> Resu
                 backup = Some(last);
             }
             plan => {
-                return confirm_and_execute(context, &cluster, change, &plan?, args.dry, args.yes)
-                    .await;
+                return confirm_and_execute(
+                    context, &cluster, change, &plan?, false, args.dry, args.yes,
+                )
+                .await;
             }
         }
     }
@@ -126,6 +132,7 @@ async fn confirm_and_execute(
     cluster: &Cluster,
     change: Change<'_, ()>,
     plan: &ActionPlan,
+    replaces_swarm: bool,
     dry: DryRun,
     yes: bool,
 ) -> Result<(), Failure> {
@@ -134,11 +141,29 @@ async fn confirm_and_execute(
         return Ok(());
     }
     confirm_plan(context, yes).await?;
-    change
-        .execute()
-        .await
-        .map_err(|error| Failure::from(error).or_fix("run the command again to continue"))?;
     let option = name_option(&cluster.record().name);
+    let (has_begun, has_restarted) = (AtomicBool::new(false), AtomicBool::new(false));
+    let executed = change.execute_with(|operation, _| match operation {
+        Operation::BeginRecovery(_) => has_begun.store(true, Ordering::Relaxed),
+        Operation::RestartSwarm(_) => has_restarted.store(true, Ordering::Relaxed),
+        _ => {}
+    });
+    if let Err(error) = executed.await {
+        let is_of_machines = matches!(error, ClusterError::Partly { .. });
+        let mut failure = Failure::from(error);
+        if !has_begun.into_inner() {
+            if is_of_machines {
+                (failure.exit, failure.fix) = (Exit::Failed, None);
+            }
+            return Err(failure
+                .or_fix("the swarm is unchanged: correct the cause, and run the command again"));
+        }
+        let mut fix = "correct the cause, and run the command again to continue".to_owned();
+        if replaces_swarm && !has_restarted.into_inner() {
+            fix += &format!(", or return to the saved state with `skep swarm recover{option}`");
+        }
+        return Err(Failure::partly(failure, 1).with_fix(fix));
+    }
     context.say(&format!("The swarm is back. `skep status{option}` shows missing machines, and services that do not run yet."));
     Ok(())
 }

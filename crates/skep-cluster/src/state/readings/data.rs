@@ -1,0 +1,106 @@
+//! Finds services that run without their data, and what interrupted commands have left.
+
+use std::collections::BTreeMap;
+
+use skep_engine::Engine;
+use skep_model::{Reading, ReadingKind as Kind};
+use skep_service::pins::{LABEL_PREFIX, MOVING, is_held};
+use tokio_util::sync::CancellationToken;
+
+use super::{judge_names, query_timeout};
+use crate::{
+    Cluster, ClusterError,
+    connect::nodes::SwarmAccess,
+    store::marks,
+    volumes::{Depth, Inventory},
+};
+
+/// What an inventory shows.
+#[derive(Debug, Default)]
+pub(super) struct DataReadings {
+    pub(super) readings: Vec<Reading>,
+    /// The services whose placement an upgrade limits.
+    pub(super) held: Vec<String>,
+    pub(super) unanswered: Vec<String>,
+}
+
+pub(super) async fn read_data(
+    cluster: &Cluster,
+    manager: &Engine,
+    cancel: &CancellationToken,
+) -> Result<DataReadings, ClusterError> {
+    let access = SwarmAccess::connect(manager, Some(cluster), cancel).await?;
+    let mut inventory = Inventory::take(&access, Depth::Names, cancel).await?;
+    if !inventory.list_stray_copies().is_empty() {
+        let sized = Box::pin(Inventory::take(&access, Depth::Sizes, cancel));
+        // Without sizes, every copy counts as having data.
+        if let Ok(Ok(sized)) = tokio::time::timeout(query_timeout(cluster.record()), sized).await
+            && sized.silent.len() <= inventory.silent.len()
+        {
+            inventory = sized;
+        }
+    }
+    let strays = inventory.list_stray_copies().into_iter().map(|stray| {
+        let (left, used) = (stray.left, stray.used);
+        let text = format!(
+            "{} runs on {} without this copy of {}",
+            used.format_services(),
+            used.node,
+            left.name
+        );
+        (left.node.clone(), left.name.clone(), text)
+    });
+    let moves = inventory.nodes.iter().flat_map(|node| {
+        let moving = node.labels.iter().filter(|(_, value)| *value == MOVING);
+        let volumes = moving.filter_map(|(label, _)| label.strip_prefix(LABEL_PREFIX));
+        volumes.map(|volume| (node.called().to_owned(), volume.to_owned(), volume.to_owned()))
+    });
+    let held = inventory.services.iter().filter(|service| is_held(&service.spec));
+    let unanswered = inventory.silent.iter().filter(|node| node.is_unexpected());
+    Ok(DataReadings {
+        readings: [
+            judge_volumes(Kind::StrayData, strays),
+            judge_volumes(Kind::UnfinishedMove, moves),
+        ]
+        .concat(),
+        held: held.map(|service| service.spec.name.clone()).collect(),
+        unanswered: unanswered.map(|node| node.name.clone()).collect(),
+    })
+}
+
+/// Returns one reading for each node with problems. Each problem has a node, a volume and a text.
+fn judge_volumes(
+    kind: Kind,
+    problems: impl Iterator<Item = (String, String, String)>,
+) -> Vec<Reading> {
+    let mut nodes = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
+    for (node, volume, text) in problems {
+        let (volumes, texts) = nodes.entry(node).or_default();
+        volumes.push(volume);
+        texts.push(text);
+    }
+    if nodes.is_empty() {
+        return vec![judge_names(kind, &[])];
+    }
+    let judge = |(node, (volumes, texts)): (String, (_, Vec<_>))| {
+        let mut reading = judge_names(kind, &texts);
+        (reading.machine, reading.volumes) = (node, volumes);
+        reading
+    };
+    nodes.into_iter().map(judge).collect()
+}
+
+/// Returns the readings of the store's marks. `held` are the services that an upgrade has changed.
+pub(super) fn judge_marks(cluster: &Cluster, held: &[String]) -> [Reading; 2] {
+    let record = cluster.record();
+    let machines = record.machines.iter().map(|machine| &machine.name);
+    let begun = machines.filter(|name| marks::upgrade(&cluster.files(name)).is_set());
+    let held = held.iter().map(|service| format!("the placement of {service}"));
+    let upgrades: Vec<_> = begun.map(ToString::to_string).chain(held).collect();
+    let is_recovering = marks::recovery(cluster.home(), &record.name).is_set();
+    let recoveries = Vec::from_iter(is_recovering.then(|| "the last one".to_owned()));
+    [
+        judge_names(Kind::UnfinishedUpgrade, &upgrades),
+        judge_names(Kind::UnfinishedRecovery, &recoveries),
+    ]
+}

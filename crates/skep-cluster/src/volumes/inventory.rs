@@ -1,0 +1,203 @@
+//! The data of all nodes of a swarm, the services that mount it, and its current copies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skep_context::scaled;
+use skep_service::{
+    api::{Service, Task, TaskState},
+    pins::{VolumeGroup, format_label, group_volumes, is_pinned, uses_volume},
+};
+use skep_swarm::{Node, NodeId};
+use tokio_util::sync::CancellationToken;
+
+use super::contents::{Data, DataKind, WARNING_TIMEOUT, list_shared, read_engine};
+use crate::{
+    ClusterError,
+    connect::nodes::{NodeAnswers, SilentNode, SwarmAccess},
+};
+
+/// The data of a swarm's nodes. Every command that moves, restarts, removes or saves data asks it.
+#[derive(Debug)]
+pub struct Inventory {
+    /// By name and node.
+    pub(super) data: Vec<(NodeId, Data)>,
+    /// The nodes whose data is unknown.
+    pub(crate) silent: Vec<SilentNode>,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) services: Vec<Service>,
+    pub(crate) tasks: Vec<Task>,
+}
+
+/// How much an inventory asks of the engines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// An engine that does not answer at once is silent.
+    Brief,
+    Names,
+    /// Each engine reads the size of every file.
+    Sizes,
+}
+
+/// A copy of a volume that its service has left behind.
+#[derive(Debug)]
+pub(crate) struct StrayCopy<'a> {
+    pub(crate) left: &'a Data,
+    pub(crate) used: &'a Data,
+}
+
+impl Inventory {
+    /// Asks the manager and all nodes. It does not wait long for a node, so it suits warnings.
+    ///
+    /// # Errors
+    /// [`ClusterError::Service`] if the manager does not answer; [`ClusterError::Cancelled`].
+    pub async fn take_briefly(
+        access: &SwarmAccess,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ClusterError> {
+        Self::take(access, Depth::Brief, cancel).await
+    }
+
+    pub(crate) async fn take(
+        access: &SwarmAccess,
+        depth: Depth,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ClusterError> {
+        let answers = access.ask_nodes(cancel, |node| async move {
+            let shared = access.cluster.as_ref().and_then(|cluster| {
+                Some(list_shared(cluster, cluster.record().machine(&node.name)?))
+            });
+            let engine = match depth {
+                Depth::Brief => node.engine.with_deadline(scaled(WARNING_TIMEOUT)),
+                _ => node.engine.clone(),
+            };
+            let shared = shared.unwrap_or_default();
+            Ok(read_engine(&node.name, &engine, &shared, depth == Depth::Sizes, cancel).await?)
+        });
+        let client = access.services();
+        let (answers, services, tasks) =
+            tokio::join!(Box::pin(answers), client.list(cancel), client.tasks(&[], cancel));
+        let NodeAnswers { answered, silent } = answers?;
+        let data = answered.into_iter().map(|(node, data)| (node.id.clone(), data)).collect();
+        Ok(Self::new(data, silent, access.nodes.clone(), services?, tasks?))
+    }
+
+    /// Completes what the engines know with the pins and the services.
+    pub(super) fn new(
+        answered: Vec<(NodeId, Vec<Data>)>,
+        silent: Vec<SilentNode>,
+        nodes: Vec<Node>,
+        services: Vec<Service>,
+        tasks: Vec<Task>,
+    ) -> Self {
+        let mut all = Vec::new();
+        for (id, own) in answered {
+            let node = nodes.iter().find(|node| node.id == id);
+            for mut data in own {
+                let label = format_label(&data.name);
+                data.is_pinned = node.is_some_and(|node| node.labels.contains_key(&label));
+                let users = services.iter().map(|service| &service.spec).filter(|spec| {
+                    uses_volume(spec, &data.name)
+                        && (data.is_pinned || !is_pinned(spec, &data.name))
+                });
+                let users: Vec<_> = users.map(|spec| spec.name.clone()).collect();
+                data.services.extend(users);
+                all.push((id.clone(), data));
+            }
+        }
+        all.sort_by(|(_, one), (_, other)| one.name.cmp(&other.name));
+        Self { data: all, silent, nodes, services, tasks }
+    }
+
+    /// Returns the data of the nodes that have answered.
+    pub fn list_data(&self) -> impl Iterator<Item = &Data> {
+        self.data.iter().map(|(_, data)| data)
+    }
+
+    /// Returns why the data of a node is unknown, by its name.
+    pub fn explain_silence(&self, node: &str) -> Option<String> {
+        // A stale entry has the name of a node that answers.
+        let is_silent = |own: &Node| self.silent.iter().any(|one| one.id == own.id);
+        let all_are = self.nodes.iter().filter(|own| own.called() == node).all(is_silent);
+        self.silent.iter().find(|one| one.name == node && all_are).map(ToString::to_string)
+    }
+
+    /// Returns the nodes of each named volume.
+    pub(super) fn list_copies(&self) -> BTreeMap<String, BTreeSet<NodeId>> {
+        let mut copies = BTreeMap::<_, BTreeSet<_>>::new();
+        for (node, data) in &self.data {
+            if matches!(data.kind, DataKind::Named | DataKind::Anonymous) {
+                copies.entry(data.name.clone()).or_default().insert(node.clone());
+            }
+        }
+        copies
+    }
+
+    /// Groups the volumes of services that can be pinned and moved.
+    pub(crate) fn group_volumes(&self, services: &[Service]) -> Vec<VolumeGroup> {
+        let others = self
+            .list_data()
+            .filter(|data| matches!(data.kind, DataKind::Device | DataKind::Remote));
+        group_volumes(services, &others.map(|data| data.name.clone()).collect())
+    }
+
+    /// Whether only the disks can tell where a group's data is, because a volume has no pin and no task has used it.
+    pub(crate) fn depends_on_disks(&self, group: &VolumeGroup, nodes: &[Node]) -> bool {
+        group.volumes.iter().any(|volume| {
+            let mut single = group.clone();
+            single.volumes = [volume.clone()].into();
+            single.locate(nodes, &self.tasks, &BTreeMap::new()).is_empty()
+        })
+    }
+
+    /// Returns the `nodes` that have the current data of a group.
+    ///
+    /// # Errors
+    /// A node that should have answered, if it may have that data.
+    pub(crate) fn locate<'n>(
+        &self,
+        group: &VolumeGroup,
+        nodes: &'n [Node],
+    ) -> Result<Vec<&'n Node>, &SilentNode> {
+        match self.silent.iter().find(|one| one.is_unexpected()) {
+            Some(silent) if self.depends_on_disks(group, nodes) => Err(silent),
+            _ => Ok(group.locate(nodes, &self.tasks, &self.list_copies())),
+        }
+    }
+
+    /// Returns the copies that a service with one task has left: it runs with a newer one, or has run with both. Copies
+    /// that are known to be empty do not count.
+    pub(crate) fn list_stray_copies(&self) -> Vec<StrayCopy<'_>> {
+        let mut found = Vec::new();
+        for group in self.group_volumes(&self.services) {
+            let is_own = |task: &&Task| group.services.iter().any(|one| one.id == task.service_id);
+            let has_run_on = |node: &NodeId| {
+                self.tasks.iter().filter(is_own).any(|task| {
+                    task.node_id == *node
+                        && task.status.state >= TaskState::Running
+                        && task.status.container_status.is_some()
+                })
+            };
+            let is_used = |data: &Data| {
+                let mut users = data.mounts.iter().map(|mount| &mount.service);
+                users.any(|user| group.services.iter().any(|one| one.spec.name == *user))
+            };
+            for volume in &group.volumes {
+                let copies = self.data.iter().filter(|(_, data)| data.name == *volume);
+                let used = copies.clone().map(|(_, data)| data).filter(|data| is_used(data));
+                let Some(used) = used.max_by_key(|data| read_creation(data)) else { continue };
+                for (node, left) in copies.filter(|(_, data)| data.node != used.node) {
+                    // A global service creates a copy on every node.
+                    let is_older = !left.is_mounted && read_creation(left) <= read_creation(used);
+                    if (is_older || has_run_on(node)) && left.size() != Some(0) {
+                        found.push(StrayCopy { left, used });
+                    }
+                }
+            }
+        }
+        found
+    }
+}
+
+fn read_creation(data: &Data) -> Option<jiff::Timestamp> {
+    data.details["CreatedAt"].as_str()?.parse().ok()
+}
