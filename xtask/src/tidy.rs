@@ -14,6 +14,7 @@ mod packages;
 mod reading;
 mod sources;
 pub(crate) mod tree;
+mod unknown;
 mod words;
 
 use std::{fmt, path::PathBuf};
@@ -65,6 +66,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     findings.extend(features::check(work).await?);
     findings.extend(sources::check(&tree));
     findings.extend(reading::check(&tree));
+    findings.extend(unknown::check(&tree));
     findings.extend(documents::check(&tree));
     findings.extend(words::check(&tree));
     findings.extend(packages::check(&tree));
