@@ -298,7 +298,9 @@ impl Run<'_> {
         let mut answers =
             restarts::in_order(&cluster, &machines, how, self.executor.context, run).await?;
         if answers.iter().all(|answer| answer.result.is_ok()) {
+            let locked: Vec<_> = locking.iter().flat_map(|one| one.machines()).collect();
             answers.extend(self.run_in_parallel(locking).await);
+            restarts::await_election(&self.cleared.survey, &locked, self.executor.context).await;
         }
         Ok(answers)
     }

@@ -15,6 +15,7 @@
 //! restored afterwards in any case.
 
 mod drained;
+mod election;
 mod plan;
 mod stopped_tasks;
 mod workload;
@@ -32,13 +33,16 @@ use skep_swarm::{Expected, LocalNodeState, Swarm, SwarmError};
 #[deprecated]
 pub use self::drained::put_back;
 pub use self::drained::restore_availability;
-pub(crate) use self::drained::{drain_node, give_back, try_to_restore};
 #[doc(hidden)]
 #[expect(deprecated, reason = "programs for earlier versions use it")]
 #[deprecated]
 pub use self::plan::How;
 pub use self::plan::RestartOptions;
 pub use self::stopped_tasks::StoppedTasks;
+pub(crate) use self::{
+    drained::{drain_node, give_back, try_to_restore},
+    election::await_election,
+};
 use self::{
     plan::{describe_restarts, next_wave},
     workload::{NodeLoad, SwarmLoad},

@@ -113,7 +113,12 @@ impl Swarm {
     ) -> Result<Vec<Node>, SwarmError> {
         let polled = poll_until(cancel, RETRY_INTERVAL, deadline_after(patience), async || {
             match self.nodes(cancel).await {
-                Err(error) if error.may_pass() => Ok(ControlFlow::Continue(error)),
+                // A manager that has not missed its leader yet forwards the query until its own deadline.
+                Err(error)
+                    if error.may_pass() || error.cause() == Some(Cause::ManagerUnreachable) =>
+                {
+                    Ok(ControlFlow::Continue(error))
+                }
                 ended => ended.map(ControlFlow::Break),
             }
         });

@@ -19,8 +19,7 @@ pub(crate) fn three_managers_survive_one() {
     let before = all_ready(&lab, &THREE);
     assert!(before.values().all(|node| node.manager.is_some()), "{before:?}");
     previews_change_nothing(&lab);
-    let leader = before.iter().find(|(_, node)| node.manager.as_deref() == Some("leader"));
-    let leader = leader.unwrap().0.as_str();
+    let leader = leader_of(&before);
     let left: Vec<_> = THREE.into_iter().filter(|name| *name != leader).collect();
 
     host::docker(["kill", &container(&lab, leader)]).succeeds();
@@ -57,9 +56,13 @@ pub(crate) fn three_managers_survive_one() {
     // Managers restart in sequence, which keeps the quorum. An engine that was promoted just now may need over a minute.
     lab.skep("machine restart").args(THREE).succeeds();
     assert_eq!(ids(&ready_soon(&lab, &THREE)), ids(&before));
-    a_locked_swarm_stays_alive(&lab, leader);
+    a_locked_swarm_stays_alive(&lab);
     managers_are_removed_one_by_one(&lab);
     lab.finish();
+}
+
+fn leader_of(nodes: &BTreeMap<String, Node>) -> &str {
+    nodes.iter().find(|(_, node)| node.manager.as_deref() == Some("leader")).unwrap().0
 }
 
 /// The steps of commands that change machines, and what they refuse.
@@ -182,17 +185,18 @@ pub(crate) fn removed_workers_leave_no_node() {
     lab.finish();
 }
 
-/// Restarts one manager, then all managers of a swarm with autolock: no command may damage the
+/// Restarts the leader, then all managers of a swarm with autolock: no command may damage the
 /// swarm, and the key unlocks it with its services.
-fn a_locked_swarm_stays_alive(lab: &Lab, one: &str) {
+fn a_locked_swarm_stays_alive(lab: &Lab) {
     let before = nodes(lab);
+    let one = leader_of(&before);
     lab.skep("service create -d --no-resolve-image --name kept --replicas 0 kept:1").succeeds();
     let locking = lab.skep("swarm update --autolock").succeeds();
     let printed = locking.lines().into_iter().find(|line| line.contains("SWMKEY-")).unwrap();
     let key = lab.skep("swarm unlock-key -q").succeeds().stdout;
     assert_eq!(printed.trim(), key.trim());
 
-    lab.skep("machine restart").args([one]).succeeds();
+    lab.skep("machine restart").args([one]).succeeds().says("waiting for a leader election: done");
     lab.skep("status")
         .exits(4)
         .says(&format!("{one} is locked"))

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skep_swarm::{Cause, NodeId, NodeUpdate, Selector};
 
-use crate::{cancel, done, fake::Fake, refusal};
+use crate::{LATE, NO_LEADER, SOON, cancel, done, fake::Fake, refusal};
 
 const QUORUM: &str = "rpc error: code = FailedPrecondition desc = can't remove member from the raft: this would result in a loss of quorum";
 const NOT_YET: &str = "rpc error: code = NotFound desc = can't find manager in raft memberlist";
@@ -65,6 +65,14 @@ async fn who_was_just_promoted_can_be_demoted() {
     .await;
     let demote = NodeUpdate::demote();
     assert!(fake.swarm.update(&NodeId::new("w1"), &demote, &cancel()).await.unwrap());
+}
+
+#[tokio::test]
+async fn an_election_is_awaited_from_before_the_leader_is_missed() {
+    let led = three(node("m3", "manager", Some("unreachable")));
+    let answers = [refusal(500, LATE), refusal(500, NO_LEADER), (200, led)];
+    let fake = Fake::start(&[("GET /nodes", &answers)]).await;
+    assert_eq!(fake.swarm.nodes_once_led(SOON, &cancel()).await.unwrap().len(), 3);
 }
 
 #[tokio::test]
