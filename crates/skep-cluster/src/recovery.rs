@@ -5,6 +5,7 @@ pub(crate) mod diagnosis;
 pub(crate) mod gone;
 pub(crate) mod nodes;
 mod pins;
+pub(crate) mod pruned;
 pub mod rebuild;
 pub(crate) mod swarm;
 pub mod unfinished;

@@ -18,7 +18,10 @@ use crate::{
         incomplete,
         switch::{Power, all_at_once, check_node, run_as_step, switch_power},
     },
-    recovery::gone::{clear_returned, list_gone},
+    recovery::{
+        gone::{clear_returned, list_gone},
+        pruned::recreate_if_pruned,
+    },
     state::{status::states, survey::survey},
     store::{locks, marks},
 };
@@ -116,6 +119,11 @@ pub(crate) async fn start_all(
     found.retain(|(machine, _)| !gone.contains(&machine.name));
     for name in &gone {
         context.events.warn(name, "it is not started, because the swarm has continued without it");
+    }
+    if marks::recovery(home, &record.name).is_set() {
+        for (machine, _) in found.iter().filter(|(_, state)| !state.exists()) {
+            Box::pin(recreate_if_pruned(cluster, &machine.name, context)).await?;
+        }
     }
     let rested = found.iter().any(|(_, state)| *state != MachineState::Running);
     // A machine that was saved in VirtualBox's window needs its clock set, which requires a login.

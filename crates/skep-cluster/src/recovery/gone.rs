@@ -6,7 +6,10 @@ use skep_model::{Advice, MachineName, MachineState, Reason, Role};
 use skep_swarm::{Node, NodeState};
 use tokio_util::sync::CancellationToken;
 
-use super::nodes::{reset_node, save_state};
+use super::{
+    nodes::{reset_node, save_state},
+    pruned::recreate_if_pruned,
+};
 use crate::{
     Cluster, ClusterError, ClusterRecord,
     error::RecoveryError,
@@ -132,6 +135,7 @@ pub(crate) async fn start_alone(
 ) -> Result<(), ClusterError> {
     if list_gone(cluster)?.contains(name) {
         let _lock = locks::quorum(cluster.home(), &cluster.record().name, context).await?;
+        recreate_if_pruned(cluster, name, context).await?;
         start.await?;
         clear_returned(cluster, &survey(cluster, context.cancel).await?)?;
         if marks::gone(&cluster.files(name)).is_set() {

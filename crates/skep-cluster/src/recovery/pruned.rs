@@ -1,0 +1,35 @@
+//! Machines of which only the disk is left, as after `docker system prune`.
+//!
+//! `up` recreates them, but it refuses during a recovery and for managers that are gone. So in those states, `start` does.
+
+use skep_context::Context;
+use skep_machine::Work;
+use skep_model::{MachineName, MachineState};
+use skep_store::Journal;
+
+use crate::{
+    Cluster, ClusterError,
+    machines::{adopt::Allowed, provision::MachineProvisioner},
+};
+
+/// Recreates and starts a machine if only its disk is left. The caller holds its lock.
+pub(crate) async fn recreate_if_pruned(
+    cluster: &Cluster,
+    name: &MachineName,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let (record, machine) = (cluster.record(), cluster.machine(name.as_str())?);
+    let home = cluster.home().clone().with_engine_version(cluster.read_chosen_engine(name)?);
+    let driver = home.provider(machine.options.clone());
+    if driver.states(&record.name).await?.contains_key(name)
+        || !driver.disks(&record.name).await?.contains(name)
+    {
+        return Ok(());
+    }
+    let journal = &Journal::open(&home.layout().cluster(&record.name).journal())?;
+    // Its network and its image may be pruned, too.
+    driver.prepare(&record.name, record.subnet, Work { journal, context }).await?;
+    let (driver, authority, allowed) = (driver.as_ref(), &home.authority()?, Allowed::default());
+    let provisioner = MachineProvisioner { cluster, driver, authority, journal, allowed, context };
+    provisioner.make(machine, MachineState::Absent).await
+}
