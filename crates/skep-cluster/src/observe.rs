@@ -319,7 +319,8 @@ async fn observe_state(
         let is_disk = matches!(spec.nodes, Nodes::Exactly(_))
             && !is_named
             && target.machine(own.name.as_str()).is_some();
-        (states.contains_key(&own.name) || is_disk) && (own.role.is_some() || is_named)
+        let is_node = survey.role_of(&own.name).or(own.role).is_some();
+        (states.contains_key(&own.name) || is_disk) && (is_node || is_named)
     };
     let dropped = record.machines.iter().filter(|own| target.machine(own.name.as_str()).is_none());
     let dropped = dropped.map(|own| own.name.clone());

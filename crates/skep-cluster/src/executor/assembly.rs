@@ -270,7 +270,8 @@ async fn assemble_swarm(
                 }
                 let Provisioned { engine, restart_due } =
                     provisioner.start_and_configure(machine, state).await?;
-                due = restart_due.then(|| machine.name.clone());
+                // The plan names no restart of a machine that it removes.
+                due = (restart_due && !is_omitted(spec, machine)).then(|| machine.name.clone());
                 let join = membership.join(machine, engine);
                 provisioner.waiter(machine).while_it_runs(join).await??;
                 // The machine is complete, even if the `machine create` that began it was killed.

@@ -32,7 +32,10 @@ pub(crate) async fn guard_initialization(
             local: Box::new(local.clone()),
         });
     }
-    if !force_new_cluster {
+    // A machine without a swarm's state has nothing to continue with: it would initialize an empty swarm.
+    let is_empty = found.local(machine).is_some_and(|one| one.state == LocalNodeState::Inactive)
+        && cluster.machine(machine.as_str())?.role != Some(Role::Manager);
+    if !force_new_cluster || is_empty && !force {
         return found.may_found(machine, cluster.record()).map(|()| found);
     }
     if has_autolock(cluster, machine, &found, context).await? {
