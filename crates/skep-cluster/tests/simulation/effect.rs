@@ -100,7 +100,8 @@ impl Effect {
                 JOIN,
                 START,
             ],
-            EffectKind::Promoted => &["~ promote # to manager"],
+            // The manager that restarts a swarm may have been in the middle of its demotion.
+            EffectKind::Promoted => &["~ promote # to manager", "~ restart the swarm on #"],
             EffectKind::Demoted => &["~ demote # to worker", REMOVE],
             EffectKind::AvailabilitySet => {
                 &["~ set # to *", REMOVE, RESIZE, UPGRADE, TRUST, DISTRUST]
