@@ -11,9 +11,11 @@ use skep_cluster::{
     deployment::Deployment,
     error::RecoveryError,
     recovery::RecoveryOptions,
+    state::readings::take_readings,
     volumes::{VolumePlace, list_volumes, select_copy},
 };
 use skep_context::Context;
+use skep_model::ReadingKind;
 use skep_service::stack::Workflow;
 
 use crate::{
@@ -60,7 +62,10 @@ impl Player {
             DataCommand::Backup => self.back_up(cluster, runner).await,
             DataCommand::Restore => {
                 let backup = self.open_backup(context).await?;
-                runner.execute_shown(change::restore_swarm(cluster, &backup, true, context)).await
+                runner
+                    .execute_shown(change::restore_swarm(cluster, &backup, true, context))
+                    .await?;
+                await_tasks(&self.open_cluster()?.manager(cancel).await?.0, cancel).await
             }
             _ => {
                 let access = SwarmAccess::of_cluster(cluster, cancel).await?;
@@ -147,6 +152,24 @@ impl Player {
             self.bench.world.with_ledger(|ledger| ledger.violation = Some(text));
         }
         Ok(())
+    }
+
+    /// Ends an interrupted move as `status --check` advises. Returns whether it reports one.
+    pub(crate) async fn end_move(
+        &self,
+        cluster: &Cluster,
+        runner: Runner<'_>,
+    ) -> Result<bool, ClusterError> {
+        let cancel = runner.context.cancel;
+        let readings = Box::pin(take_readings(cluster, None, cancel)).await;
+        let mut problems = readings.into_iter().filter(|one| one.is_problem);
+        let Some(found) = problems.find(|one| one.kind == ReadingKind::UnfinishedMove) else {
+            return Ok(false);
+        };
+        let access = SwarmAccess::of_cluster(cluster, cancel).await?;
+        let place = VolumePlace { node: found.machine, name: VOLUME.into() };
+        runner.execute(change::move_volume(&access, &place, runner.context)).await?;
+        Ok(true)
     }
 
     /// Runs `swarm recover`, which uses the last backup if no manager has a state.

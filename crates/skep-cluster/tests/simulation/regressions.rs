@@ -232,6 +232,39 @@ fn failed_histories_end_well() {
             Command::Data(DataCommand::Backup).into(),
             Command::Data(DataCommand::Restore).with(Fault::Cut(0)),
         ],
+        // Only the disk is left of a manager that a restoration has continued without.
+        vec![
+            Up { managers: 2, workers: 1 }.into(),
+            Command::Data(DataCommand::Backup).into(),
+            Command::Data(DataCommand::Restore).with(Prune(1)),
+        ],
+        // The same after an interrupted restoration, when `up` refuses to recreate it.
+        vec![
+            Up { managers: 2, workers: 1 }.into(),
+            Command::Data(DataCommand::Create).into(),
+            Command::Data(DataCommand::Backup).into(),
+            Command::Data(DataCommand::Restore).with(Fault::Miss(79)),
+            Command::Docker { machine: 0, change: Change::Demote }.with(Lose(1)),
+            Command::Data(DataCommand::Move(1)).with(Prune(0)),
+        ],
+        // A machine has initialized a swarm, which is not on record yet.
+        vec![
+            Command::Create.into(),
+            Command::Init { machine: 2, force_new_cluster: false }.with(Kill(5)),
+        ],
+        // A new cluster is forced on a machine that has no state, while the manager is off.
+        vec![
+            Up { managers: 1, workers: 0 }.into(),
+            Command::Create.with(Cut(0)),
+            Command::Init { machine: 0, force_new_cluster: true }.into(),
+        ],
+        // The machine that a plan removes has missed a CA certificate.
+        vec![
+            Up { managers: 1, workers: 1 }.into(),
+            Command::Edit(Edit::Certificate(true))
+                .with(Fault::Delay(4, Duration::from_millis(25_600))),
+            Command::Swap { managers: 2, workers: 0 }.into(),
+        ],
         // A plan names the restart that an interrupted installation has left.
         vec![
             Command::Swap { managers: 2, workers: 0 }.into(),

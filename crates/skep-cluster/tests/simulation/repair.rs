@@ -126,16 +126,10 @@ impl Player {
             ClusterError::Recovery(RecoveryError::Gone { machines }) => {
                 let (cluster, names) =
                     (cluster?, Vec::from_iter(machines.iter().map(ToString::to_string)));
-                change::start(&cluster, context).execute().await?;
-                let act = |action| change::machines(&cluster, &names, action, false, context);
-                match act(MachineAction::Power(Power::On)).execute().await {
-                    // Only its disk is left.
-                    Err(error) if format!("{error:?}").contains("NoSuchMachine") => {
-                        machines.iter().for_each(|machine| self.condemn(machine));
-                        act(MachineAction::Remove).execute().await
-                    }
-                    started => started,
-                }
+                // The other machines run afterwards, also if one of them is lost.
+                drop(change::start(&cluster, context).execute().await);
+                let start = MachineAction::Power(Power::On);
+                change::machines(&cluster, &names, start, false, context).execute().await
             }
             ClusterError::Recovery(RecoveryError::ManagersMayRun { managers }) => {
                 let cluster = cluster?;
@@ -153,6 +147,9 @@ impl Player {
                     && self.bench.world.with_ledger(|ledger| ledger.is_empty()) =>
             {
                 Ok(())
+            }
+            ClusterError::NotConverged(short) if short.service.ends_with("db") => {
+                if self.end_move(&cluster?, runner).await? { Ok(()) } else { Err(error) }
             }
             _ => Err(error),
         }

@@ -71,9 +71,7 @@ impl State {
         let StateCopy { mut member, mut cluster } = own.copy.take()?;
         let node = cluster.nodes.iter_mut().find(|node| node.id == member.node)?;
         node.host = host.to_owned();
-        node.hostname.clone_from(&own.name);
-        node.address.clone_from(&own.address);
-        (member.is_ready, member.is_between_roles, member.is_locked) = (true, false, false);
+        member.is_locked = false;
         own.member = Some(member.clone());
         cluster.index += 1;
         cluster.workload.follow(&self.swarms[member.swarm].workload);

@@ -9,7 +9,7 @@ impl State {
     pub(super) fn init(&mut self, host: &str, body: &Value) -> Reply {
         if let Some(member) = &self.hosts[host].member {
             if body["ForceNewCluster"] == true && member.is_manager {
-                return self.force(member.clone());
+                return self.force(host, member.clone());
             }
             return error_reply(
                 503,
@@ -19,7 +19,7 @@ impl State {
         if body["ForceNewCluster"] == true
             && let Some(member) = self.start_from_copy(host)
         {
-            return self.force(member);
+            return self.force(host, member);
         }
         let id = self.issue("s");
         let spec = match &body["Spec"] {
@@ -47,8 +47,18 @@ impl State {
     }
 
     /// Makes a manager the only one of its swarm.
-    fn force(&mut self, own: Member) -> Reply {
+    fn force(&mut self, host: &str, own: Member) -> Reply {
         let cluster = &mut self.swarms[own.swarm];
+        // Another machine may have had the node, from a copy of its state.
+        if let Some(node) = cluster.nodes.iter_mut().find(|node| node.id == own.node)
+            && let Some(machine) = self.hosts.get_mut(host)
+        {
+            node.host = host.to_owned();
+            node.hostname.clone_from(&machine.name);
+            node.address.clone_from(&machine.address);
+            machine.member =
+                Some(Member { is_ready: true, is_between_roles: false, ..own.clone() });
+        }
         for node in &mut cluster.nodes {
             (node.is_member, node.never_votes) = (node.id == own.node, false);
             if !node.is_member {
