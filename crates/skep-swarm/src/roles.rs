@@ -31,6 +31,12 @@ fn is_entering_managers(node: &Node) -> bool {
     node.role == NodeRole::Manager && node.state == NodeState::Ready && !node.is_reachable_manager()
 }
 
+/// Whether a query may have failed because the managers change. One that has not missed its leader yet forwards a query
+/// until its deadline, and a demoted one drops the queries that it has when it stops.
+fn is_transitional(error: &SwarmError) -> bool {
+    error.may_pass() || error.cause() == Some(Cause::ManagerUnreachable)
+}
+
 /// The nodes after all pending demotions.
 fn once_settled(nodes: &[Node]) -> Vec<Node> {
     let settled = |node: &Node| {
@@ -79,7 +85,7 @@ impl Swarm {
                 let nodes = match self.nodes(cancel).await {
                     Ok(nodes) => nodes,
                     // A demoted leader first transfers its leadership.
-                    Err(error) if error.may_pass() => {
+                    Err(error) if is_transitional(&error) => {
                         return Ok(ControlFlow::Continue(Some(error)));
                     }
                     Err(error) if error.cause() == Some(Cause::NotAManager) => {
@@ -113,12 +119,7 @@ impl Swarm {
     ) -> Result<Vec<Node>, SwarmError> {
         let polled = poll_until(cancel, RETRY_INTERVAL, deadline_after(patience), async || {
             match self.nodes(cancel).await {
-                // A manager that has not missed its leader yet forwards the query until its own deadline.
-                Err(error)
-                    if error.may_pass() || error.cause() == Some(Cause::ManagerUnreachable) =>
-                {
-                    Ok(ControlFlow::Continue(error))
-                }
+                Err(error) if is_transitional(&error) => Ok(ControlFlow::Continue(error)),
                 ended => ended.map(ControlFlow::Break),
             }
         });

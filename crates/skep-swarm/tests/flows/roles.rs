@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skep_swarm::{Cause, NodeId, NodeUpdate, Selector};
 
-use crate::{LATE, NO_LEADER, SOON, cancel, done, fake::Fake, refusal};
+use crate::{LATE, NO_LEADER, SOON, cancel, done, fake::Fake, info, refusal};
 
 const QUORUM: &str = "rpc error: code = FailedPrecondition desc = can't remove member from the raft: this would result in a loss of quorum";
 const NOT_YET: &str = "rpc error: code = NotFound desc = can't find manager in raft memberlist";
@@ -65,6 +65,16 @@ async fn who_was_just_promoted_can_be_demoted() {
     .await;
     let demote = NodeUpdate::demote();
     assert!(fake.swarm.update(&NodeId::new("w1"), &demote, &cancel()).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_demoted_manager_may_stop_during_a_query() {
+    let stops = "rpc error: code = Unavailable desc = closing transport due to: connection error";
+    let answers = [refusal(503, stops), refusal(503, "This node is not a swarm manager.")];
+    let script = [("GET /nodes", &answers[..]), ("GET /info", &[info("active", "m3")])];
+    let fake = Fake::start(&script).await;
+    fake.swarm.until_role_settled(&NodeId::new("m3"), &cancel()).await.unwrap();
+    assert_eq!(fake.asked().len(), 3);
 }
 
 #[tokio::test]
