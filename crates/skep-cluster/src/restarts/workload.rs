@@ -74,7 +74,7 @@ pub(super) async fn observe_load(
         Err(error) if error.is_cancelled() => return Err(ClusterError::Cancelled),
         Err(error) => error.to_string(),
     };
-    // There is no swarm, or no manager responds: the machines' own engines know which, or else the record.
+    // Either there is no swarm, or no manager responds. The engines' states decide, or else the record.
     let asked = machines.iter().map(|machine| async {
         let info = async {
             Ok::<_, ClusterError>(cluster.engine(machine, cancel).await?.info(cancel).await?)

@@ -88,7 +88,7 @@ impl Player {
         result
     }
 
-    /// Does what an error advises. Returns it if there is no advice.
+    /// Follows the advice of an error. Returns the error if it has none.
     async fn follow_advice(
         &self,
         error: ClusterError,

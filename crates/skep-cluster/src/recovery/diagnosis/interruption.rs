@@ -57,7 +57,7 @@ impl<'a> Examination<'a> {
         if mark.stage == RecoveryStage::Restarting && !is_other && *manager == mark.manager {
             recovery.source = Source::Restarted;
             recovery.continue_from(mark);
-            // A node that has reported since is alive, whatever was planned.
+            // A node that is ready by now stays, even if the interrupted run planned its removal.
             let is_ready =
                 |id: &_| nodes.iter().any(|node| node.id == *id && node.state == NodeState::Ready);
             recovery.dropped.retain(|id| !is_ready(id));
