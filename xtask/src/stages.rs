@@ -214,7 +214,7 @@ impl Stage {
 /// Runs the property tests of parsers and the planner with new input for a minute.
 async fn run_fuzz(work: &Work, counts: &mut Counts) -> Result<()> {
     let begun = Instant::now();
-    let tests = "test(/no_file_is_too_much|a_plan_leads|dotenv::tests::any_|any_version|any_log/)";
+    let tests = "test(/no_file_is_too_much|a_plan_leads|dotenv::tests::any_|any_version|any_log|any_objects/)";
     while begun.elapsed() < MINUTE {
         let program =
             nextest_program(work, &["--workspace", "-E", tests])?.env("PROPTEST_CASES", "5000");

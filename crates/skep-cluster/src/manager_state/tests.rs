@@ -48,6 +48,16 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    fn labels_are_read_as_they_were_written(own in prop::collection::btree_map(".{0,8}", ".{0,60}", 0..4)) {
+        let (node, mut objects) = (NodeId::new("n"), StoredObjects::default());
+        // An action with a node that has only this ID.
+        objects.apply(&[0x12, 5, 0x12, 3, 0x0a, 1, b'n']).unwrap();
+        let labels = NodeLabels::from([(node, own)]);
+        objects.apply(&objects.request_labels(&labels).unwrap()).unwrap();
+        prop_assert_eq!(objects.list_labels(), Some(labels));
+    }
+
+    #[test]
     fn a_partly_written_log_ends_at_a_complete_frame(cut: prop::sample::Index, zeros in 0..9000usize) {
         let state = read_recorded();
         let whole = &state.files[&state.log];
@@ -72,5 +82,15 @@ proptest! {
     fn any_log_is_read_or_refused(size in 0..70u64, frames: Vec<u8>) {
         let log = [&size.to_le_bytes()[..], &frames].concat();
         prop_assert!(LogEnd::default().read_file(&log).unwrap_or_default() <= log.len());
+    }
+
+    #[test]
+    fn any_objects_are_read_or_refused(bytes in prop::collection::vec(0..32u8, 0..64)) {
+        let mut objects = StoredObjects::of_snapshot(&bytes).unwrap_or_default();
+        let _ = objects.apply(&bytes);
+        prop_assert!(objects.list_labels().unwrap_or_default().len() <= bytes.len());
+        prop_assert!(read_snapshot_file(&bytes).is_none_or(|(_, data)| data.len() < bytes.len()));
+        let requests = list_requests([&bytes[..]].into_iter(), 0).unwrap_or_default();
+        prop_assert!(requests.concat().len() <= bytes.len());
     }
 }
