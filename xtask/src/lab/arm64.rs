@@ -30,7 +30,6 @@ pub(super) async fn run_scenario(work: &Work) -> Result<()> {
     let build = work
         .cargo(["build", "--locked", "--package", "skep-cli", "--bin", "skep", "--target", TARGET])
         .env("CARGO_TARGET_DIR", &folder)
-        .env("CARGO_PROFILE_DEV_DEBUG", "false")
         .env("CC_aarch64_unknown_linux_gnu", NEEDS[0].0)
         .env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", NEEDS[0].0);
     work.shown(build, LAB_TIMEOUT, |_| {}).await?;
