@@ -5,17 +5,17 @@ use std::{path::Path, time::Duration};
 use anyhow::Result;
 use skep_process::Program;
 
-use crate::run::Work;
+use crate::{run::Work, summary::Done};
 
 const TARGETS: [&str; 2] = ["aarch64-apple-darwin", "aarch64-unknown-linux-gnu"];
 
 const CLIPPY_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
 /// Runs clippy for each target whose standard library is installed.
-pub(crate) async fn lint_targets(work: &Work) -> Result<()> {
+pub(crate) async fn lint_targets(work: &Work, done: &mut Done) -> Result<()> {
     for target in TARGETS {
         if !is_installed(work, target).await? {
-            println!("   {target} was SKIPPED: install it with `rustup target add {target}`");
+            done.skip(target, &format!("install it with `rustup target add {target}`"));
             continue;
         }
         let clippy = work
@@ -34,6 +34,7 @@ pub(crate) async fn lint_targets(work: &Work) -> Result<()> {
             .env(format!("AR_{target}"), "true");
         work.shown(clippy, CLIPPY_TIMEOUT, |_| {}).await?;
     }
+    done.is_skipped = done.skipped_parts == TARGETS;
     Ok(())
 }
 

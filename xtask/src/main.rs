@@ -31,6 +31,7 @@ mod setup;
 mod skep;
 mod snapshots;
 mod stages;
+mod summary;
 mod tidy;
 
 use std::process::ExitCode;

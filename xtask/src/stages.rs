@@ -1,4 +1,4 @@
-//! `cargo xtask test`: the stages with their order and time limits, and the summary.
+//! `cargo xtask test`: the stages with their order and time limits.
 
 use std::{
     path::PathBuf,
@@ -15,7 +15,9 @@ use crate::{
     run::{TASK_TIMEOUT, Work, human},
     scripts,
     setup::{self, Tool},
-    skep, snapshots, tidy,
+    skep, snapshots,
+    summary::{self, Done, Row},
+    tidy,
 };
 
 /// Options of the test run.
@@ -76,60 +78,30 @@ enum Stage {
     E2e,
 }
 
-/// The result of a stage.
-struct StageResult {
-    stage: Stage,
-    time: Duration,
-    counts: Counts,
-    error: Option<String>,
-}
-
 /// Runs the stages and prints the table; the last line is `N passed, N failed`.
 pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     let all = Stage::value_variants();
     let stages = if options.stages.is_empty() { all } else { &options.stages };
-    let mut ended = Vec::new();
+    let mut rows = Vec::new();
     for stage in stages {
         let started = Instant::now();
         println!("\n== {}: {}", stage.name(), stage.about());
-        let mut counts = Counts::default();
-        let result = stage.run(work, &options.e2e, &mut counts).await;
-        let time = started.elapsed();
-        let error = result.err().map(|error| format!("{error:#}"));
-        match &error {
-            None => println!("== {}: ok, {}", stage.name(), human(time)),
-            Some(error) => println!("== {}: FAILED, {}\n{error}", stage.name(), human(time)),
+        let mut done = Done::default();
+        let result = stage.run(work, &options.e2e, &mut done).await;
+        let row =
+            Row { stage: stage.name(), time: started.elapsed(), done, is_failed: result.is_err() };
+        println!("== {}: {}, {}", row.stage, row.verdict(), human(row.time));
+        rows.push(row);
+        if let Err(error) = result {
+            println!("{error:#}");
+            if !options.keep_going || work.cancel.is_cancelled() {
+                break;
+            }
         }
-        let failed = error.is_some();
-        ended.push(StageResult { stage: *stage, time, counts, error });
-        if failed && (!options.keep_going || work.cancel.is_cancelled()) {
-            break;
-        }
     }
-    print_report(&ended, stages)
-}
-
-fn print_report(ended: &[StageResult], stages: &[Stage]) -> Result<()> {
-    println!();
-    for one in ended {
-        let verdict = if one.error.is_none() { "ok" } else { "FAILED" };
-        println!(
-            "{:<10} {:<7} {:>12}   {}",
-            one.stage.name(),
-            verdict,
-            human(one.time),
-            format_counts(one.counts)
-        );
-    }
-    for stage in stages.get(ended.len()..).unwrap_or_default() {
-        println!("{:<10} not run", stage.name());
-    }
-    println!("{:<10} {:<7} {:>12}", "all", "", human(ended.iter().map(|one| one.time).sum()));
-    let total = total_counts(ended);
-    println!("{} passed, {} failed", total.passed, total.failed);
-    let failed = ended.iter().filter(|one| one.error.is_some());
-    let failed = failed.map(|one| one.stage.name()).collect::<Vec<_>>();
-    if failed.is_empty() { Ok(()) } else { Err(Failed.into()) }
+    let not_run: Vec<_> = stages.iter().skip(rows.len()).map(|stage| stage.name()).collect();
+    print!("{}", summary::format(&rows, &not_run));
+    if rows.iter().any(|row| row.is_failed) { Err(Failed.into()) } else { Ok(()) }
 }
 
 /// The stages have printed their errors; `N passed, N failed` must stay the last line.
@@ -144,23 +116,6 @@ impl std::fmt::Display for Failed {
 
 impl std::error::Error for Failed {}
 
-/// The sum over all test runners. A stage that failed without a failed test counts as one, so that
-/// `0 failed` always means success.
-fn total_counts(ended: &[StageResult]) -> Counts {
-    let count = |one: &StageResult| {
-        let failed = one.counts.failed.max(u64::from(one.error.is_some()));
-        Counts { failed, ..one.counts }
-    };
-    ended.iter().map(count).sum()
-}
-
-fn format_counts(counts: Counts) -> String {
-    if counts == Counts::default() {
-        return String::new();
-    }
-    format!("{} passed, {} failed, {} skipped", counts.passed, counts.failed, counts.skipped)
-}
-
 const MINUTE: Duration = Duration::from_secs(60);
 
 impl Stage {
@@ -173,7 +128,8 @@ impl Stage {
         value.and_then(|value| value.get_help().map(ToString::to_string)).unwrap_or_default()
     }
 
-    async fn run(self, work: &Work, e2e: &e2e::Options, counts: &mut Counts) -> Result<()> {
+    async fn run(self, work: &Work, e2e: &e2e::Options, done: &mut Done) -> Result<()> {
+        let counts = &mut done.counts;
         match self {
             Self::Setup => setup::perform(work, &setup::Options::default()).await,
             Self::Fmt => run_cargo(work, &["fmt", "--all", "--check"], MINUTE).await,
@@ -182,10 +138,10 @@ impl Stage {
                     ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
                 run_cargo(work, &args, 20 * MINUTE).await
             }
-            Self::Cross => cross::lint_targets(work).await,
+            Self::Cross => cross::lint_targets(work, done).await,
             Self::Scripts => scripts::lint_scripts(work).await,
             Self::Tidy => tidy::perform(work, &tidy::Options::default()).await,
-            Self::Deny => run_deny(work).await,
+            Self::Deny => run_deny(work, done).await,
             Self::Typos => {
                 let program = Program::new(Tool::Typos.find(work)?).directory(&work.root);
                 work.shown(program, MINUTE, |_| {}).await
@@ -197,7 +153,7 @@ impl Stage {
                 let program = nextest_program(work, &["--workspace"])?.env("SKEP_BIN", binary);
                 run_counted(work, Runner::Nextest, program, 30 * MINUTE, counts).await
             }
-            Self::Fuzz => run_fuzz(work, counts).await,
+            Self::Fuzz => run_fuzz(work, done).await,
             Self::Snapshots => snapshots::check(work),
             Self::Docs => run_docs(work, counts).await,
             Self::Examples => {
@@ -212,13 +168,20 @@ impl Stage {
 }
 
 /// Runs the property tests of parsers and the planner with new input for a minute.
-async fn run_fuzz(work: &Work, counts: &mut Counts) -> Result<()> {
+async fn run_fuzz(work: &Work, done: &mut Done) -> Result<()> {
+    done.is_repetition = true;
     let begun = Instant::now();
     let tests = "test(/no_file_is_too_much|a_plan_leads|dotenv::tests::any_|any_version|any_log|any_objects/)";
     while begun.elapsed() < MINUTE {
         let program =
             nextest_program(work, &["--workspace", "-E", tests])?.env("PROPTEST_CASES", "5000");
-        run_counted(work, Runner::Nextest, program, 10 * MINUTE, counts).await?;
+        // Each round runs the same tests.
+        done.counts = Counts::default();
+        let round =
+            run_counted(work, Runner::Nextest, program, 10 * MINUTE, &mut done.counts).await;
+        // nextest counts the tests outside the filter as skipped.
+        done.counts.skipped = 0;
+        round?;
     }
     Ok(())
 }
@@ -263,7 +226,7 @@ fn nextest_program(work: &Work, args: &[&str]) -> Result<Program> {
     Ok(snapshots::with_recording(work, program))
 }
 
-async fn run_deny(work: &Work) -> Result<()> {
+async fn run_deny(work: &Work, done: &mut Done) -> Result<()> {
     let deny = Tool::Deny.find(work)?;
     let program = |what: &[&str]| {
         Program::new(&deny).args(["--color", "never", "check"]).args(what).directory(&work.root)
@@ -277,7 +240,7 @@ async fn run_deny(work: &Work) -> Result<()> {
         return Ok(());
     }
     if database_unreachable(&said) {
-        println!("   advisories were NOT checked: cannot fetch their database");
+        done.skip("advisories", "cannot fetch their database");
         return Ok(());
     }
     bail!("dependencies have advisories:\n{}", said.trim());
@@ -377,21 +340,6 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-
-    fn ended(stage: Stage, passed: u64, failed: u64, error: Option<&str>) -> StageResult {
-        let counts = Counts { passed, failed, skipped: 0 };
-        StageResult { stage, time: Duration::ZERO, counts, error: error.map(str::to_owned) }
-    }
-
-    #[test]
-    fn the_last_line_sums_all_runners_and_never_hides_a_failure() {
-        let all = [ended(Stage::Unit, 10, 2, Some("two")), ended(Stage::Docs, 3, 0, None)];
-        assert_eq!(total_counts(&all), Counts { passed: 13, failed: 2, skipped: 0 });
-        let all = [ended(Stage::Clippy, 0, 0, Some("a warning"))];
-        assert_eq!(total_counts(&all).failed, 1);
-        assert!(print_report(&all, &[Stage::Clippy]).is_err());
-        assert!(print_report(&[ended(Stage::Fmt, 0, 0, None)], &[Stage::Fmt]).is_ok());
-    }
 
     #[test]
     fn every_stage_has_a_name_and_says_what_it_is() {
