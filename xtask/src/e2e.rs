@@ -1,12 +1,20 @@
-//! `cargo xtask e2e`: runs tests on real machines, or only the tutorial's commands, and reports
-//! durations.
+//! `cargo xtask e2e`: runs tests on real machines, or only the tutorial's commands.
 
-use std::{collections::BTreeMap, fs, path::Path};
+mod report;
 
-use anyhow::{Context as _, Result};
-use serde::{Deserialize, Serialize};
+use std::{path::PathBuf, time::Duration};
 
-use crate::run::Work;
+use anyhow::{Result, bail};
+
+use crate::{
+    counts::{Counts, Runner},
+    dist, images, leftovers, nextest,
+    run::{TASK_TIMEOUT, Work},
+    skep,
+};
+
+/// Time limit for the tests without `--long`.
+const TESTS_TIMEOUT: Duration = Duration::from_secs(45 * 60);
 
 /// Options to select tests.
 #[derive(Debug, Default, clap::Args)]
@@ -98,160 +106,70 @@ impl Options {
     }
 }
 
-/// A test's line: `PASS [  12.345s] (3/46) skep-tests::e2e images::loaded_once`.
-#[derive(Debug, PartialEq, Serialize)]
-pub(crate) struct Test {
-    name: String,
-    passed: bool,
-    seconds: f64,
+/// Runs the tests of `options`, and prints their durations.
+pub(crate) async fn end_to_end(work: &Work, options: &Options, counts: &mut Counts) -> Result<()> {
+    images::perform(work).await?;
+    let release = if options.may_run("installed") {
+        Some(dist::for_tests(work, options.long).await?)
+    } else {
+        None
+    };
+    report::remove_reports(work);
+    let mut tests = Vec::new();
+    let tested = on_machines(work, "e2e", options, release, counts, |line| {
+        tests.extend(report::Test::in_line(line));
+    });
+    let tested = tested.await;
+    report::print_report(work, tests)?;
+    tested
 }
 
-impl Test {
-    /// Parses a line of nextest with a test's result.
-    pub(crate) fn in_line(line: &str) -> Option<Self> {
-        let (verdict, rest) = line.trim().split_once('[')?;
-        let passed = match verdict.trim() {
-            "PASS" => true,
-            "FAIL" | "TIMEOUT" | "SIGKILL" | "ABORT" => false,
-            _ => return None,
-        };
-        let (seconds, rest) = rest.split_once("s]")?;
-        let name = rest.split_whitespace().last()?.to_owned();
-        Some(Self { name, passed, seconds: seconds.trim().parse().ok()? })
-    }
+/// Runs selected tests on real machines.
+pub(crate) async fn some_of_e2e(work: &Work, options: &Options) -> Result<()> {
+    end_to_end(work, options, &mut Counts::default()).await
 }
 
-/// The result of a run through the document, as written by the test.
-#[derive(Debug, Deserialize)]
-struct Walk {
-    driver: String,
-    words: String,
-    chapters: Vec<Chapter>,
-    skipped: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Chapter {
-    chapter: String,
-    passed: bool,
-    seconds: f64,
-}
-
-/// Removes the reports of earlier runs.
-pub(crate) fn remove_reports(work: &Work) {
-    // The directory may not exist.
-    let _ = fs::remove_dir_all(work.target().join("e2e"));
-}
-
-/// Prints the walkthrough's chapters by driver and program, and the slowest tests. Also writes
-/// them as JSON; nextest writes JUnit XML.
-pub(crate) fn print_report(work: &Work, mut tests: Vec<Test>) -> Result<()> {
-    let directory = work.target().join("e2e");
-    fs::create_dir_all(&directory).context("cannot make the reports' directory")?;
-    print!("{}", format_table(&read_walks(&directory)?));
-    tests.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
-    // nextest lists failed tests again at the end.
-    tests.dedup_by(|one, other| one.name == other.name);
-    println!("\nwhere the time went, in seconds");
-    for test in tests.iter().take(12) {
-        println!("{:>7.1}  {}", test.seconds, test.name);
+/// Runs a target of the package `tests/` on real machines, with the files of a `release`, then checks for leftovers, unless the
+/// machines are kept.
+pub(crate) async fn on_machines(
+    work: &Work,
+    target: &str,
+    options: &Options,
+    release: Option<PathBuf>,
+    counts: &mut Counts,
+    mut seen: impl FnMut(&str),
+) -> Result<()> {
+    let binary = skep::build(work, skep::Profile::Tests).await?;
+    let before = leftovers::everything(work).await?;
+    let program =
+        nextest::program(work, &["--workspace", "--test", target, "--profile", "machines"])?;
+    let program = program.args(options.arguments()).env("SKEP_BIN", &binary);
+    let program =
+        options.environment().into_iter().fold(program, |run, (name, value)| run.env(name, value));
+    let program = release.into_iter().fold(program, |run, files| run.env("SKEP_DIST", files));
+    let line = |line: &str| {
+        seen(line);
+        *counts = *counts + Counts::in_line(Runner::Nextest, line).unwrap_or_default();
+    };
+    let longest = if options.long { TASK_TIMEOUT } else { TESTS_TIMEOUT };
+    let tested = work.shown(program, longest, line).await;
+    if options.keep {
+        return tested;
     }
-    let report = directory.join("tests.json");
-    let text = serde_json::to_string_pretty(&tests).context("cannot write the report")?;
-    fs::write(&report, text).context("cannot write the report")?;
-    let junit = work.target().join("nextest/machines/junit.xml");
-    // The directory does not exist if no test began.
-    let _ = fs::copy(junit, directory.join("junit.xml"));
-    println!(
-        "\nreports and logs: {}",
-        directory.strip_prefix(&work.root).unwrap_or(&directory).display()
-    );
-    Ok(())
-}
-
-fn read_walks(directory: &Path) -> Result<Vec<Walk>> {
-    let mut walks = Vec::new();
-    for entry in fs::read_dir(directory).context("cannot list the reports")? {
-        let path = entry.context("cannot list the reports")?.path();
-        if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("walkthrough-")) {
-            let text = fs::read_to_string(&path).context("cannot read a report")?;
-            let walk = serde_json::from_str(&text);
-            walks.push(walk.with_context(|| format!("invalid report {}", path.display()))?);
-        }
+    let left = match leftovers::everything(work).await {
+        Ok(after) => leftovers::compare(&before, &after),
+        Err(error) => Err(error),
+    };
+    match (tested, left) {
+        (Ok(()), left) => left,
+        (Err(tested), Ok(())) => Err(tested),
+        (Err(tested), Err(left)) => bail!("{tested:#}\n{left:#}"),
     }
-    walks
-        .sort_by(|one: &Walk, other| (&one.driver, &one.words).cmp(&(&other.driver, &other.words)));
-    Ok(walks)
-}
-
-/// A row for each chapter, with a column for each run.
-fn format_table(walks: &[Walk]) -> String {
-    let mut chapters: Vec<&str> = Vec::new();
-    let mut cells = BTreeMap::new();
-    for (column, walk) in walks.iter().enumerate() {
-        for one in &walk.chapters {
-            if !chapters.contains(&one.chapter.as_str()) {
-                chapters.push(&one.chapter);
-            }
-            let verdict = if one.passed { "passed" } else { "FAILED" };
-            let cell = format!("{verdict} {:>6.1} s", one.seconds);
-            cells.insert((one.chapter.as_str(), column), cell);
-        }
-    }
-    if walks.is_empty() {
-        return String::new();
-    }
-    let mut text = format!("\n{:<28}", "docs/tutorial.md");
-    walks
-        .iter()
-        .for_each(|walk| text += &format!("{:<20}", format!("{}, {}", walk.driver, walk.words)));
-    for chapter in chapters {
-        text += &format!("\n{chapter:<28}");
-        for column in 0..walks.len() {
-            let cell = cells.get(&(chapter, column)).map_or("not run", String::as_str);
-            text += &format!("{cell:<20}");
-        }
-    }
-    for (walk, reason) in walks.iter().filter_map(|walk| Some((walk, walk.skipped.as_ref()?))) {
-        text += &format!("\nskipped on {}, {}: {reason}", walk.driver, walk.words);
-    }
-    text.lines().map(|line| format!("{}\n", line.trim_end())).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_run_through_the_document_is_a_column() {
-        let walk = |driver: &str, passed, skipped: Option<&str>| Walk {
-            driver: driver.into(),
-            words: "skep".into(),
-            chapters: vec![Chapter { chapter: "Machines".into(), passed, seconds: 2.25 }],
-            skipped: skipped.map(str::to_owned),
-        };
-        let mut other = walk("qemu", false, None);
-        other.chapters.push(Chapter { chapter: "A service".into(), passed: true, seconds: 10.0 });
-        let text = format_table(&[walk("container", true, Some("no mesh")), other]);
-        let expected = [
-            "",
-            "docs/tutorial.md            container, skep     qemu, skep",
-            "Machines                    passed    2.2 s     FAILED    2.2 s",
-            "A service                   not run             passed   10.0 s",
-            "skipped on container, skep: no mesh",
-        ];
-        assert_eq!(text.lines().collect::<Vec<_>>(), expected);
-        assert_eq!(format_table(&[]), "");
-    }
-
-    #[test]
-    fn a_test_is_known_by_its_line() {
-        let line = "        PASS [  88.009s] (1/46) skep-tests::e2e images::loaded_once";
-        let test = Test { name: "images::loaded_once".into(), passed: true, seconds: 88.009 };
-        assert_eq!(Test::in_line(line), Some(test));
-        assert!(!Test::in_line("FAIL [   1.0s] (2/2) skep-tests::e2e a::b").unwrap().passed);
-        assert_eq!(Test::in_line("     Summary [  95.417s] 1 test run: 0 passed"), None);
-    }
 
     #[test]
     fn a_driver_and_a_voice_are_one_test() {

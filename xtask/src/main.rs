@@ -24,6 +24,7 @@ mod e2e;
 mod images;
 mod lab;
 mod leftovers;
+mod nextest;
 mod record;
 mod run;
 mod scripts;
@@ -101,7 +102,7 @@ async fn perform(task: Task) -> anyhow::Result<()> {
         Task::E2e(options) if options.is_all() => {
             stages::perform(&work, &stages::Options::machines(options)).await
         }
-        Task::E2e(options) => stages::some_of_e2e(&work, &options).await,
+        Task::E2e(options) => e2e::some_of_e2e(&work, &options).await,
         Task::Lab(options) => lab::perform(&work, &options).await,
         Task::Bench(options) => bench::perform(&work, &options).await,
         Task::Differences => differences::perform(&work).await,

@@ -1,9 +1,6 @@
 //! `cargo xtask test`: the stages with their order and time limits.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use clap::ValueEnum;
@@ -11,8 +8,8 @@ use skep_process::Program;
 
 use crate::{
     counts::{Counts, Runner},
-    cross, dist, e2e, images, leftovers,
-    run::{TASK_TIMEOUT, Work, human},
+    cross, e2e, nextest,
+    run::{Work, human},
     scripts,
     setup::{self, Tool},
     skep, snapshots,
@@ -150,7 +147,7 @@ impl Stage {
                 snapshots::clear_references(work)?;
                 // Cargo builds a binary only for tests of its own package.
                 let binary = skep::build(work, skep::Profile::Tests).await?;
-                let program = nextest_program(work, &["--workspace"])?.env("SKEP_BIN", binary);
+                let program = nextest::program(work, &["--workspace"])?.env("SKEP_BIN", binary);
                 run_counted(work, Runner::Nextest, program, 30 * MINUTE, counts).await
             }
             Self::Fuzz => run_fuzz(work, done).await,
@@ -161,8 +158,8 @@ impl Stage {
                     .await
             }
             Self::Package => run_package(work).await,
-            Self::Contract => on_machines(work, "contract", e2e, None, counts, |_| {}).await,
-            Self::E2e => end_to_end(work, e2e, counts).await,
+            Self::Contract => e2e::on_machines(work, "contract", e2e, None, counts, |_| {}).await,
+            Self::E2e => e2e::end_to_end(work, e2e, counts).await,
         }
     }
 }
@@ -174,7 +171,7 @@ async fn run_fuzz(work: &Work, done: &mut Done) -> Result<()> {
     let tests = "test(/no_file_is_too_much|a_plan_leads|dotenv::tests::any_|any_version|any_log|any_objects/)";
     while begun.elapsed() < MINUTE {
         let program =
-            nextest_program(work, &["--workspace", "-E", tests])?.env("PROPTEST_CASES", "5000");
+            nextest::program(work, &["--workspace", "-E", tests])?.env("PROPTEST_CASES", "5000");
         // Each round runs the same tests.
         done.counts = Counts::default();
         let round =
@@ -203,27 +200,6 @@ async fn run_counted(
         }
     };
     work.shown(program, deadline, line).await
-}
-
-/// Variables that interactive sessions set and pipelines may not. Tests always run without them,
-/// so that they cannot depend on them.
-const PERSONAL: [&str; 9] = [
-    "SHELL",
-    "USER",
-    "LOGNAME",
-    "LANG",
-    "LC_ALL",
-    "TZ",
-    "XDG_CONFIG_HOME",
-    "XDG_DATA_HOME",
-    "XDG_RUNTIME_DIR",
-];
-
-fn nextest_program(work: &Work, args: &[&str]) -> Result<Program> {
-    Tool::Nextest.find(work)?;
-    let cargo = work.cargo(["nextest", "run", "--locked"]).args(args);
-    let program = PERSONAL.iter().fold(cargo, Program::env_remove);
-    Ok(snapshots::with_recording(work, program))
 }
 
 async fn run_deny(work: &Work, done: &mut Done) -> Result<()> {
@@ -272,67 +248,6 @@ async fn run_package(work: &Work) -> Result<()> {
         args.extend(["--exclude", unpublished]);
     }
     run_cargo(work, &args, 5 * MINUTE).await
-}
-
-/// Runs the tests of `options`, and prints their durations.
-async fn end_to_end(work: &Work, options: &e2e::Options, counts: &mut Counts) -> Result<()> {
-    images::perform(work).await?;
-    let release = if options.may_run("installed") {
-        Some(dist::for_tests(work, options.long).await?)
-    } else {
-        None
-    };
-    e2e::remove_reports(work);
-    let mut tests = Vec::new();
-    let tested = on_machines(work, "e2e", options, release, counts, |line| {
-        tests.extend(e2e::Test::in_line(line));
-    });
-    let tested = tested.await;
-    e2e::print_report(work, tests)?;
-    tested
-}
-
-/// Runs selected tests on real machines.
-pub(crate) async fn some_of_e2e(work: &Work, options: &e2e::Options) -> Result<()> {
-    end_to_end(work, options, &mut Counts::default()).await
-}
-
-/// Runs a target of the package `tests/` on real machines, with the files of a `release`, then checks for leftovers, unless the
-/// machines are kept.
-async fn on_machines(
-    work: &Work,
-    target: &str,
-    options: &e2e::Options,
-    release: Option<PathBuf>,
-    counts: &mut Counts,
-    mut seen: impl FnMut(&str),
-) -> Result<()> {
-    let binary = skep::build(work, skep::Profile::Tests).await?;
-    let before = leftovers::everything(work).await?;
-    let program =
-        nextest_program(work, &["--workspace", "--test", target, "--profile", "machines"])?;
-    let program = program.args(options.arguments()).env("SKEP_BIN", &binary);
-    let program =
-        options.environment().into_iter().fold(program, |run, (name, value)| run.env(name, value));
-    let program = release.into_iter().fold(program, |run, files| run.env("SKEP_DIST", files));
-    let line = |line: &str| {
-        seen(line);
-        *counts = *counts + Counts::in_line(Runner::Nextest, line).unwrap_or_default();
-    };
-    let longest = if options.long { TASK_TIMEOUT } else { 45 * MINUTE };
-    let tested = work.shown(program, longest, line).await;
-    if options.keep {
-        return tested;
-    }
-    let left = match leftovers::everything(work).await {
-        Ok(after) => leftovers::compare(&before, &after),
-        Err(error) => Err(error),
-    };
-    match (tested, left) {
-        (Ok(()), left) => left,
-        (Err(tested), Ok(())) => Err(tested),
-        (Err(tested), Err(left)) => bail!("{tested:#}\n{left:#}"),
-    }
 }
 
 #[cfg(test)]

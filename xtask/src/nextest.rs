@@ -1,0 +1,28 @@
+//! Starts cargo-nextest, the same way for all stages.
+
+use anyhow::Result;
+use skep_process::Program;
+
+use crate::{run::Work, setup::Tool, snapshots};
+
+/// Variables that interactive sessions set and pipelines may not. Tests always run without them,
+/// so that they cannot depend on them.
+const PERSONAL: [&str; 9] = [
+    "SHELL",
+    "USER",
+    "LOGNAME",
+    "LANG",
+    "LC_ALL",
+    "TZ",
+    "XDG_CONFIG_HOME",
+    "XDG_DATA_HOME",
+    "XDG_RUNTIME_DIR",
+];
+
+/// `cargo nextest run` with more arguments.
+pub(crate) fn program(work: &Work, args: &[&str]) -> Result<Program> {
+    Tool::Nextest.find(work)?;
+    let cargo = work.cargo(["nextest", "run", "--locked"]).args(args);
+    let program = PERSONAL.iter().fold(cargo, Program::env_remove);
+    Ok(snapshots::with_recording(work, program))
+}
