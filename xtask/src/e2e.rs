@@ -19,7 +19,7 @@ const TESTS_TIMEOUT: Duration = Duration::from_secs(45 * 60);
 /// Options to select tests.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
-    /// Run only tests whose name contains this text
+    /// Run only tests whose name contains this text, also weekly ones
     #[arg(value_name = "TEST")]
     pub(crate) names: Vec<String>,
     /// Run only the documented walkthrough, with this driver
@@ -34,7 +34,7 @@ pub(crate) struct Options {
     /// Keep the walkthrough's cluster
     #[arg(long)]
     pub(crate) keep: bool,
-    /// Run long tests, too, which other tests cover in part
+    /// Add the weekly tests, and run all cases of the others
     #[arg(long)]
     pub(crate) long: bool,
     /// Number of concurrent tests [default: 2]
@@ -62,22 +62,13 @@ impl Options {
         self.names.is_empty() && !self.is_walkthrough()
     }
 
-    /// Whether tests of a module may be selected. Names can be parts of `MODULE::TEST`.
-    pub(crate) fn may_run(&self, module: &str) -> bool {
-        let module_in = |name: &String| name.starts_with(module) || module.contains(name.as_str());
-        !self.is_walkthrough() && (self.names.is_empty() || self.names.iter().any(module_in))
-    }
-
     fn is_walkthrough(&self) -> bool {
         self.driver.is_some() || self.voice.is_some() || self.chapter.is_some() || self.keep
     }
 
-    /// nextest's arguments for the selected tests.
-    pub(crate) fn arguments(&self) -> Vec<String> {
+    /// nextest's arguments that select the tests.
+    fn filter(&self) -> Vec<String> {
         let mut arguments = Vec::new();
-        if let Some(jobs) = self.jobs {
-            arguments.extend(["--test-threads".into(), jobs.to_string()]);
-        }
         if self.is_walkthrough() {
             let voice = match self.voice {
                 None => "[a-z]*",
@@ -97,19 +88,19 @@ impl Options {
     }
 
     /// Environment variables for the tests.
-    pub(crate) fn environment(&self) -> Vec<(&'static str, String)> {
+    fn environment(&self) -> Vec<(&'static str, String)> {
         let chapter = self.chapter.iter().map(|title| ("SKEP_CHAPTER", title.clone()));
         let keep = self.keep.then(|| ("SKEP_KEEP", "1".to_owned()));
-        // Run tests that were selected by name, even if they take long.
-        let long = (self.long || !self.is_all()).then(|| ("SKEP_LONG", "1".to_owned()));
-        chapter.chain(keep).chain(long).collect()
+        let long = self.long.then(|| ("SKEP_LONG", "1".to_owned()));
+        let named = (!self.is_all()).then(|| ("SKEP_NAMED", "1".to_owned()));
+        chapter.chain(keep).chain(long).chain(named).collect()
     }
 }
 
 /// Runs the tests of `options`, and prints their durations.
 pub(crate) async fn end_to_end(work: &Work, options: &Options, counts: &mut Counts) -> Result<()> {
     images::perform(work).await?;
-    let release = if options.may_run("installed") {
+    let release = if is_selected(work, options, "installed::").await? {
         Some(dist::for_tests(work, options.long).await?)
     } else {
         None
@@ -122,6 +113,16 @@ pub(crate) async fn end_to_end(work: &Work, options: &Options, counts: &mut Coun
     let tested = tested.await;
     report::print_report(work, tests)?;
     tested
+}
+
+/// Whether `options` select a test with this text in its name, even one that is then skipped.
+async fn is_selected(work: &Work, options: &Options, text: &str) -> Result<bool> {
+    let list = nextest::list(work, &["--test", "e2e", "--profile", "machines"])?;
+    let list = list.args(["--run-ignored", "all"]).args(options.filter());
+    let mut is_listed = false;
+    let line = |line: &str| is_listed |= line.contains(text);
+    work.told(list, TASK_TIMEOUT, line).await?;
+    Ok(is_listed)
 }
 
 /// Runs selected tests on real machines.
@@ -141,9 +142,9 @@ pub(crate) async fn on_machines(
 ) -> Result<()> {
     let binary = skep::build(work, skep::Profile::Tests).await?;
     let before = leftovers::everything(work).await?;
-    let program =
-        nextest::program(work, &["--workspace", "--test", target, "--profile", "machines"])?;
-    let program = program.args(options.arguments()).env("SKEP_BIN", &binary);
+    let program = nextest::run(work, &["--test", target, "--profile", "machines"])?;
+    let jobs = options.jobs.map(|jobs| format!("--test-threads={jobs}"));
+    let program = program.args(options.filter()).args(jobs).env("SKEP_BIN", &binary);
     let program =
         options.environment().into_iter().fold(program, |run, (name, value)| run.env(name, value));
     let program = release.into_iter().fold(program, |run, files| run.env("SKEP_DIST", files));
@@ -176,14 +177,20 @@ mod tests {
         let options =
             Options { driver: Some(Driver::Qemu), voice: Some(Voice::Skep), ..Options::default() };
         assert_eq!(
-            options.arguments(),
+            options.filter(),
             ["--filterset", "test(/^documented::in_skeps_words_on_qemu$/)"]
         );
         assert!(!options.is_all() && Options::default().is_all());
-        assert!(!options.may_run("installed") && Options::default().may_run("installed"));
-        let named = |name: &str| Options { names: vec![name.into()], ..Options::default() };
-        assert!(
-            named("installed::from_a").may_run("installed") && !named("hosts").may_run("installed")
-        );
+    }
+
+    #[test]
+    fn only_long_lengthens_named_tests() {
+        let variables = |options: Options| -> Vec<_> {
+            options.environment().into_iter().map(|(name, _)| name).collect()
+        };
+        let named = || Options { names: vec!["interrupted".into()], ..Options::default() };
+        assert_eq!(variables(Options::default()), [""; 0]);
+        assert_eq!(variables(named()), ["SKEP_NAMED"]);
+        assert_eq!(variables(Options { long: true, ..named() }), ["SKEP_LONG", "SKEP_NAMED"]);
     }
 }

@@ -20,9 +20,19 @@ const PERSONAL: [&str; 9] = [
 ];
 
 /// `cargo nextest run` with more arguments.
-pub(crate) fn program(work: &Work, args: &[&str]) -> Result<Program> {
+pub(crate) fn run(work: &Work, args: &[&str]) -> Result<Program> {
+    program(work, "run", args)
+}
+
+/// `cargo nextest list` with more arguments.
+pub(crate) fn list(work: &Work, args: &[&str]) -> Result<Program> {
+    program(work, "list", args)
+}
+
+/// Selects the whole workspace, because fewer packages have other features and would compile again.
+fn program(work: &Work, command: &str, args: &[&str]) -> Result<Program> {
     Tool::Nextest.find(work)?;
-    let cargo = work.cargo(["nextest", "run", "--locked"]).args(args);
+    let cargo = work.cargo(["nextest", command, "--locked", "--workspace"]).args(args);
     let program = PERSONAL.iter().fold(cargo, Program::env_remove);
     Ok(snapshots::with_recording(work, program))
 }

@@ -147,7 +147,7 @@ impl Stage {
                 snapshots::clear_references(work)?;
                 // Cargo builds a binary only for tests of its own package.
                 let binary = skep::build(work, skep::Profile::Tests).await?;
-                let program = nextest::program(work, &["--workspace"])?.env("SKEP_BIN", binary);
+                let program = nextest::run(work, &[])?.env("SKEP_BIN", binary);
                 run_counted(work, Runner::Nextest, program, 30 * MINUTE, counts).await
             }
             Self::Fuzz => run_fuzz(work, done).await,
@@ -170,8 +170,7 @@ async fn run_fuzz(work: &Work, done: &mut Done) -> Result<()> {
     let begun = Instant::now();
     let tests = "test(/no_file_is_too_much|a_plan_leads|dotenv::tests::any_|any_version|any_log|any_objects/)";
     while begun.elapsed() < MINUTE {
-        let program =
-            nextest::program(work, &["--workspace", "-E", tests])?.env("PROPTEST_CASES", "5000");
+        let program = nextest::run(work, &["-E", tests])?.env("PROPTEST_CASES", "5000");
         // Each round runs the same tests.
         done.counts = Counts::default();
         let round =

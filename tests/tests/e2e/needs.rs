@@ -58,18 +58,21 @@ impl Need {
             Need::Release => crate::installed::release()
                 .is_none()
                 .then_some("no release to install: `cargo xtask e2e installed` builds one"),
-            Need::Time => {
-                (!is_long()).then_some("it is long: `cargo xtask e2e --long` runs it too")
-            }
+            Need::Time => (!is_long() && !is_set("SKEP_NAMED"))
+                .then_some("it runs weekly, by its name, or with `--long`"),
             Need::Pc => (std::env::consts::ARCH != "x86_64").then_some("this is not a PC"),
         }
     }
 }
 
-/// Whether to run long tests, too.
-#[expect(clippy::disallowed_methods, reason = "a test program is configured by its environment")]
+/// Whether to run the weekly tests, and all cases of the others.
 pub(crate) fn is_long() -> bool {
-    std::env::var_os("SKEP_LONG").is_some()
+    is_set("SKEP_LONG")
+}
+
+#[expect(clippy::disallowed_methods, reason = "a test program is configured by its environment")]
+fn is_set(variable: &str) -> bool {
+    std::env::var_os(variable).is_some()
 }
 
 fn is_installed(program: &str) -> bool {
@@ -88,6 +91,7 @@ pub(crate) fn trials(tests: Vec<Test>) -> Vec<Trial> {
         Need::VirtualBox,
         Need::Browser,
         Need::Time,
+        Need::Release,
     ]
     .map(|need| (need, need.missing()))
     .into_iter()
