@@ -115,6 +115,10 @@ fn is_inside(path: &Path, directory: &Path) -> bool {
 /// Builds the files that tests install, and returns their directory: a complete release, or one with
 /// the debug build.
 pub(crate) async fn for_tests(work: &Work, is_complete: bool) -> Result<PathBuf> {
+    // First, while the caller builds the guest system that the release waits for.
+    if platform::IS_LINUX {
+        tools::install(work, tools::DEB).await?;
+    }
     perform(work, &Options { debug: !is_complete, is_for_tests: true, ..Options::default() })
         .await?;
     Ok(work.target().join("dist"))

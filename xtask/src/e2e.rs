@@ -2,7 +2,10 @@
 
 mod report;
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Result, bail};
 
@@ -14,7 +17,13 @@ use crate::{
 };
 
 /// Time limit for the tests without `--long`.
-const TESTS_TIMEOUT: Duration = Duration::from_secs(45 * 60);
+const TESTS_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+
+/// Both programs share a run, so that tests of containers fill the waits for virtual machines.
+const TARGETS: [&str; 6] = ["--test", "contract", "--test", "e2e", "--profile", "machines"];
+
+/// Slots with `--long`, whose tests start more machines: one test of virtual machines, and another.
+const LONG_SLOTS: usize = 5;
 
 /// Options to select tests.
 #[derive(Debug, Default, clap::Args)]
@@ -37,7 +46,7 @@ pub(crate) struct Options {
     /// Add the weekly tests, and run all cases of the others
     #[arg(long)]
     pub(crate) long: bool,
-    /// Number of concurrent tests [default: 2]
+    /// Slots for tests; most take two [default: 10, or 5 with --long]
     #[arg(long, short, value_name = "N")]
     pub(crate) jobs: Option<usize>,
 }
@@ -58,7 +67,7 @@ pub(crate) enum Voice {
 
 impl Options {
     /// Whether all tests are selected.
-    pub(crate) fn is_all(&self) -> bool {
+    fn is_all(&self) -> bool {
         self.names.is_empty() && !self.is_walkthrough()
     }
 
@@ -87,6 +96,11 @@ impl Options {
         arguments
     }
 
+    /// The slots, unless those of `.config/nextest.toml` apply.
+    fn slots(&self) -> Option<usize> {
+        self.jobs.or(self.long.then_some(LONG_SLOTS))
+    }
+
     /// Environment variables for the tests.
     fn environment(&self) -> Vec<(&'static str, String)> {
         let chapter = self.chapter.iter().map(|title| ("SKEP_CHAPTER", title.clone()));
@@ -98,26 +112,49 @@ impl Options {
 }
 
 /// Runs the tests of `options`, and prints their durations.
-pub(crate) async fn end_to_end(work: &Work, options: &Options, counts: &mut Counts) -> Result<()> {
-    images::perform(work).await?;
-    let release = if is_selected(work, options, "installed::").await? {
-        Some(dist::for_tests(work, options.long).await?)
-    } else {
-        None
-    };
+pub(crate) async fn perform(work: &Work, options: &Options, counts: &mut Counts) -> Result<()> {
+    let binary = skep::build(work, skep::Profile::Tests).await?;
+    let mut program = nextest::run(work, &TARGETS)?.args(options.filter());
+    program = program.args(options.slots().map(|slots| format!("--test-threads={slots}")));
+    program = program.env("SKEP_BIN", &binary);
+    if let Some(release) = prepare(work, options, &binary).await? {
+        program = program.env("SKEP_DIST", release);
+    }
+    for (name, value) in options.environment() {
+        program = program.env(name, value);
+    }
     report::remove_reports(work);
     let mut tests = Vec::new();
-    let tested = on_machines(work, "e2e", options, release, counts, |line| {
+    let line = |line: &str| {
         tests.extend(report::Test::in_line(line));
-    });
-    let tested = tested.await;
+        *counts = *counts + Counts::in_line(Runner::Nextest, line).unwrap_or_default();
+    };
+    let running =
+        work.shown(program, if options.long { TASK_TIMEOUT } else { TESTS_TIMEOUT }, line);
+    let tested = if options.keep { running.await } else { without_leftovers(work, running).await };
     report::print_report(work, tests)?;
     tested
 }
 
+/// Builds the files that the tests share, side by side, so that no test spends its time limit on
+/// them. Returns the directory of a release, if a test installs one.
+async fn prepare(work: &Work, options: &Options, binary: &Path) -> Result<Option<PathBuf>> {
+    let release = async {
+        if !is_selected(work, options, "installed::").await? {
+            return Ok(None);
+        }
+        dist::for_tests(work, options.long).await.map(Some)
+    };
+    // Named tests build the guest systems that they need.
+    let guests =
+        async { if options.is_all() { dist::guests::build(work, binary).await } else { Ok(()) } };
+    let (release, ..) = tokio::try_join!(release, guests, images::perform(work))?;
+    Ok(release)
+}
+
 /// Whether `options` select a test with this text in its name, even one that is then skipped.
 async fn is_selected(work: &Work, options: &Options, text: &str) -> Result<bool> {
-    let list = nextest::list(work, &["--test", "e2e", "--profile", "machines"])?;
+    let list = nextest::list(work, &TARGETS)?;
     let list = list.args(["--run-ignored", "all"]).args(options.filter());
     let mut is_listed = false;
     let line = |line: &str| is_listed |= line.contains(text);
@@ -125,38 +162,10 @@ async fn is_selected(work: &Work, options: &Options, text: &str) -> Result<bool>
     Ok(is_listed)
 }
 
-/// Runs selected tests on real machines.
-pub(crate) async fn some_of_e2e(work: &Work, options: &Options) -> Result<()> {
-    end_to_end(work, options, &mut Counts::default()).await
-}
-
-/// Runs a target of the package `tests/` on real machines, with the files of a `release`, then checks for leftovers, unless the
-/// machines are kept.
-pub(crate) async fn on_machines(
-    work: &Work,
-    target: &str,
-    options: &Options,
-    release: Option<PathBuf>,
-    counts: &mut Counts,
-    mut seen: impl FnMut(&str),
-) -> Result<()> {
-    let binary = skep::build(work, skep::Profile::Tests).await?;
+/// Runs tests, and fails if they leave objects on this host.
+async fn without_leftovers(work: &Work, tests: impl Future<Output = Result<()>>) -> Result<()> {
     let before = leftovers::everything(work).await?;
-    let program = nextest::run(work, &["--test", target, "--profile", "machines"])?;
-    let jobs = options.jobs.map(|jobs| format!("--test-threads={jobs}"));
-    let program = program.args(options.filter()).args(jobs).env("SKEP_BIN", &binary);
-    let program =
-        options.environment().into_iter().fold(program, |run, (name, value)| run.env(name, value));
-    let program = release.into_iter().fold(program, |run, files| run.env("SKEP_DIST", files));
-    let line = |line: &str| {
-        seen(line);
-        *counts = *counts + Counts::in_line(Runner::Nextest, line).unwrap_or_default();
-    };
-    let longest = if options.long { TASK_TIMEOUT } else { TESTS_TIMEOUT };
-    let tested = work.shown(program, longest, line).await;
-    if options.keep {
-        return tested;
-    }
+    let tested = tests.await;
     let left = match leftovers::everything(work).await {
         Ok(after) => leftovers::compare(&before, &after),
         Err(error) => Err(error),

@@ -99,10 +99,7 @@ async fn perform(task: Task) -> anyhow::Result<()> {
         Task::Setup(options) => setup::perform(&work, &options).await,
         Task::Demo(options) => demo::perform(&work, &options).await,
         Task::Test(options) => stages::perform(&work, &options).await,
-        Task::E2e(options) if options.is_all() => {
-            stages::perform(&work, &stages::Options::machines(options)).await
-        }
-        Task::E2e(options) => e2e::some_of_e2e(&work, &options).await,
+        Task::E2e(options) => stages::perform(&work, &stages::Options::machines(options)).await,
         Task::Lab(options) => lab::perform(&work, &options).await,
         Task::Bench(options) => bench::perform(&work, &options).await,
         Task::Differences => differences::perform(&work).await,

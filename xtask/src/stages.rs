@@ -26,15 +26,15 @@ pub(crate) struct Options {
     /// Run the stages after a failed one as well
     #[arg(long)]
     keep_going: bool,
-    /// Options of the stages that need machines
+    /// Options of the stage that needs machines
     #[arg(skip)]
     e2e: e2e::Options,
 }
 
 impl Options {
-    /// The stages that need machines, with all their tests.
+    /// Only the stage that needs machines.
     pub(crate) fn machines(e2e: e2e::Options) -> Self {
-        Self { stages: vec![Stage::Contract, Stage::E2e], keep_going: true, e2e }
+        Self { stages: vec![Stage::E2e], keep_going: false, e2e }
     }
 }
 
@@ -69,9 +69,7 @@ enum Stage {
     Examples,
     /// Each crate can be packaged for a registry
     Package,
-    /// Every driver passes the contract suite
-    Contract,
-    /// The whole program, on real machines
+    /// The drivers' contract and the whole program, on real machines
     E2e,
 }
 
@@ -158,8 +156,7 @@ impl Stage {
                     .await
             }
             Self::Package => run_package(work).await,
-            Self::Contract => e2e::on_machines(work, "contract", e2e, None, counts, |_| {}).await,
-            Self::E2e => e2e::end_to_end(work, e2e, counts).await,
+            Self::E2e => e2e::perform(work, e2e, counts).await,
         }
     }
 }

@@ -13,7 +13,7 @@ use ruzstd::decoding::StreamingDecoder;
 use skep_process::Program;
 
 use crate::{
-    run::Work,
+    run::{Work, find_program},
     skep::{self, Profile},
 };
 
@@ -26,6 +26,13 @@ pub(super) const KINDS: &[&str] = &["container", "vm", "iso"];
 /// Returns the file name of a guest system for this host's architecture.
 pub(super) fn name_archive(kind: &str) -> String {
     format!("skep-guest-{kind}-{}.tar.zst", std::env::consts::ARCH)
+}
+
+/// Builds the guest systems that tests share: for containers, and for virtual machines if this host has QEMU.
+pub(crate) async fn build(work: &Work, skep: &Path) -> Result<()> {
+    let qemu = find_program(&format!("qemu-system-{}", std::env::consts::ARCH));
+    let build = Program::new(skep).args(["os", "build"]).args(qemu.map(|_| "--vm"));
+    work.shown(build.env("SKEP_HOME", shared_store(work)?), EXPORT_TIMEOUT, |_| {}).await
 }
 
 /// Exports a guest system to `dist`.
