@@ -1,6 +1,9 @@
 //! `cargo xtask test`: the stages with their order and time limits.
 
-use std::time::{Duration, Instant};
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Result, bail};
 use clap::ValueEnum;
@@ -45,7 +48,7 @@ enum Stage {
     Setup,
     /// The code is formatted
     Fmt,
-    /// The compiler and clippy have no warnings
+    /// The compiler and clippy have no warnings, also for examples
     Clippy,
     /// Clippy has no warnings for macOS and ARM Linux, if their targets are installed
     Cross,
@@ -65,8 +68,6 @@ enum Stage {
     Snapshots,
     /// The documentation builds and its examples run
     Docs,
-    /// Each crate's examples build
-    Examples,
     /// Each crate can be packaged for a registry
     Package,
     /// The drivers' contract and the whole program, on real machines
@@ -141,24 +142,26 @@ impl Stage {
                 let program = Program::new(Tool::Typos.find(work)?).directory(&work.root);
                 work.shown(program, MINUTE, |_| {}).await
             }
-            Self::Unit => {
-                snapshots::clear_references(work)?;
-                // Cargo builds a binary only for tests of its own package.
-                let binary = skep::build(work, skep::Profile::Tests).await?;
-                let program = nextest::run(work, &[])?.env("SKEP_BIN", binary);
-                run_counted(work, Runner::Nextest, program, 30 * MINUTE, counts).await
-            }
+            Self::Unit => run_unit(work, counts).await,
             Self::Fuzz => run_fuzz(work, done).await,
             Self::Snapshots => snapshots::check(work),
             Self::Docs => run_docs(work, counts).await,
-            Self::Examples => {
-                run_cargo(work, &["build", "--workspace", "--examples", "--locked"], 10 * MINUTE)
-                    .await
-            }
             Self::Package => run_package(work).await,
             Self::E2e => e2e::perform(work, e2e, counts).await,
         }
     }
+}
+
+/// Runs the tests without machines, and records the snapshots that they read.
+async fn run_unit(work: &Work, counts: &mut Counts) -> Result<()> {
+    snapshots::clear_references(work)?;
+    // Cargo builds a binary only for tests of its own package.
+    let binary = skep::build(work, skep::Profile::Tests).await?;
+    // Many tests wait for a process or a timeout.
+    let threads = 2 * thread::available_parallelism().map_or(1, usize::from);
+    let program = nextest::run(work, &["--tests", &format!("--test-threads={threads}")])?;
+    let program = program.env("SKEP_BIN", binary);
+    run_counted(work, Runner::Nextest, program, 30 * MINUTE, counts).await
 }
 
 /// Runs the property tests of parsers and the planner with new input for a minute.
@@ -167,7 +170,7 @@ async fn run_fuzz(work: &Work, done: &mut Done) -> Result<()> {
     let begun = Instant::now();
     let tests = "test(/no_file_is_too_much|a_plan_leads|dotenv::tests::any_|any_version|any_log|any_objects/)";
     while begun.elapsed() < MINUTE {
-        let program = nextest::run(work, &["-E", tests])?.env("PROPTEST_CASES", "5000");
+        let program = nextest::run(work, &["--tests", "-E", tests])?.env("PROPTEST_CASES", "5000");
         // Each round runs the same tests.
         done.counts = Counts::default();
         let round =
