@@ -20,19 +20,15 @@ const ZIG: (&str, &str) = ("ziglang", "0.17.1");
 /// The oldest supported glibc, that of RHEL 8. Debian 11 has 2.31.
 const GLIBC: &str = "2.28";
 
-/// Installs a tool from crates.io unless it is there, and returns its path. Tools are hardly
-/// optimized, because building them takes longer than running them; without any optimization,
-/// checksums of a package take minutes.
+/// Installs a tool from crates.io unless it is there, and returns its path.
 pub(super) async fn install(work: &Work, (name, version): (&str, &str)) -> Result<PathBuf> {
     let folder = work.target().join("tools").join(format!("{name}-{version}"));
     let program = folder.join("bin").join(name);
     if !program.is_file() {
-        println!("   building {name} {version}, once: this takes a minute or two");
-        let install = work
-            .cargo(["install", "--locked", "--debug", "--quiet", "--root"])
-            .arg(&folder)
-            .arg(format!("{name}@{version}"))
-            .env("CARGO_PROFILE_DEV_OPT_LEVEL", "1");
+        let install = setup::cargo_install(work, &format!("{name}@{version}"));
+        // Without any optimization, the checksums of an rpm take minutes.
+        let level = if name == RPM.0 { "1" } else { "0" };
+        let install = install.arg("--root").arg(&folder).env("CARGO_PROFILE_DEV_OPT_LEVEL", level);
         work.shown(install, Duration::from_secs(20 * 60), |_| {}).await?;
     }
     Ok(program)

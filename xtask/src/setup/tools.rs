@@ -1,8 +1,8 @@
 //! Developer tools that are not Debian packages.
 //!
-//! typos comes as a wheel from PyPI. cargo-nextest and cargo-deny have no current wheel and are
-//! built from crates.io, without optimization: that halves the build, and they only run for a
-//! second at a time.
+//! typos comes as a wheel from PyPI, and cargo-deny from conda-forge if this host has micromamba.
+//! Others are built from crates.io, without optimization: that halves the build, and they only run
+//! for a second at a time.
 
 use std::{
     path::{Path, PathBuf},
@@ -53,7 +53,11 @@ impl Tool {
         let cargo = std::env::var_os("CARGO_HOME")
             .map(PathBuf::from)
             .or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cargo")));
-        let own = [cargo.map(|home| home.join("bin")), Some(wheels_dir(work).join("bin"))];
+        let own = [
+            cargo.map(|home| home.join("bin")),
+            Some(wheels_dir(work).join("bin")),
+            Some(conda_dir(work).join("bin")),
+        ];
         let own = own.into_iter().flatten().map(|folder| folder.join(self.program()));
         find_program(self.program()).or_else(|| own.into_iter().find(|file| file.is_file()))
     }
@@ -72,12 +76,8 @@ impl Tool {
         let name = self.program();
         let how = match self {
             Self::Typos => install_typos(work).await?,
-            Self::Nextest | Self::Deny => {
-                println!("   building {name}, once: this takes a minute or two");
-                let args = ["install", "--locked", "--debug", "--quiet", name];
-                work.shown(work.cargo(args), INSTALL_TIMEOUT, |_| {}).await?;
-                "built from crates.io"
-            }
+            Self::Deny => install_deny(work).await?,
+            Self::Nextest => build(work, name).await?,
         };
         self.find(work)?;
         Ok(Some(format!("installed {name}, {how}")))
@@ -87,6 +87,11 @@ impl Tool {
 /// Folder of unpacked wheels: apart from the user's own programs, and deleted with the builds.
 fn wheels_dir(work: &Work) -> PathBuf {
     work.target().join("tools")
+}
+
+/// Folder of the programs from conda-forge.
+fn conda_dir(work: &Work) -> PathBuf {
+    wheels_dir(work).join("conda-forge")
 }
 
 /// Installs axe-core, an accessibility checker, if it is missing, and returns a message about it.
@@ -111,14 +116,44 @@ async fn install_typos(work: &Work) -> Result<&'static str> {
     if unpack_wheel(work, &format!("typos=={TYPOS}"), &wheels_dir(work)).await.is_ok() {
         return Ok("from PyPI");
     }
+    build(work, &format!("typos-cli@{TYPOS}")).await
+}
+
+async fn install_deny(work: &Work) -> Result<&'static str> {
+    let name = Tool::Deny.program();
+    if let Some(micromamba) = find_program("micromamba") {
+        let create = Program::new(micromamba)
+            .args([
+                "create",
+                "--yes",
+                "--quiet",
+                "--override-channels",
+                "--channel=conda-forge",
+                "--prefix",
+            ])
+            .arg(conda_dir(work))
+            .arg(name);
+        if work.shown(create, INSTALL_TIMEOUT, |_| {}).await.is_ok() {
+            return Ok("from conda-forge");
+        }
+    }
+    build(work, name).await
+}
+
+/// Builds a crate's program in Cargo's home.
+async fn build(work: &Work, package: &str) -> Result<&'static str> {
     if work.cancel.is_cancelled() {
         bail!("interrupted");
     }
-    println!("   no wheel for this machine: building typos");
-    let crate_name = format!("typos-cli@{TYPOS}");
-    let args = ["install", "--locked", "--debug", "--quiet", &crate_name];
-    work.shown(work.cargo(args), INSTALL_TIMEOUT, |_| {}).await?;
+    work.shown(cargo_install(work, package), INSTALL_TIMEOUT, |_| {}).await?;
     Ok("built from crates.io")
+}
+
+/// Announces the build of a tool, and returns the `cargo install` that compiles it fastest.
+pub(crate) fn cargo_install(work: &Work, package: &str) -> Program {
+    println!("   building {package}, once: this takes a minute or two");
+    let install = work.cargo(["install", "--locked", "--debug", "--quiet", package]);
+    install.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0")
 }
 
 /// Unpacks a wheel from PyPI into a folder.
