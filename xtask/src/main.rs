@@ -15,6 +15,7 @@
 )]
 
 mod bench;
+mod check;
 mod counts;
 mod cross;
 mod demo;
@@ -54,6 +55,8 @@ enum Task {
     Setup(setup::Options),
     /// Run the walkthrough on a new cluster, and leave the cluster running
     Demo(demo::Options),
+    /// Run the quick checks, and the tests of changed crates
+    Check(check::Options),
     /// Run `setup`, then all checks and tests
     Test(stages::Options),
     /// Run only the tests on real machines
@@ -98,6 +101,7 @@ async fn perform(task: Task) -> anyhow::Result<()> {
     match task {
         Task::Setup(options) => setup::perform(&work, &options).await,
         Task::Demo(options) => demo::perform(&work, &options).await,
+        Task::Check(options) => check::perform(&work, &options).await,
         Task::Test(options) => stages::perform(&work, &options).await,
         Task::E2e(options) => stages::perform(&work, &stages::Options::machines(options)).await,
         Task::Lab(options) => lab::perform(&work, &options).await,

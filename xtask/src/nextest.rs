@@ -3,7 +3,7 @@
 use anyhow::Result;
 use skep_process::Program;
 
-use crate::{run::Work, setup::Tool, snapshots};
+use crate::{run::Work, setup::Tool};
 
 /// Variables that interactive sessions set and pipelines may not. Tests always run without them,
 /// so that they cannot depend on them.
@@ -33,6 +33,5 @@ pub(crate) fn list(work: &Work, args: &[&str]) -> Result<Program> {
 fn program(work: &Work, command: &str, args: &[&str]) -> Result<Program> {
     Tool::Nextest.find(work)?;
     let cargo = work.cargo(["nextest", command, "--locked", "--workspace"]).args(args);
-    let program = PERSONAL.iter().fold(cargo, Program::env_remove);
-    Ok(snapshots::with_recording(work, program))
+    Ok(PERSONAL.iter().fold(cargo, Program::env_remove))
 }

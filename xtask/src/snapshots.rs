@@ -18,16 +18,12 @@ fn references_path(work: &Work) -> PathBuf {
     work.target().join("snapshot-references")
 }
 
-/// Clears the list of snapshots that earlier runs read.
-pub(crate) fn clear_references(work: &Work) -> Result<()> {
+/// Makes a test runner list the snapshots that its tests read, and write no new ones.
+pub(crate) fn with_recording(work: &Work, program: Program) -> Result<Program> {
     let file = references_path(work);
     fs::create_dir_all(work.target()).context("cannot create the target directory")?;
-    fs::write(&file, "").with_context(|| format!("cannot write {}", file.display()))
-}
-
-/// Makes a test runner record the snapshots that its tests read, and write no new ones.
-pub(crate) fn with_recording(work: &Work, program: Program) -> Program {
-    program.env("INSTA_UPDATE", "no").env("INSTA_SNAPSHOT_REFERENCES_FILE", references_path(work))
+    fs::write(&file, "").with_context(|| format!("cannot write {}", file.display()))?;
+    Ok(program.env("INSTA_UPDATE", "no").env("INSTA_SNAPSHOT_REFERENCES_FILE", file))
 }
 
 /// Fails when a snapshot is pending, or was not read by the stage `unit`.

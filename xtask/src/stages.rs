@@ -29,6 +29,9 @@ pub(crate) struct Options {
     /// Run the stages after a failed one as well
     #[arg(long)]
     keep_going: bool,
+    /// The tests of the stage `unit`
+    #[arg(skip)]
+    unit: Selection,
     /// Options of the stage that needs machines
     #[arg(skip)]
     e2e: e2e::Options,
@@ -37,8 +40,24 @@ pub(crate) struct Options {
 impl Options {
     /// Only the stage that needs machines.
     pub(crate) fn machines(e2e: e2e::Options) -> Self {
-        Self { stages: vec![Stage::E2e], keep_going: false, e2e }
+        Self { stages: vec![Stage::E2e], e2e, ..Self::default() }
     }
+
+    /// The stages of `cargo xtask check`.
+    pub(crate) fn quick(unit: Selection) -> Self {
+        let stages = vec![Stage::Fmt, Stage::Typos, Stage::Clippy, Stage::Tidy, Stage::Unit];
+        Self { stages, unit, ..Self::default() }
+    }
+}
+
+/// A selection of the tests without machines.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) enum Selection {
+    #[default]
+    All,
+    /// Those of a nextest filterset.
+    Filter(String),
+    Nothing,
 }
 
 /// One stage of the test run.
@@ -83,7 +102,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         let started = Instant::now();
         println!("\n== {}: {}", stage.name(), stage.about());
         let mut done = Done::default();
-        let result = stage.run(work, &options.e2e, &mut done).await;
+        let result = stage.run(work, options, &mut done).await;
         let row =
             Row { stage: stage.name(), time: started.elapsed(), done, is_failed: result.is_err() };
         println!("== {}: {}, {}", row.stage, row.verdict(), human(row.time));
@@ -124,7 +143,7 @@ impl Stage {
         value.and_then(|value| value.get_help().map(ToString::to_string)).unwrap_or_default()
     }
 
-    async fn run(self, work: &Work, e2e: &e2e::Options, done: &mut Done) -> Result<()> {
+    async fn run(self, work: &Work, options: &Options, done: &mut Done) -> Result<()> {
         let counts = &mut done.counts;
         match self {
             Self::Setup => setup::perform(work, &setup::Options::default()).await,
@@ -142,26 +161,33 @@ impl Stage {
                 let program = Program::new(Tool::Typos.find(work)?).directory(&work.root);
                 work.shown(program, MINUTE, |_| {}).await
             }
-            Self::Unit => run_unit(work, counts).await,
+            Self::Unit => run_unit(work, &options.unit, done).await,
             Self::Fuzz => run_fuzz(work, done).await,
             Self::Snapshots => snapshots::check(work),
             Self::Docs => run_docs(work, counts).await,
             Self::Package => run_package(work).await,
-            Self::E2e => e2e::perform(work, e2e, counts).await,
+            Self::E2e => e2e::perform(work, &options.e2e, counts).await,
         }
     }
 }
 
-/// Runs the tests without machines, and records the snapshots that they read.
-async fn run_unit(work: &Work, counts: &mut Counts) -> Result<()> {
-    snapshots::clear_references(work)?;
-    // Cargo builds a binary only for tests of its own package.
-    let binary = skep::build(work, skep::Profile::Tests).await?;
+/// Runs tests without machines. A run of all records the snapshots that they read.
+async fn run_unit(work: &Work, selection: &Selection, done: &mut Done) -> Result<()> {
     // Many tests wait for a process or a timeout.
     let threads = 2 * thread::available_parallelism().map_or(1, usize::from);
     let program = nextest::run(work, &["--tests", &format!("--test-threads={threads}")])?;
-    let program = program.env("SKEP_BIN", binary);
-    run_counted(work, Runner::Nextest, program, 30 * MINUTE, counts).await
+    let program = match selection {
+        Selection::All => snapshots::with_recording(work, program)?,
+        Selection::Filter(filter) => program.args(["--filterset", filter]),
+        Selection::Nothing => {
+            done.is_skipped = true;
+            done.skip("tests", "no file has changed; use --since for earlier commits");
+            return Ok(());
+        }
+    };
+    // Cargo builds a binary only for tests of its own package.
+    let program = program.env("SKEP_BIN", skep::build(work, skep::Profile::Tests).await?);
+    run_counted(work, Runner::Nextest, program, 30 * MINUTE, &mut done.counts).await
 }
 
 /// Runs the property tests of parsers and the planner with new input for a minute.
