@@ -79,8 +79,12 @@ fn run(lab: &Lab, root: &Root, network: &str, names: Option<Names>) -> Hub {
         .chain(aliases.flat_map(|name| ["--network-alias", name]))
         .chain(["--publish", "127.0.0.1::5000", "--publish", "127.0.0.1::443", "--volume", &files])
         .chain(["--tmpfs", "/var/lib/docker", "--entrypoint", "sh", &system, "-c", serve]);
-    let container = docker(run).succeeds().text().to_owned();
-    Hub { container, _names: names }
+    let hub = Hub { container: docker(run).succeeds().text().to_owned(), _names: names };
+    // The engine's proxy accepts connections before the registries do, and then closes them.
+    let listening =
+        "until : </dev/tcp/127.0.0.1/5000 && : </dev/tcp/127.0.0.1/443; do sleep 0.1; done";
+    docker(["exec", &hub.container, "bash", "-c", listening]).succeeds();
+    hub
 }
 
 /// The address of a container's port on this host: `127.0.0.1:32768`.
