@@ -66,7 +66,8 @@ impl FakeVirtualBox {
         let script = Script::new(settings);
         let root = script.directory().join("root");
         fs_err::create_dir_all(root.join("etc/vbox")).unwrap();
-        fs_err::write(root.join(conf), "* 192.168.0.0/16\n").unwrap();
+        // A fake interface has no route until a machine starts, so other tests would take a lower network.
+        fs_err::write(root.join(conf), "* 192.168.240.0/21\n").unwrap();
         fs_err::os::unix::fs::symlink("/proc", root.join("proc")).unwrap();
         // The parts of an ISO that are checked without booting it.
         let mut iso = vec![0; 17 * 2048];
