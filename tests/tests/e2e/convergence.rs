@@ -88,7 +88,9 @@ fn updates(lab: &Lab) {
     lab.skep("service watch up").succeeds();
     assert_eq!(update_state(lab), "completed", "converged is not said before the engine says so");
 
-    update(lab, "--update-failure-action rollback --args \"sh -c 'echo no config; exit 9'\" up");
+    // Swarm only counts a failure within the monitor window, and a busy node reports it seconds late.
+    let failing = "--update-monitor 30s --args \"sh -c 'echo no config; exit 9'\"";
+    update(lab, &format!("--update-failure-action rollback {failing} up"));
     let back = lab.skep("service watch up").exits(4).says("was rolled back");
     back.says("task: non-zero exit (9)").says("its last lines: no config");
 

@@ -50,7 +50,10 @@ x-release: &release
   stop_grace_period: 1s
   deploy: {endpoint_mode: dnsrr, update_config: {failure_action: rollback, monitor: 2s}}
 services:
-  api: {<<: *release, command: "sh -c 'test $RELEASE = 1 && exec sleep 600'"}
+  api:
+    <<: *release
+    command: "sh -c 'test $RELEASE = 1 && exec sleep 600'"
+    deploy: {endpoint_mode: dnsrr, update_config: {failure_action: rollback, monitor: "${MONITOR:-2s}"}}
   web: {<<: *release, command: "sleep 60$RELEASE"}
 "#;
 
@@ -194,6 +197,8 @@ fn failures_have_their_causes(lab: &Lab) {
     deploy("r", RELEASES).env("RELEASE", "1").succeeds();
     deploy("r", RELEASES)
         .env("RELEASE", "2")
+        // A busy node reports the failure after a short monitor window.
+        .env("MONITOR", "30s")
         .exits(4)
         .says("the new version stays deployed for r_web;");
     lab.skep("stack rm r").succeeds();

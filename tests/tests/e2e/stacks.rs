@@ -133,7 +133,9 @@ pub(crate) fn pruning_comes_last_and_nothing_changes_what_cannot_be() {
     let services = || lab.skep("stack services s").succeeds().stdout;
     assert!(services().contains("s_more"));
 
-    let broken = deploy(&lab, &small("exit 7", false), "--prune").exits(4);
+    // A busy node reports the failure after a short monitor window.
+    let failing = small("exit 7", false).replace("monitor: 1s", "monitor: 30s");
+    let broken = deploy(&lab, &failing, "--prune").exits(4);
     broken.says("s_front").says("nothing was pruned; s_more still running");
     assert!(services().contains("s_more"));
 
