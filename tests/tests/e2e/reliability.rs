@@ -10,7 +10,8 @@ use crate::seen::{all_ready, container, inside, until};
 const ALL: [&str; 3] = ["manager1", "manager2", "manager3"];
 const IMAGE: &str = "localhost/ping:latest";
 
-/// Servers that exit with 0 when they are stopped.
+/// Servers that exit with 0 when they are stopped. Each node has one task of each, even after a restart
+/// so slow that Swarm has replaced it.
 const SERVERS: &str = r#"
 x-server: &server
   image: localhost/ping:latest
@@ -19,7 +20,11 @@ x-server: &server
 services:
   two:
     <<: *server
-    deploy: {endpoint_mode: dnsrr, replicas: 2, update_config: {monitor: 1s}}
+    deploy:
+      endpoint_mode: dnsrr
+      replicas: 2
+      update_config: {monitor: 1s}
+      placement: {max_replicas_per_node: 1}
   global:
     <<: *server
     deploy: {endpoint_mode: dnsrr, mode: global, update_config: {monitor: 1s, parallelism: 2}}
@@ -140,9 +145,9 @@ fn restarts_of_engines_end_no_server(lab: &Lab) {
     deploy().succeeds();
     lab.skep("up --yes --file").args([&file]).succeeds();
     let replicas = || lab.skep("stack services s --format {{.Replicas}}").succeeds().stdout;
-    assert_eq!(replicas(), "2/2\n2/2\n");
+    assert_eq!(replicas(), "2/2\n2/2 (max 1 per node)\n");
     lab.skep("machine restart manager2").succeeds();
-    assert_eq!(replicas(), "2/2\n2/2\n");
+    assert_eq!(replicas(), "2/2\n2/2 (max 1 per node)\n");
 
     // A restart without skep is reported.
     inside(lab, "manager2", "sudo sv -w 60 restart docker").succeeds();
