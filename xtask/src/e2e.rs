@@ -46,7 +46,7 @@ pub(crate) struct Options {
     /// Add the weekly tests, and run all cases of the others
     #[arg(long)]
     pub(crate) long: bool,
-    /// Slots for tests; most take two [default: 10, or 5 with --long]
+    /// Slots for tests; most take two [default: 8, or 5 with --long]
     #[arg(long, short, value_name = "N")]
     pub(crate) jobs: Option<usize>,
 }
