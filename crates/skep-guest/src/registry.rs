@@ -53,6 +53,11 @@ file=/var/lib/skep/services/upstream/config.json
 [ ! -e "$file" ] || cat -- "$file"
 "#;
 
+/// Prints a line if the engine is older than 25, and refuses to start with a path in a mirror's URL
+/// (moby/moby#46594).
+const FIND_OLD_ENGINE: &str =
+    r"dockerd --version | grep -E '^Docker version (1[0-9]|2[0-4])\.' || :";
+
 /// Stops and removes the services, and with `$1` their data.
 const REMOVE: &str =
     concat!(include_str!("registry/stop.sh"), "\n[ -z \"$1\" ] || rm -rf -- \"$1\"\n");
@@ -167,6 +172,8 @@ pub async fn remove(guest: &Guest, cancel: &CancellationToken) -> Result<(), Gue
 /// Sets `mirror` as the engine's first source for images without a registry in their names.
 /// Replaces skep's previous mirrors. The engine keeps running.
 ///
+/// An engine older than 25 gets the URL without its path, where only pushed images are.
+///
 /// # Errors
 /// As [`Guest::run`].
 pub async fn mirror(
@@ -174,6 +181,9 @@ pub async fn mirror(
     mirror: Option<&str>,
     cancel: &CancellationToken,
 ) -> Result<(), GuestError> {
+    let find = Command::script("checking the engine's support for mirrors", FIND_OLD_ENGINE);
+    let is_old = !guest.run(&find.as_root(), cancel).await?.stdout.is_empty();
+    let mirror = if is_old { mirror.map(without_path) } else { mirror };
     let text = settings::read_daemon_json(guest, cancel).await?;
     let Some(changed) = with_mirror(&text, mirror) else { return Ok(()) };
     guest.write_file(settings::DAEMON, settings::MODE, changed.as_bytes(), cancel).await?;
@@ -273,6 +283,11 @@ fn with_mirror(text: &[u8], mirror: Option<&str>) -> Option<String> {
     let mut after = before.clone();
     settings::set_mirror(&mut after, mirror);
     (after != before).then(|| Value::from(after).to_string())
+}
+
+/// Returns `http://host:5000` for `http://host:5000/hub/`.
+fn without_path(url: &str) -> &str {
+    url.match_indices('/').nth(2).map_or(url, |(start, _)| &url[..start])
 }
 
 /// Earlier name of [`forward_to`].

@@ -126,6 +126,7 @@ impl Guest {
             | "watching the engine start"
             | "reading the registry's configuration"
             | "listing the registry's images"
+            | "checking the engine's support for mirrors"
             | "configuring the engine for the registry"
             | "running setup.sh" => {}
             other => panic!("the simulation does not know: {other}"),
