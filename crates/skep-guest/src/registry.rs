@@ -47,6 +47,19 @@ done
 "#
 );
 
+/// Reloads the engine's settings, and waits until it uses the mirror `$1`, if there is one. An engine
+/// that does not run reads them when it starts.
+const RELOAD: &str = r#"
+sv hup docker
+[ -n "$1" ] || exit 0
+while mirrors=$(docker info --format '{{range .RegistryConfig.Mirrors}}{{println .}}{{end}}'); do
+    if printf '%s\n' "$mirrors" | grep -qxF -- "${1%/}/"; then
+        break
+    fi
+    sleep 0.1
+done
+"#;
+
 /// Prints the configuration of the service that caches another registry, if there is one.
 const READ_UPSTREAM: &str = r#"
 file=/var/lib/skep/services/upstream/config.json
@@ -170,7 +183,7 @@ pub async fn remove(guest: &Guest, cancel: &CancellationToken) -> Result<(), Gue
 }
 
 /// Sets `mirror` as the engine's first source for images without a registry in their names.
-/// Replaces skep's previous mirrors. The engine keeps running.
+/// Replaces skep's previous mirrors. The engine keeps running, and uses the mirror on return.
 ///
 /// An engine older than 25 gets the URL without its path, where only pushed images are.
 ///
@@ -187,7 +200,9 @@ pub async fn mirror(
     let text = settings::read_daemon_json(guest, cancel).await?;
     let Some(changed) = with_mirror(&text, mirror) else { return Ok(()) };
     guest.write_file(settings::DAEMON, settings::MODE, changed.as_bytes(), cancel).await?;
-    let reload = Command::exclusive("configuring the engine for the registry", "sv hup docker");
+    let reload = Command::exclusive("configuring the engine for the registry", RELOAD)
+        .arg(mirror.unwrap_or_default())
+        .deadline(START_TIMEOUT);
     guest.run(&reload, cancel).await.map(drop)
 }
 
