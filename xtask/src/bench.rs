@@ -164,7 +164,7 @@ impl Bench<'_> {
             }
             _ => println!("\nno Docker Engine found: skipping containers"),
         }
-        let qemu = find_program(&format!("qemu-system-{}", std::env::consts::ARCH)).is_some();
+        let qemu = crate::setup::has_qemu();
         match driver {
             Driver::Container => {}
             Driver::All if !qemu => println!("\nQEMU not found: skipping virtual machines"),

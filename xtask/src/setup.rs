@@ -158,6 +158,11 @@ pub(crate) async fn install_missing(work: &Work, needs: &[(&str, &str)]) -> Resu
     if missing.is_empty() { Ok(()) } else { apt::install(work, &missing, qemu).await }
 }
 
+/// Whether QEMU for this host's architecture is installed.
+pub(crate) fn has_qemu() -> bool {
+    is_here(QEMU.what)
+}
+
 /// Whether a program or file exists on this machine.
 fn is_here(what: &str) -> bool {
     if what.starts_with('/') { Path::new(what).exists() } else { find_program(what).is_some() }

@@ -13,7 +13,8 @@ use ruzstd::decoding::StreamingDecoder;
 use skep_process::Program;
 
 use crate::{
-    run::{Work, find_program},
+    run::Work,
+    setup,
     skep::{self, Profile},
 };
 
@@ -30,8 +31,7 @@ pub(super) fn name_archive(kind: &str) -> String {
 
 /// Builds the guest systems that tests share: for containers, and for virtual machines if this host has QEMU.
 pub(crate) async fn build(work: &Work, skep: &Path) -> Result<()> {
-    let qemu = find_program(&format!("qemu-system-{}", std::env::consts::ARCH));
-    let build = Program::new(skep).args(["os", "build"]).args(qemu.map(|_| "--vm"));
+    let build = Program::new(skep).args(["os", "build"]).args(setup::has_qemu().then_some("--vm"));
     work.shown(build.env("SKEP_HOME", shared_store(work)?), EXPORT_TIMEOUT, |_| {}).await
 }
 
