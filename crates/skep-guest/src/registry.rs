@@ -194,9 +194,10 @@ pub async fn mirror(
     mirror: Option<&str>,
     cancel: &CancellationToken,
 ) -> Result<(), GuestError> {
-    let find = Command::script("checking the engine's support for mirrors", FIND_OLD_ENGINE);
-    let is_old = !guest.run(&find.as_root(), cancel).await?.stdout.is_empty();
-    let mirror = if is_old { mirror.map(without_path) } else { mirror };
+    let mirror = match mirror {
+        Some(url) if is_old_engine(guest, cancel).await? => Some(without_path(url)),
+        other => other,
+    };
     let text = settings::read_daemon_json(guest, cancel).await?;
     let Some(changed) = with_mirror(&text, mirror) else { return Ok(()) };
     guest.write_file(settings::DAEMON, settings::MODE, changed.as_bytes(), cancel).await?;
@@ -298,6 +299,11 @@ fn with_mirror(text: &[u8], mirror: Option<&str>) -> Option<String> {
     let mut after = before.clone();
     settings::set_mirror(&mut after, mirror);
     (after != before).then(|| Value::from(after).to_string())
+}
+
+async fn is_old_engine(guest: &Guest, cancel: &CancellationToken) -> Result<bool, GuestError> {
+    let find = Command::script("checking the engine's support for mirrors", FIND_OLD_ENGINE);
+    Ok(!guest.run(&find.as_root(), cancel).await?.stdout.is_empty())
 }
 
 /// Returns `http://host:5000` for `http://host:5000/hub/`.
