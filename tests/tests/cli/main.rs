@@ -19,6 +19,7 @@ mod installer;
 mod machines;
 mod names;
 mod partial;
+mod paths;
 mod releases;
 mod selection;
 mod stacks;
