@@ -29,11 +29,11 @@ pub(crate) use self::{
 };
 use crate::{
     Cluster, ClusterError, ClusterSpec, Home,
+    engine_versions::EngineVersions,
     error::RecoveryError,
     manager_state::ManagerState,
-    spec::{EngineVersions, Nodes, file::Node},
-    tree::BUFFER,
-    volumes::VolumeFiles,
+    spec::{Nodes, file::Node},
+    volumes::{BUFFER, VolumeFiles},
 };
 
 /// What protects a backup.

@@ -2,28 +2,6 @@
 
 #![expect(deprecated, reason = "they use each other")]
 
-use std::sync::Arc;
-
-use skep_machine::{
-    Driver, DriverOptions,
-    compat::{FromDriver, FromProvider},
-};
-
-impl crate::Home {
-    /// See [`with_provider`](Self::with_provider).
-    #[deprecated(note = "use `with_provider`")]
-    #[must_use]
-    pub fn with_driver(self, driver: Arc<dyn Driver>) -> Self {
-        self.with_provider(Arc::new(FromDriver(driver)))
-    }
-
-    /// See [`provider`](Self::provider).
-    #[deprecated(note = "use `provider`")]
-    pub fn driver(&self, options: impl Into<DriverOptions>) -> Arc<dyn Driver> {
-        Arc::new(FromProvider(self.provider(options)))
-    }
-}
-
 /// Formerly at the root of the crate.
 pub(crate) mod modules {
     pub use super::{desired, find, up};
@@ -32,10 +10,8 @@ pub(crate) mod modules {
         connect::{answers, environment, forward, published, reach},
         drivers as choice,
         images::registry,
-        machines::{adopt, dissolve, down, power, standby as rest},
-        recovery::unfinished,
+        machines::{adopt, dissolve, down, power, standby as rest, unfinished},
         snapshots::{clones, guest_systems},
-        spec::engine_options,
         state::{problems as ailment, status, survey},
         store::{home, record},
     };
@@ -43,7 +19,7 @@ pub(crate) mod modules {
 
 /// Formerly with the recovery of records.
 pub mod find {
-    pub use crate::{connect::find::*, recovery::rebuild::rebuild};
+    pub use crate::{connect::find::*, rebuild::rebuild};
 }
 
 /// Formerly in `file`.
@@ -64,7 +40,7 @@ pub mod desired {
     use skep_pki::CaCertificate;
 
     use super::file::Founding;
-    pub use crate::spec::Conflict;
+    pub use crate::error::conflict::Conflict;
     use crate::{
         ClusterRecord, ClusterSpec,
         file::{Engine, Node, Settings},

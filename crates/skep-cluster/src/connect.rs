@@ -1,6 +1,7 @@
 //! Connections to machines, their engines, and a manager of their swarm.
 
 pub mod answers;
+mod chosen_engines;
 pub(crate) mod demotion;
 mod diagnosis;
 pub mod engines;

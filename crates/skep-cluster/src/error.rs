@@ -1,5 +1,7 @@
 //! Errors from cluster operations.
 
+pub(crate) mod archive;
+pub(crate) mod conflict;
 pub(crate) mod image;
 pub(crate) mod import;
 mod recovery;
@@ -30,8 +32,9 @@ use skep_swarm::{LocalNodeState, LocalState, SwarmError};
 use self::{image::ImageError, import::ImportError, snapshot::SnapshotError};
 pub use self::{recovery::RecoveryError, upgrade::UpgradeError};
 use crate::{
-    spec::{Conflict, engine_options::OptionError},
-    state::swarms::{ObservedSwarm, SwarmConflict, format_names, is_are},
+    engine_options::OptionError,
+    error::conflict::Conflict,
+    swarms::{ObservedSwarm, SwarmConflict, format_names, is_are},
 };
 
 /// What to do if a lost record cannot be rebuilt.

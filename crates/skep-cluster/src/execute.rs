@@ -28,19 +28,19 @@ use crate::{
         services::{list_all, list_healthy},
     },
     images::plan_copies_for_services,
-    machines::engine_versions::check_engines,
+    machines::{engine_versions::check_engines, unfinished},
     observe::{Observed, observe_cluster},
     operation::{Operation, Phase, Step},
     planner::{Plan, phases::Phases, plan_additional, preview_of},
-    recovery::{diagnosis::clear_obsolete_marks, unfinished},
+    recovery::diagnosis::clear_obsolete_marks,
     spec::Nodes,
     state::survey::survey,
     store::{edit::update_record, locks, marks},
 };
-pub use crate::{executor::Report, observe::hosts::check_hosts, state::swarms::SwarmConflict};
+pub use crate::{executor::Report, observe::hosts::check_hosts, swarms::SwarmConflict};
 #[doc(hidden)]
 #[deprecated]
-pub use crate::{observe::hosts::look_at_hosts, state::swarms::Doubt};
+pub use crate::{observe::hosts::look_at_hosts, swarms::Doubt};
 
 /// Changes the cluster `name` to match `spec`, or completes an interrupted command.
 ///

@@ -40,10 +40,8 @@ pub(crate) use self::{
 };
 use crate::{
     Cluster, ClusterError, ClusterRecord, MachineRecord,
-    state::{
-        survey::{self, Part, Survey},
-        swarms::format_names,
-    },
+    state::survey::{self, Part, Survey},
+    swarms::format_names,
 };
 
 #[doc(hidden)]

@@ -11,6 +11,7 @@ mod layers;
 mod names;
 mod program;
 mod prune;
+pub(crate) mod push;
 pub mod registry;
 mod services;
 mod source;
@@ -29,10 +30,12 @@ pub(crate) use self::{
     names::is_same as is_same_architecture,
     prune::list_needed_images,
     services::{ImageCopy, copy_image, plan_copies_for_drain, plan_copies_for_services},
-    source::{find_host_image, host_engine},
     transfer::{FoundImage, connect_to_host, prefer_later_builds, short_digest},
 };
-use self::{names::is_same, source::DesiredImage};
+use self::{
+    names::is_same,
+    source::{DesiredImage, find_host_image},
+};
 pub use self::{
     program::of_program,
     prune::prune,

@@ -64,6 +64,9 @@ mod compat;
 pub mod connect;
 pub mod deployment;
 pub mod drivers;
+#[doc(hidden)]
+pub mod engine_options;
+mod engine_versions;
 pub mod error;
 pub mod execute;
 mod executor;
@@ -76,13 +79,17 @@ mod manager_state;
 mod observe;
 mod operation;
 mod planner;
+#[doc(hidden)]
+pub mod rebuild;
 pub mod recovery;
+
 pub mod restarts;
 pub mod snapshots;
 pub mod spec;
 pub mod state;
 pub mod store;
 pub mod support;
+mod swarms;
 pub mod tasks;
 mod tree;
 pub mod upgrade;

@@ -10,15 +10,20 @@ pub(crate) mod create;
 pub(crate) mod dissolution;
 pub mod down;
 pub(crate) mod engine_versions;
+pub(crate) mod gone;
 mod incomplete;
 mod leave;
 pub(crate) mod maintenance;
 mod placement;
 pub(crate) mod provision;
+pub(crate) mod pruned;
+pub(crate) mod registry;
 pub(crate) mod remove;
 mod request;
+pub(crate) mod reset;
 pub(crate) mod switch;
 pub(crate) mod switch_all;
+pub mod unfinished;
 
 pub(crate) use self::placement::record_for;
 pub use self::{

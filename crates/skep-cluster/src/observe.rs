@@ -2,7 +2,7 @@
 
 pub(crate) mod hosts;
 mod logins;
-pub(crate) mod quorum;
+
 pub(crate) mod refusal;
 
 use std::{
@@ -24,14 +24,17 @@ use crate::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, MachineRecord,
     certificates::{tls, trust},
     drivers::{choose_as_step, require_passed},
-    machines::engine_versions::{check_engines, choose_engines},
-    recovery::{diagnosis::check_recovered, gone, unfinished},
+    machines::{
+        engine_versions::{check_engines, choose_engines},
+        gone, unfinished,
+    },
+    recovery::diagnosis::check_recovered,
     spec::{
         Nodes,
         file::{Availability, Settings},
     },
     state::{
-        ClusterState, Health, Machine, Script,
+        ClusterState, Health, Machine, Script, quorum,
         stale_nodes::{former_nodes, orphaned_nodes},
         survey::{Part, Survey},
     },

@@ -2,17 +2,16 @@
 
 pub(crate) mod addresses;
 pub(crate) mod diagnosis;
-pub(crate) mod gone;
-pub(crate) mod nodes;
+
 mod pins;
-pub(crate) mod pruned;
-pub mod rebuild;
+pub(crate) mod rejoin;
+
 pub(crate) mod swarm;
-pub mod unfinished;
 
 pub use self::{
     addresses::read_node_addresses,
     diagnosis::{RecoveryOptions, check_recovered},
-    gone::list_gone,
     swarm::Recovery,
 };
+pub use crate::machines::gone::list_gone;
+pub use crate::{machines::unfinished, rebuild};

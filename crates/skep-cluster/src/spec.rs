@@ -1,10 +1,8 @@
 //! The desired state of a cluster.
 
-mod conflict;
-pub mod engine_options;
-mod engine_versions;
 pub mod file;
 mod mounts;
+mod nodes;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,23 +10,24 @@ use std::{
 };
 
 use ipnet::Ipv4Net;
-use skep_machine::{DriverKind, DriverOptions, qemu, subnet::MAX_MACHINES};
+use skep_machine::{DriverKind, DriverOptions, qemu};
 use skep_model::{ClusterName, MachineName, Mount, Port, Role, Size};
 use skep_pki::CaCertificate;
 use skep_service::stack::Project;
 
-pub use self::{conflict::Conflict, engine_versions::EngineVersions, mounts::resolve_mounts};
+pub use self::mounts::resolve_mounts;
 use crate::{
-    ClusterRecord, EngineOptions, MachineRecord,
+    ClusterRecord, MachineRecord,
     certificates::trust::MachineSelection,
     deployment::Deployment,
-    spec::file::{Address, DEFAULT_MANAGERS, DEFAULT_WORKERS, Node, Settings},
+    spec::file::{Node, Settings},
 };
+pub use crate::{engine_options, engine_versions::EngineVersions, error::conflict::Conflict};
 
 /// The desired state of a cluster. Omitted values stay unchanged, or get a default in a new cluster.
 ///
 /// ```
-/// use skep_cluster::ClusterSpec;
+/// use crate::ClusterSpec;
 ///
 /// let mut spec = ClusterSpec::with_nodes(3, 2);
 /// spec.publish.push("8080:80".parse()?);
@@ -117,21 +116,6 @@ impl From<&ClusterSpec> for ClusterSpec {
     }
 }
 
-impl Node {
-    /// Sets the properties of a machine that does not exist yet.
-    pub(crate) fn shape(&self, machine: &mut MachineRecord) {
-        machine.role = Some(self.role);
-        machine.size = self.size;
-        machine.mounts = Some(self.mounts.clone().unwrap_or_default());
-        let settings = self.engine.clone().unwrap_or_default().0;
-        machine.engine = EngineOptions { settings, ..machine.engine.clone() };
-        if let Some(Address::At(host)) = &self.host {
-            machine.address = Some(host.address);
-            machine.options = DriverOptions::Ssh(Some(host.clone()));
-        }
-    }
-}
-
 impl ClusterSpec {
     /// Returns a spec with these numbers of managers and workers.
     pub fn with_nodes(managers: usize, workers: usize) -> Self {
@@ -190,9 +174,11 @@ impl ClusterSpec {
         wanted.add_publish(&self.publish)?;
         match &self.nodes {
             Nodes::Count { managers, workers } => {
-                wanted.resize(*managers, *workers, made)?;
+                nodes::resize(&mut wanted, *managers, *workers, made)?;
             }
-            Nodes::Including(nodes) | Nodes::Exactly(nodes) => wanted.include(nodes, made)?,
+            Nodes::Including(nodes) | Nodes::Exactly(nodes) => {
+                nodes::include(&mut wanted, nodes, made)?
+            }
         }
         wanted.add_anchors(self.certificates.named(), None, MachineSelection::All);
         *record = wanted;
@@ -308,123 +294,6 @@ impl ClusterSpec {
         }
         wanted.mounts = mounts::add_mounts(&wanted.mounts, &self.mounts);
         Ok(())
-    }
-}
-
-impl ClusterRecord {
-    /// Adds machines until each role has the requested number of them. `None` keeps a number.
-    fn resize(
-        &mut self,
-        managers: Option<usize>,
-        workers: Option<usize>,
-        made: &BTreeSet<MachineName>,
-    ) -> Result<(), Conflict> {
-        let fresh = self.machines.is_empty();
-        let default = |role, default| if fresh { default } else { self.count(Some(role)) };
-        let managers = managers.unwrap_or(default(Role::Manager, DEFAULT_MANAGERS));
-        let workers = workers.unwrap_or(default(Role::Worker, DEFAULT_WORKERS));
-        if managers == 0 {
-            return Err(Conflict::NoManager);
-        }
-        let by_themselves = self.count(None);
-        let all = managers.saturating_add(workers).saturating_add(by_themselves);
-        if all > MAX_MACHINES {
-            return Err(Conflict::TooMany { managers, workers, by_themselves });
-        }
-        for (role, asked) in [(Role::Manager, managers), (Role::Worker, workers)] {
-            self.drop_unmade(role, asked, made);
-            let there = self.count(Some(role));
-            if asked < there {
-                return Err(Conflict::Fewer { cluster: self.name.clone(), role, there });
-            }
-            for _ in there..asked {
-                self.add_machine(role);
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds missing nodes, and drops others that were never created. An existing machine keeps its role.
-    fn include(&mut self, nodes: &[Node], made: &BTreeSet<MachineName>) -> Result<(), Conflict> {
-        let is_meant = |name: &MachineName| nodes.iter().any(|node| node.name == *name);
-        self.machines.retain(|machine| is_meant(&machine.name) || made.contains(&machine.name));
-        let machines = &self.machines;
-        self.registry.take_if(|own| machines.iter().all(|machine| machine.name != own.machine));
-        for node in nodes {
-            match self.machines.iter_mut().find(|machine| machine.name == node.name) {
-                Some(there) if made.contains(&node.name) => {
-                    there.role.get_or_insert(node.role);
-                }
-                Some(there) => node.shape(there),
-                None => {
-                    let (place, role) = (self.free_place(), Some(node.role));
-                    let mut new = MachineRecord::new(node.name.clone(), role, place, self.driver);
-                    node.shape(&mut new);
-                    self.machines.push(new);
-                }
-            }
-        }
-        if self.machines.len() > MAX_MACHINES {
-            return Err(Conflict::Full { cluster: self.name.clone() });
-        }
-        Ok(())
-    }
-
-    /// Returns the number of machines with a role, or without one.
-    fn count(&self, role: Option<Role>) -> usize {
-        self.machines.iter().filter(|machine| machine.role == role).count()
-    }
-
-    /// Drops machines of a role that were never created, the last ones first, until `asked` are left.
-    fn drop_unmade(&mut self, role: Role, asked: usize, made: &BTreeSet<MachineName>) {
-        for _ in asked..self.count(Some(role)) {
-            let unmade = |machine: &MachineRecord| {
-                machine.role == Some(role) && !made.contains(&machine.name)
-            };
-            let Some(last) = self.machines.iter().rposition(unmade) else { return };
-            self.machines.remove(last);
-        }
-    }
-
-    /// Adds a machine of a role, with the first free number in its name: roles change, so a manager may still have a
-    /// worker's name. A machine of that name without a role was created individually, and gets the role.
-    fn add_machine(&mut self, role: Role) {
-        // A role and at most three digits are always a valid name.
-        for name in (1..).map_while(|number| format!("{role}{number}").parse().ok()) {
-            match self.machines.iter_mut().find(|machine| machine.name == name) {
-                Some(machine) if machine.role.is_none() => {
-                    machine.role = Some(role);
-                    break;
-                }
-                Some(_) => {}
-                None => {
-                    let place = self.free_place();
-                    self.machines.push(MachineRecord::new(name, Some(role), place, self.driver));
-                    break;
-                }
-            }
-        }
-    }
-
-    /// Adds ports that the machines publish, each once.
-    pub(crate) fn add_publish(&mut self, ports: &[Port]) -> Result<(), Conflict> {
-        for port in ports {
-            let taken = |other: &&Port| other.host == port.host && other.protocol == port.protocol;
-            match self.publish.iter().find(taken) {
-                Some(other) if other != port => {
-                    return Err(Conflict::Published { port: *port, other: *other });
-                }
-                Some(_) => {}
-                None => self.publish.push(*port),
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the first place in the network that no machine has.
-    pub(crate) fn free_place(&self) -> usize {
-        let taken = |place| self.machines.iter().any(|machine| machine.place == place);
-        (0..).find(|&place| !taken(place)).unwrap_or_default()
     }
 }
 

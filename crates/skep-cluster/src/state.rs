@@ -4,11 +4,11 @@
 pub(crate) mod first_manager;
 pub(crate) mod participation;
 pub mod problems;
+pub(crate) mod quorum;
 pub mod readings;
 pub(crate) mod stale_nodes;
 pub mod status;
 pub mod survey;
-pub(crate) mod swarms;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,6 @@
 //! The store's records of clusters, and the locks of commands that change them.
 
+mod compat;
 pub(crate) mod edit;
 pub(crate) mod existing;
 pub mod home;

@@ -15,10 +15,7 @@ use skep_service::stack::Build;
 use tokio_util::io::{ReaderStream, SyncIoBridge};
 use walkdir::{DirEntry, WalkDir};
 
-use crate::ClusterError;
-
-/// The size of buffers between a reader and a writer, in bytes.
-pub(crate) const BUFFER: usize = 256 << 10;
+use crate::{ClusterError, volumes::BUFFER};
 
 /// Patterns in the syntax of `.dockerignore`: each also matches all below a directory, and the last match counts.
 #[derive(Debug, Clone, Default)]

@@ -19,6 +19,7 @@ use skep_swarm::{NodeId, NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
 use self::contents::{SIZE_TIMEOUT, is_local, is_of_task};
+pub(crate) use self::data::BUFFER;
 pub use self::{
     contents::{Data, DataKind, read_machines},
     data::export_volume,

@@ -26,8 +26,7 @@ use crate::{
     error::RecoveryError,
     manager_state::ManagerState,
     store::marks,
-    tree::BUFFER,
-    volumes::{DataKind, Depth, Inventory, VolumePlace, export_volume},
+    volumes::{BUFFER, DataKind, Depth, Inventory, VolumePlace, export_volume},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -17,78 +17,76 @@ use crate::{
     store::locks,
 };
 
-impl Scope<'_> {
-    /// Changes the desired certificates, and updates the running machines. The caller holds the cluster's lock.
-    async fn change<T>(
-        &self,
-        step: &str,
-        besides: &[AnchorName],
-        restart: Option<Drain>,
-        change: impl FnOnce(&mut ClusterRecord, MachineSelection<'_>),
-        summary: impl Fn(Changed) -> T,
-    ) -> Result<Answers<T>, ClusterError> {
-        let home = self.cluster.home();
-        let name = &self.cluster.record().name;
-        let (running, off) = self.running().await?;
-        // If another command stopped or removed a machine meanwhile, the engines of the others would not be restarted.
-        // A machine that is already locked is updated when it is started, or by `up`.
-        let (mut held, mut free, mut busy) = (Vec::new(), Vec::new(), Vec::new());
-        for machine in running {
-            match locks::lock_machine(home, name, &machine.name) {
-                Ok(lock) => {
-                    held.push(lock);
-                    free.push(machine);
-                }
-                Err(error @ StoreError::Locked { .. }) => {
-                    busy.push(Answer { machine: machine.name.clone(), result: Err(error.into()) });
-                }
-                Err(error) => return Err(error.into()),
+/// Changes the desired certificates, and updates the running machines. The caller holds the cluster's lock.
+async fn update_machines<T>(
+    scope: Scope<'_>,
+    step: &str,
+    besides: &[AnchorName],
+    restart: Option<Drain>,
+    change: impl FnOnce(&mut ClusterRecord, MachineSelection<'_>),
+    summary: impl Fn(Changed) -> T,
+) -> Result<Answers<T>, ClusterError> {
+    let home = scope.cluster.home();
+    let name = &scope.cluster.record().name;
+    let (running, off) = scope.running().await?;
+    // If another command stopped or removed a machine meanwhile, the engines of the others would not be restarted.
+    // A machine that is already locked is updated when it is started, or by `up`.
+    let (mut held, mut free, mut busy) = (Vec::new(), Vec::new(), Vec::new());
+    for machine in running {
+        match locks::lock_machine(home, name, &machine.name) {
+            Ok(lock) => {
+                held.push(lock);
+                free.push(machine);
             }
-        }
-        let record = ClusterRecord::load(home, name)?;
-        let mut record = record.ok_or_else(|| ClusterError::NoCluster { name: name.clone() })?;
-        trust::note_before(home, &record)?;
-        let names: Vec<_> = self.meant()?.into_iter().map(|machine| machine.name.clone()).collect();
-        let which = if self.machines.is_empty() {
-            MachineSelection::All
-        } else {
-            MachineSelection::These(&names)
-        };
-        change(&mut record, which);
-        record.save(home)?;
-
-        let Scope { cluster, context, .. } = *self;
-        let each = free.iter().map(|machine| {
-            self.at(machine, step, move |guest| async move {
-                sync_certificates(cluster, machine, &guest, besides, context.cancel).await
-            })
-        });
-        let mut changed = join_all(each).await;
-        if let Some(Drain(drain)) = restart {
-            let due = changed
-                .iter()
-                .filter(|answer| answer.result.as_ref().is_ok_and(|changed| changed.restart_due));
-            let due: Vec<_> = due.map(|answer| answer.machine.clone()).collect();
-            let context = self.context.within(scaled(DRAIN_TIMEOUT));
-            for answer in restarts::engines(self.cluster, &due, drain, context).await? {
-                let own = changed.iter_mut().find(|other| other.machine == answer.machine);
-                match (own, answer.result) {
-                    (Some(own), Err(error)) => own.result = Err(error),
-                    (Some(Answer { result: Ok(changed), .. }), Ok(())) => {
-                        changed.restart_due = false;
-                    }
-                    _ => {}
-                }
+            Err(error @ StoreError::Locked { .. }) => {
+                busy.push(Answer { machine: machine.name.clone(), result: Err(error.into()) });
             }
+            Err(error) => return Err(error.into()),
         }
-        let summarize = |answer: Answer<Changed>| Answer {
-            machine: answer.machine,
-            result: answer.result.map(&summary),
-        };
-        let answers = changed.into_iter().map(summarize).chain(busy).collect();
-        drop(held);
-        Ok(Answers { answers, off })
     }
+    let record = ClusterRecord::load(home, name)?;
+    let mut record = record.ok_or_else(|| ClusterError::NoCluster { name: name.clone() })?;
+    trust::note_before(home, &record)?;
+    let names: Vec<_> = scope.meant()?.into_iter().map(|machine| machine.name.clone()).collect();
+    let which = if scope.machines.is_empty() {
+        MachineSelection::All
+    } else {
+        MachineSelection::These(&names)
+    };
+    change(&mut record, which);
+    record.save(home)?;
+
+    let Scope { cluster, context, .. } = scope;
+    let each = free.iter().map(|machine| {
+        scope.at(machine, step, move |guest| async move {
+            sync_certificates(cluster, machine, &guest, besides, context.cancel).await
+        })
+    });
+    let mut changed = join_all(each).await;
+    if let Some(Drain(drain)) = restart {
+        let due = changed
+            .iter()
+            .filter(|answer| answer.result.as_ref().is_ok_and(|changed| changed.restart_due));
+        let due: Vec<_> = due.map(|answer| answer.machine.clone()).collect();
+        let context = scope.context.within(scaled(DRAIN_TIMEOUT));
+        for answer in restarts::engines(scope.cluster, &due, drain, context).await? {
+            let own = changed.iter_mut().find(|other| other.machine == answer.machine);
+            match (own, answer.result) {
+                (Some(own), Err(error)) => own.result = Err(error),
+                (Some(Answer { result: Ok(changed), .. }), Ok(())) => {
+                    changed.restart_due = false;
+                }
+                _ => {}
+            }
+        }
+    }
+    let summarize = |answer: Answer<Changed>| Answer {
+        machine: answer.machine,
+        result: answer.result.map(&summary),
+    };
+    let answers = changed.into_iter().map(summarize).chain(busy).collect();
+    drop(held);
+    Ok(Answers { answers, off })
 }
 
 /// The time limit for moving a node's tasks to other nodes.
@@ -124,7 +122,7 @@ pub(crate) async fn install_on_machines(
         let new = names.filter(|name| changed.new.contains(name)).count();
         Installed { new, repaired: changed.repaired }
     };
-    scope.change("installing CA certificates", &[], restart, change, summary).await
+    update_machines(scope, "installing CA certificates", &[], restart, change, summary).await
 }
 
 /// Lists the certificates that were installed on each running machine.
@@ -166,7 +164,8 @@ pub(crate) async fn remove_from_machines(
     let summary =
         |changed: Changed| changed.gone.iter().filter(|name| named.contains(name)).count();
     let machines =
-        scope.change("removing CA certificates", &named, restart, change, summary).await?;
+        update_machines(scope, "removing CA certificates", &named, restart, change, summary)
+            .await?;
     Ok(Removal { named, machines })
 }
 

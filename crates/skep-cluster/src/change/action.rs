@@ -9,11 +9,11 @@ use crate::{
     executor::{ActionPlan, Executor},
     guard::Loss,
     machines::{
+        gone,
         switch::Power,
         switch_all::{StandbyMode, can_rest},
     },
     operation::{Operation, Order, Phase},
-    recovery::gone,
     restarts::{RestartOptions, StoppedTasks},
     state::status::states,
 };

@@ -16,11 +16,11 @@ use super::{
 };
 use crate::{
     Cluster, ClusterError,
+    engine_versions::EngineVersions,
     executor::{Executor, services::list_healthy},
     images::plan_copies_for_drain,
     operation::{Operation, Order, Phase},
     snapshots::{check_driver, clones::Identity},
-    spec::EngineVersions,
     state::survey::survey_once_led,
     upgrade::{
         UpgradedNode,

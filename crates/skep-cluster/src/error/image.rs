@@ -5,7 +5,7 @@ use std::{fmt, io, path::PathBuf, sync::Arc, time::Duration};
 use skep_engine::EngineError;
 use skep_model::MachineName;
 
-use crate::images::archive::ArchiveError;
+use super::archive::ArchiveError;
 
 /// Why an image cannot be loaded onto a machine.
 #[derive(Debug, thiserror::Error)]

@@ -6,7 +6,8 @@ use skep_guest::GuestError;
 use skep_machine::none::UrlError;
 use skep_model::{Advice, Advise, ClusterName, NameError, Setting};
 
-use crate::import::store::ReadError;
+/// The supported version of docker-machine's `config.json`.
+pub(crate) const VERSION: u64 = 3;
 
 /// Why a docker-machine store, or an entry of it, cannot be imported.
 #[derive(Debug, thiserror::Error)]
@@ -74,4 +75,31 @@ impl Advise for ImportError {
 
 fn format_names(names: &[String]) -> String {
     if names.is_empty() { "none".into() } else { names.join(", ") }
+}
+
+/// Why a `config.json` cannot be read. Messages do not quote values that may be secret.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReadError {
+    #[error("its config.json is empty: its creation was interrupted")]
+    Empty,
+    #[error("its config.json is damaged at line {line}, column {column}")]
+    Damaged { line: usize, column: usize },
+    #[error("its config.json has an unknown format (line {line}, column {column}: {found})")]
+    Unexpected {
+        line: usize,
+        column: usize,
+        /// The type that was found.
+        found: String,
+    },
+    #[error(
+        "its config.json has version {version}, but only {} is supported: run `docker-machine ls` \
+         of version 0.5.5 or later to update it",
+        VERSION
+    )]
+    Version { version: u64 },
+    #[error("invalid {port} of its {of}")]
+    Port { port: u64, of: &'static str },
+    #[error("its address `{text}` is not an IPv4 address")]
+    Address { text: String },
 }

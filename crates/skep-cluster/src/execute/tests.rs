@@ -17,9 +17,11 @@ use crate::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, Settings,
     execute::{Report, up},
     file::Node,
-    machines::down::{Removed, down},
+    machines::{
+        down::{Removed, down},
+        unfinished::{self, Removal, removal},
+    },
     plan::{Step, plan},
-    recovery::unfinished::{self, Removal, removal},
     spec::Nodes,
     store::{
         marks::{self, Nothing},

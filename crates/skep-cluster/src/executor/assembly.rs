@@ -21,15 +21,15 @@ use super::{
 use crate::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, MachineFailure, MachineRecord,
     certificates::trust::{self, MachineSelection},
-    machines::engine_versions::choose_engines,
     machines::{
         adopt::Allowed,
         clone_secrets,
+        engine_versions::choose_engines,
         provision::{MachineProvisioner, Provisioned},
+        unfinished,
     },
     observe::current_and_desired,
     operation::{Assembly, Step},
-    recovery::unfinished,
     restarts,
     store::{existing, journal, marks},
 };

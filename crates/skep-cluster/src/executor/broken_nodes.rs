@@ -4,8 +4,7 @@ use skep_context::Context;
 use skep_swarm::LocalState;
 
 use crate::{
-    Cluster, ClusterError, MachineRecord,
-    recovery::{addresses, nodes::reset_node},
+    Cluster, ClusterError, MachineRecord, machines::reset::reset_node, recovery::addresses,
 };
 
 /// A node that cannot start.

@@ -9,14 +9,14 @@ use crate::{
     backup::take_backup,
     certificates::update as certificates,
     connect::answers::{self, Scope},
-    images::{self, registry::setup as registry},
+    images,
     import::machine::import_machine,
     machines::{
         adopt::without_force, create::create, dissolution::dissolve_swarm, down::down, maintenance,
-        remove::remove_cleared, switch::switch_and_check, switch_all,
+        registry, remove::remove_cleared, reset, switch::switch_and_check, switch_all,
     },
     operation::Operation,
-    recovery::nodes as recovery,
+    recovery::rejoin::rejoin_node,
     snapshots::{self, clones},
     state::problems::set_clock,
     upgrade::systems::prepare_guest_system,
@@ -168,10 +168,10 @@ impl Run<'_> {
                 boxed(async move { recovery.begin(&open()?, context).await })
             }
             Operation::SaveSwarmState { machine } => {
-                boxed(async move { recovery::save_state(&open()?, machine, context).await })
+                boxed(async move { reset::save_state(&open()?, machine, context).await })
             }
             Operation::ResetNode { machine } => {
-                boxed(async move { recovery::reset_node(&open()?, machine, context).await })
+                boxed(async move { reset::reset_node(&open()?, machine, context).await })
             }
             Operation::RestoreVolumes { backup, machines } => {
                 boxed(async move { backup.commit_volumes(&open()?, machines, context).await })
@@ -179,9 +179,9 @@ impl Run<'_> {
             Operation::RestartSwarm(recovery) => {
                 boxed(async move { recovery.restart_swarm(&open()?, context).await })
             }
-            Operation::RejoinNode { machine, role, manager } => boxed(async move {
-                recovery::rejoin_node(&open()?, machine, *role, manager, context).await
-            }),
+            Operation::RejoinNode { machine, role, manager } => {
+                boxed(async move { rejoin_node(&open()?, machine, *role, manager, context).await })
+            }
             Operation::FinishRecovery(recovery) => {
                 boxed(async move { recovery.finish(&open()?, context).await })
             }

@@ -26,10 +26,14 @@ use crate::{
     Cluster, ClusterError, ClusterSpec, MachineFailure, MachineRecord,
     recovery::addresses,
     spec::Nodes,
-    state::first_manager::{Decision, Part, Seen, choose_swarm},
-    state::participation::{is_on_its_way, membership_of},
-    state::stale_nodes::{former_nodes, orphaned_nodes},
-    state::{problems::set_clock, survey::ELECTION_TIMEOUT, swarms::SwarmConflict},
+    state::{
+        first_manager::{Decision, Part, Seen, choose_swarm},
+        participation::{is_on_its_way, membership_of},
+        problems::set_clock,
+        stale_nodes::{former_nodes, orphaned_nodes},
+        survey::ELECTION_TIMEOUT,
+    },
+    swarms::SwarmConflict,
 };
 
 /// The interval of queries whether an engine has reconnected to its swarm.

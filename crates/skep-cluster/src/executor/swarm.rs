@@ -16,8 +16,8 @@ use super::Run;
 use crate::{
     Cluster, ClusterError,
     guard::enforce,
+    machines::gone,
     operation::{JoinRequest, Operation},
-    recovery::gone,
     state::{stale_nodes::orphaned_nodes, survey::remember},
 };
 

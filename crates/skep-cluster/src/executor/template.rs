@@ -23,7 +23,8 @@ use skep_swarm::{Expected, NodeId};
 use self::saved::{Fit, SavedNode, SavedSwarm, Shape};
 use crate::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, MachineRecord,
-    machines::provision::machine_plan, recovery::unfinished, state::swarms::format_names,
+    machines::{provision::machine_plan, unfinished},
+    swarms::format_names,
 };
 
 /// The sizes of swarms that are saved. A single machine gains little, and each machine takes disk space.

@@ -12,10 +12,8 @@ use super::{
 };
 use crate::{
     ClusterRecord, MachineRecord,
-    state::{
-        survey::{Part, Survey},
-        swarms::{SwarmConflict, format_names, is_are},
-    },
+    state::survey::{Part, Survey},
+    swarms::{SwarmConflict, format_names, is_are},
 };
 
 /// Refuses the loss of managers whose swarm cannot be queried.

@@ -7,9 +7,8 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Deserializer};
 
-use crate::EngineOptions;
-
-const VERSION: u64 = 3;
+pub use crate::error::import::ReadError;
+use crate::{EngineOptions, error::import::VERSION};
 
 /// A machine of docker-machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -146,33 +145,6 @@ where
     D: Deserializer<'de>,
 {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
-}
-
-/// Why a `config.json` cannot be read. Messages do not quote values that may be secret.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ReadError {
-    #[error("its config.json is empty: its creation was interrupted")]
-    Empty,
-    #[error("its config.json is damaged at line {line}, column {column}")]
-    Damaged { line: usize, column: usize },
-    #[error("its config.json has an unknown format (line {line}, column {column}: {found})")]
-    Unexpected {
-        line: usize,
-        column: usize,
-        /// The type that was found.
-        found: String,
-    },
-    #[error(
-        "its config.json has version {version}, but only {} is supported: run `docker-machine ls` \
-         of version 0.5.5 or later to update it",
-        VERSION
-    )]
-    Version { version: u64 },
-    #[error("invalid {port} of its {of}")]
-    Port { port: u64, of: &'static str },
-    #[error("its address `{text}` is not an IPv4 address")]
-    Address { text: String },
 }
 
 impl From<serde_json::Error> for ReadError {

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Cluster, ClusterError, ClusterRecord, EngineOptions, MachineRecord,
     certificates::{machine as ca_certificates, tls},
-    spec::engine_options::{self, ENV, OptionError, OptionProblem},
+    engine_options::{self, ENV, OptionError, OptionProblem},
 };
 
 /// Timeout for releasing a host, which restarts its engine.

@@ -27,8 +27,9 @@ use crate::{
     Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
     certificates::trust,
     drivers::{self, choose_as_step, require_passed},
-    recovery::unfinished,
-    spec::{Conflict, engine_options},
+    engine_options,
+    error::conflict::Conflict,
+    machines::unfinished,
     store::{
         journal, locks,
         marks::{self, Nothing, Verb},

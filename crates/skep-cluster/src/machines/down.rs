@@ -11,8 +11,7 @@ use crate::{
     Cluster, ClusterError, ClusterRecord, Home,
     connect::environment,
     drivers::DRIVERS,
-    machines::adopt,
-    recovery::unfinished,
+    machines::{adopt, unfinished},
     store::{
         journal::await_coming,
         locks,

@@ -3,44 +3,11 @@
 
 use skep_context::Context;
 use skep_model::{EngineVersion, MachineName};
-use skep_store::StoreError;
 
 use crate::{
-    Cluster, ClusterError, ClusterRecord, Home,
-    error::UpgradeError,
-    spec::EngineVersions,
-    state::survey::Survey,
-    store::marks::{self, ChosenEngine},
+    Cluster, ClusterError, ClusterRecord, Home, engine_versions::EngineVersions,
+    error::UpgradeError, state::survey::Survey,
 };
-
-impl Cluster {
-    /// Returns the engine of a machine's guest system; `None` for the default.
-    pub(crate) fn read_chosen_engine(
-        &self,
-        machine: &MachineName,
-    ) -> Result<Option<EngineVersion>, StoreError> {
-        Ok(marks::engine(&self.home().layout().cluster(&self.record().name), machine)
-            .get()?
-            .map(|chosen| chosen.version))
-    }
-
-    pub(crate) fn save_chosen_engine(
-        &self,
-        machine: &MachineName,
-        version: Option<EngineVersion>,
-    ) -> Result<(), StoreError> {
-        marks::engine(&self.home().layout().cluster(&self.record().name), machine)
-            .set_or_clear(version.map(|version| ChosenEngine { version }))
-    }
-
-    /// Returns the engine for new machines without a requested one.
-    pub(crate) fn read_first_engine(&self) -> Result<Option<EngineVersion>, StoreError> {
-        self.record()
-            .machines
-            .first()
-            .map_or(Ok(None), |first| self.read_chosen_engine(&first.name))
-    }
-}
 
 /// Returns the engines of the machines that are created between two records. Changes nothing of the cluster.
 pub(crate) async fn choose_engines(

@@ -17,8 +17,8 @@ use skep_pki::{
 use crate::{
     Cluster, ClusterError, Home, MachineRecord,
     certificates::tls,
+    engine_options,
     machines::adopt::{self, Allowed},
-    spec::engine_options,
     store::edit::update_record,
 };
 

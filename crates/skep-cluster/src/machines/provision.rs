@@ -26,9 +26,11 @@ pub(crate) use self::plan::machine_plan;
 use crate::{
     Cluster, ClusterError, MachineRecord,
     certificates::{machine as ca_certificates, tls},
-    images::registry::setup as registry,
-    machines::adopt::{self, Allowed},
-    spec::engine_options,
+    engine_options,
+    machines::{
+        adopt::{self, Allowed},
+        registry,
+    },
 };
 
 /// Succeeds if the engine runs, or if runit is about to start it.

@@ -18,9 +18,7 @@ use crate::{
         engines::swarm_part,
     },
     guard::Loss,
-    images::registry::setup as registry,
-    machines::incomplete,
-    recovery::gone,
+    machines::{gone, incomplete, registry},
     state::problems::set_clock,
 };
 

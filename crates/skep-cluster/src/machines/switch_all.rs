@@ -15,12 +15,10 @@ use crate::{
     guard::survey_after_role_changes,
     machines::{
         clone_secrets::renew_secrets,
-        incomplete,
-        switch::{Power, all_at_once, check_node, run_as_step, switch_power},
-    },
-    recovery::{
         gone::{clear_returned, list_gone},
+        incomplete,
         pruned::recreate_if_pruned,
+        switch::{Power, all_at_once, check_node, run_as_step, switch_power},
     },
     state::{status::states, survey::survey},
     store::{locks, marks},

@@ -7,17 +7,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, MachineRecord,
-    recovery::unfinished,
-    spec::{
-        Conflict,
-        file::{Address, Node},
-    },
+    error::conflict::Conflict,
+    machines::unfinished,
+    spec::file::{Address, Node},
     state::{
         ClusterState,
         participation::check_swarm_possible,
         survey::{Part, Survey},
-        swarms::SwarmConflict,
     },
+    swarms::SwarmConflict,
 };
 
 /// Returns an error for properties that existing machines cannot change.

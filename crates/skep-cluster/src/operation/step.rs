@@ -9,7 +9,7 @@ use serde::Serialize;
 use skep_machine::DriverKind;
 use skep_model::{MachineName, Port, Role, Size};
 
-use crate::{spec::file::Availability, state::swarms::format_names};
+use crate::{spec::file::Availability, swarms::format_names};
 
 // Consequences that single changes share with steps.
 pub(super) const RESTARTS_ENGINES: &str =

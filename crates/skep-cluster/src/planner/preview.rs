@@ -25,11 +25,11 @@ use crate::{
     drivers,
     guard::keep_registry,
     images,
-    observe::{Observed, observe_cluster, quorum::without_leader},
+    machines::unfinished::is_unfinished,
+    observe::{Observed, observe_cluster},
     operation::{Operation, Step},
-    recovery::unfinished::is_unfinished,
     spec::file::Availability,
-    state::ClusterState,
+    state::{ClusterState, quorum::without_leader},
 };
 
 /// Returns the plan for a cluster. Changes nothing.

@@ -15,14 +15,12 @@ use skep_swarm::{LocalNodeState, LocalState, Node, NodeState, quorum::needed};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::restoration::plan_restoration;
-use super::{
-    gone::{clear_returned, list_gone},
-    swarm::{Recovery, Source, clear_marks},
-};
+use super::swarm::{Recovery, Source, clear_marks};
 use crate::{
     Cluster, ClusterError, MachineRecord,
     backup::Backup,
     error::RecoveryError,
+    machines::gone::{clear_returned, list_gone},
     manager_state::ManagerState,
     state::survey::{ELECTION_TIMEOUT, Part, Survey, survey, survey_once_led},
     store::marks::{self, RecoveryStage},

@@ -12,7 +12,7 @@ use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Cluster, ClusterError, MachineRecord, manager_state::NodeLabels, state::swarms::format_names,
+    Cluster, ClusterError, MachineRecord, manager_state::NodeLabels, swarms::format_names,
     volumes::list_of_engine,
 };
 

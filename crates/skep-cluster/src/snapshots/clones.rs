@@ -19,8 +19,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
-    machines::{down::down, provision::machine_plan, switch_all::lock_and_start_all},
-    recovery::unfinished::{self, Removal, removal},
+    machines::{
+        down::down,
+        provision::machine_plan,
+        switch_all::lock_and_start_all,
+        unfinished::{self, Removal, removal},
+    },
     snapshots::{self, COPIED, SnapshotError},
     store::{locks, marks},
 };

@@ -15,7 +15,7 @@
 
 use skep_model::MachineName;
 
-use crate::state::swarms::SwarmConflict;
+use crate::swarms::SwarmConflict;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Seen {

@@ -6,10 +6,8 @@ use skep_swarm::{LocalNodeState, LocalState};
 use super::first_manager::{Decision, Part, Seen, choose_swarm};
 use crate::{
     ClusterError, ClusterRecord,
-    state::{
-        survey::{Part as Asked, Survey},
-        swarms::SwarmConflict,
-    },
+    state::survey::{Part as Asked, Survey},
+    swarms::SwarmConflict,
 };
 
 /// Returns an error, before anything is changed, if all existing machines have responded and

@@ -18,8 +18,8 @@ use crate::{
     state::{
         problems::{MachineProblem, find_problems},
         survey::{ObservedSwarm, Part, Survey, query_timeout, survey_with},
-        swarms::SwarmConflict,
     },
+    swarms::SwarmConflict,
 };
 
 /// The time limit for nodes to report to a new leader.

@@ -22,11 +22,9 @@ use tokio_util::sync::CancellationToken;
 #[doc(hidden)]
 #[expect(deprecated, reason = "programs for earlier versions use it")]
 #[deprecated]
-pub use crate::state::swarms::Found;
-use crate::{
-    Cluster, ClusterError, ClusterRecord, Home, MachineRecord, state::swarms::SwarmConflict,
-};
-pub use crate::{connect::engines::role_in, state::swarms::ObservedSwarm};
+pub use crate::swarms::Found;
+use crate::{Cluster, ClusterError, ClusterRecord, Home, MachineRecord, swarms::SwarmConflict};
+pub use crate::{connect::engines::role_in, swarms::ObservedSwarm};
 
 /// The time limit for one engine. An emulated machine on a busy host takes seconds.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);

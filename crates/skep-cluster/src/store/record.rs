@@ -10,7 +10,7 @@ use skep_pki::{Anchor, AnchorName, CaCertificate};
 use skep_store::{Damage, StoreError};
 use skep_swarm::NodeId;
 
-use crate::{EngineOptions, Home};
+use crate::{EngineOptions, Home, error::conflict::Conflict};
 
 /// The newest schema of `cluster.json` that this program supports.
 pub(crate) const SCHEMA: u64 = 1;
@@ -260,7 +260,7 @@ impl ClusterRecord {
     ///
     /// # Errors
     /// As [`skep_store::read_record`]; [`Damage::Lost`] if the record is missing although there are machines:
-    /// [`rebuild`](crate::recovery::rebuild::rebuild) writes it again.
+    /// [`rebuild`](crate::rebuild::rebuild) writes it again.
     pub fn load(home: &Home, name: &ClusterName) -> Result<Option<Self>, StoreError> {
         let files = home.layout().cluster(name);
         let read = || skep_store::read_record(&files.record(), SCHEMA);
@@ -302,6 +302,27 @@ impl ClusterRecord {
     pub(crate) fn addresses(&self) -> BTreeSet<String> {
         let addresses = self.machines.iter().filter_map(|machine| self.address(machine));
         addresses.map(|address| address.to_string()).collect()
+    }
+
+    /// Adds ports that the machines publish, each once.
+    pub(crate) fn add_publish(&mut self, ports: &[Port]) -> Result<(), Conflict> {
+        for port in ports {
+            let taken = |other: &&Port| other.host == port.host && other.protocol == port.protocol;
+            match self.publish.iter().find(taken) {
+                Some(other) if other != port => {
+                    return Err(Conflict::Published { port: *port, other: *other });
+                }
+                Some(_) => {}
+                None => self.publish.push(*port),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the first place in the network that no machine has.
+    pub(crate) fn free_place(&self) -> usize {
+        let taken = |place| self.machines.iter().any(|machine| machine.place == place);
+        (0..).find(|&place| !taken(place)).unwrap_or_default()
     }
 
     /// Returns a machine's address among the nodes, once the cluster has a network.

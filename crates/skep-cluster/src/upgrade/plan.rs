@@ -16,8 +16,8 @@ use super::{
 };
 use crate::{
     Cluster, ClusterError, MachineRecord,
+    engine_versions::EngineVersions,
     error::UpgradeError,
-    spec::EngineVersions,
     state::survey::Survey,
     store::marks::{self, BeforeUpgrade},
     volumes::read_machine,

@@ -18,7 +18,10 @@ use tokio_util::sync::CancellationToken;
 use super::{
     VolumePlace, delete_volume, is_local, is_of_services, list_containers, list_of_engine,
 };
-use crate::{Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAccess, tree::BUFFER};
+use crate::{Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAccess};
+
+/// The size of buffers between a reader and a writer, in bytes.
+pub(crate) const BUFFER: usize = 256 << 10;
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
 

@@ -7,7 +7,7 @@ use skep_machine::{MachinePlan, System};
 use skep_os::{Seed, TlsFiles};
 use skep_pki::Authority;
 
-use crate::{Cluster, ClusterError, MachineRecord, certificates::tls, spec::engine_options};
+use crate::{Cluster, ClusterError, MachineRecord, certificates::tls, engine_options};
 
 /// Returns the plan of a machine for its driver.
 pub(crate) fn machine_plan(

@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use Kind::{List, Number, Table, Text, Truth};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{
     Deserialize, Deserializer, Serialize,
@@ -12,7 +13,7 @@ use serde::{
 };
 use serde_json::{Map, Value, json};
 
-use crate::spec::engine_options::{is_mirror, is_pair, is_registry};
+use crate::engine_options::{is_mirror, is_pair, is_registry};
 
 /// Settings of an engine, as in `daemon.json`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -28,8 +29,6 @@ enum Kind {
     List,
     Table,
 }
-
-use Kind::{List, Number, Table, Text, Truth};
 
 const KEYS: [(&str, Kind); 41] = [
     ("builder", Table),

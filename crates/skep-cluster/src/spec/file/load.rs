@@ -106,7 +106,7 @@ impl ClusterFile {
     /// file names. Changes nothing.
     ///
     /// A file without nodes keeps those in the cluster's record. If that may be lost, call
-    /// [`rebuild`](crate::recovery::rebuild::rebuild) first.
+    /// [`rebuild`](crate::rebuild::rebuild) first.
     ///
     /// # Errors
     /// [`ClusterError::Request`] for an unreadable file, an invalid node or an unknown host;

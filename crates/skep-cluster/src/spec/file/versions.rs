@@ -7,7 +7,7 @@ use skep_model::EngineVersion;
 use toml::de::{DeTable, DeValue, Deserializer};
 
 use super::{File, FileError, node::names_of};
-use crate::spec::EngineVersions;
+use crate::engine_versions::EngineVersions;
 
 const KEY: &str = "engine-version";
 

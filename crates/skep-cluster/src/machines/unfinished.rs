@@ -23,7 +23,7 @@ use skep_store::{Journal, StoreError};
 
 use crate::{
     ClusterError, ClusterRecord, Home, MachineFailure,
-    recovery::rebuild::rebuild,
+    rebuild::rebuild,
     store::{
         journal, locks,
         marks::{self, Command, Mark, Verb},

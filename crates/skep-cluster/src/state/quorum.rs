@@ -18,7 +18,7 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Queries all engines. Waits for a leader if all machines respond, and enough managers are among them.
-pub(super) async fn survey_after_election(
+pub(crate) async fn survey_after_election(
     cluster: &Cluster,
     states: &BTreeMap<MachineName, MachineState>,
     cancel: &CancellationToken,

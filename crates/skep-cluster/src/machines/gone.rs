@@ -6,13 +6,11 @@ use skep_model::{Advice, MachineName, MachineState, Reason, Role};
 use skep_swarm::{Node, NodeState};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    nodes::{reset_node, save_state},
-    pruned::recreate_if_pruned,
-};
+use super::pruned::recreate_if_pruned;
 use crate::{
     Cluster, ClusterError, ClusterRecord,
     error::RecoveryError,
+    machines::reset::{reset_node, save_state},
     state::survey::{Part, Survey, survey},
     store::{locks, marks},
 };

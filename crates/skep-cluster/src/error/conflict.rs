@@ -4,7 +4,7 @@ use ipnet::Ipv4Net;
 use skep_machine::{DriverKind, subnet::MAX_MACHINES};
 use skep_model::{Advice, Advise, ClusterName, MachineName, Port, Role, Setting};
 
-use crate::state::swarms::format_names;
+use crate::swarms::format_names;
 
 /// Why a cluster cannot be changed as requested. Nothing was changed.
 #[derive(Debug, thiserror::Error)]

@@ -1,4 +1,4 @@
-//! Sets a registry up, connects machines to it, and pushes images.
+//! Sets a cluster's registry up, and connects machines to it.
 
 use futures_util::future::join_all;
 use skep_context::Context;
@@ -14,7 +14,6 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Cluster, ClusterError, ClusterRecord, MachineRecord,
     connect::answers::{Answer, all},
-    images,
     store::{
         marks::{self, Nothing},
         record::Registry,
@@ -129,45 +128,6 @@ pub async fn list(
     Ok(registry::list(&guest, cancel).await?)
 }
 
-/// Pushes an image of this host's engine to a cluster's registry. The image keeps its name there, so that services can
-/// use it unchanged. Returns that name.
-///
-/// # Errors
-/// [`ClusterError::Request`] if the cluster has no registry, or the image's name has another one;
-/// [`ClusterError::Image`], [`ClusterError::Engine`].
-pub async fn push(
-    cluster: &Cluster,
-    image: &str,
-    context: Context<'_>,
-) -> Result<String, ClusterError> {
-    let cancel = context.cancel;
-    let Some(own) = &cluster.record().registry else {
-        return Err(no_registry_error(cluster.record()));
-    };
-    let engine = images::host_engine(cluster.home(), cancel).await?;
-    let found = images::find_host_image(&engine, image, cancel).await?;
-    let before = format!("{}/", own.address());
-    let name = found.name.strip_prefix(&before).unwrap_or(&found.name).to_owned();
-    if name.starts_with("sha256:") || is_of_registry(&name) {
-        let text = format!("{image} names another registry: tag it without a registry name");
-        return Err(ClusterError::Request { reason: text.into() });
-    }
-    let step = context.events.step("", format!("pushing {name}"));
-    let pushed = async {
-        let there = format!("{before}{name}");
-        let is_new = found.name != there && engine.image(&there, cancel).await?.is_none();
-        engine.tag_image(&found.name, &there, cancel).await?;
-        let pushed = engine.push_image(&there, cancel).await;
-        if is_new {
-            // The name was only needed for the push.
-            engine.remove_image(&there, false, cancel).await?;
-        }
-        Ok::<_, ClusterError>(pushed?)
-    };
-    step.end_with(pushed.await)?;
-    Ok(name)
-}
-
 /// Connects a machine that was just started to its cluster's registry, or starts the registry if it is on this machine.
 pub(crate) async fn attach_machine(
     cluster: &Cluster,
@@ -242,17 +202,6 @@ pub fn choose(record: &ClusterRecord, wanted: &RegistryRequest) -> Result<Regist
         return Err(ClusterError::Request { reason: Reason::new(text, Advice::RemoveRegistry) });
     }
     Ok(Registry { upstream: upstream.or_else(|| own.upstream.clone()), ..own.clone() })
-}
-
-fn no_registry_error(record: &ClusterRecord) -> ClusterError {
-    let text = format!("cluster {} has no registry", record.name);
-    ClusterError::Request { reason: Reason::new(text, Advice::MakeRegistry) }
-}
-
-/// Returns whether an image's name includes a registry.
-fn is_of_registry(name: &str) -> bool {
-    let host = name.split_once('/').map_or("", |(host, _)| host);
-    host == "localhost" || host.contains(['.', ':'])
 }
 
 /// Runs `work` on machines in parallel. Fails for machines that are off.

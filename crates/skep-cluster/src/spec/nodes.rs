@@ -1,0 +1,121 @@
+//! Adds the desired nodes to a cluster's record.
+
+use std::collections::BTreeSet;
+
+use skep_machine::{DriverOptions, subnet::MAX_MACHINES};
+use skep_model::{MachineName, Role};
+
+use super::file::{Address, DEFAULT_MANAGERS, DEFAULT_WORKERS, Node};
+use crate::{ClusterRecord, EngineOptions, MachineRecord, error::conflict::Conflict};
+
+/// Adds machines until each role has the requested number of them. `None` keeps a number.
+pub(super) fn resize(
+    record: &mut ClusterRecord,
+    managers: Option<usize>,
+    workers: Option<usize>,
+    made: &BTreeSet<MachineName>,
+) -> Result<(), Conflict> {
+    let fresh = record.machines.is_empty();
+    let default = |role, default| if fresh { default } else { count(record, Some(role)) };
+    let managers = managers.unwrap_or(default(Role::Manager, DEFAULT_MANAGERS));
+    let workers = workers.unwrap_or(default(Role::Worker, DEFAULT_WORKERS));
+    if managers == 0 {
+        return Err(Conflict::NoManager);
+    }
+    let by_themselves = count(record, None);
+    let all = managers.saturating_add(workers).saturating_add(by_themselves);
+    if all > MAX_MACHINES {
+        return Err(Conflict::TooMany { managers, workers, by_themselves });
+    }
+    for (role, asked) in [(Role::Manager, managers), (Role::Worker, workers)] {
+        drop_unmade(record, role, asked, made);
+        let there = count(record, Some(role));
+        if asked < there {
+            return Err(Conflict::Fewer { cluster: record.name.clone(), role, there });
+        }
+        for _ in there..asked {
+            add_machine(record, role);
+        }
+    }
+    Ok(())
+}
+
+/// Adds missing nodes, and drops others that were never created. An existing machine keeps its role.
+pub(super) fn include(
+    record: &mut ClusterRecord,
+    nodes: &[Node],
+    made: &BTreeSet<MachineName>,
+) -> Result<(), Conflict> {
+    let is_meant = |name: &MachineName| nodes.iter().any(|node| node.name == *name);
+    record.machines.retain(|machine| is_meant(&machine.name) || made.contains(&machine.name));
+    let machines = &record.machines;
+    record.registry.take_if(|own| machines.iter().all(|machine| machine.name != own.machine));
+    for node in nodes {
+        match record.machines.iter_mut().find(|machine| machine.name == node.name) {
+            Some(there) if made.contains(&node.name) => {
+                there.role.get_or_insert(node.role);
+            }
+            Some(there) => node.shape(there),
+            None => {
+                let (place, role) = (record.free_place(), Some(node.role));
+                let mut new = MachineRecord::new(node.name.clone(), role, place, record.driver);
+                node.shape(&mut new);
+                record.machines.push(new);
+            }
+        }
+    }
+    if record.machines.len() > MAX_MACHINES {
+        return Err(Conflict::Full { cluster: record.name.clone() });
+    }
+    Ok(())
+}
+
+/// Returns the number of machines with a role, or without one.
+fn count(record: &ClusterRecord, role: Option<Role>) -> usize {
+    record.machines.iter().filter(|machine| machine.role == role).count()
+}
+
+/// Drops machines of a role that were never created, the last ones first, until `asked` are left.
+fn drop_unmade(record: &mut ClusterRecord, role: Role, asked: usize, made: &BTreeSet<MachineName>) {
+    for _ in asked..count(record, Some(role)) {
+        let unmade =
+            |machine: &MachineRecord| machine.role == Some(role) && !made.contains(&machine.name);
+        let Some(last) = record.machines.iter().rposition(unmade) else { return };
+        record.machines.remove(last);
+    }
+}
+
+/// Adds a machine of a role, with the first free number in its name: roles change, so a manager may still have a
+/// worker's name. A machine of that name without a role was created individually, and gets the role.
+fn add_machine(record: &mut ClusterRecord, role: Role) {
+    // A role and at most three digits are always a valid name.
+    for name in (1..).map_while(|number| format!("{role}{number}").parse().ok()) {
+        match record.machines.iter_mut().find(|machine| machine.name == name) {
+            Some(machine) if machine.role.is_none() => {
+                machine.role = Some(role);
+                break;
+            }
+            Some(_) => {}
+            None => {
+                let place = record.free_place();
+                record.machines.push(MachineRecord::new(name, Some(role), place, record.driver));
+                break;
+            }
+        }
+    }
+}
+
+impl Node {
+    /// Sets the properties of a machine that does not exist yet.
+    pub(crate) fn shape(&self, machine: &mut MachineRecord) {
+        machine.role = Some(self.role);
+        machine.size = self.size;
+        machine.mounts = Some(self.mounts.clone().unwrap_or_default());
+        let settings = self.engine.clone().unwrap_or_default().0;
+        machine.engine = EngineOptions { settings, ..machine.engine.clone() };
+        if let Some(Address::At(host)) = &self.host {
+            machine.address = Some(host.address);
+            machine.options = DriverOptions::Ssh(Some(host.clone()));
+        }
+    }
+}
