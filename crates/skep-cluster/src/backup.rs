@@ -16,6 +16,9 @@ use std::{
 };
 
 use secrecy::SecretString;
+use skep_access::{
+    Cluster, ClusterError, Home, engine_versions::EngineVersions, error::RecoveryError,
+};
 use skep_context::Context;
 use skep_model::{EngineVersion, MachineName};
 use tokio::io::{AsyncWriteExt as _, duplex};
@@ -28,9 +31,7 @@ pub(crate) use self::{
     take::{choose_manager, take_backup},
 };
 use crate::{
-    Cluster, ClusterError, ClusterSpec, Home,
-    engine_versions::EngineVersions,
-    error::RecoveryError,
+    ClusterSpec,
     manager_state::ManagerState,
     spec::{Nodes, file::Node},
     volumes::{BUFFER, VolumeFiles},

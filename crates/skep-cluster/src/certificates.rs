@@ -4,11 +4,9 @@
 //! and the engines that must read them are restarted in the order of [`restarts`](crate::restarts). A machine that is off is updated
 //! when it is started (`machine::catch_up`), or by `up`. New machines have the certificates from the start.
 
-pub mod lifetimes;
-pub(crate) mod machine;
-pub(crate) mod tls;
-pub mod trust;
 pub(crate) mod update;
+
+pub use skep_access::certificates::{lifetimes, trust};
 
 pub use self::update::{Installed, Removal, find, list, verify};
 pub use crate::change::direct::{install_certificates as install, remove_certificates as remove};

@@ -4,14 +4,18 @@
 
 /// Formerly at the root of the crate.
 pub(crate) mod modules {
+    pub use skep_access::engine_options;
+
     pub use super::{desired, find, up};
     pub use crate::{
-        certificates::{lifetimes, trust},
-        connect::{answers, environment, forward, published, reach},
-        drivers as choice,
         images::registry,
         machines::{adopt, dissolve, down, power, standby as rest, unfinished},
         snapshots::{clones, guest_systems},
+    };
+    pub use skep_access::{
+        certificates::{lifetimes, trust},
+        connect::{answers, environment, forward, published, reach},
+        drivers as choice,
         state::{problems as ailment, status, survey},
         store::{home, record},
     };
@@ -19,7 +23,7 @@ pub(crate) mod modules {
 
 /// Formerly with the recovery of records.
 pub mod find {
-    pub use crate::{connect::find::*, rebuild::rebuild};
+    pub use skep_access::{connect::find::*, rebuild::rebuild};
 }
 
 /// Formerly in `file`.
@@ -40,12 +44,13 @@ pub mod desired {
     use skep_pki::CaCertificate;
 
     use super::file::Founding;
-    pub use crate::error::conflict::Conflict;
     use crate::{
-        ClusterRecord, ClusterSpec,
+        ClusterSpec,
         file::{Engine, Node, Settings},
         spec::{Certificates, Nodes},
     };
+    use skep_access::ClusterRecord;
+    pub use skep_access::error::conflict::Conflict;
 
     /// A request for a cluster.
     #[derive(Debug, Clone, Default)]
@@ -168,11 +173,12 @@ pub(crate) mod plan {
 
     use super::desired::Desired;
     use crate::{
-        ClusterError, ClusterSpec, Home,
+        ClusterSpec,
         file::{Node, Settings},
         planner::{Plan, preview},
         spec::{Certificates, Nodes},
     };
+    use skep_access::{ClusterError, Home};
 
     /// The state of a cluster. No function has taken or returned it.
     #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -18,6 +18,7 @@ mod pins;
 
 use std::path::PathBuf;
 
+use skep_access::{ClusterError, ClusterRecord, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_machine::HostEngine;
 use skep_model::{MachineName, Mount};
@@ -34,8 +35,6 @@ pub use self::{
     images::remove_old_images, pins::VolumePin,
 };
 use crate::{
-    ClusterError, ClusterRecord,
-    connect::nodes::SwarmAccess,
     images::{ImageSource, ImageTransfer},
     volumes::{DataGap, Depth, Inventory},
 };

@@ -17,12 +17,24 @@
 //!
 //! Each step checks the current state first, so an interrupted run is continued by the next one.
 
+#[doc(hidden)]
+#[deprecated]
+pub use skep_access::swarms::Doubt;
+pub use skep_access::swarms::SwarmConflict;
+use skep_access::{
+    Cluster, ClusterError, Home, drivers,
+    state::survey::survey,
+    store::{edit::update_record, locks, marks},
+};
 use skep_context::Context;
 use skep_model::{ClusterName, MachineName};
 use skep_store::Lock;
 
+#[doc(hidden)]
+#[deprecated]
+pub use crate::observe::hosts::look_at_hosts;
 use crate::{
-    Cluster, ClusterError, ClusterSpec, Home, drivers,
+    ClusterSpec,
     executor::{
         Executor,
         services::{list_all, list_healthy},
@@ -34,13 +46,8 @@ use crate::{
     planner::{Plan, phases::Phases, plan_additional, preview_of},
     recovery::diagnosis::clear_obsolete_marks,
     spec::Nodes,
-    state::survey::survey,
-    store::{edit::update_record, locks, marks},
 };
-pub use crate::{executor::Report, observe::hosts::check_hosts, swarms::SwarmConflict};
-#[doc(hidden)]
-#[deprecated]
-pub use crate::{observe::hosts::look_at_hosts, swarms::Doubt};
+pub use crate::{executor::Report, observe::hosts::check_hosts};
 
 /// Changes the cluster `name` to match `spec`, or completes an interrupted command.
 ///

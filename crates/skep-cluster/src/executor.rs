@@ -29,6 +29,13 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join_all};
+use skep_access::{
+    Cluster, ClusterError, Home, MachineRecord,
+    connect::{
+        answers::{self, Answer},
+        nodes::SwarmAccess,
+    },
+};
 use skep_context::Context;
 use skep_model::{ClusterName, MachineName};
 use skep_store::Lock;
@@ -37,11 +44,6 @@ use skep_swarm::Swarm;
 use self::clearance::Needs;
 pub use self::{assembly::Report, preview::ActionPlan};
 use crate::{
-    Cluster, ClusterError, Home, MachineRecord,
-    connect::{
-        answers::{self, Answer},
-        nodes::SwarmAccess,
-    },
     guard::GuardApproval,
     machines::Stage,
     operation::{Operation, Order, Phase},

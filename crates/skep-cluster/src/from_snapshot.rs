@@ -1,10 +1,11 @@
 //! Creates a cluster from a snapshot, which is faster than creating its machines.
 
+use skep_access::{Cluster, ClusterError, Home};
 use skep_context::Context;
 use skep_model::{ClusterName, NameError};
 
 use crate::{
-    Cluster, ClusterError, ClusterSpec, Home, change,
+    ClusterSpec, change,
     execute::Report,
     snapshots::{self, clones::Identity},
 };

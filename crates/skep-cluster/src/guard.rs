@@ -24,6 +24,11 @@ mod unreachable;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, MachineRecord,
+    state::survey::{self, Part, Survey},
+    swarms::format_names,
+};
 use skep_context::Context;
 use skep_machine::System;
 use skep_model::{Advice, Events, MachineName, Reason};
@@ -37,11 +42,6 @@ use self::{decision::SWARM_GONE, node_lookup::worst_case};
 pub(crate) use self::{
     node_lookup::{MachineMembership, corrected_nodes, membership_of},
     roles::survey_after_role_changes,
-};
-use crate::{
-    Cluster, ClusterError, ClusterRecord, MachineRecord,
-    state::survey::{self, Part, Survey},
-    swarms::format_names,
 };
 
 #[doc(hidden)]

@@ -22,6 +22,13 @@ use std::collections::{HashMap, HashSet};
 
 use futures_util::future::join_all;
 use secrecy::SecretString;
+pub use skep_access::error::image::ImageError;
+use skep_access::{
+    ClusterError,
+    connect::answers::{Answer, Scope},
+    error::with_causes,
+    store::locks,
+};
 use skep_engine::{Engine, EngineError, image::ImageSummary};
 use skep_model::MachineName;
 use tokio_util::sync::CancellationToken;
@@ -42,13 +49,6 @@ pub use self::{
     services::copy_for_services,
     source::{HostImage, ImageSource, open},
     transfer::ImageTransfer,
-};
-pub use crate::error::image::ImageError;
-use crate::{
-    ClusterError,
-    connect::answers::{Answer, Scope},
-    error::with_causes,
-    store::locks,
 };
 
 /// The result for an image on a machine.

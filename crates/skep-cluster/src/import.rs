@@ -16,6 +16,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+pub use skep_access::error::import::ImportError;
+use skep_access::{
+    ClusterError, Home, MachineRecord, connect::find::everything, drivers::require_passed,
+    error::with_causes,
+};
 use skep_context::Context;
 use skep_machine::{
     DriverKind, DriverOptions, Request,
@@ -27,15 +32,12 @@ use skep_model::{Check, ClusterName, MachineName, Reason, Size, Verdict};
 use skep_store::Journal;
 
 pub use self::machine::ImportedMachine;
-use self::machine::{ImportCandidate, Keys, add_to_record};
-use self::store::{Driver, Entry, Login};
-pub use crate::error::import::ImportError;
+use self::{
+    machine::{ImportCandidate, Keys, add_to_record},
+    store::{Driver, Entry, Login},
+};
 use crate::{
-    ClusterError, Home, MachineRecord,
     change::{self, Change},
-    connect::find::everything,
-    drivers::require_passed,
-    error::with_causes,
     executor::ActionPlan,
     machines::{place_for, record_for},
 };

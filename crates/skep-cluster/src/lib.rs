@@ -61,13 +61,7 @@ pub mod backup;
 pub mod certificates;
 pub mod change;
 mod compat;
-pub mod connect;
 pub mod deployment;
-pub mod drivers;
-#[doc(hidden)]
-pub mod engine_options;
-mod engine_versions;
-pub mod error;
 pub mod execute;
 mod executor;
 mod from_snapshot;
@@ -79,33 +73,28 @@ mod manager_state;
 mod observe;
 mod operation;
 mod planner;
-#[doc(hidden)]
-pub mod rebuild;
 pub mod recovery;
 
 pub mod restarts;
 pub mod snapshots;
 pub mod spec;
 pub mod state;
-pub mod store;
 pub mod support;
-mod swarms;
 pub mod tasks;
 mod tree;
 pub mod upgrade;
 pub mod volumes;
 pub mod watch;
 
-pub use connect::reach::Cluster;
-pub use drivers::{Choice, choose};
-pub use error::{ClusterError, MachineFailure};
 pub use from_snapshot::create_from_snapshot;
-pub use skep_machine::HostEngine;
-pub use spec::{ClusterSpec, engine_options::EngineOptions};
-pub use store::{
-    home::{Home, Settings},
-    record::{ClusterRecord, MachineRecord},
+pub use skep_access::{
+    Cluster, ClusterError, ClusterRecord, EngineOptions, Home, MachineFailure, MachineRecord,
+    Settings, connect,
+    drivers::{self, Choice, choose},
+    error, store,
 };
+pub use skep_machine::HostEngine;
+pub use spec::ClusterSpec;
 
 /// The cluster file, `skep.toml`.
 pub mod file {

@@ -25,6 +25,10 @@ pub(crate) mod switch;
 pub(crate) mod switch_all;
 pub mod unfinished;
 
+#[doc(hidden)]
+#[deprecated(note = "use `connect::engines`")]
+pub use skep_access::connect::engines::{engine_release, swarm_part};
+
 pub(crate) use self::placement::record_for;
 pub use self::{
     create::{can_take, create},
@@ -36,9 +40,6 @@ pub use self::{
 pub use crate::change::direct::{
     configure, power, provision, regenerate_certificates, remove, remove_and_report, upgrade,
 };
-#[doc(hidden)]
-#[deprecated(note = "use `connect::engines`")]
-pub use crate::connect::engines::{engine_release, swarm_part};
 
 /// Dissolves a cluster's swarm with all its services. The machines remain, with their images and volumes.
 pub mod dissolve {

@@ -19,6 +19,7 @@ use std::{
 
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use secrecy::SecretString;
+use skep_access::{Cluster, ClusterError, MachineRecord, error::RecoveryError};
 use skep_guest::Command;
 use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
@@ -29,7 +30,6 @@ use self::{
     log::{LogEnd, list_requests},
     objects::{StoredObjects, read_snapshot_file},
 };
-use crate::{Cluster, ClusterError, MachineRecord, error::RecoveryError};
 
 const KEY: &str = "certificates/swarm-node.key";
 const CERTIFICATES: [&str; 2] = ["certificates/swarm-node.crt", "certificates/swarm-root-ca.crt"];

@@ -11,6 +11,17 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
+    certificates::{tls, trust},
+    drivers::{choose_as_step, require_passed},
+    state::{
+        quorum,
+        stale_nodes::{former_nodes, orphaned_nodes},
+        survey::{Part, Survey},
+    },
+    store::{existing, marks},
+};
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_machine::{DriverKind, Request, subnet::overlay_pools};
@@ -21,9 +32,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::{hosts::check_hosts, logins::Logins};
 use crate::{
-    Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, MachineRecord,
-    certificates::{tls, trust},
-    drivers::{choose_as_step, require_passed},
+    ClusterSpec,
     machines::{
         engine_versions::{check_engines, choose_engines},
         gone, unfinished,
@@ -33,12 +42,7 @@ use crate::{
         Nodes,
         file::{Availability, Settings},
     },
-    state::{
-        ClusterState, Health, Machine, Script, quorum,
-        stale_nodes::{former_nodes, orphaned_nodes},
-        survey::{Part, Survey},
-    },
-    store::{existing, marks},
+    state::{ClusterState, Health, Machine, Script},
 };
 
 /// A cluster before a change.

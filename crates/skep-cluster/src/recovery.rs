@@ -8,10 +8,12 @@ pub(crate) mod rejoin;
 
 pub(crate) mod swarm;
 
+pub use skep_access::rebuild;
+
 pub use self::{
     addresses::read_node_addresses,
     diagnosis::{RecoveryOptions, check_recovered},
     swarm::Recovery,
 };
 pub use crate::machines::gone::list_gone;
-pub use crate::{machines::unfinished, rebuild};
+pub use crate::machines::unfinished;

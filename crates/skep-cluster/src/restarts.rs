@@ -23,6 +23,7 @@ mod workload;
 use std::{ops::ControlFlow, time::Duration};
 
 use futures_util::future::join_all;
+use skep_access::{Cluster, ClusterError, MachineRecord, connect::answers::Answer};
 use skep_context::{Context, Polled, break_if, deadline_after, poll_until, scaled};
 use skep_guest::certificate::restart_engine;
 use skep_model::{MachineName, Reason};
@@ -47,9 +48,7 @@ use self::{
     plan::{describe_restarts, next_wave},
     workload::{NodeLoad, SwarmLoad},
 };
-use crate::{
-    Cluster, ClusterError, MachineRecord, connect::answers::Answer, volumes::warn_of_ending_tasks,
-};
+use crate::volumes::warn_of_ending_tasks;
 
 /// Timeout for nodes to be ready after their engines have restarted.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -20,10 +20,22 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use fs_err::{self as fs, os::unix::fs::OpenOptionsExt as _};
+use fs_err as fs;
+use fs_err::os::unix::fs::OpenOptionsExt as _;
 use futures_util::future::try_join_all;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
+pub use skep_access::error::snapshot::{BEFORE, SnapshotError};
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, Home,
+    error::snapshot::failed,
+    state::status::states,
+    store::{
+        locks,
+        marks::{self, Nothing},
+        record,
+    },
+};
 use skep_context::Context;
 use skep_machine::{MachineId, qemu::SAVED};
 use skep_model::{ClusterName, MachineName, MachineState};
@@ -32,18 +44,7 @@ use skep_store::{Journal, Lock, StoreError, layout::ClusterLayout};
 use tokio::fs::File;
 use tokio_util::sync::CancellationToken;
 
-use crate::error::snapshot::failed;
-pub use crate::error::snapshot::{BEFORE, SnapshotError};
-use crate::{
-    Cluster, ClusterError, ClusterRecord, Home,
-    machines::switch_all::{StandbyMode, lock_and_start_all, put_to_rest},
-    state::status::states,
-    store::{
-        locks,
-        marks::{self, Nothing},
-        record,
-    },
-};
+use crate::machines::switch_all::{StandbyMode, lock_and_start_all, put_to_rest};
 
 /// The newest schema of `snapshot.json` that this program knows.
 const SCHEMA: u64 = 1;

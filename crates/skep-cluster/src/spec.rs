@@ -10,6 +10,8 @@ use std::{
 };
 
 use ipnet::Ipv4Net;
+use skep_access::{ClusterRecord, MachineRecord, certificates::trust::MachineSelection};
+pub use skep_access::{engine_options, engine_versions::EngineVersions, error::conflict::Conflict};
 use skep_machine::{DriverKind, DriverOptions, qemu};
 use skep_model::{ClusterName, MachineName, Mount, Port, Role, Size};
 use skep_pki::CaCertificate;
@@ -17,12 +19,9 @@ use skep_service::stack::Project;
 
 pub use self::mounts::resolve_mounts;
 use crate::{
-    ClusterRecord, MachineRecord,
-    certificates::trust::MachineSelection,
     deployment::Deployment,
     spec::file::{Node, Settings},
 };
-pub use crate::{engine_options, engine_versions::EngineVersions, error::conflict::Conflict};
 
 /// The desired state of a cluster. Omitted values stay unchanged, or get a default in a new cluster.
 ///

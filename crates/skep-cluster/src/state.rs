@@ -1,14 +1,7 @@
 //! The state of a cluster. The planner compares the observed state with the desired one, which a
 //! [`ClusterSpec`] gives in the same form.
 
-pub(crate) mod first_manager;
-pub(crate) mod participation;
-pub mod problems;
-pub(crate) mod quorum;
 pub mod readings;
-pub(crate) mod stale_nodes;
-pub mod status;
-pub mod survey;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,11 +10,13 @@ use std::{
 
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
+use skep_access::ClusterRecord;
+pub use skep_access::state::{problems, status, survey};
 use skep_machine::DriverKind;
 use skep_model::{MachineName, Port, Role, Size};
 
 use crate::{
-    ClusterRecord, ClusterSpec,
+    ClusterSpec,
     spec::{
         Certificates, Nodes,
         file::{Availability, Node, Settings},

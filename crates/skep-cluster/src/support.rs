@@ -15,12 +15,12 @@ use std::{
 
 use flate2::{Compression, write::GzEncoder};
 use futures_util::{StreamExt as _, stream};
+use skep_access::{Cluster, Home};
 use skep_process::{ProcessError, Program};
 use skep_read::limit;
 use tokio_util::sync::CancellationToken;
 
 use self::secrets::Secrets;
-use crate::{Cluster, Home};
 
 /// Commands that run at the same time.
 const PARALLEL_COMMANDS: usize = 8;

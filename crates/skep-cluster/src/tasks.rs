@@ -3,14 +3,14 @@
 mod files;
 mod forward;
 
+use skep_access::{
+    ClusterError,
+    connect::nodes::{NodeEngine, SwarmAccess},
+};
 use skep_service::{ServiceError, api::TaskState};
 use tokio_util::sync::CancellationToken;
 
 pub use self::forward::forward_port;
-use crate::{
-    ClusterError,
-    connect::nodes::{NodeEngine, SwarmAccess},
-};
 
 /// A container on a node that this host reaches.
 #[derive(Debug, Clone)]

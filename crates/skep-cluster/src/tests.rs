@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use skep_access::{Cluster, ClusterError, Home, Settings};
 use skep_context::Context;
 use skep_machine::{DriverKind, fake::FakeDriver};
 use skep_model::{ClusterName, Events};
@@ -9,7 +10,7 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Cluster, ClusterError, ClusterSpec, Home, Settings,
+    ClusterSpec,
     execute::{Report, up},
     spec::Nodes,
 };

@@ -11,6 +11,10 @@ mod tests;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use skep_access::{
+    Cluster, ClusterError,
+    connect::nodes::{Silence, SwarmAccess},
+};
 use skep_context::scaled;
 use skep_engine::{Engine, EngineError, filters_json};
 use skep_model::MachineName;
@@ -33,10 +37,6 @@ pub(crate) use self::{
     gaps::warn_of_ending_tasks,
     inventory::Depth,
     moving::plan_moves,
-};
-use crate::{
-    Cluster, ClusterError,
-    connect::nodes::{Silence, SwarmAccess},
 };
 
 /// A volume of a node.

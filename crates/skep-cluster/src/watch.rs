@@ -13,6 +13,7 @@ use std::{
 };
 
 use notify::{Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher as _};
+use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, error::with_causes};
 use skep_context::Context;
 use skep_model::Reason;
 use skep_service::stack::WatchAction;
@@ -25,9 +26,7 @@ use self::{
     rules::{Rule, list_rules},
     sync::SyncedFiles,
 };
-use crate::{
-    Cluster, ClusterError, connect::nodes::SwarmAccess, deployment::Deployment, error::with_causes,
-};
+use crate::deployment::Deployment;
 
 /// Changes with shorter pauses between them are one change.
 const QUIET_WINDOW: Duration = Duration::from_millis(100);

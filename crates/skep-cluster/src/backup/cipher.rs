@@ -7,9 +7,9 @@ use age::{
     stream::StreamWriter,
 };
 use secrecy::ExposeSecret as _;
+use skep_access::{ClusterError, error::RecoveryError};
 
 use super::BackupKey;
-use crate::{ClusterError, error::RecoveryError};
 
 /// That of the program `age`; it needs 256 MB. The library's default depends on the host, and a slower one may refuse it.
 const WORK_FACTOR: u8 = 18;

@@ -10,12 +10,13 @@ use std::{
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use skep_access::{ClusterError, error::RecoveryError};
 use skep_engine::Engine;
 use skep_model::{Events, Role};
 use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
 
-use crate::{ClusterError, error::RecoveryError, volumes::is_anonymous};
+use crate::volumes::is_anonymous;
 
 pub(super) const FORMAT: u64 = 1;
 

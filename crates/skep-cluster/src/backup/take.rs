@@ -6,6 +6,10 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use skep_access::{
+    Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAccess, error::RecoveryError,
+    store::marks,
+};
 use skep_context::{Context, deadline_after, poll_until, scaled};
 use skep_model::{MachineName, Role};
 use skep_swarm::{Node, Swarm};
@@ -21,11 +25,7 @@ use super::{
     manifest::{FORMAT, Manifest, Objects, OmittedData, SavedNode, SavedVolume, list_objects},
 };
 use crate::{
-    Cluster, ClusterError, MachineRecord,
-    connect::nodes::SwarmAccess,
-    error::RecoveryError,
     manager_state::ManagerState,
-    store::marks,
     volumes::{BUFFER, DataKind, Depth, Inventory, VolumePlace, export_volume},
 };
 

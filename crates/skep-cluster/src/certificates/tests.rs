@@ -9,22 +9,21 @@ use std::{
     time::Duration,
 };
 
+use skep_access::{
+    ClusterError, Home,
+    certificates::trust::outdated_machines,
+    connect::answers::{Answer, Answers, Scope},
+    fake::roots,
+    store::locks,
+};
+use skep_context::Context;
 use skep_machine::{MachineId, roles::PowerControl as _};
 use skep_model::{Events, MachineName, MachineState};
-
-use skep_context::Context;
 use skep_store::StoreError;
 
 use super::*;
 use crate::{
-    ClusterError, Home,
-    connect::answers::{Answer, Answers, Scope},
-    restarts,
-    store::locks,
-};
-use crate::{
-    ClusterSpec,
-    certificates::trust::{outdated_machines, tests::roots},
+    ClusterSpec, restarts,
     spec::Certificates,
     tests::{Bench, pair},
 };

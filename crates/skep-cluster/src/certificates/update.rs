@@ -1,21 +1,21 @@
 //! Installs, lists, removes and verifies CA certificates on running machines.
 
 use futures_util::future::join_all;
+use skep_access::{
+    ClusterError, ClusterRecord,
+    certificates::{
+        machine::sync_certificates,
+        trust::{self, MachineSelection, TrustRecord},
+    },
+    connect::answers::{Answer, Answers, Scope},
+    store::locks,
+};
 use skep_context::scaled;
 use skep_guest::certificate::{self, Changed, Listed, Verification};
 use skep_pki::{Anchor, AnchorName, CaCertificate, Registry, Server};
 use skep_store::StoreError;
 
-use super::{
-    machine::sync_certificates,
-    trust::{self, MachineSelection, TrustRecord},
-};
-use crate::{
-    ClusterError, ClusterRecord,
-    connect::answers::{Answer, Answers, Scope},
-    restarts,
-    store::locks,
-};
+use crate::restarts;
 
 /// Changes the desired certificates, and updates the running machines. The caller holds the cluster's lock.
 async fn update_machines<T>(

@@ -1,11 +1,11 @@
 //! Actions on machines and clusters, such as a restart, and their operations.
 
+use skep_access::{Cluster, ClusterError, MachineRecord, state::status::states};
 use skep_context::Context;
 use skep_model::{MachineName, MachineState, Role};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Cluster, ClusterError, MachineRecord,
     executor::{ActionPlan, Executor},
     guard::Loss,
     machines::{
@@ -15,7 +15,6 @@ use crate::{
     },
     operation::{Operation, Order, Phase},
     restarts::{RestartOptions, StoppedTasks},
-    state::status::states,
 };
 
 /// An action on existing machines. [`change::machines`](crate::change::machines()) runs it.

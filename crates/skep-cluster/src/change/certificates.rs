@@ -1,11 +1,11 @@
 //! Changes of the CA certificates that machines trust.
 
+use skep_access::connect::answers::{Answers, Scope};
 use skep_pki::{CaCertificate, Registry};
 
 use super::planned::Change;
 use crate::{
     certificates::{Installed, Removal},
-    connect::answers::{Answers, Scope},
     executor::Executor,
     operation::Operation,
 };

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
+use skep_access::{
+    Cluster, ClusterError, Home,
+    connect::answers::{Answers, Scope},
+};
 use skep_context::Context;
 use skep_model::{ClusterName, MachineName};
 use skep_pki::{CaCertificate, Registry};
@@ -13,9 +17,7 @@ use super::{
     planned::Change,
 };
 use crate::{
-    Cluster, ClusterError, Home,
     certificates::{Installed, Removal},
-    connect::answers::{Answers, Scope},
     executor::Executor,
     guard::GuardApproval,
     images::registry::RegistryRequest,
@@ -215,7 +217,7 @@ pub async fn create_registry(
     cluster: &Cluster,
     wanted: &RegistryRequest,
     context: Context<'_>,
-) -> Result<crate::store::record::Registry, ClusterError> {
+) -> Result<skep_access::store::record::Registry, ClusterError> {
     super::registry::create_registry(cluster, wanted, context).execute().await
 }
 

@@ -3,10 +3,10 @@
 use std::future::ready;
 
 use secrecy::SecretString;
+use skep_access::connect::answers::{Answer, Scope};
 
 use super::planned::Change;
 use crate::{
-    connect::answers::{Answer, Scope},
     executor::Executor,
     images::{ImageSource, LoadedImage},
     operation::Operation,

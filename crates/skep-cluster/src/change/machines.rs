@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use skep_access::{Cluster, ClusterError, Home};
 use skep_context::Context;
 use skep_model::{ClusterName, MachineName};
 
@@ -10,7 +11,6 @@ use super::{
     planned::Change,
 };
 use crate::{
-    Cluster, ClusterError, Home,
     executor::Executor,
     import::machine::ImportedMachine,
     machines::{NewMachine, Stage, down::Removed, switch_all::StandbyMode},

@@ -1,5 +1,6 @@
 //! Changes of nodes, in any swarm: roles, availability, labels and removal.
 
+use skep_access::{Cluster, ClusterError};
 use skep_context::Context;
 use skep_model::Role;
 use skep_swarm::{
@@ -7,7 +8,7 @@ use skep_swarm::{
 };
 
 use super::planned::Change;
-use crate::{Cluster, ClusterError, executor::Executor, guard::enforce, operation::Operation};
+use crate::{executor::Executor, guard::enforce, operation::Operation};
 
 /// Nodes of a swarm to change, one after the other.
 #[derive(Debug)]

@@ -2,8 +2,9 @@
 
 use std::{fmt, future::ready, sync::Arc};
 
+use skep_access::ClusterError;
+
 use crate::{
-    ClusterError,
     executor::{ActionPlan, Executor, Pending},
     operation::{Operation, Phase},
 };

@@ -2,6 +2,7 @@
 
 use std::{future::ready, sync::Arc};
 
+use skep_access::{Cluster, ClusterError, Home, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_guest::Command;
 
@@ -10,9 +11,8 @@ use super::{
     temporary::{name_cluster, run_trial},
 };
 use crate::{
-    Cluster, ClusterError, ClusterSpec, Home,
+    ClusterSpec,
     backup::{Backup, BackupRequest, Manifest, choose_manager, list_objects},
-    connect::nodes::SwarmAccess,
     execute::up,
     executor::Executor,
     operation::{Operation, Order, Phase},

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use skep_access::{Cluster, ClusterError};
 use skep_context::Context;
 use skep_guest::registry::Pushed;
 use skep_service::Services;
 
 use super::planned::Change;
 use crate::{
-    Cluster, ClusterError,
     executor::Executor,
     images::registry::{Registry, RegistryRequest, list},
     operation::{Operation, Order, Phase},

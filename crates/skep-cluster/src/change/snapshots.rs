@@ -2,12 +2,12 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use skep_access::{Cluster, Home};
 use skep_context::Context;
 use skep_model::ClusterName;
 
 use super::planned::Change;
 use crate::{
-    Cluster, Home,
     executor::Executor,
     operation::{Operation, Order, Phase},
     snapshots::{

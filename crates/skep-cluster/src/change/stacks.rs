@@ -1,13 +1,12 @@
 //! What must happen before a stack is applied.
 
+use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_machine::HostEngine;
 use skep_service::stack::{Plan, Stacks};
 
 use super::planned::Change;
 use crate::{
-    ClusterError,
-    connect::nodes::SwarmAccess,
     deployment::{Deployment, Preparations},
     executor::Executor,
     operation::Operation,

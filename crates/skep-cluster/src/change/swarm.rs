@@ -1,6 +1,7 @@
 //! Changes of a swarm's members and settings. Those that take a [`Swarm`] also work with other machines than skep's.
 
 use secrecy::SecretString;
+use skep_access::Cluster;
 use skep_context::Context;
 use skep_model::{MachineName, Reason, Role};
 use skep_service::api::Service;
@@ -8,7 +9,6 @@ use skep_swarm::{CaRotation, InitOptions, Swarm, SwarmError, SwarmUpdate, Tokens
 
 use super::planned::Change;
 use crate::{
-    Cluster,
     executor::{Executor, swarm::Initialized},
     images::plan_copies_for_services,
     operation::{JoinRequest, Operation, Order, Phase},

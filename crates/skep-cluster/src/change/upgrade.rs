@@ -6,6 +6,9 @@ use std::{
 };
 
 use serde::Serialize;
+use skep_access::{
+    Cluster, ClusterError, engine_versions::EngineVersions, state::survey::survey_once_led,
+};
 use skep_context::Context;
 use skep_service::{Services, pins::is_held};
 
@@ -15,13 +18,10 @@ use super::{
     temporary::{name_cluster, run_trial},
 };
 use crate::{
-    Cluster, ClusterError,
-    engine_versions::EngineVersions,
     executor::{Executor, services::list_healthy},
     images::plan_copies_for_drain,
     operation::{Operation, Order, Phase},
     snapshots::{check_driver, clones::Identity},
-    state::survey::survey_once_led,
     upgrade::{
         UpgradedNode,
         plan::{NewestVersions, plan_upgrades},

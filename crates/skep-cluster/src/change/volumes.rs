@@ -2,13 +2,12 @@
 
 use std::path::Path;
 
+use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_swarm::NodeId;
 
 use super::planned::Change;
 use crate::{
-    ClusterError,
-    connect::nodes::SwarmAccess,
     executor::Executor,
     images::plan_copies_for_drain,
     operation::{Operation, Order, Phase},

@@ -7,17 +7,14 @@ use std::{
 
 use futures_util::future::join_all;
 use serde_json::Value;
+use skep_access::{ClusterError, ClusterRecord, connect::nodes::SwarmAccess};
 use skep_guest::Command;
 use skep_model::{Advice, Mount};
 use skep_service::stack::{Project, Workflow};
 use tokio_util::sync::CancellationToken;
 
 use super::Deployment;
-use crate::{
-    ClusterError, ClusterRecord,
-    connect::nodes::SwarmAccess,
-    tree::{join_path, resolve_links},
-};
+use crate::tree::{join_path, resolve_links};
 
 const MOUNTS: &str = "/TaskTemplate/ContainerSpec/Mounts";
 

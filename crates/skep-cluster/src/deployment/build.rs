@@ -15,6 +15,7 @@ use std::{
 use futures_util::future::try_join_all;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
+use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_machine::HostEngine;
@@ -25,8 +26,6 @@ use skep_service::stack::{Build, local_repository};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    ClusterError,
-    connect::nodes::SwarmAccess,
     images::{FoundImage, connect_to_host, is_same_architecture, short_digest},
     tree::{Patterns, append_entry, stream_archive, walk_tree},
 };

@@ -1,5 +1,6 @@
 //! The data that the tasks of a deployment lack.
 
+use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_service::{
     Kind,
@@ -9,11 +10,7 @@ use skep_service::{
 use tokio_util::sync::CancellationToken;
 
 use super::{Current, Preparations, pins::list_desired};
-use crate::{
-    ClusterError,
-    connect::nodes::SwarmAccess,
-    volumes::{DataGap, Inventory},
-};
+use crate::volumes::{DataGap, Inventory};
 
 /// Returns the services that a plan creates or updates, each with whether it exists.
 fn list_changed(plan: &Plan) -> impl Iterator<Item = (&str, bool)> {

@@ -1,6 +1,10 @@
 //! Which services the last deployment of a stack has updated. A swarm only knows the previous version of each.
 
 use serde_json::Value;
+use skep_access::{
+    Cluster, ClusterError,
+    store::marks::{self, Deployed},
+};
 use skep_engine::{Engine, filters_json};
 use skep_service::{
     api::Id,
@@ -8,11 +12,7 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    Cluster, ClusterError,
-    images::short_digest,
-    store::marks::{self, Deployed},
-};
+use crate::images::short_digest;
 
 async fn list_services(
     manager: &Engine,

@@ -5,6 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::{join_all, try_join_all};
 use serde_json::Value;
+use skep_access::{
+    ClusterError,
+    connect::nodes::{NodeAnswers, NodeEngine, SilentNode, SwarmAccess},
+};
 use skep_engine::Engine;
 use skep_machine::HostEngine;
 use skep_service::{
@@ -16,13 +20,9 @@ use skep_swarm::NodeState;
 use tokio_util::sync::CancellationToken;
 
 use super::{Current, Deployment};
-use crate::{
-    ClusterError,
-    connect::nodes::{NodeAnswers, NodeEngine, SilentNode, SwarmAccess},
-    images::{
-        FoundImage, ImageSource, ImageTransfer, connect_to_host, is_same_architecture,
-        list_needed_images,
-    },
+use crate::images::{
+    FoundImage, ImageSource, ImageTransfer, connect_to_host, is_same_architecture,
+    list_needed_images,
 };
 
 /// What the name of an image means.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
+use skep_access::{ClusterError, connect::nodes::Silence};
 use skep_service::{
     api::{Service, TaskState},
     pins::{
@@ -16,7 +17,6 @@ use skep_swarm::Node;
 use tokio_util::sync::CancellationToken;
 
 use super::{Current, Deployment, Preparations};
-use crate::{ClusterError, connect::nodes::Silence};
 
 /// Volumes that a node keeps.
 #[derive(Debug, Clone)]

@@ -5,6 +5,13 @@ use std::{
     time::Duration,
 };
 
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, Home, Settings,
+    store::{
+        marks::{self, Nothing},
+        record::Registry,
+    },
+};
 use skep_context::Context;
 use skep_machine::{
     DriverKind, MachineError, MachineId, Work,
@@ -14,7 +21,7 @@ use skep_model::{Advice, Advise as _, Events, MachineState, Role, Size, Transiti
 use skep_store::Journal;
 
 use crate::{
-    Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, Settings,
+    ClusterSpec,
     execute::{Report, up},
     file::Node,
     machines::{
@@ -23,10 +30,6 @@ use crate::{
     },
     plan::{Step, plan},
     spec::Nodes,
-    store::{
-        marks::{self, Nothing},
-        record::Registry,
-    },
     tests::{Bench, pair},
 };
 

@@ -4,6 +4,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, Home, MachineFailure, MachineRecord,
+    certificates::trust::{self, MachineSelection},
+    store::{existing, journal, marks},
+};
 use skep_context::{Context, pause, scaled};
 use skep_machine::{MachineError, Provider, Work};
 use skep_model::{ClusterName, MachineName, MachineState, Role};
@@ -19,8 +24,7 @@ use super::{
     template::{SwarmTemplate, TemplateCopy},
 };
 use crate::{
-    Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, MachineFailure, MachineRecord,
-    certificates::trust::{self, MachineSelection},
+    ClusterSpec,
     machines::{
         adopt::Allowed,
         clone_secrets,
@@ -31,7 +35,6 @@ use crate::{
     observe::current_and_desired,
     operation::{Assembly, Step},
     restarts,
-    store::{existing, journal, marks},
 };
 
 /// The interval of connection attempts, and the time limit for all endpoints.

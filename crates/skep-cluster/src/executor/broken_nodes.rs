@@ -1,11 +1,10 @@
 //! Nodes that cannot start, because their certificates have expired or their Raft logs are damaged.
 
+use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_context::Context;
 use skep_swarm::LocalState;
 
-use crate::{
-    Cluster, ClusterError, MachineRecord, machines::reset::reset_node, recovery::addresses,
-};
+use crate::{machines::reset::reset_node, recovery::addresses};
 
 /// A node that cannot start.
 pub(super) struct BrokenNode<'a> {

@@ -2,6 +2,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
+use skep_access::{ClusterError, ClusterRecord, store::locks};
 use skep_context::{Context, scaled};
 use skep_model::{Event, Events, MachineName, Reason};
 use skep_store::Lock;
@@ -9,12 +10,10 @@ use skep_swarm::NodeId;
 
 use super::{Executor, lock};
 use crate::{
-    ClusterError, ClusterRecord,
     guard::{GuardApproval, Loss, guard, guard_demotion, membership},
     images::plan_copies_for_drain,
     machines::switch_all::StandbyMode,
     operation::{Locks, Operation, Order, Phase, Risk},
-    store::locks,
     volumes::warn_of_ending_tasks,
 };
 

@@ -1,14 +1,17 @@
 //! The code of each operation.
 
+use skep_access::{
+    ClusterError,
+    connect::answers::{self, Scope},
+    state::problems::set_clock,
+};
 use skep_guest::Guest;
 use skep_service::{Services, pins::HERE};
 
 use super::{Output, Pending, Run, assembly, services};
 use crate::{
-    ClusterError,
     backup::take_backup,
     certificates::update as certificates,
-    connect::answers::{self, Scope},
     images,
     import::machine::import_machine,
     machines::{
@@ -18,7 +21,6 @@ use crate::{
     operation::Operation,
     recovery::rejoin::rejoin_node,
     snapshots::{self, clones},
-    state::problems::set_clock,
     upgrade::systems::prepare_guest_system,
     volumes,
 };

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
+use skep_access::{Cluster, ClusterError, MachineFailure, MachineRecord};
 use skep_guest::Guest;
 use skep_machine::{Provider, Work};
 use skep_model::{Advice, MachineName, Reason, Role, Setting};
 
 use super::membership::Membership;
-use crate::{Cluster, ClusterError, MachineFailure, MachineRecord};
 
 /// Removes the failed machines that this command has created. As far as is known, none of them has been a node. A
 /// manager whose engine has responded stays: others may already count it, and without its disk it could not return.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use skep_access::{Cluster, ClusterError, MachineRecord, store::edit::update_record};
 use skep_context::{Context, scaled};
 use skep_guest::Command;
 use skep_machine::{MachinePlan, Work};
@@ -11,7 +12,6 @@ use skep_store::Journal;
 
 use super::Run;
 use crate::{
-    Cluster, ClusterError, MachineRecord,
     images::{ImageCopy, copy_image, plan_copies_for_services},
     machines::{
         NewMachine,
@@ -22,7 +22,6 @@ use crate::{
     operation::{Operation, Order, Phase},
     restarts::RestartOptions,
     state::Script,
-    store::edit::update_record,
 };
 
 /// The time limit for logging in to a machine whose engine does not respond.

@@ -11,6 +11,17 @@ use std::{
     time::Duration,
 };
 
+use skep_access::{
+    Cluster, ClusterError, MachineFailure, MachineRecord,
+    state::{
+        first_manager::{Decision, Part, Seen, choose_swarm},
+        participation::{is_on_its_way, membership_of},
+        problems::set_clock,
+        stale_nodes::{former_nodes, orphaned_nodes},
+        survey::ELECTION_TIMEOUT,
+    },
+    swarms::SwarmConflict,
+};
 use skep_context::{Context, Polled, deadline_after, poll_until, scaled};
 use skep_engine::Engine;
 use skep_machine::subnet::overlay_pools;
@@ -22,19 +33,7 @@ use skep_swarm::{
 use tokio::sync::watch;
 
 use super::broken_nodes::BrokenNode;
-use crate::{
-    Cluster, ClusterError, ClusterSpec, MachineFailure, MachineRecord,
-    recovery::addresses,
-    spec::Nodes,
-    state::{
-        first_manager::{Decision, Part, Seen, choose_swarm},
-        participation::{is_on_its_way, membership_of},
-        problems::set_clock,
-        stale_nodes::{former_nodes, orphaned_nodes},
-        survey::ELECTION_TIMEOUT,
-    },
-    swarms::SwarmConflict,
-};
+use crate::{ClusterSpec, recovery::addresses, spec::Nodes};
 
 /// The interval of queries whether an engine has reconnected to its swarm.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -2,6 +2,13 @@
 
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
+use skep_access::{
+    Cluster, ClusterError,
+    connect::{
+        answers::{Scope, all},
+        engines::swarm_part,
+    },
+};
 use skep_guest::certificate::{Listed, restart_due};
 use skep_model::{ClusterName, MachineName};
 use skep_pki::{Anchor, CaCertificate, Registry};
@@ -10,12 +17,7 @@ use skep_swarm::LocalNodeState;
 
 use super::{Executor, clearance::Needs};
 use crate::{
-    Cluster, ClusterError,
     certificates::update as certificates,
-    connect::{
-        answers::{Scope, all},
-        engines::swarm_part,
-    },
     guard::{GuardApproval, Loss},
     images::{
         self, ImageSource,

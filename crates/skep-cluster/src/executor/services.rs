@@ -1,6 +1,7 @@
 //! Deploys and removes stacks of a plan, and waits for services that ran before.
 
 use futures_util::future::join_all;
+use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::edit::update_record};
 use skep_context::Context;
 use skep_service::{
     Services,
@@ -11,14 +12,12 @@ use skep_service::{
 
 use super::Executor;
 use crate::{
-    Cluster, ClusterError, HostEngine,
-    connect::nodes::SwarmAccess,
+    HostEngine,
     deployment::{
         Deployment, Preparations, record_deployment, remove_old_images,
         warn_of_new_anonymous_volumes,
     },
     operation::{Operation, Order, Phase},
-    store::edit::update_record,
 };
 
 /// A deployed stack, to wait for.

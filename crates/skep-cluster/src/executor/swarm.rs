@@ -4,6 +4,10 @@ use std::net::SocketAddr;
 
 use futures_util::future::join_all;
 use secrecy::SecretString;
+use skep_access::{
+    Cluster, ClusterError,
+    state::{stale_nodes::orphaned_nodes, survey::remember},
+};
 use skep_context::scaled;
 use skep_model::{Advice, MachineName, Reason, Role};
 use skep_swarm::{
@@ -14,11 +18,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::Run;
 use crate::{
-    Cluster, ClusterError,
     guard::enforce,
     machines::gone,
     operation::{JoinRequest, Operation},
-    state::{stale_nodes::orphaned_nodes, survey::remember},
 };
 
 /// The result of a swarm's initialization.

@@ -13,6 +13,7 @@ mod saved;
 use std::{path::Path, time::Duration};
 
 use futures_util::future::{join_all, try_join_all};
+use skep_access::{Cluster, ClusterError, ClusterRecord, MachineRecord, swarms::format_names};
 use skep_context::{Context, deadline_after};
 use skep_guest::Guest;
 use skep_machine::{MachineError, Provider, Work, roles::SwarmTemplates, subnet::overlay_pools};
@@ -22,9 +23,8 @@ use skep_swarm::{Expected, NodeId};
 
 use self::saved::{Fit, SavedNode, SavedSwarm, Shape};
 use crate::{
-    Cluster, ClusterError, ClusterRecord, ClusterSpec, MachineRecord,
+    ClusterSpec,
     machines::{provision::machine_plan, unfinished},
-    swarms::format_names,
 };
 
 /// The sizes of swarms that are saved. A single machine gains little, and each machine takes disk space.

@@ -1,8 +1,7 @@
 //! Decisions of the guard.
 
+use skep_access::ClusterError;
 use skep_model::{Advice, Events, Reason};
-
-use crate::ClusterError;
 
 /// How machines become unavailable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -1,17 +1,17 @@
 //! Protects swarms from commands that initialize, leave or dissolve one.
 
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    connect::engines::swarm_part,
+    error::RecoveryError,
+    state::survey::{Part, Survey, survey},
+};
 use skep_context::Context;
 use skep_model::{Advice, MachineName, Reason, Role};
 use skep_swarm::{LocalNodeState, LocalState};
 
 use super::{decision::GuardDecision, guard_leaving_with, survey_after_role_changes};
-use crate::{
-    Cluster, ClusterError, MachineRecord,
-    connect::engines::swarm_part,
-    error::RecoveryError,
-    manager_state::ManagerState,
-    state::survey::{Part, Survey, survey},
-};
+use crate::manager_state::ManagerState;
 
 /// Refuses a second swarm, and a new one on a machine that may have the last copy of another.
 pub(crate) async fn guard_initialization(

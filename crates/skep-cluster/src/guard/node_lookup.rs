@@ -1,15 +1,14 @@
 //! Membership of machines in the swarms of a survey.
 
-use skep_model::{MachineState, Role};
-use skep_swarm::{LocalNodeState, Node, NodeId, Reachability};
-
-use crate::{
+use skep_access::{
     ClusterRecord, MachineRecord,
     state::{
         stale_nodes::former_nodes,
         survey::{Part, Survey},
     },
 };
+use skep_model::{MachineState, Role};
+use skep_swarm::{LocalNodeState, Node, NodeId, Reachability};
 
 /// A machine's membership in the swarms of a survey.
 #[derive(Debug, Clone, PartialEq, Eq)]

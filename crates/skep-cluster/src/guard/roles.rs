@@ -7,17 +7,17 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use futures_util::future::join_all;
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    connect::demotion::ROLE_CHANGE_TIMEOUT,
+    state::survey::{self, Part, Survey},
+};
 use skep_context::{deadline_after, poll_until, scaled};
 use skep_model::{MachineName, Role};
 use skep_swarm::NodeState;
 use tokio_util::sync::CancellationToken;
 
 use super::node_lookup::{MachineMembership, membership_of};
-use crate::{
-    Cluster, ClusterError, MachineRecord,
-    connect::demotion::ROLE_CHANGE_TIMEOUT,
-    state::survey::{self, Part, Survey},
-};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use skep_access::{ClusterError, ClusterRecord};
 use skep_service::{Services, api::Id, drain::DrainPlan};
 use tokio_util::sync::CancellationToken;
 
 use super::{GuardApproval, MachineMembership, membership_of};
-use crate::{ClusterError, ClusterRecord};
 
 impl GuardApproval {
     /// Returns the effects on services of removing the machines: services that this interrupts, and

@@ -2,12 +2,12 @@
 
 use proptest::prelude::*;
 use serde_json::json;
+use skep_access::state::survey::ObservedSwarm;
 use skep_machine::DriverKind;
 use skep_model::{MachineState, Role};
 use skep_swarm::LocalState;
 
 use super::*;
-use crate::state::survey::ObservedSwarm;
 
 /// The condition of one manager.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

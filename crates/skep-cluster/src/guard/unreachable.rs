@@ -3,17 +3,17 @@
 //! The advice is never to leave a swarm or to remove a cluster: the swarm of a node that is locked,
 //! pending or silent may be intact.
 
+use skep_access::{
+    ClusterRecord, MachineRecord,
+    state::survey::{Part, Survey},
+    swarms::{SwarmConflict, format_names, is_are},
+};
 use skep_model::{Advice, MachineName, Role};
 use skep_swarm::Quorum;
 
 use super::{
     decision::{GuardDecision, Loss, SWARM_GONE},
     node_lookup::{MachineMembership, membership_of},
-};
-use crate::{
-    ClusterRecord, MachineRecord,
-    state::survey::{Part, Survey},
-    swarms::{SwarmConflict, format_names, is_are},
 };
 
 /// Refuses the loss of managers whose swarm cannot be queried.

@@ -13,11 +13,11 @@ use std::{
 };
 
 use serde::{Deserialize, de::DeserializeOwned};
+pub use skep_access::error::archive::{ArchiveError, ArchiveProblem};
+use skep_access::error::archive::{LONGEST_HEADER, LONGEST_IN_ALL, MOST_ENTRIES, MOST_IMAGES};
 use skep_engine::image::Content;
 
 use super::layers::{Layer, blob_path, content_digest};
-pub use crate::error::archive::{ArchiveError, ArchiveProblem};
-use crate::error::archive::{LONGEST_HEADER, LONGEST_IN_ALL, MOST_ENTRIES, MOST_IMAGES};
 
 /// The maximum size of a JSON file in an archive, in bytes.
 const LONGEST: u64 = 8 << 20;

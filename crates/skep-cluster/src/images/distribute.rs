@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures_util::{future::join_all, stream};
+use skep_access::{ClusterError, error::image::ImageError};
 use skep_context::{Context, scaled};
 use skep_engine::{Engine, EngineStream, image::Bytes};
 use skep_model::Span;
@@ -21,8 +22,6 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{source::ImageSource, tar_filter::TarFilter};
-use crate::ClusterError;
-use crate::error::image::ImageError;
 
 /// The size of the pieces that are read from a file.
 const PIECE: usize = 256 << 10;

@@ -9,6 +9,7 @@ use std::{
 
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
+use skep_access::{ClusterError, Home, error::image::ImageError};
 use skep_context::Context;
 use skep_process::{Program, platform};
 use tar::{Builder, EntryType, Header};
@@ -18,8 +19,6 @@ use super::{
     names::in_go,
     source::ImageSource,
 };
-use crate::error::image::ImageError;
-use crate::{ClusterError, Home};
 
 /// The directory of the libraries in the image.
 const LIBRARIES: &str = "lib";

@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use skep_access::{
+    Cluster, ClusterError, MachineFailure,
+    connect::answers::{Answer, Scope},
+};
 use skep_engine::{Engine, EngineError};
 use skep_service::stack::PREVIOUS_IMAGE_LABEL;
 use skep_swarm::LocalNodeState;
 use tokio_util::sync::CancellationToken;
-
-use crate::{
-    Cluster, ClusterError, MachineFailure,
-    connect::answers::{Answer, Scope},
-};
 
 /// Removes images that no container uses and no service names: those without a name, or `all`. Returns the bytes that each
 /// machine has reclaimed.

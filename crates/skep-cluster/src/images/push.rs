@@ -1,10 +1,10 @@
 //! Pushes images to a cluster's registry.
 
+use skep_access::{Cluster, ClusterError, ClusterRecord};
 use skep_context::Context;
 use skep_model::{Advice, Reason};
 
 use super::source::{find_host_image, host_engine};
-use crate::{Cluster, ClusterError, ClusterRecord};
 
 /// Pushes an image of this host's engine to a cluster's registry. The image keeps its name there, so that services can
 /// use it unchanged. Returns that name.

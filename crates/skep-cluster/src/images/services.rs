@@ -4,6 +4,10 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use skep_access::{
+    Cluster, ClusterError,
+    connect::answers::{Scope, all},
+};
 use skep_context::Context;
 use skep_engine::image::ImageSummary;
 use skep_model::{MachineName, Reason, natural};
@@ -14,10 +18,6 @@ use super::{
     ImageSource, find_host_image, inspect_engines,
     names::{familiar_name, is_same},
     send_images,
-};
-use crate::{
-    Cluster, ClusterError,
-    connect::answers::{Scope, all},
 };
 
 /// An image of one machine, and the machines that lack it.

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use skep_access::{ClusterError, Home, error::image::ImageError};
 use skep_context::Context;
 use skep_engine::{
     Engine,
@@ -15,8 +16,6 @@ use super::{
     layers::{Layer, as_saved},
     names::familiar_name,
 };
-use crate::error::image::ImageError;
-use crate::{ClusterError, Home};
 
 /// The extensions of archives.
 const ENDS: [&str; 6] = [".tar", ".tar.gz", ".tgz", ".tar.xz", ".txz", ".tar.zst"];

@@ -1,12 +1,13 @@
 //! Images in engines with different stores, which give the same image different IDs.
 
 use serde_json::{Value, json};
+use skep_access::{Cluster, ClusterRecord, MachineRecord};
 use skep_engine::fake::FakeEngine;
 use skep_machine::DriverKind;
 use skep_store::StoreError;
 
 use super::*;
-use crate::{Cluster, ClusterRecord, MachineRecord, tests::Bench};
+use crate::tests::Bench;
 
 /// Returns a cluster whose machines have these names.
 fn cluster(bench: &Bench, names: &[&str]) -> Cluster {

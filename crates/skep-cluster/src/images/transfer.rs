@@ -5,6 +5,10 @@ use std::{collections::BTreeSet, time::Duration};
 use futures_util::future::try_join_all;
 use jiff::Timestamp;
 use serde_json::Value;
+use skep_access::{
+    ClusterError,
+    connect::{answers::Scope, nodes::NodeEngine},
+};
 use skep_context::{Context, scaled};
 use skep_engine::{Engine, EngineError, image::Content};
 use skep_machine::HostEngine;
@@ -13,10 +17,6 @@ use tokio_util::sync::CancellationToken;
 use super::{
     ImageSource, Node, distribute::send_to_engines, find_host_image, layers::content_digest,
     names::is_same, unneeded_files,
-};
-use crate::{
-    ClusterError,
-    connect::{answers::Scope, nodes::NodeEngine},
 };
 
 /// An engine that takes longer counts as unresponsive.

@@ -3,6 +3,10 @@
 use std::fmt;
 
 use secrecy::SecretString;
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, Home, MachineRecord, error::import::ImportError,
+    store::locks,
+};
 use skep_context::Context;
 use skep_machine::{
     DriverKind, DriverOptions, MachineId, Work,
@@ -12,12 +16,7 @@ use skep_model::{ClusterName, MachineName};
 use skep_store::Journal;
 use tokio_util::sync::CancellationToken;
 
-use crate::error::import::ImportError;
-use crate::{
-    Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
-    machines::{provision::machine_plan, record_for, remove},
-    store::locks,
-};
+use crate::machines::{provision::machine_plan, record_for, remove};
 
 /// A machine that can be imported.
 #[derive(Debug)]

@@ -6,9 +6,8 @@
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Deserializer};
-
-pub use crate::error::import::ReadError;
-use crate::{EngineOptions, error::import::VERSION};
+pub use skep_access::error::import::ReadError;
+use skep_access::{EngineOptions, error::import::VERSION};
 
 /// A machine of docker-machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -147,18 +146,6 @@ where
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
-impl From<serde_json::Error> for ReadError {
-    fn from(error: serde_json::Error) -> Self {
-        let (line, column) = (error.line(), error.column());
-        match error.classify() {
-            serde_json::error::Category::Data => {
-                ReadError::Unexpected { line, column, found: describe_json_error(&error) }
-            }
-            _ => ReadError::Damaged { line, column },
-        }
-    }
-}
-
 /// Reads a machine's `config.json`.
 ///
 /// # Errors
@@ -197,18 +184,6 @@ pub fn read(text: &str) -> Result<Entry, ReadError> {
         other => Driver::Other(other.to_owned()),
     };
     Ok(Entry { name: config.name, driver, engine })
-}
-
-/// Describes an error by the type that was found, without the value, which may be secret.
-fn describe_json_error(error: &serde_json::Error) -> String {
-    let text = error.to_string();
-    if text.starts_with("missing field") {
-        return text.split(" at line").next().unwrap_or_default().to_owned();
-    }
-    let kinds = ["null", "boolean", "integer", "floating point", "string", "sequence", "map"];
-    let found = text.strip_prefix("invalid type: ");
-    let kind = kinds.into_iter().find(|kind| found.is_some_and(|found| found.starts_with(kind)));
-    kind.map_or_else(|| "an unexpected value".into(), |kind| format!("an unexpected {kind}"))
 }
 
 impl RawDriver {

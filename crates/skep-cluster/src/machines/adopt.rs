@@ -4,6 +4,11 @@
 use std::{path::Path, time::Duration};
 
 use serde_json::{Map, Value};
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, EngineOptions, MachineRecord,
+    certificates::{machine as ca_certificates, tls},
+    engine_options::{self, ENV, OptionError, OptionProblem},
+};
 use skep_context::{Context, scaled};
 use skep_engine::Engine;
 use skep_guest::{
@@ -16,12 +21,6 @@ use skep_model::{Advice, Reason};
 use skep_pki::{Authority, needs_renewal};
 use skep_swarm::Swarm;
 use tokio_util::sync::CancellationToken;
-
-use crate::{
-    Cluster, ClusterError, ClusterRecord, EngineOptions, MachineRecord,
-    certificates::{machine as ca_certificates, tls},
-    engine_options::{self, ENV, OptionError, OptionProblem},
-};
 
 /// Timeout for releasing a host, which restarts its engine.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(90);

@@ -1,10 +1,9 @@
 //! Rotation of the CA and join tokens that a clone inherits.
 
+use skep_access::{Cluster, ClusterError, ClusterRecord};
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_swarm::Swarm;
-
-use crate::{Cluster, ClusterError, ClusterRecord};
 
 /// Rotates the CA and join tokens of a clone's swarm, unless they are its own already. The managers
 /// renew the nodes' certificates one by one, while services keep running. `manager` saves the search for one.

@@ -4,6 +4,17 @@ mod first_login;
 
 use std::time::Duration;
 
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
+    certificates::trust,
+    drivers::{self, choose_as_step, require_passed},
+    engine_options,
+    error::conflict::Conflict,
+    store::{
+        journal, locks,
+        marks::{self, Nothing, Verb},
+    },
+};
 use skep_context::{Context, scaled};
 use skep_machine::{
     DriverKind, DriverOptions, MachineId, Provider, Request, System, Work, subnet::MAX_MACHINES,
@@ -23,18 +34,7 @@ use super::{
     remove,
     request::{NewMachine, Stage},
 };
-use crate::{
-    Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
-    certificates::trust,
-    drivers::{self, choose_as_step, require_passed},
-    engine_options,
-    error::conflict::Conflict,
-    machines::unfinished,
-    store::{
-        journal, locks,
-        marks::{self, Nothing, Verb},
-    },
-};
+use crate::machines::unfinished;
 
 /// Timeout for removing an incomplete machine: a user who has interrupted a command is waiting.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,11 +1,10 @@
 //! Dissolves a cluster's swarm with all its services. The machines remain, with their images and volumes.
 
+use skep_access::{Cluster, ClusterError, MachineRecord, state::survey::Survey};
 use skep_context::Context;
 use skep_swarm::Swarm;
 
-use crate::{
-    Cluster, ClusterError, MachineRecord, machines::switch::all_at_once, state::survey::Survey,
-};
+use crate::machines::switch::all_at_once;
 
 /// Makes every machine of a cluster leave its swarm, managers last. Returns the number of machines.
 pub(crate) async fn dissolve_swarm(

@@ -1,23 +1,23 @@
 //! Removal of a cluster: everything in its journal, everything with its labels, and last its directory in the store.
 
 use futures_util::future::join_all;
-use skep_context::Context;
-use skep_guest::Guest;
-use skep_machine::{DriverKind, Leftover, MachineId, Provider, System, Work};
-use skep_model::{ClusterName, MachineName, Reason};
-use skep_store::Journal;
-
-use crate::{
+use skep_access::{
     Cluster, ClusterError, ClusterRecord, Home,
     connect::environment,
     drivers::DRIVERS,
-    machines::{adopt, unfinished},
     store::{
         journal::await_coming,
         locks,
         marks::{self, Verb},
     },
 };
+use skep_context::Context;
+use skep_guest::Guest;
+use skep_machine::{DriverKind, Leftover, MachineId, Provider, System, Work};
+use skep_model::{ClusterName, MachineName, Reason};
+use skep_store::Journal;
+
+use crate::machines::{adopt, unfinished};
 
 /// The result of [`down`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,13 +1,12 @@
 //! Which engine a machine is created with: the requested one, or else that of its cluster's first machine. A machine
 //! whose disk exists keeps its own.
 
-use skep_context::Context;
-use skep_model::{EngineVersion, MachineName};
-
-use crate::{
+use skep_access::{
     Cluster, ClusterError, ClusterRecord, Home, engine_versions::EngineVersions,
     error::UpgradeError, state::survey::Survey,
 };
+use skep_context::Context;
+use skep_model::{EngineVersion, MachineName};
 
 /// Returns the engines of the machines that are created between two records. Changes nothing of the cluster.
 pub(crate) async fn choose_engines(

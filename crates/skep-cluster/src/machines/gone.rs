@@ -1,19 +1,19 @@
 //! Managers that a swarm has continued without. Their disks have its old state, with which enough of them would elect a
 //! leader of their own. So none starts with the others, and one that the user starts loses its node.
 
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord,
+    error::RecoveryError,
+    state::survey::{Part, Survey, survey},
+    store::{locks, marks},
+};
 use skep_context::Context;
 use skep_model::{Advice, MachineName, MachineState, Reason, Role};
 use skep_swarm::{Node, NodeState};
 use tokio_util::sync::CancellationToken;
 
 use super::pruned::recreate_if_pruned;
-use crate::{
-    Cluster, ClusterError, ClusterRecord,
-    error::RecoveryError,
-    machines::reset::{reset_node, save_state},
-    state::survey::{Part, Survey, survey},
-    store::{locks, marks},
-};
+use crate::machines::reset::{reset_node, save_state};
 
 /// Returns the managers that the swarm has continued without, which do not start with their cluster. There are none
 /// once all other managers are removed.

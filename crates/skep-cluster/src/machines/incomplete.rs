@@ -6,17 +6,17 @@
 
 use std::time::Duration;
 
+use skep_access::{
+    Cluster, ClusterError, Home, MachineRecord,
+    connect::find::everything,
+    store::{locks, marks},
+};
 use skep_context::{Context, scaled};
 use skep_model::MachineName;
 use skep_store::Lock;
 use tokio_util::sync::CancellationToken;
 
 use super::remove;
-use crate::{
-    Cluster, ClusterError, Home, MachineRecord,
-    connect::find::everything,
-    store::{locks, marks},
-};
 
 /// Timeout for an engine to report its containers and images.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -112,7 +112,8 @@ mod tests {
     use skep_model::{ClusterName, Events};
 
     use super::*;
-    use crate::{ClusterRecord, Settings, change::create_machine, machines::NewMachine};
+    use crate::{change::create_machine, machines::NewMachine};
+    use skep_access::{ClusterRecord, Settings};
 
     /// Engines with this number of images.
     struct Images(u64);

@@ -8,6 +8,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
+use skep_access::{Cluster, ClusterError, MachineFailure, MachineRecord, state::stale_nodes};
 use skep_context::{Context, scaled};
 use skep_engine::Engine;
 use skep_machine::System;
@@ -17,11 +18,7 @@ use skep_swarm::{
     Cause, Change, Judgement, Node, NodeId, NodeState, NodeUpdate, Swarm, quorum::judge,
 };
 
-use crate::{
-    Cluster, ClusterError, MachineFailure, MachineRecord,
-    guard::{GuardApproval, MachineMembership, corrected_nodes, has_quorum, membership_of},
-    state::stale_nodes,
-};
+use crate::guard::{GuardApproval, MachineMembership, corrected_nodes, has_quorum, membership_of};
 
 /// Timeout for moving tasks to other nodes. The swarm replaces the remaining ones when it loses their node.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);

@@ -3,6 +3,10 @@
 use std::time::Duration;
 
 use serde_json::{Map, Value};
+use skep_access::{
+    Cluster, ClusterError, Home, MachineRecord, certificates::tls, engine_options,
+    store::edit::update_record,
+};
 use skep_context::Context;
 use skep_guest::{
     Command, Guest, Requirement, certificate::restart_engine, settings, wait_until_ready,
@@ -14,13 +18,7 @@ use skep_pki::{
     store::{load_or_create, new_client},
 };
 
-use crate::{
-    Cluster, ClusterError, Home, MachineRecord,
-    certificates::tls,
-    engine_options,
-    machines::adopt::{self, Allowed},
-    store::edit::update_record,
-};
+use crate::machines::adopt::{self, Allowed};
 
 /// Timeout for downloading and installing packages, after up to 10 minutes for another package manager.
 pub(crate) const UPGRADE_TIMEOUT: Duration = Duration::from_secs(25 * 60);

@@ -1,9 +1,8 @@
 //! The cluster that a single machine is added to.
 
+use skep_access::{ClusterError, ClusterRecord, Home, error::conflict::Conflict};
 use skep_machine::DriverKind;
 use skep_model::ClusterName;
-
-use crate::{ClusterError, ClusterRecord, Home, error::conflict::Conflict};
 
 /// Returns the cluster for a new machine of a driver if the user names none: the default cluster if
 /// it does not exist yet or has that driver, otherwise the first of `DRIVER`, `DRIVER-2`,

@@ -11,6 +11,11 @@ mod plan;
 
 use std::{ops::ControlFlow, time::Duration};
 
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    certificates::{machine as ca_certificates, tls},
+    engine_options,
+};
 use skep_context::{Context, Polled, deadline_after, poll_until, scaled};
 use skep_engine::Engine;
 use skep_guest::{Command, certificate::restart_engine, settings};
@@ -23,14 +28,9 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::plan::machine_plan;
-use crate::{
-    Cluster, ClusterError, MachineRecord,
-    certificates::{machine as ca_certificates, tls},
-    engine_options,
-    machines::{
-        adopt::{self, Allowed},
-        registry,
-    },
+use crate::machines::{
+    adopt::{self, Allowed},
+    registry,
 };
 
 /// Succeeds if the engine runs, or if runit is about to start it.

@@ -2,15 +2,13 @@
 //!
 //! `up` recreates them, but it refuses during a recovery and for managers that are gone. So in those states, `start` does.
 
+use skep_access::{Cluster, ClusterError};
 use skep_context::Context;
 use skep_machine::Work;
 use skep_model::{MachineName, MachineState};
 use skep_store::Journal;
 
-use crate::{
-    Cluster, ClusterError,
-    machines::{adopt::Allowed, provision::MachineProvisioner},
-};
+use crate::machines::{adopt::Allowed, provision::MachineProvisioner};
 
 /// Recreates and starts a machine if only its disk is left. The caller holds its lock.
 pub(crate) async fn recreate_if_pruned(

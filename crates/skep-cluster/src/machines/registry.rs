@@ -1,6 +1,14 @@
 //! Sets a cluster's registry up, and connects machines to it.
 
 use futures_util::future::join_all;
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, MachineRecord,
+    connect::answers::{Answer, all},
+    store::{
+        marks::{self, Nothing},
+        record::Registry,
+    },
+};
 use skep_context::Context;
 use skep_guest::{
     Guest,
@@ -10,15 +18,6 @@ use skep_machine::{System, Work};
 use skep_model::{Advice, MachineState, Reason, Role};
 use skep_store::Journal;
 use tokio_util::sync::CancellationToken;
-
-use crate::{
-    Cluster, ClusterError, ClusterRecord, MachineRecord,
-    connect::answers::{Answer, all},
-    store::{
-        marks::{self, Nothing},
-        record::Registry,
-    },
-};
 
 /// The default port of a registry.
 const PORT: u16 = 5000;

@@ -1,6 +1,11 @@
 //! Removal of individual machines.
 
 use futures_util::future::join_all;
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, Home, MachineFailure, MachineRecord,
+    connect::environment,
+    store::{locks, marks},
+};
 use skep_context::Context;
 use skep_guest::Guest;
 use skep_machine::{MachineError, MachineId, Provider, System, Work};
@@ -10,11 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::leave::{LeaveOutcome, leave_swarms};
 use crate::{
-    Cluster, ClusterError, ClusterRecord, Home, MachineFailure, MachineRecord,
-    connect::environment,
     guard::{GuardApproval, keep_registry},
     machines::{adopt, down},
-    store::{locks, marks},
 };
 
 /// Removes machines that the guard has cleared, and returns those whose nodes remain in their swarm's list. The caller

@@ -2,11 +2,10 @@
 
 use std::path::PathBuf;
 
+use skep_access::EngineOptions;
 use skep_machine::DriverOptions;
 use skep_model::{ClusterName, MachineName, Port, Size};
 use skep_pki::CaCertificate;
-
-use crate::EngineOptions;
 
 /// The options of a new machine.
 #[derive(Debug, Clone)]

@@ -1,11 +1,10 @@
 //! Saves a node's state on its disk, and makes it leave its swarm by force.
 
+use skep_access::{Cluster, ClusterError};
 use skep_context::Context;
 use skep_guest::{Command, certificate::restart_engine};
 use skep_model::MachineName;
 use skep_swarm::{LocalNodeState, Swarm, options::MANAGER_PORT};
-
-use crate::{Cluster, ClusterError};
 
 pub(crate) async fn save_state(
     cluster: &Cluster,

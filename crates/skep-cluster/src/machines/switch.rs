@@ -3,6 +3,15 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    certificates::machine as ca_certificates,
+    connect::{
+        answers::{Answer, all},
+        engines::swarm_part,
+    },
+    state::problems::set_clock,
+};
 use skep_context::{Context, pause, scaled};
 use skep_guest::{Command, Guest, GuestError, Requirement, wait_until_ready};
 use skep_machine::{DriverKind, MachineError, Provider, Readiness, System};
@@ -11,15 +20,8 @@ use skep_swarm::LocalState;
 use tokio::time::Instant;
 
 use crate::{
-    Cluster, ClusterError, MachineRecord,
-    certificates::machine as ca_certificates,
-    connect::{
-        answers::{Answer, all},
-        engines::swarm_part,
-    },
     guard::Loss,
     machines::{gone, incomplete, registry},
-    state::problems::set_clock,
 };
 
 /// Interval between checks whether a host has rebooted.

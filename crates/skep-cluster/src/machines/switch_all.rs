@@ -4,6 +4,11 @@
 
 use std::time::Duration;
 
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, MachineRecord,
+    state::{status::states, survey::survey},
+    store::{locks, marks},
+};
 use skep_context::{Context, deadline_after, scaled};
 use skep_guest::Guest;
 use skep_machine::MachineId;
@@ -11,7 +16,6 @@ use skep_model::{Advice, Events, MachineState, Reason, Role};
 use skep_swarm::{Expected, LocalNodeState};
 
 use crate::{
-    Cluster, ClusterError, ClusterRecord, MachineRecord,
     guard::survey_after_role_changes,
     machines::{
         clone_secrets::renew_secrets,
@@ -20,8 +24,6 @@ use crate::{
         pruned::recreate_if_pruned,
         switch::{Power, all_at_once, check_node, run_as_step, switch_power},
     },
-    state::{status::states, survey::survey},
-    store::{locks, marks},
 };
 
 /// Interval between queries for a manager.

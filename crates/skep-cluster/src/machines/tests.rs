@@ -2,6 +2,15 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, EngineOptions, Home, MachineRecord, Settings,
+    connect::{
+        environment::{host, url},
+        find::{cluster_of, clusters_of, everything},
+    },
+    state::status::status,
+    store::locks,
+};
 use skep_context::Context;
 use skep_machine::{
     DriverKind, DriverOptions, MachineId,
@@ -16,11 +25,6 @@ use skep_store::layout::ClusterLayout;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Cluster, ClusterError, ClusterRecord, EngineOptions, Home, MachineRecord, Settings,
-    connect::{
-        environment::{host, url},
-        find::{cluster_of, clusters_of, everything},
-    },
     guard::{Loss, guard},
     machines::{
         NewMachine, Stage, create,
@@ -30,8 +34,6 @@ use crate::{
         power::{Power, power},
         provision, remove as remove_machines,
     },
-    state::status::status,
-    store::locks,
 };
 
 struct Bench {

@@ -15,13 +15,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
-use skep_context::Context;
-use skep_guest::Guest;
-use skep_machine::{MachineId, Provider, Work};
-use skep_model::{ClusterName, MachineName, Role};
-use skep_store::{Journal, StoreError};
-
-use crate::{
+use skep_access::{
     ClusterError, ClusterRecord, Home, MachineFailure,
     rebuild::rebuild,
     store::{
@@ -29,6 +23,11 @@ use crate::{
         marks::{self, Command, Mark, Verb},
     },
 };
+use skep_context::Context;
+use skep_guest::Guest;
+use skep_machine::{MachineId, Provider, Work};
+use skep_model::{ClusterName, MachineName, Role};
+use skep_store::{Journal, StoreError};
 
 /// Returns the unfinished command, if any. A damaged mark is ignored: the engines know the state,
 /// and the next command replaces the mark.
@@ -227,7 +226,7 @@ mod tests {
     use skep_machine::DriverKind;
 
     use super::*;
-    use crate::MachineRecord;
+    use skep_access::MachineRecord;
 
     fn record(machines: &[(&str, Option<Role>)]) -> ClusterRecord {
         let mut record = ClusterRecord::new("demo".parse().unwrap(), DriverKind::Container);

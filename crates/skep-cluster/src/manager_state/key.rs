@@ -11,8 +11,7 @@ use pem::{EncodeConfig, LineEnding, Pem};
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use prost::Message;
 use secrecy::{ExposeSecret as _, SecretString};
-
-use crate::error::RecoveryError;
+use skep_access::error::RecoveryError;
 
 /// The headers with keys of the log. A manager writes with the first that exists.
 const LOG_KEYS: [&str; 2] = ["raft-dek-pending", "raft-dek"];

@@ -4,8 +4,7 @@
 //! are those of etcd's `record.proto` and `raft.proto`, and of swarmkit's `raft.proto`.
 
 use prost::Message;
-
-use crate::error::RecoveryError;
+use skep_access::error::RecoveryError;
 
 const METADATA: i64 = 1;
 const ENTRY: i64 = 2;

@@ -1,12 +1,13 @@
 //! Checks existing hosts before they become machines of a cluster.
 
 use futures_util::future::join_all;
+use skep_access::{ClusterError, ClusterRecord, EngineOptions, Home};
 use skep_context::Context;
 use skep_machine::{DriverKind, DriverOptions};
 use skep_model::{Check, ClusterName, Verdict};
 
 use crate::{
-    ClusterError, ClusterRecord, ClusterSpec, EngineOptions, Home,
+    ClusterSpec,
     file::Address,
     machines::{NewMachine, create::can_take},
 };
@@ -90,10 +91,8 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::{
-        Settings,
-        spec::{Nodes, file::Node},
-    };
+    use crate::spec::{Nodes, file::Node};
+    use skep_access::Settings;
 
     #[tokio::test]
     async fn what_keeps_hosts_from_being_taken_is_found_before_any_is() {

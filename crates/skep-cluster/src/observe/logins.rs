@@ -1,20 +1,20 @@
 //! What logins to the running machines of a cluster show: wrong clocks, and machines that only this host cannot reach.
 
 use futures_util::future::join_all;
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, MachineRecord,
+    state::{
+        problems::{MachineProblem, find_problems},
+        survey::{Part, Survey, query_timeout},
+    },
+};
 use skep_machine::MachineError;
 use skep_model::{Advice, MachineName};
 use skep_swarm::NodeState;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    Cluster, ClusterError, ClusterRecord, ClusterSpec, MachineRecord,
-    spec::Nodes,
-    state::{
-        problems::{MachineProblem, find_problems},
-        survey::{Part, Survey, query_timeout},
-    },
-};
+use crate::{ClusterSpec, spec::Nodes};
 
 /// The machines whose logins need an operation of their own.
 #[derive(Debug, Default)]

@@ -1,21 +1,24 @@
 //! Rejects changes that are impossible or would cost the user a swarm, before anything is changed.
 
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, MachineRecord,
+    error::conflict::Conflict,
+    state::{
+        participation::check_swarm_possible,
+        survey::{Part, Survey},
+    },
+    swarms::SwarmConflict,
+};
 use skep_machine::DriverOptions;
 use skep_model::{MachineName, Role};
 use skep_swarm::Swarm;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Cluster, ClusterError, ClusterRecord, ClusterSpec, MachineRecord,
-    error::conflict::Conflict,
+    ClusterSpec,
     machines::unfinished,
     spec::file::{Address, Node},
-    state::{
-        ClusterState,
-        participation::check_swarm_possible,
-        survey::{Part, Survey},
-    },
-    swarms::SwarmConflict,
+    state::ClusterState,
 };
 
 /// Returns an error for properties that existing machines cannot change.

@@ -6,10 +6,11 @@ use std::{
 };
 
 use serde::Serialize;
+use skep_access::swarms::format_names;
 use skep_machine::DriverKind;
 use skep_model::{MachineName, Port, Role, Size};
 
-use crate::{spec::file::Availability, swarms::format_names};
+use crate::spec::file::Availability;
 
 // Consequences that single changes share with steps.
 pub(super) const RESTARTS_ENGINES: &str =

@@ -8,6 +8,7 @@
 
 use std::path::Path;
 
+use skep_access::{ClusterError, ClusterRecord, Home};
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName};
 use skep_service::{
@@ -17,7 +18,7 @@ use skep_service::{
 use skep_swarm::{NodeUpdate, SwarmUpdate};
 
 use crate::{
-    ClusterError, ClusterRecord, ClusterSpec, Home,
+    ClusterSpec,
     deployment::{Deployment, Outlook},
     observe::{Observed, hosts},
     operation::{Assembly, Operation, Order, Phase, Step},

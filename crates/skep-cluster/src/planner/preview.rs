@@ -3,6 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, Home,
+    connect::{answers::Scope, nodes::SwarmAccess},
+    drivers,
+    state::quorum::without_leader,
+};
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_model::{ClusterName, MachineName, Role};
@@ -19,17 +25,15 @@ use super::{
     plan_steps,
 };
 use crate::{
-    Cluster, ClusterError, ClusterRecord, ClusterSpec, Home,
-    connect::{answers::Scope, nodes::SwarmAccess},
+    ClusterSpec,
     deployment::{Deployment, Preparations},
-    drivers,
     guard::keep_registry,
     images,
     machines::unfinished::is_unfinished,
     observe::{Observed, observe_cluster},
     operation::{Operation, Step},
     spec::file::Availability,
-    state::{ClusterState, quorum::without_leader},
+    state::ClusterState,
 };
 
 /// Returns the plan for a cluster. Changes nothing.

@@ -1,12 +1,13 @@
 //! Plans lead from any state to any other, and are empty if nothing differs.
 
 use proptest::prelude::*;
+use skep_access::ClusterRecord;
 use skep_machine::DriverKind;
 use skep_model::{MachineName, Role, Size};
 
 use super::*;
 use crate::{
-    ClusterRecord, ClusterSpec,
+    ClusterSpec,
     spec::{
         Nodes,
         file::{Availability, Settings},

@@ -3,15 +3,14 @@
 use std::net::{IpAddr, SocketAddr};
 
 use serde_json::Value;
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    store::marks::{self, NodeAddresses},
+};
 use skep_context::Context;
 use skep_guest::Command;
 use skep_swarm::{Addresses, NodeAddress, options::MANAGER_PORT};
 use tokio_util::sync::CancellationToken;
-
-use crate::{
-    Cluster, ClusterError, MachineRecord,
-    store::marks::{self, NodeAddresses},
-};
 
 /// The addresses with which a node continues.
 #[derive(Debug, PartialEq)]

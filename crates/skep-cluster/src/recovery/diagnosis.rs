@@ -8,6 +8,12 @@ use std::{collections::BTreeMap, net::Ipv4Addr, ops::ControlFlow, sync::Arc, tim
 
 use futures_util::future::join_all;
 use secrecy::SecretString;
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    error::RecoveryError,
+    state::survey::{ELECTION_TIMEOUT, Part, Survey, survey, survey_once_led},
+    store::marks::{self, RecoveryStage},
+};
 use skep_context::{deadline_after, poll_until, scaled};
 use skep_guest::Command;
 use skep_model::{MachineName, MachineState, Role};
@@ -17,13 +23,9 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::restoration::plan_restoration;
 use super::swarm::{Recovery, Source, clear_marks};
 use crate::{
-    Cluster, ClusterError, MachineRecord,
     backup::Backup,
-    error::RecoveryError,
     machines::gone::{clear_returned, list_gone},
     manager_state::ManagerState,
-    state::survey::{ELECTION_TIMEOUT, Part, Survey, survey, survey_once_led},
-    store::marks::{self, RecoveryStage},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

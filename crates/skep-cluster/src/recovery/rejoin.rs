@@ -1,11 +1,11 @@
 //! Joins a machine to a recovered swarm.
 
+use skep_access::{Cluster, ClusterError, state::survey::ELECTION_TIMEOUT};
 use skep_context::{Context, scaled};
 use skep_model::{MachineName, Role};
 use skep_swarm::{JoinOptions, NodeUpdate, Swarm};
 
 use super::addresses;
-use crate::{Cluster, ClusterError, state::survey::ELECTION_TIMEOUT};
 
 /// Joins a machine with the labels and the availability of the node in its record.
 pub(crate) async fn rejoin_node(

@@ -15,6 +15,15 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    certificates::lifetimes::machine_lifetimes,
+    state::{
+        stale_nodes,
+        survey::{ELECTION_TIMEOUT, survey},
+    },
+    store::marks::{self, NodeAddresses, Recovering, RecoveryStage, Replaced},
+};
 use skep_context::{Context, Polled, break_if, deadline_after, poll_until, scaled};
 use skep_guest::Command;
 use skep_model::{MachineName, Role, Span};
@@ -27,15 +36,8 @@ use super::{
     pins::{Corrections, Successors, compare_pins, read_disks},
 };
 use crate::{
-    Cluster, ClusterError, MachineRecord,
     backup::Backup,
-    certificates::lifetimes::machine_lifetimes,
     manager_state::{ManagerState, NodeLabels},
-    state::{
-        stale_nodes,
-        survey::{ELECTION_TIMEOUT, survey},
-    },
-    store::marks::{self, NodeAddresses, Recovering, RecoveryStage, Replaced},
     volumes::{VolumeFiles, label_node},
 };
 

@@ -5,6 +5,10 @@
 
 use std::time::Duration;
 
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    store::marks::{self, Drained},
+};
 use skep_context::{Context, scaled};
 use skep_model::{Advice, Events, Reason};
 use skep_service::{Services, api::Id, drain::DrainOutcome};
@@ -13,10 +17,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::workload::query_error;
-use crate::{
-    Cluster, ClusterError, MachineRecord,
-    store::marks::{self, Drained},
-};
 
 /// Timeout for a manager to respond and restore a node's availability.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -3,11 +3,10 @@
 //! The other managers miss their leader only after 10 to 20 s. Until then their engines answer no query about the
 //! swarm, so the next command would take them for lost.
 
+use skep_access::state::survey::{ELECTION_TIMEOUT, Survey};
 use skep_context::{Context, scaled};
 use skep_model::MachineName;
 use skep_swarm::{Node, Quorum, Swarm};
-
-use crate::state::survey::{ELECTION_TIMEOUT, Survey};
 
 /// Waits for a new leader if the former one is among the `locked` machines, and the other managers are a quorum. The
 /// restart itself is done, so only the step can fail.

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_context::{Context, Polled, deadline_after, poll_until, scaled};
 use skep_model::{Advice, Reason};
 use skep_service::{
@@ -16,7 +17,6 @@ use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::workload;
-use crate::{Cluster, ClusterError, MachineRecord};
 
 /// Timeout for services to have as many tasks as before.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);

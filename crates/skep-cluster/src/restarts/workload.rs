@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_model::{MachineName, MachineState};
 use skep_service::{
     ServiceError, Services,
@@ -9,8 +10,6 @@ use skep_service::{
 };
 use skep_swarm::{Availability, Node, NodeId, NodeRole, NodeState, Swarm};
 use tokio_util::sync::CancellationToken;
-
-use crate::{Cluster, ClusterError, MachineRecord};
 
 /// The known state of the swarm that machines are in.
 #[derive(Debug)]

@@ -11,6 +11,10 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, future::join_all, stream};
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
+    store::{locks, marks},
+};
 use skep_context::Context;
 use skep_machine::{Original, Work};
 use skep_model::ClusterName;
@@ -18,7 +22,6 @@ use skep_store::{Journal, layout::ClusterLayout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
     machines::{
         down::down,
         provision::machine_plan,
@@ -26,7 +29,6 @@ use crate::{
         unfinished::{self, Removal, removal},
     },
     snapshots::{self, COPIED, SnapshotError},
-    store::{locks, marks},
 };
 
 /// The keys, certificates and join tokens of a clone.
@@ -251,7 +253,7 @@ mod tests {
     use skep_model::Events;
 
     use super::*;
-    use crate::Settings;
+    use skep_access::Settings;
 
     #[tokio::test]
     async fn a_cluster_that_was_made_meanwhile_is_left_alone() {

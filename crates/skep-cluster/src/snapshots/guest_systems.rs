@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use skep_access::{ClusterError, Home};
 use skep_machine::{MachineId, qemu};
 use skep_model::ClusterName;
 use skep_os::Entry;
 
-use crate::{ClusterError, Home, snapshots};
+use crate::snapshots;
 
 /// A user of a built guest system.
 #[derive(Debug, Clone, PartialEq, Eq)]

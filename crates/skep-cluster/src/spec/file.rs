@@ -205,7 +205,7 @@ impl File {
     fn to_text_with(
         &self,
         stacks: &BTreeMap<String, WrittenStack>,
-        engines: &crate::engine_versions::EngineVersions,
+        engines: &skep_access::engine_versions::EngineVersions,
     ) -> Result<String, FileError> {
         let whole = |error: toml::ser::Error| FileError::Whole(error.to_string());
         let mut file = toml::Table::try_from(self).map_err(whole)?;

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use skep_access::{ClusterError, ClusterRecord, MachineRecord};
 use skep_model::Mount;
 
 use super::ClusterSpec;
-use crate::{ClusterError, ClusterRecord, MachineRecord};
 
 impl ClusterSpec {
     /// Returns the desired mounts of a machine.

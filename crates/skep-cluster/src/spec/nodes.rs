@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use skep_access::{ClusterRecord, EngineOptions, MachineRecord, error::conflict::Conflict};
 use skep_machine::{DriverOptions, subnet::MAX_MACHINES};
 use skep_model::{MachineName, Role};
 
 use super::file::{Address, DEFAULT_MANAGERS, DEFAULT_WORKERS, Node};
-use crate::{ClusterRecord, EngineOptions, MachineRecord, error::conflict::Conflict};
 
 /// Adds machines until each role has the requested number of them. `None` keeps a number.
 pub(super) fn resize(

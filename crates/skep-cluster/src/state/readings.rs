@@ -9,6 +9,12 @@ use std::{
 
 use futures_util::future::join_all;
 use serde_json::Value;
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    certificates::lifetimes::lifetimes,
+    state::{problems::MAX_CLOCK_SKEW, survey::query_timeout},
+    store::marks,
+};
 use skep_engine::Engine;
 use skep_guest::Vitals;
 use skep_model::{MachineName, Reading, ReadingKind as Kind};
@@ -16,11 +22,6 @@ use skep_pki::{store::AUTHORITY, valid_until};
 use skep_service::{Services, health::Trouble};
 use skep_swarm::{Node, Quorum};
 use tokio_util::sync::CancellationToken;
-
-use super::{problems::MAX_CLOCK_SKEW, survey::query_timeout};
-use crate::{
-    Cluster, ClusterError, MachineRecord, certificates::lifetimes::lifetimes, store::marks,
-};
 
 const DAY: i64 = 86_400;
 

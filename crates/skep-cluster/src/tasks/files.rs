@@ -8,6 +8,7 @@ use std::{
 
 use futures_util::stream;
 use serde_json::{Value, json};
+use skep_access::ClusterError;
 use skep_engine::EngineError;
 use tokio_util::{
     io::{StreamReader, SyncIoBridge},
@@ -15,10 +16,7 @@ use tokio_util::{
 };
 
 use super::TaskContainer;
-use crate::{
-    ClusterError,
-    tree::{Patterns, append_entry, join_path, stream_archive, walk_tree},
-};
+use crate::tree::{Patterns, append_entry, join_path, stream_archive, walk_tree};
 
 /// Returns the name that a source gets in an existing directory. For `DIRECTORY/.` it is empty: only the content is copied.
 fn name_in_directory(source: &Path) -> &Path {

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use serde_json::Value;
+use skep_access::{Cluster, ClusterError, error::with_causes};
 use skep_context::Context;
 use skep_guest::Command;
 use skep_model::Reason;
 use skep_service::Services;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
-
-use crate::{Cluster, ClusterError, error::with_causes};
 
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 

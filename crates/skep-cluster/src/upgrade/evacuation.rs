@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_context::Context;
 use skep_service::{
     Services,
@@ -13,7 +14,6 @@ use skep_swarm::{Availability, Node};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Cluster, ClusterError, MachineRecord,
     restarts::drain_node,
     volumes::{Data, DataKind},
 };

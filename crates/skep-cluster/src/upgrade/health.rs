@@ -3,16 +3,16 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use secrecy::SecretString;
+use skep_access::{
+    Cluster, ClusterError,
+    error::UpgradeError,
+    state::survey::{ELECTION_TIMEOUT, Survey},
+};
 use skep_context::{Context, deadline_after, poll_until, scaled};
 use skep_model::MachineName;
 use skep_swarm::{LocalNodeState, NodeState, Swarm};
 
-use crate::{
-    Cluster, ClusterError,
-    error::UpgradeError,
-    guard::survey_after_role_changes,
-    state::survey::{ELECTION_TIMEOUT, Survey},
-};
+use crate::guard::survey_after_role_changes;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -4,6 +4,12 @@ use std::collections::BTreeMap;
 
 use secrecy::SecretString;
 use serde::Serialize;
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    error::{UpgradeError, with_causes},
+    state::survey::{Survey, survey},
+    store::marks::{self, BeforeUpgrade},
+};
 use skep_context::Context;
 use skep_guest::Command;
 use skep_model::{EngineVersion, MachineName, MachineState, Role};
@@ -17,11 +23,7 @@ use super::{
     systems::{SystemVersion, install_system, read_guest_system},
 };
 use crate::{
-    Cluster, ClusterError, MachineRecord,
-    error::{UpgradeError, with_causes},
     restarts::{StoppedTasks, give_back},
-    state::survey::{Survey, survey},
-    store::marks::{self, BeforeUpgrade},
     volumes::read_machine,
 };
 

@@ -2,11 +2,12 @@
 //!
 //! With other package managers the list is empty, which means the newest ones.
 
+use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_context::Context;
 use skep_guest::Command;
 use skep_model::EngineVersion;
 
-use crate::{Cluster, ClusterError, MachineRecord, machines::maintenance::UPGRADE_TIMEOUT};
+use crate::machines::maintenance::UPGRADE_TIMEOUT;
 
 /// Prints a line for each installed package: its name, its version, apt's choice, and the available ones, newest first.
 /// The engine's is the first.

@@ -2,6 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    engine_versions::EngineVersions,
+    error::UpgradeError,
+    state::survey::Survey,
+    store::marks::{self, BeforeUpgrade},
+};
 use skep_context::Context;
 use skep_machine::System;
 use skep_model::{EngineVersion, MachineName, Role};
@@ -14,14 +21,7 @@ use super::{
     packages::HostPackages,
     systems::{SystemVersion, find_guest_system, read_guest_system},
 };
-use crate::{
-    Cluster, ClusterError, MachineRecord,
-    engine_versions::EngineVersions,
-    error::UpgradeError,
-    state::survey::Survey,
-    store::marks::{self, BeforeUpgrade},
-    volumes::read_machine,
-};
+use crate::volumes::read_machine;
 
 /// The complete version for each requested one. A command reads the sources once, and installs what it has shown.
 pub(crate) type NewestVersions = tokio::sync::Mutex<BTreeMap<EngineVersion, EngineVersion>>;

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use serde::Serialize;
+use skep_access::{Cluster, ClusterError, MachineRecord, connect::urls::find_port_on};
 use skep_context::{Context, scaled};
 use skep_model::{Events, MachineName};
 use skep_service::{
@@ -11,8 +12,6 @@ use skep_service::{
     probe::{self, Loss, ProbeRequest, Tally, Target},
 };
 use tokio_util::sync::CancellationToken;
-
-use crate::{Cluster, ClusterError, MachineRecord, connect::urls::find_port_on};
 
 /// Requests per second, for each service at each node.
 const RATE: f64 = 2.0;

@@ -1,18 +1,16 @@
 //! What an upgrade replaces: the guest system of a machine that skep has created, or the packages of a host.
 
+use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_context::Context;
 use skep_machine::{MachineError, Provider, System, Work, roles::SystemReplacement};
 use skep_model::{EngineVersion, MachineState};
 use skep_os::OsError;
 use skep_store::Journal;
 
-use crate::{
-    Cluster, ClusterError, MachineRecord,
-    machines::{
-        maintenance::upgrade_engine,
-        provision::machine_plan,
-        switch::{Power, switch_and_check},
-    },
+use crate::machines::{
+    maintenance::upgrade_engine,
+    provision::machine_plan,
+    switch::{Power, switch_and_check},
 };
 
 /// A guest system by its driver's name for it, or a list of packages, with its engine.

@@ -9,12 +9,11 @@ use std::{
 
 use futures_util::future::join_all;
 use serde_json::Value;
+use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_context::scaled;
 use skep_engine::{Engine, EngineError};
 use skep_model::{MachineName, MachineState};
 use tokio_util::sync::CancellationToken;
-
-use crate::{Cluster, ClusterError, MachineRecord};
 
 /// An engine reads the size of every file for it.
 pub(super) const SIZE_TIMEOUT: Duration = Duration::from_secs(10 * 60);

@@ -8,6 +8,7 @@ mod undo;
 use std::{path::Path, time::Duration};
 
 use serde_json::{Value, json};
+use skep_access::{Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_guest::{Command, Guest, GuestError};
@@ -18,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 use super::{
     VolumePlace, delete_volume, is_local, is_of_services, list_containers, list_of_engine,
 };
-use crate::{Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAccess};
 
 /// The size of buffers between a reader and a writer, in bytes.
 pub(crate) const BUFFER: usize = 256 << 10;

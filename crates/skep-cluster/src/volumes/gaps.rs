@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, fmt};
 
+use skep_access::{Cluster, ClusterError};
 use skep_context::{Context, scaled};
 use skep_model::MachineName;
 use skep_service::{
@@ -17,7 +18,6 @@ use super::{
     contents::{Data, DataKind, TaskMount, WARNING_TIMEOUT, read_machines},
     inventory::Inventory,
 };
-use crate::{Cluster, ClusterError};
 
 /// Data that a new task of a service lacks, or may lack. It is displayed with its remedy.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

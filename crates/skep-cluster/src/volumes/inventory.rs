@@ -2,6 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_access::{
+    ClusterError,
+    connect::nodes::{NodeAnswers, SilentNode, SwarmAccess},
+};
 use skep_context::scaled;
 use skep_service::{
     api::{Service, Task, TaskState},
@@ -11,10 +15,6 @@ use skep_swarm::{Node, NodeId};
 use tokio_util::sync::CancellationToken;
 
 use super::contents::{Data, DataKind, WARNING_TIMEOUT, list_shared, read_engine};
-use crate::{
-    ClusterError,
-    connect::nodes::{NodeAnswers, SilentNode, SwarmAccess},
-};
 
 /// The data of a swarm's nodes. Every command that moves, restarts, removes or saves data asks it.
 #[derive(Debug)]

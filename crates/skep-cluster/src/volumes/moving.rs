@@ -9,6 +9,10 @@
 
 use std::time::Duration;
 
+use skep_access::{
+    ClusterError,
+    connect::nodes::{NodeEngine, SwarmAccess},
+};
 use skep_context::{Context, break_if, poll_until};
 use skep_service::{
     api::{Mode, Service, Task},
@@ -20,10 +24,6 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Data, Depth, Inventory, VolumePlace, data::VolumeFiles, is_of_services, label_node,
     list_containers,
-};
-use crate::{
-    ClusterError,
-    connect::nodes::{NodeEngine, SwarmAccess},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

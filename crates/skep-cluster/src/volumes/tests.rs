@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use skep_access::connect::nodes::SilentNode;
 use skep_service::{
     api::{Service, Task},
     pins::{HERE, add_constraint, format_label},
@@ -8,7 +9,6 @@ use skep_service::{
 use skep_swarm::Node;
 
 use super::{contents::collect_data, moving::check_target, *};
-use crate::connect::nodes::SilentNode;
 
 const OLD: &str = "2026-01-01T00:00:00Z";
 const NEW: &str = "2026-02-01T00:00:00+01:00";

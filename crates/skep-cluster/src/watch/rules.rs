@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use skep_access::ClusterError;
 use skep_service::stack::{StackService, WatchAction};
 
 use crate::{
-    ClusterError,
     deployment::{Deployment, list_host_binds},
     tree::{Patterns, list_ignore_files, resolve_links},
 };

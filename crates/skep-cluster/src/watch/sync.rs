@@ -10,6 +10,7 @@ use std::{
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_service::{
     make::Resolve,
@@ -20,8 +21,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::rules::{Rule, list_bind_targets};
 use crate::{
-    ClusterError,
-    connect::nodes::SwarmAccess,
     images::{FoundImage, ImageTransfer},
     tasks::{TaskContainer, find_containers},
     tree::{Patterns, join_path, walk_tree},

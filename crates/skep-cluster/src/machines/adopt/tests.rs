@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use skep_access::{Home, Settings};
 use skep_guest::{GuestError, KeyPair, adopt::Membership, known_hosts_line};
 use skep_machine::{DriverKind, DriverOptions, ssh::Host};
 use skep_model::{Advise as _, Events, MachineName};
 use tempfile::TempDir;
 
 use super::*;
-use crate::{Home, Settings};
 
 struct Bench {
     _directory: TempDir,

@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 
 use secrecy::SecretString;
+use skep_access::ClusterError;
 use skep_guest::{Access, GuestError, Obstacle, adopt::introduce::try_login};
 use skep_machine::{DriverKind, DriverOptions};
 use skep_model::{Advice, Check, Setting};
 use tokio_util::sync::CancellationToken;
 
-use crate::{ClusterError, machines::NewMachine};
+use crate::machines::NewMachine;
 
 /// The first login to a machine, which does not have skep's key yet.
 pub(super) enum FirstLogin {

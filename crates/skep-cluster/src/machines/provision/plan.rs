@@ -3,11 +3,10 @@
 use std::net::Ipv4Addr;
 
 use secrecy::SecretString;
+use skep_access::{Cluster, ClusterError, MachineRecord, certificates::tls, engine_options};
 use skep_machine::{MachinePlan, System};
 use skep_os::{Seed, TlsFiles};
 use skep_pki::Authority;
-
-use crate::{Cluster, ClusterError, MachineRecord, certificates::tls, engine_options};
 
 /// Returns the plan of a machine for its driver.
 pub(crate) fn machine_plan(

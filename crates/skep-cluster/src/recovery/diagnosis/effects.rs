@@ -3,18 +3,17 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use skep_access::{ClusterError, store::marks::ReplacedVolume};
 use skep_model::MachineName;
 
 use super::Examination;
 use crate::{
-    ClusterError,
     manager_state::NodeLabels,
     recovery::{
         addresses::find_kept,
         pins::{Disks, Successors, compare_pins, list_pins, read_disks},
         swarm::{Recovery, Source},
     },
-    store::marks::ReplacedVolume,
     volumes::{DataKind, classify_volume, is_anonymous},
 };
 

@@ -3,16 +3,18 @@
 
 use std::collections::BTreeMap;
 
+use skep_access::{
+    Cluster, ClusterError,
+    error::RecoveryError,
+    store::marks::{self, Recovering, RecoveryStage, ReplacedVolume},
+};
 use skep_model::{Advice, MachineName, Role};
 use skep_swarm::{LocalNodeState, Node, NodeState};
 
 use super::{Candidate, Examination, RecoveryOptions};
 use crate::{
-    Cluster, ClusterError,
-    error::RecoveryError,
     manager_state::{MAX_BYTES, ManagerState},
     recovery::swarm::{Recovery, Source},
-    store::marks::{self, Recovering, RecoveryStage, ReplacedVolume},
 };
 
 impl<'a> Examination<'a> {

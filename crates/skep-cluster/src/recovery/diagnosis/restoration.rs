@@ -2,17 +2,19 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    error::RecoveryError,
+    store::marks::{self, Recovering, RecoveryStage, Replaced},
+};
 use skep_model::{MachineName, Role};
 use skep_swarm::Swarm;
 use tokio_util::sync::CancellationToken;
 
 use super::{Examination, effects::MAY_START_ELSEWHERE, survey_running};
 use crate::{
-    Cluster, ClusterError, MachineRecord,
     backup::{Backup, describe_objects, list_objects},
-    error::RecoveryError,
     recovery::swarm::{Recovery, Source},
-    store::marks::{self, Recovering, RecoveryStage, Replaced},
 };
 
 const LOSES_CHANGES: &str = "later changes are lost";

@@ -1,11 +1,11 @@
 //! Converts an existing cluster to a cluster file.
 
+use skep_access::{Cluster, ClusterError, MachineRecord, state::status::status};
 use skep_machine::DriverOptions;
 use skep_model::Role;
 use tokio_util::sync::CancellationToken;
 
 use super::{Address, Availability, Engine, File, Node, Nodes};
-use crate::{Cluster, ClusterError, MachineRecord, state::status::status};
 
 impl File {
     /// As [`File::describe`], as text, with the engines that were chosen for its machines.

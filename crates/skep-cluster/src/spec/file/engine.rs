@@ -12,8 +12,7 @@ use serde::{
     de::{DeserializeSeed, Error, MapAccess, Visitor},
 };
 use serde_json::{Map, Value, json};
-
-use crate::engine_options::{is_mirror, is_pair, is_registry};
+use skep_access::engine_options::{is_mirror, is_pair, is_registry};
 
 /// Settings of an engine, as in `daemon.json`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

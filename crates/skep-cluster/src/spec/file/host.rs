@@ -2,12 +2,11 @@
 
 use std::{fmt, net::Ipv4Addr, path::PathBuf, str::FromStr, time::Duration};
 
+use skep_access::ClusterError;
 use skep_guest::check_jump;
 use skep_machine::ssh;
 use skep_process::Program;
 use tokio_util::sync::CancellationToken;
-
-use crate::ClusterError;
 
 const SSH: u16 = 22;
 const ENGINE: u16 = 2376;

@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use skep_access::{ClusterError, ClusterRecord, Home};
 use skep_context::Context;
 use skep_model::ClusterName;
 use skep_pki::{CaCertificate, CaCertificates, MAX_FILE, Purpose};
@@ -14,7 +15,7 @@ use skep_service::stack::{ComposeFile, LoadOptions, Project, Unsupported, collec
 
 use super::{Address, File, FileError, Machine, Node, Nodes, WrittenStack, parse_stacks};
 use crate::{
-    ClusterError, ClusterRecord, ClusterSpec, Home,
+    ClusterSpec,
     deployment::Deployment,
     spec::{self, Certificates, resolve_mounts},
 };
@@ -270,7 +271,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::Settings;
+    use skep_access::Settings;
 
     /// Writes a cluster file into `directory`, and returns its spec for the cluster `lab`.
     async fn load_spec(directory: &Path, text: &str) -> Result<ClusterSpec, ClusterError> {

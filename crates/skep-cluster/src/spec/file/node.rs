@@ -7,12 +7,11 @@ use std::{
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use skep_machine::{DriverKind, subnet::MAX_MACHINES};
+use skep_access::{ClusterRecord, MachineRecord};
+use skep_machine::{DriverKind, DriverOptions, subnet::MAX_MACHINES};
 use skep_model::{Bytes, MachineName, Mount, Role, Size};
 
 use super::{Address, Engine, File, FileError, Machine, written};
-use crate::{ClusterRecord, MachineRecord};
-use skep_machine::DriverOptions;
 
 /// The default number of managers.
 pub(crate) const DEFAULT_MANAGERS: usize = 1;

@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use skep_model::ClusterName;
-
-use crate::{
+use skep_access::{
     ClusterError, Home,
     store::marks::{self, Origin},
-    tree::resolve_links,
 };
+use skep_model::ClusterName;
+
+use crate::tree::resolve_links;
 
 fn locate(file: &Path) -> Result<PathBuf, ClusterError> {
     Ok(resolve_links(&std::path::absolute(file).map_err(ClusterError::of_file("read", file))?))

@@ -3,11 +3,11 @@
 
 use serde::Deserialize as _;
 use serde_json::json;
+use skep_access::engine_versions::EngineVersions;
 use skep_model::EngineVersion;
 use toml::de::{DeTable, DeValue, Deserializer};
 
 use super::{File, FileError, node::names_of};
-use crate::engine_versions::EngineVersions;
 
 const KEY: &str = "engine-version";
 

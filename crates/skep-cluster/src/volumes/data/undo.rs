@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
+use skep_access::ClusterError;
 use skep_context::Context;
 use tokio_util::sync::CancellationToken;
 
 use super::VolumeFiles;
-use crate::{
-    ClusterError,
-    volumes::{delete_volume, list_of_engine},
-};
+use crate::volumes::{delete_volume, list_of_engine};
 
 /// Moves the files of `$1` to `$3`, and those of `$2` to `$1`. Another run completes it.
 const TAKE_BACK: &str = r#"

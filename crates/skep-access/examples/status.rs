@@ -1,0 +1,29 @@
+//! Shows the machines of a cluster.
+
+use std::{env, error::Error, path::PathBuf, time::SystemTime};
+
+use skep_access::{Cluster, Home, Settings, state::status::status};
+use tokio_util::sync::CancellationToken;
+
+#[expect(clippy::print_stdout, reason = "an example shows what it does")]
+#[expect(clippy::disallowed_methods, reason = "a binary reads the clock and hands it on")]
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let [_, store, name] = &Vec::from_iter(env::args())[..] else {
+        return Err("arguments: STORE NAME".into());
+    };
+    let home = Home::open(Settings {
+        root: PathBuf::from(store),
+        runtime: env::temp_dir().join("skep-example"),
+        host_root: PathBuf::from("/"),
+        docker_socket: Ok(PathBuf::from("/var/run/docker.sock")),
+        now: SystemTime::now(),
+        holder: "an example".into(),
+    })?;
+    let cancel = CancellationToken::new();
+    let cluster = Cluster::open(&home, &name.parse()?)?;
+    for machine in status(&cluster, &cancel).await?.machines {
+        println!("{} is {} with engine {:?}", machine.name, machine.state, machine.engine);
+    }
+    Ok(())
+}

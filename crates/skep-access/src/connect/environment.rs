@@ -1,0 +1,169 @@
+//! The docker CLI's access to engines: TCP with mutual TLS, as with docker-machine.
+
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
+
+use skep_engine::tcp::{ClientFiles, Security, TcpEndpoint};
+use skep_machine::{DriverOptions, System};
+use skep_model::{ClusterName, MachineName};
+use skep_pki::store::{AUTHORITY, CLIENT, CLIENT_KEY};
+use skep_process::Program;
+use tokio_util::sync::CancellationToken;
+
+use crate::{Cluster, ClusterError, ClusterRecord, MachineRecord};
+
+/// The docker CLI's settings for a machine's engine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EngineAccess {
+    /// `DOCKER_HOST`.
+    pub host: String,
+    /// The machine's address alone, for `NO_PROXY`.
+    pub address: String,
+    /// `DOCKER_CERT_PATH`: a directory with `ca.pem`, `cert.pem` and `key.pem`.
+    pub certificates: PathBuf,
+}
+
+/// Returns the docker CLI's settings for a machine's engine. Renews the client certificate if it is due.
+///
+/// # Errors
+/// [`ClusterError::Pki`], [`ClusterError::AuthorityLost`]; as [`Cluster::reach`].
+pub fn engine_access(
+    cluster: &Cluster,
+    machine: &MachineRecord,
+) -> Result<EngineAccess, ClusterError> {
+    let home = cluster.home();
+    let (host, address) = (url(cluster, machine)?, host(cluster, machine)?);
+    home.authority()?;
+    Ok(EngineAccess { host, address, certificates: home.layout().certs() })
+}
+
+/// The time limit for the docker CLI's first request to an engine.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the error of this host's docker CLI if it rejects a machine's engine as too old. Docker 29.0 to 29.2 require
+/// API 1.44, which is that of Docker 25. skep's own guests have newer engines and are not queried.
+pub async fn refused_by_cli(
+    machine: &MachineRecord,
+    access: &EngineAccess,
+    cancel: &CancellationToken,
+) -> Option<String> {
+    if machine.system() == System::Skep {
+        return None;
+    }
+    let version = Program::new("docker")
+        .args(["version", "--format", "{{.Server.APIVersion}}"])
+        .env("DOCKER_HOST", &access.host)
+        .env("DOCKER_TLS_VERIFY", "1")
+        .env("DOCKER_CERT_PATH", &access.certificates)
+        .env_remove("DOCKER_CONTEXT")
+        .deadline(CONNECT_TIMEOUT);
+    // Without a docker CLI, none is too old.
+    let (_, output) = version.run_any(cancel).await.ok()?;
+    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    // The text is in `client.go` of moby's client.
+    let mut lines = said.lines().filter(|line| line.contains("is not supported by this client"));
+    lines.next().map(|line| line.trim().to_owned())
+}
+
+/// Returns the URL of a machine's engine: `tcp://192.168.99.100:2376`.
+///
+/// # Errors
+/// As [`Cluster::reach`].
+pub fn url(cluster: &Cluster, machine: &MachineRecord) -> Result<String, ClusterError> {
+    if let DriverOptions::None(Some(url)) = &machine.options {
+        return Ok(url.to_string());
+    }
+    let reach = cluster.reach(machine)?;
+    Ok(format!("tcp://{}", SocketAddr::new(reach.host, reach.engine)))
+}
+
+/// Returns what docker-machine calls a machine's address: the IP address, or host and port of its URL.
+///
+/// # Errors
+/// As [`Cluster::reach`].
+pub fn host(cluster: &Cluster, machine: &MachineRecord) -> Result<String, ClusterError> {
+    match &machine.options {
+        DriverOptions::None(Some(url)) => Ok(url.address().to_owned()),
+        _ => Ok(cluster.reach(machine)?.host.to_string()),
+    }
+}
+
+/// Returns the TCP endpoint of a machine's engine.
+pub(crate) fn engine_endpoint(
+    cluster: &Cluster,
+    machine: &MachineRecord,
+) -> Result<TcpEndpoint, ClusterError> {
+    let (host, port, security) = match &machine.options {
+        DriverOptions::None(Some(url)) => {
+            let authority = url.authority()?;
+            let security = if authority.plain { Security::Plain } else { Security::Either };
+            (authority.host, authority.port, security)
+        }
+        _ => {
+            let reach = cluster.reach(machine)?;
+            (reach.host.to_string(), reach.engine, Security::Tls)
+        }
+    };
+    let directory = cluster.home().layout().certs();
+    let certificates = ClientFiles {
+        authority: directory.join(AUTHORITY),
+        certificate: directory.join(CLIENT),
+        key: directory.join(CLIENT_KEY),
+    };
+    Ok(TcpEndpoint { host, port, certificates, security })
+}
+
+/// The prefix of all docker contexts that skep creates.
+pub const CONTEXT_PREFIX: &str = "skep-";
+
+/// Returns the name of the docker context for a machine's engine.
+pub fn context_name(cluster: &ClusterName, machine: &MachineName) -> String {
+    format!("{CONTEXT_PREFIX}{cluster}-{machine}")
+}
+
+/// Creates or updates the docker context for a machine's engine, and returns its name: `skep-CLUSTER-MACHINE`. The
+/// cluster's record keeps the name, so that [`down`](skep_cluster::machines::down::down) removes the context.
+///
+/// # Errors
+/// [`ClusterError::Docker`] if the docker CLI is missing or fails; as [`engine_access`].
+pub async fn make_context(
+    cluster: &Cluster,
+    machine: &MachineRecord,
+    cancel: &CancellationToken,
+) -> Result<String, ClusterError> {
+    let access = engine_access(cluster, machine)?;
+    let record = cluster.record();
+    let name = context_name(&record.name, &machine.name);
+    let _lock = cluster.home().lock(&record.name)?;
+    if let Some(mut record) = ClusterRecord::load(cluster.home(), &record.name)?
+        && !record.contexts.contains(&name)
+    {
+        // Recorded before it is created, so that `down` finds it after an interruption.
+        record.contexts.push(name.clone());
+        record.save(cluster.home())?;
+    }
+    let file = |name: &str| access.certificates.join(name).display().to_string();
+    let endpoint = format!(
+        "host={},ca={},cert={},key={}",
+        access.host,
+        file(AUTHORITY),
+        file(CLIENT),
+        file(CLIENT_KEY)
+    );
+    let exists =
+        docker_context_program().arg("inspect").arg(&name).run_any(cancel).await?.0.success();
+    let verb = if exists { "update" } else { "create" };
+    let description = format!("machine {} of skep's cluster {}", machine.name, record.name);
+    let arguments = [verb, "--description", &description, "--docker", &endpoint, &name];
+    docker_context_program().args(arguments).run(cancel).await?;
+    Ok(name)
+}
+
+/// Removes a docker context, which may be missing.
+pub async fn remove_context(name: &str, cancel: &CancellationToken) -> Result<(), ClusterError> {
+    docker_context_program().args(["rm", "--force", name]).run(cancel).await?;
+    Ok(())
+}
+
+fn docker_context_program() -> Program {
+    Program::new("docker").arg("context")
+}

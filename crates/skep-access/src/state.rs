@@ -1,0 +1,9 @@
+//! The observed state of a cluster's machines and of their swarm.
+
+pub mod first_manager;
+pub mod participation;
+pub mod problems;
+pub mod quorum;
+pub mod stale_nodes;
+pub mod status;
+pub mod survey;

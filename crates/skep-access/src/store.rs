@@ -1,0 +1,10 @@
+//! The store's records of clusters, and the locks of commands that change them.
+
+mod compat;
+pub mod edit;
+pub mod existing;
+pub mod home;
+pub mod journal;
+pub mod locks;
+pub mod marks;
+pub mod record;

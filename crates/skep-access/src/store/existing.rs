@@ -1,0 +1,67 @@
+//! The machines of a record that exist, and the remains of an `up` that another request replaces.
+
+use std::collections::BTreeSet;
+
+use ipnet::Ipv4Net;
+use skep_machine::{MachineId, Provider, Work};
+use skep_model::{ClusterName, MachineName};
+use skep_store::Journal;
+
+use crate::{ClusterError, ClusterRecord, Home};
+
+/// Returns the machines of a record that exist: those that the driver knows, and those that the
+/// journal lists as created, even if a user has removed them outside of skep.
+///
+/// Excludes machines whose creation the journal is uncertain of. Callers that must know complete it
+/// first ([`journal::complete`](super::journal::complete)).
+///
+/// # Errors
+/// [`ClusterError::Store`] if the journal cannot be read.
+pub async fn existing_machines(
+    home: &Home,
+    driver: &dyn Provider,
+    record: &ClusterRecord,
+) -> Result<BTreeSet<MachineName>, ClusterError> {
+    let journal = home.layout().cluster(&record.name).journal();
+    let journalled = Journal::made_in(&journal)?;
+    // The preflight reports why a driver does not respond.
+    let states = driver.states(&record.name).await.unwrap_or_default();
+    let exists = |name: &&MachineName| {
+        let id = MachineId { cluster: record.name.clone(), machine: (*name).clone() };
+        states.contains_key(*name) || journalled.contains(&driver.resource(&id))
+    };
+    Ok(record.machines.iter().map(|machine| &machine.name).filter(exists).cloned().collect())
+}
+
+/// Removes the remains of a request before its replacement is recorded: parts of machines that are
+/// dropped, and the network if no machine exists and another driver or subnet is requested. The
+/// caller holds the cluster's lock.
+///
+/// # Errors
+/// Any error of a removal. The record must then stay unchanged.
+pub async fn remove_remains(
+    home: &Home,
+    before: &ClusterRecord,
+    wanted: &ClusterRecord,
+    subnet: Option<Ipv4Net>,
+    work: Work<'_>,
+) -> Result<(), ClusterError> {
+    let name: &ClusterName = &before.name;
+    let driver = home.provider(before.driver);
+    let moves = before.driver != wanted.driver;
+    for machine in &before.machines {
+        if moves || wanted.machine(machine.name.as_str()).is_none() {
+            let id = MachineId { cluster: name.clone(), machine: machine.name.clone() };
+            driver.remove(&id, work).await?;
+            let files = home.layout().cluster(name).machine(&machine.name);
+            skep_store::file::remove_dir_at_once(files.directory())?;
+        }
+    }
+    let another = subnet.is_some_and(|asked| before.subnet != Some(asked));
+    if moves || (another && wanted.subnet.is_none()) {
+        for resource in driver.resources(name).await? {
+            driver.remove_resource(name, &resource, work).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,303 @@
+//! Marks of interrupted commands, for what cannot be observed afterwards. Each mark is a file that is written before
+//! the change it stands for, and deleted after it.
+//!
+//! | mark | meaning | used by |
+//! |---|---|---|
+//! | [`addresses`] | the addresses of a node that leaves to join again | `recovery::addresses` |
+//! | [`command`] | an `up` or `down` was not completed | `recovery::unfinished` |
+//! | [`creation`] | a machine is being created individually | `machines::create` |
+//! | [`deployment`] | the versions that the last deployment of a stack replaced; it stays | `deployment::history` |
+//! | [`drained`] | the node is drained for a restart, with its previous availability | `restarts::drained` |
+//! | [`engine`] | the engine that a machine gets instead of the default; it stays | `machines::engine_versions` |
+//! | [`gone`] | the swarm has continued without this manager | `recovery::gone` |
+//! | [`last_backup`] | the file and time of the newest backup; it stays | `backup` |
+//! | [`origin`] | the cluster file that was last applied; it stays | `spec::file::origin` |
+//! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
+//! | [`registry`] | the registry is being created or removed | `images::registry` |
+//! | [`restoration`] | the cluster was restored and has not run since | `snapshots` |
+//! | [`upgrade`] | the machine may be off or have its new system, and services may be held | `upgrade::node` |
+//!
+//! What drivers create and remove is in the journal instead: see [`journal`](super::journal).
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ffi::OsString,
+    marker::PhantomData,
+    net::{IpAddr, SocketAddr},
+    path::{Path, PathBuf},
+};
+
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use skep_model::{ClusterName, EngineVersion, MachineName, Role};
+use skep_store::{
+    StoreError,
+    layout::{ClusterLayout, MachineLayout},
+    read_json, write_json,
+};
+use skep_swarm::{Availability, NodeId};
+
+use crate::{ClusterRecord, Home};
+
+/// The newest schema of the files.
+const SCHEMA: u64 = 1;
+
+/// A file with or without a value.
+#[derive(Debug, Clone)]
+pub struct Mark<T = Nothing> {
+    path: PathBuf,
+    value: PhantomData<T>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Stored<T> {
+    schema: u64,
+    #[serde(flatten)]
+    value: T,
+}
+
+impl<T> Mark<T> {
+    fn at(path: PathBuf) -> Self {
+        Self { path, value: PhantomData }
+    }
+
+    pub fn is_set(&self) -> bool {
+        self.path.exists()
+    }
+
+    /// Returns the path of an archive that is written before the mark.
+    pub fn attachment(&self) -> PathBuf {
+        self.path.with_extension("tar.gz")
+    }
+
+    pub fn clear_with_attachment(&self) -> Result<(), StoreError> {
+        self.clear()?;
+        skep_store::file::remove(&self.attachment())
+    }
+
+    pub fn clear(&self) -> Result<(), StoreError> {
+        skep_store::file::remove(&self.path)
+    }
+}
+
+impl<T: Serialize + DeserializeOwned> Mark<T> {
+    pub fn set(&self, value: T) -> Result<(), StoreError> {
+        write_json(&self.path, &Stored { schema: SCHEMA, value })
+    }
+
+    pub(crate) fn set_or_clear(&self, value: Option<T>) -> Result<(), StoreError> {
+        value.map_or_else(|| self.clear(), |value| self.set(value))
+    }
+
+    /// Returns the value, if the mark is set.
+    pub fn get(&self) -> Result<Option<T>, StoreError> {
+        Ok(read_json::<Stored<T>>(&self.path, SCHEMA)?.map(|stored| stored.value))
+    }
+}
+
+/// The value of a mark without one.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Nothing {}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Verb {
+    Up,
+    Down,
+}
+
+/// A command for a whole cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Command {
+    #[serde(rename = "command")]
+    pub verb: Verb,
+    /// The number of machines that a `down` removes.
+    #[serde(default)]
+    pub machines: usize,
+    /// Whether an interrupted `down` has removed the swarm with its managers' disks, so that the next
+    /// `up` creates another one.
+    #[serde(default)]
+    pub lost_swarm: bool,
+}
+
+/// A node that is drained for a restart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Drained {
+    /// Its previous availability.
+    pub availability: Availability,
+}
+
+/// Returns the mark of a command that changes a whole cluster, from the cluster's directory.
+pub fn command(directory: &Path) -> Mark<Command> {
+    Mark::at(ClusterLayout::at(directory).unfinished())
+}
+
+/// Returns the mark of an individual machine's creation. It is set before the record names the machine.
+pub fn creation(home: &Home, cluster: &ClusterName, machine: &MachineName) -> Mark {
+    Mark::at(home.layout().cluster(cluster).making(machine))
+}
+
+/// The last deployment of a stack.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Deployed {
+    /// Digests of the services' specifications before it.
+    pub replaced: Vec<String>,
+}
+
+pub fn deployment(home: &Home, cluster: &ClusterName, stack: &str) -> Mark<Deployed> {
+    Mark::at(home.layout().cluster(cluster).directory().join(format!("stack-{stack}.json")))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct LastBackup {
+    pub path: PathBuf,
+    /// Seconds since 1970.
+    pub created: u32,
+    pub swarm: String,
+}
+
+pub fn last_backup(home: &Home, cluster: &ClusterName) -> Mark<LastBackup> {
+    Mark::at(home.layout().cluster(cluster).directory().join("last-backup.json"))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Origin {
+    /// An absolute path without links, which need not be UTF-8.
+    pub file: OsString,
+}
+
+pub fn origin(home: &Home, cluster: &ClusterName) -> Mark<Origin> {
+    Mark::at(home.layout().cluster(cluster).directory().join("origin.json"))
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Recovering {
+    /// The machine that gets the state.
+    pub manager: MachineName,
+    /// The file that is being restored. Then the attachment has the state before it.
+    pub backup: Option<PathBuf>,
+    /// The machine's node, if the state is another's.
+    pub displaced: Option<NodeId>,
+    #[serde(default)]
+    pub stage: RecoveryStage,
+    /// The ID of the swarm that returns.
+    pub swarm: Option<String>,
+    /// Nodes that no machine replaces.
+    #[serde(default)]
+    pub dropped: Vec<NodeId>,
+    /// The swarm's Raft settings, which a snapshot changes for a moment.
+    pub raft: Option<serde_json::Value>,
+    /// Whether pins are compared with the disks once the swarm runs.
+    #[serde(default)]
+    pub has_unchecked_pins: bool,
+    pub replaced: Option<Replaced>,
+}
+
+/// What a recovery may be doing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RecoveryStage {
+    /// A swarm that works is the earlier one.
+    Leaving,
+    /// All nodes have left, so a swarm that works is the restarted one.
+    #[default]
+    Restarting,
+    /// Any repair of the cluster completes it.
+    Joining,
+}
+
+/// A cluster before a restoration.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Replaced {
+    /// The machine whose state is in the attachment, if there is one.
+    pub manager: MachineName,
+    pub swarm: Option<String>,
+    pub nodes: BTreeMap<MachineName, (Option<Role>, Option<NodeId>)>,
+    pub volumes: Vec<ReplacedVolume>,
+}
+
+impl Replaced {
+    pub fn apply_to(&self, record: &mut ClusterRecord) {
+        record.swarm.clone_from(&self.swarm);
+        for machine in &mut record.machines {
+            if let Some(node) = self.nodes.get(&machine.name) {
+                (machine.role, machine.node) = node.clone();
+            }
+        }
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ReplacedVolume {
+    pub machine: MachineName,
+    pub name: String,
+    /// All volumes of the machine, none of which gets the earlier data.
+    pub existing: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeAddresses {
+    pub advertise: SocketAddr,
+    pub listen: SocketAddr,
+    pub data_path: IpAddr,
+}
+
+pub fn addresses(machine: &MachineLayout) -> Mark<NodeAddresses> {
+    Mark::at(machine.directory().join("node-addresses.json"))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Gone {
+    /// The mark is obsolete once the machine has another node.
+    pub node: Option<NodeId>,
+    /// Whether the user has said that it never returns.
+    pub is_declared: bool,
+}
+
+pub fn gone(machine: &MachineLayout) -> Mark<Gone> {
+    Mark::at(machine.directory().join("gone.json"))
+}
+
+pub fn recovery(home: &Home, cluster: &ClusterName) -> Mark<Recovering> {
+    Mark::at(home.layout().cluster(cluster).directory().join("recovery.json"))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ChosenEngine {
+    pub version: EngineVersion,
+}
+
+/// It precedes the machine's directory.
+pub fn engine(cluster: &ClusterLayout, machine: &MachineName) -> Mark<ChosenEngine> {
+    Mark::at(cluster.directory().join(format!("engine-{machine}.json")))
+}
+
+/// A machine before its upgrade.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct BeforeUpgrade {
+    pub system: String,
+    pub version: EngineVersion,
+    pub is_node: bool,
+    /// Its tasks, and their services with the number of all their tasks.
+    pub tasks: Vec<skep_service::api::Id>,
+    pub services: BTreeMap<skep_service::api::Id, usize>,
+}
+
+pub fn upgrade(machine: &MachineLayout) -> Mark<BeforeUpgrade> {
+    Mark::at(machine.directory().join("upgrade.json"))
+}
+
+/// Returns the mark of a drained node, from its machine's paths.
+pub fn drained(machine: &MachineLayout) -> Mark<Drained> {
+    Mark::at(machine.availability())
+}
+
+/// Returns the mark of an unfinished registry of the cluster in `directory`.
+pub fn registry(directory: &Path) -> Mark {
+    Mark::at(directory.join("registry"))
+}
+
+/// Returns the mark of a restored cluster, from the cluster's directory. While it is set, another restoration keeps the
+/// state before the first one.
+pub fn restoration(directory: &Path) -> Mark {
+    Mark::at(directory.join("unwoken"))
+}
