@@ -20,6 +20,10 @@ use skep_access::{
     Cluster, ClusterError, Home, engine_versions::EngineVersions, error::RecoveryError,
 };
 use skep_context::Context;
+use skep_data::{
+    manager_state::ManagerState,
+    volumes::{BUFFER, VolumeFiles},
+};
 use skep_model::{EngineVersion, MachineName};
 use tokio::io::{AsyncWriteExt as _, duplex};
 use tokio_util::sync::CancellationToken;
@@ -32,9 +36,7 @@ pub(crate) use self::{
 };
 use crate::{
     ClusterSpec,
-    manager_state::ManagerState,
     spec::{Nodes, file::Node},
-    volumes::{BUFFER, VolumeFiles},
 };
 
 /// What protects a backup.

@@ -20,6 +20,7 @@ use std::path::PathBuf;
 
 use skep_access::{ClusterError, ClusterRecord, connect::nodes::SwarmAccess};
 use skep_context::Context;
+use skep_data::volumes::{DataGap, Depth, Inventory};
 use skep_machine::HostEngine;
 use skep_model::{MachineName, Mount};
 use skep_service::{
@@ -34,10 +35,7 @@ pub use self::{
     build::ImageBuilds, data::warn_of_new_anonymous_volumes, history::plan_rollback,
     images::remove_old_images, pins::VolumePin,
 };
-use crate::{
-    images::{ImageSource, ImageTransfer},
-    volumes::{DataGap, Depth, Inventory},
-};
+use crate::images::{ImageSource, ImageTransfer};
 
 /// A stack with the options of its deployment.
 #[derive(Debug, Clone)]

@@ -69,7 +69,6 @@ pub mod guard;
 pub mod images;
 pub mod import;
 pub mod machines;
-mod manager_state;
 mod observe;
 mod operation;
 mod planner;
@@ -83,7 +82,6 @@ pub mod support;
 pub mod tasks;
 mod tree;
 pub mod upgrade;
-pub mod volumes;
 pub mod watch;
 
 pub use from_snapshot::create_from_snapshot;
@@ -93,6 +91,7 @@ pub use skep_access::{
     drivers::{self, Choice, choose},
     error, store,
 };
+pub use skep_data::volumes;
 pub use skep_machine::HostEngine;
 pub use spec::ClusterSpec;
 

@@ -17,6 +17,7 @@ use std::{
 
 use secrecy::SecretString;
 use serde_json::{Map, Value};
+use skep_data::volumes::{Volume, VolumeMove, VolumePlace};
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName, MachineState, Mount, Role, Size};
 use skep_pki::{CaCertificate, Registry};
@@ -39,7 +40,6 @@ use crate::{
     snapshots::clones::Identity,
     state::Script,
     upgrade::NodeUpgrade,
-    volumes::{Volume, VolumeMove, VolumePlace},
 };
 
 /// One thing that the executor does. Where a field is called `machines` and is empty, it means all.

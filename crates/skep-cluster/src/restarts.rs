@@ -25,6 +25,7 @@ use std::{ops::ControlFlow, time::Duration};
 use futures_util::future::join_all;
 use skep_access::{Cluster, ClusterError, MachineRecord, connect::answers::Answer};
 use skep_context::{Context, Polled, break_if, deadline_after, poll_until, scaled};
+use skep_data::volumes::warn_of_ending_tasks;
 use skep_guest::certificate::restart_engine;
 use skep_model::{MachineName, Reason};
 use skep_swarm::{Expected, LocalNodeState, Swarm, SwarmError};
@@ -48,7 +49,6 @@ use self::{
     plan::{describe_restarts, next_wave},
     workload::{NodeLoad, SwarmLoad},
 };
-use crate::volumes::warn_of_ending_tasks;
 
 /// Timeout for nodes to be ready after their engines have restarted.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);

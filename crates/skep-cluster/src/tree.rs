@@ -10,13 +10,12 @@ use std::{
 use futures_util::{StreamExt as _, stream};
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 use skep_access::ClusterError;
+use skep_data::volumes::BUFFER;
 use skep_engine::image::Pieces;
 use skep_read::limit;
 use skep_service::stack::Build;
 use tokio_util::io::{ReaderStream, SyncIoBridge};
 use walkdir::{DirEntry, WalkDir};
-
-use crate::volumes::BUFFER;
 
 /// Patterns in the syntax of `.dockerignore`: each also matches all below a directory, and the last match counts.
 #[derive(Debug, Clone, Default)]

@@ -10,13 +10,13 @@ use std::{
 
 use sha2::{Digest as _, Sha256};
 use skep_access::{ClusterError, error::RecoveryError};
+use skep_data::manager_state::{MAX_BYTES, append_file};
 use tokio::{
     sync::mpsc,
     task::{JoinHandle, spawn_blocking},
 };
 
 use super::BackupKey;
-use crate::manager_state::{MAX_BYTES, append_file};
 
 pub(super) const MANIFEST: &str = "manifest.json";
 pub(super) const STATE: &str = "swarm.tar.gz";

@@ -11,12 +11,11 @@ use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skep_access::{ClusterError, error::RecoveryError};
+use skep_data::volumes::is_anonymous;
 use skep_engine::Engine;
 use skep_model::{Events, Role};
 use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
-
-use crate::volumes::is_anonymous;
 
 pub(super) const FORMAT: u64 = 1;
 

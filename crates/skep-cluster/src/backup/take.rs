@@ -11,6 +11,10 @@ use skep_access::{
     store::marks,
 };
 use skep_context::{Context, deadline_after, poll_until, scaled};
+use skep_data::{
+    manager_state::ManagerState,
+    volumes::{BUFFER, DataKind, Depth, Inventory, VolumePlace, export_volume},
+};
 use skep_model::{MachineName, Role};
 use skep_swarm::{Node, Swarm};
 use tokio::{
@@ -23,10 +27,6 @@ use super::{
     BackupKey,
     file::{Entry, MANIFEST, PIECE_BYTES, STATE, write_file},
     manifest::{FORMAT, Manifest, Objects, OmittedData, SavedNode, SavedVolume, list_objects},
-};
-use crate::{
-    manager_state::ManagerState,
-    volumes::{BUFFER, DataKind, Depth, Inventory, VolumePlace, export_volume},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -168,7 +168,7 @@ fn select_volumes(
             DataKind::Anonymous if task.is_none() => "it is anonymous, and no task uses it",
             DataKind::Device => "its options name a directory or disk of the node",
             DataKind::Directory => "it is a directory of the node",
-            DataKind::Remote => "its data is not on the node",
+
             DataKind::Named | DataKind::Anonymous => {
                 let may_move = !data.is_pinned && !data.services.is_empty();
                 saved.push(SavedVolume {
@@ -180,6 +180,7 @@ fn select_volumes(
                 });
                 continue;
             }
+            _ => "its data is not on the node",
         };
         omitted.push(OmittedData { node, name, reason: reason.into() });
     }

@@ -1,7 +1,6 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use super::{file::write_file, *};
-use crate::manager_state::tests::read_recorded;
 
 const FORMAT_1: &[u8] = include_bytes!("fixtures/format-1.tar");
 
@@ -14,13 +13,13 @@ async fn open_bytes(bytes: &[u8], key: BackupKey) -> Result<Backup, String> {
 }
 
 async fn write_bytes(format: u64, key: BackupKey) -> Vec<u8> {
-    let manifest =
-        Manifest { format, ..open_bytes(FORMAT_1, BackupKey::None).await.unwrap().manifest };
+    let Backup { manifest, state, .. } = open_bytes(FORMAT_1, BackupKey::None).await.unwrap();
+    let manifest = Manifest { format, ..manifest };
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("backup");
     let written = write_file(&path, &key, async |sender| {
         sender.send((MANIFEST.into(), serde_json::to_vec(&manifest).unwrap())).await.unwrap();
-        sender.send((STATE.into(), read_recorded().pack()?)).await.unwrap();
+        sender.send((STATE.into(), state.pack()?)).await.unwrap();
         Ok(())
     });
     written.await.unwrap();

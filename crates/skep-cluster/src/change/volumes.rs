@@ -4,6 +4,7 @@ use std::path::Path;
 
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
+use skep_data::volumes::{Volume, VolumeFiles, VolumePlace, plan_moves};
 use skep_swarm::NodeId;
 
 use super::planned::Change;
@@ -11,7 +12,6 @@ use crate::{
     executor::Executor,
     images::plan_copies_for_drain,
     operation::{Operation, Order, Phase},
-    volumes::{Volume, VolumeFiles, VolumePlace, plan_moves},
 };
 
 /// Removes volumes. Refuses those that a container mounts, and without `force` those that a service names.

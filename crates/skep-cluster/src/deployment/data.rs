@@ -2,6 +2,7 @@
 
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
+use skep_data::volumes::{DataGap, Inventory};
 use skep_service::{
     Kind,
     pins::has_local_data,
@@ -10,7 +11,6 @@ use skep_service::{
 use tokio_util::sync::CancellationToken;
 
 use super::{Current, Preparations, pins::list_desired};
-use crate::volumes::{DataGap, Inventory};
 
 /// Returns the services that a plan creates or updates, each with whether it exists.
 fn list_changed(plan: &Plan) -> impl Iterator<Item = (&str, bool)> {

@@ -4,6 +4,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use skep_access::{ClusterError, ClusterRecord, store::locks};
 use skep_context::{Context, scaled};
+use skep_data::volumes::warn_of_ending_tasks;
 use skep_model::{Event, Events, MachineName, Reason};
 use skep_store::Lock;
 use skep_swarm::NodeId;
@@ -14,7 +15,6 @@ use crate::{
     images::plan_copies_for_drain,
     machines::switch_all::StandbyMode,
     operation::{Locks, Operation, Order, Phase, Risk},
-    volumes::warn_of_ending_tasks,
 };
 
 /// Timeout for the cluster's lock, which is only needed to write the record.

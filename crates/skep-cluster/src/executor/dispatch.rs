@@ -5,6 +5,7 @@ use skep_access::{
     connect::answers::{self, Scope},
     state::problems::set_clock,
 };
+use skep_data::volumes;
 use skep_guest::Guest;
 use skep_service::{Services, pins::HERE};
 
@@ -22,7 +23,6 @@ use crate::{
     recovery::rejoin::rejoin_node,
     snapshots::{self, clones},
     upgrade::systems::prepare_guest_system,
-    volumes,
 };
 
 /// Boxes an operation, so that the executor's future is not as large as the largest one.

@@ -7,11 +7,11 @@ use skep_access::{
     state::survey::{Part, Survey, survey},
 };
 use skep_context::Context;
+use skep_data::manager_state::ManagerState;
 use skep_model::{Advice, MachineName, Reason, Role};
 use skep_swarm::{LocalNodeState, LocalState};
 
 use super::{decision::GuardDecision, guard_leaving_with, survey_after_role_changes};
-use crate::manager_state::ManagerState;
 
 /// Refuses a second swarm, and a new one on a machine that may have the last copy of another.
 pub(crate) async fn guard_initialization(

@@ -15,6 +15,7 @@ use skep_access::{
     store::marks::{self, RecoveryStage},
 };
 use skep_context::{deadline_after, poll_until, scaled};
+use skep_data::manager_state::ManagerState;
 use skep_guest::Command;
 use skep_model::{MachineName, MachineState, Role};
 use skep_swarm::{LocalNodeState, LocalState, Node, NodeState, quorum::needed};
@@ -25,7 +26,6 @@ use super::swarm::{Recovery, Source, clear_marks};
 use crate::{
     backup::Backup,
     machines::gone::{clear_returned, list_gone},
-    manager_state::ManagerState,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

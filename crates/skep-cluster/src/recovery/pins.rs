@@ -6,13 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use serde_json::Value;
 use skep_access::{Cluster, ClusterError, MachineRecord, swarms::format_names};
+use skep_data::{manager_state::NodeLabels, volumes::list_of_engine};
 use skep_engine::EngineError;
 use skep_model::MachineName;
 use skep_service::pins::{HERE, LABEL_PREFIX, MOVING, format_label};
 use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
-
-use crate::{manager_state::NodeLabels, volumes::list_of_engine};
 
 /// The volumes of the machines that are or become nodes. `None` if an engine has not listed them.
 pub(super) type Disks = BTreeMap<MachineName, Option<BTreeMap<String, Value>>>;

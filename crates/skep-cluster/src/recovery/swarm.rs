@@ -25,6 +25,10 @@ use skep_access::{
     store::marks::{self, NodeAddresses, Recovering, RecoveryStage, Replaced},
 };
 use skep_context::{Context, Polled, break_if, deadline_after, poll_until, scaled};
+use skep_data::{
+    manager_state::{ManagerState, NodeLabels},
+    volumes::{VolumeFiles, label_node},
+};
 use skep_guest::Command;
 use skep_model::{MachineName, Role, Span};
 use skep_service::pins::HERE;
@@ -35,11 +39,7 @@ use super::{
     addresses,
     pins::{Corrections, Successors, compare_pins, read_disks},
 };
-use crate::{
-    backup::Backup,
-    manager_state::{ManagerState, NodeLabels},
-    volumes::{VolumeFiles, label_node},
-};
+use crate::backup::Backup;
 
 /// A worker tries each lost manager before it finds the remaining one.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(180);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_context::Context;
+use skep_data::volumes::{Data, DataKind};
 use skep_service::{
     Services,
     api::{Id, Mode, RestartCondition, Service, TaskState},
@@ -13,10 +14,7 @@ use skep_service::{
 use skep_swarm::{Availability, Node};
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    restarts::drain_node,
-    volumes::{Data, DataKind},
-};
+use crate::restarts::drain_node;
 
 /// The tasks of a node.
 #[derive(Debug, Default)]

@@ -11,6 +11,7 @@ use skep_access::{
     store::marks::{self, BeforeUpgrade},
 };
 use skep_context::Context;
+use skep_data::volumes::read_machine;
 use skep_guest::Command;
 use skep_model::{EngineVersion, MachineName, MachineState, Role};
 use skep_service::Services;
@@ -22,10 +23,7 @@ use super::{
     requests::{RequestCount, count_requests_during},
     systems::{SystemVersion, install_system, read_guest_system},
 };
-use crate::{
-    restarts::{StoppedTasks, give_back},
-    volumes::read_machine,
-};
+use crate::restarts::{StoppedTasks, give_back};
 
 /// The name of a manager's saved state, in its engine's directory.
 const SAVED_STATE: &str = "swarm-before-upgrade";

@@ -10,6 +10,7 @@ use skep_access::{
     store::marks::{self, BeforeUpgrade},
 };
 use skep_context::Context;
+use skep_data::volumes::read_machine;
 use skep_machine::System;
 use skep_model::{EngineVersion, MachineName, Role};
 use skep_swarm::Node;
@@ -21,7 +22,6 @@ use super::{
     packages::HostPackages,
     systems::{SystemVersion, find_guest_system, read_guest_system},
 };
-use crate::volumes::read_machine;
 
 /// The complete version for each requested one. A command reads the sources once, and installs what it has shown.
 pub(crate) type NewestVersions = tokio::sync::Mutex<BTreeMap<EngineVersion, EngineVersion>>;

@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skep_access::{ClusterError, store::marks::ReplacedVolume};
+use skep_data::{
+    manager_state::NodeLabels,
+    volumes::{DataKind, classify_volume, is_anonymous},
+};
 use skep_model::MachineName;
 
 use super::Examination;
-use crate::{
-    manager_state::NodeLabels,
-    recovery::{
-        addresses::find_kept,
-        pins::{Disks, Successors, compare_pins, list_pins, read_disks},
-        swarm::{Recovery, Source},
-    },
-    volumes::{DataKind, classify_volume, is_anonymous},
+use crate::recovery::{
+    addresses::find_kept,
+    pins::{Disks, Successors, compare_pins, list_pins, read_disks},
+    swarm::{Recovery, Source},
 };
 
 pub(super) const MAY_START_ELSEWHERE: &str =

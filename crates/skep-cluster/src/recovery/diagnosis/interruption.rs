@@ -8,14 +8,12 @@ use skep_access::{
     error::RecoveryError,
     store::marks::{self, Recovering, RecoveryStage, ReplacedVolume},
 };
+use skep_data::manager_state::{MAX_BYTES, ManagerState};
 use skep_model::{Advice, MachineName, Role};
 use skep_swarm::{LocalNodeState, Node, NodeState};
 
 use super::{Candidate, Examination, RecoveryOptions};
-use crate::{
-    manager_state::{MAX_BYTES, ManagerState},
-    recovery::swarm::{Recovery, Source},
-};
+use crate::recovery::swarm::{Recovery, Source};
 
 impl<'a> Examination<'a> {
     /// Whether the swarm runs or has run with the state that a recovery has given its manager.

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::marks};
+use skep_data::volumes::{Depth, Inventory};
 use skep_engine::Engine;
 use skep_model::{Reading, ReadingKind as Kind};
 use skep_service::pins::{LABEL_PREFIX, MOVING, is_held};
 use tokio_util::sync::CancellationToken;
 
 use super::{judge_names, query_timeout};
-use crate::volumes::{Depth, Inventory};
 
 /// What an inventory shows.
 #[derive(Debug, Default)]

@@ -22,15 +22,15 @@ pub struct Inventory {
     /// By name and node.
     pub(super) data: Vec<(NodeId, Data)>,
     /// The nodes whose data is unknown.
-    pub(crate) silent: Vec<SilentNode>,
-    pub(crate) nodes: Vec<Node>,
-    pub(crate) services: Vec<Service>,
-    pub(crate) tasks: Vec<Task>,
+    pub silent: Vec<SilentNode>,
+    pub nodes: Vec<Node>,
+    pub services: Vec<Service>,
+    pub tasks: Vec<Task>,
 }
 
 /// How much an inventory asks of the engines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Depth {
+pub enum Depth {
     /// An engine that does not answer at once is silent.
     Brief,
     Names,
@@ -40,9 +40,9 @@ pub(crate) enum Depth {
 
 /// A copy of a volume that its service has left behind.
 #[derive(Debug)]
-pub(crate) struct StrayCopy<'a> {
-    pub(crate) left: &'a Data,
-    pub(crate) used: &'a Data,
+pub struct StrayCopy<'a> {
+    pub left: &'a Data,
+    pub used: &'a Data,
 }
 
 impl Inventory {
@@ -57,7 +57,7 @@ impl Inventory {
         Self::take(access, Depth::Brief, cancel).await
     }
 
-    pub(crate) async fn take(
+    pub async fn take(
         access: &SwarmAccess,
         depth: Depth,
         cancel: &CancellationToken,
@@ -133,7 +133,7 @@ impl Inventory {
     }
 
     /// Groups the volumes of services that can be pinned and moved.
-    pub(crate) fn group_volumes(&self, services: &[Service]) -> Vec<VolumeGroup> {
+    pub fn group_volumes(&self, services: &[Service]) -> Vec<VolumeGroup> {
         let others = self
             .list_data()
             .filter(|data| matches!(data.kind, DataKind::Device | DataKind::Remote));
@@ -153,7 +153,7 @@ impl Inventory {
     ///
     /// # Errors
     /// A node that should have answered, if it may have that data.
-    pub(crate) fn locate<'n>(
+    pub fn locate<'n>(
         &self,
         group: &VolumeGroup,
         nodes: &'n [Node],
@@ -166,7 +166,7 @@ impl Inventory {
 
     /// Returns the copies that a service with one task has left: it runs with a newer one, or has run with both. Copies
     /// that are known to be empty do not count.
-    pub(crate) fn list_stray_copies(&self) -> Vec<StrayCopy<'_>> {
+    pub fn list_stray_copies(&self) -> Vec<StrayCopy<'_>> {
         let mut found = Vec::new();
         for group in self.group_volumes(&self.services) {
             let is_own = |task: &&Task| group.services.iter().any(|one| one.id == task.service_id);

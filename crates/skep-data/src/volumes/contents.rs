@@ -55,19 +55,19 @@ pub struct Data {
     /// Whether its node has the [label](skep_service::pins) for it.
     pub is_pinned: bool,
     /// The tasks that mount it and have not ended.
-    pub(crate) mounts: BTreeSet<TaskMount>,
+    pub mounts: BTreeSet<TaskMount>,
     pub(crate) is_mounted: bool,
     /// Whether any container has it, except the stopped ones of tasks.
     pub(crate) has_container: bool,
     /// The engine's description of a volume.
-    pub(crate) details: Value,
+    pub details: Value,
 }
 
 /// Where a service's tasks have some data.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct TaskMount {
-    pub(crate) service: String,
-    pub(crate) target: String,
+pub struct TaskMount {
+    pub service: String,
+    pub target: String,
 }
 
 impl Data {
@@ -81,7 +81,7 @@ impl Data {
     }
 
     /// Whether a service finds it again, but only on this node.
-    pub(crate) fn needs_its_node(&self) -> bool {
+    pub fn needs_its_node(&self) -> bool {
         matches!(self.kind, DataKind::Named | DataKind::Device | DataKind::Directory)
     }
 
@@ -108,7 +108,7 @@ impl fmt::Display for Data {
     }
 }
 
-pub(crate) fn is_anonymous(name: &str) -> bool {
+pub fn is_anonymous(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
@@ -129,7 +129,7 @@ fn is_on_disk(path: &str, shared: &[PathBuf]) -> bool {
 }
 
 /// Returns the kind of a volume, from the engine's description.
-pub(crate) fn classify_volume(name: &str, details: &Value, shared: &[PathBuf]) -> DataKind {
+pub fn classify_volume(name: &str, details: &Value, shared: &[PathBuf]) -> DataKind {
     if is_local(details) {
         return if is_anonymous(name) { DataKind::Anonymous } else { DataKind::Named };
     }
@@ -140,7 +140,7 @@ pub(crate) fn classify_volume(name: &str, details: &Value, shared: &[PathBuf]) -
 }
 
 /// Returns an engine's volumes by name.
-pub(crate) async fn list_of_engine(
+pub async fn list_of_engine(
     engine: &Engine,
     with_sizes: bool,
     cancel: &CancellationToken,
@@ -232,7 +232,7 @@ pub(super) fn collect_data(
 }
 
 /// Reads the data of a machine without asking a manager, so it knows no pins.
-pub(crate) async fn read_machine(
+pub async fn read_machine(
     cluster: &Cluster,
     machine: &MachineRecord,
     cancel: &CancellationToken,

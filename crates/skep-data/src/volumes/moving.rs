@@ -49,7 +49,7 @@ fn has_label(node: &Node, group: &VolumeGroup, value: &str) -> bool {
 }
 
 /// Returns the moves of the volumes on the nodes `leaving`, or of one volume to one node.
-pub(crate) async fn plan_moves(
+pub async fn plan_moves(
     access: &SwarmAccess,
     leaving: &[NodeId],
     single: Option<&VolumePlace>,
@@ -199,7 +199,7 @@ async fn check_containers(
 }
 
 impl VolumeMove {
-    pub(crate) fn list_steps(&self) -> Vec<(String, &'static str)> {
+    pub fn list_steps(&self) -> Vec<(String, &'static str)> {
         let Self { group, from, to, left_behind, agents } = self;
         let text = format!("~ move volume {} from {from} to {to}", group.format_volumes());
         let mut steps = vec![(text, "its services stop meanwhile; the old copy stays")];
@@ -212,7 +212,7 @@ impl VolumeMove {
         steps
     }
 
-    pub(crate) async fn run(
+    pub async fn run(
         &self,
         access: &SwarmAccess,
         context: Context<'_>,

@@ -7,7 +7,7 @@ use super::*;
 const ARCHIVE: &[u8] = include_bytes!("fixtures/locked.tar.gz");
 const UNLOCK_KEY: &str = include_str!("fixtures/unlock-key.txt");
 
-pub(crate) fn read_recorded() -> ManagerState {
+fn read_recorded() -> ManagerState {
     ManagerState::unpack(ARCHIVE).unwrap()
 }
 

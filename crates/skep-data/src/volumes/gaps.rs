@@ -23,10 +23,10 @@ use super::{
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DataGap {
     /// One line of a plan.
-    pub(crate) effect: String,
+    pub effect: String,
     remedy: String,
     /// Whether a pin would close it.
-    pub(crate) lacks_pin: bool,
+    pub lacks_pin: bool,
 }
 
 impl DataGap {
@@ -74,7 +74,7 @@ impl Inventory {
     }
 
     /// As [`list_gaps`](Self::list_gaps). `all` are the services that will exist with it.
-    pub(crate) fn list_gaps_among(
+    pub fn list_gaps_among(
         &self,
         service: &Service,
         all: &[Service],
@@ -121,7 +121,7 @@ impl Inventory {
     }
 
     /// Returns one gap for each path at which the tasks of a service have anonymous volumes.
-    pub(crate) fn list_anonymous_gaps(&self, service: &str) -> BTreeSet<DataGap> {
+    pub fn list_anonymous_gaps(&self, service: &str) -> BTreeSet<DataGap> {
         let mounts = self.list_anonymous_mounts().filter(|one| one.service == service);
         mounts.map(DataGap::of_anonymous).collect()
     }
@@ -184,7 +184,7 @@ impl Inventory {
 
 /// Warns of the data that tasks would lack after those on `machines` have ended. The operation must not depend on it,
 /// because it may be what repairs a machine or the managers.
-pub(crate) async fn warn_of_ending_tasks(
+pub async fn warn_of_ending_tasks(
     cluster: &Cluster,
     machines: &[MachineName],
     Context { events, cancel, .. }: Context<'_>,

@@ -7,7 +7,7 @@ mod key;
 mod log;
 mod objects;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +24,7 @@ use skep_guest::Command;
 use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::objects::NodeLabels;
+pub use self::objects::NodeLabels;
 use self::{
     key::NodeKey,
     log::{LogEnd, list_requests},
@@ -37,7 +37,7 @@ const LOGS: &str = "raft/wal-v3-encrypted/";
 const SNAPSHOTS: &str = "raft/snap-v3-encrypted/";
 
 /// A log file has 64 MB, and a snapshot what the managers keep in memory.
-pub(crate) const MAX_BYTES: u64 = 2 << 30;
+pub const MAX_BYTES: u64 = 2 << 30;
 
 const COPY_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
@@ -68,7 +68,7 @@ sync -f . 2>/dev/null || sync
 
 /// A copy of a manager's files.
 #[derive(Clone)]
-pub(crate) struct ManagerState {
+pub struct ManagerState {
     files: BTreeMap<String, Vec<u8>>,
     /// The path of the newest log file.
     log: String,
@@ -83,7 +83,7 @@ impl fmt::Debug for ManagerState {
 
 impl ManagerState {
     /// Copies the files of a machine, whose engine keeps running.
-    pub(crate) async fn read_from(
+    pub async fn read_from(
         cluster: &Cluster,
         machine: &MachineRecord,
         cancel: &CancellationToken,
@@ -98,7 +98,7 @@ impl ManagerState {
     }
 
     /// Replaces the files of a machine that is in no swarm.
-    pub(crate) async fn write_to(
+    pub async fn write_to(
         &self,
         cluster: &Cluster,
         machine: &MachineRecord,
@@ -117,7 +117,7 @@ impl ManagerState {
     }
 
     /// Reads a compressed tar archive, and checks its certificates and logs.
-    pub(crate) fn unpack(archive: impl Read) -> Result<Self, RecoveryError> {
+    pub fn unpack(archive: impl Read) -> Result<Self, RecoveryError> {
         let mut files = read_files(archive).map_err(RecoveryError::damaged)?;
         for path in CERTIFICATES.into_iter().chain([KEY]) {
             files
@@ -141,41 +141,41 @@ impl ManagerState {
         })
     }
 
-    pub(crate) fn pack(&self) -> Result<Vec<u8>, RecoveryError> {
+    pub fn pack(&self) -> Result<Vec<u8>, RecoveryError> {
         let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
         let appended =
             self.files.iter().try_for_each(|(path, bytes)| append_file(&mut archive, path, bytes));
         appended.and_then(|()| archive.into_inner()?.finish()).map_err(RecoveryError::damaged)
     }
 
-    pub(crate) fn node(&self) -> NodeId {
+    pub fn node(&self) -> NodeId {
         NodeId::new(self.end.node_id())
     }
 
     /// Returns the term and the index of the last entry. Raft elects the manager with the greatest.
-    pub(crate) fn position(&self) -> (u64, u64) {
+    pub fn position(&self) -> (u64, u64) {
         self.end.position
     }
 
-    pub(crate) fn is_locked(&self) -> bool {
+    pub fn is_locked(&self) -> bool {
         self.read_key().is_ok_and(|key| key.is_locked())
     }
 
     /// Decrypts the node's key. A manager that starts with it encrypts it again.
-    pub(crate) fn unlock(&mut self, unlock_key: &SecretString) -> Result<(), RecoveryError> {
+    pub fn unlock(&mut self, unlock_key: &SecretString) -> Result<(), RecoveryError> {
         self.files.insert(KEY.into(), self.read_key()?.unlock(unlock_key)?.into_bytes());
         Ok(())
     }
 
     /// Gives the manager another `HOST:PORT`, and commits all entries.
-    pub(crate) fn set_address(&mut self, address: &str) -> Result<(), RecoveryError> {
+    pub fn set_address(&mut self, address: &str) -> Result<(), RecoveryError> {
         let change = self.read_key()?.encrypt_entry(&self.end.describe_member(address))?;
         self.end.append_member_change(self.files.entry(self.log.clone()).or_default(), change);
         Ok(())
     }
 
     /// Returns the nodes and services after all entries. The key must be unlocked.
-    pub(crate) fn read_objects(&self) -> Result<StoredObjects, RecoveryError> {
+    pub fn read_objects(&self) -> Result<StoredObjects, RecoveryError> {
         let key = self.read_key()?;
         let list_files = |directory: &'static str, extension: &'static str| {
             let is_meant =
@@ -197,7 +197,7 @@ impl ManagerState {
     }
 
     /// Replaces the labels of nodes, and commits all entries.
-    pub(crate) fn set_labels(&mut self, labels: &NodeLabels) -> Result<(), RecoveryError> {
+    pub fn set_labels(&mut self, labels: &NodeLabels) -> Result<(), RecoveryError> {
         if !labels.is_empty() {
             let request =
                 self.read_objects()?.request_labels(labels).ok_or_else(unknown_objects)?;
@@ -234,7 +234,7 @@ fn read_files(archive: impl Read) -> io::Result<BTreeMap<String, Vec<u8>>> {
 }
 
 /// Appends a private file of root.
-pub(crate) fn append_file(
+pub fn append_file(
     archive: &mut tar::Builder<impl io::Write>,
     path: &str,
     bytes: &[u8],

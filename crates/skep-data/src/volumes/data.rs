@@ -21,7 +21,7 @@ use super::{
 };
 
 /// The size of buffers between a reader and a writer, in bytes.
-pub(crate) const BUFFER: usize = 256 << 10;
+pub const BUFFER: usize = 256 << 10;
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
 
@@ -69,7 +69,7 @@ echo "$names $contents"
 const RENAME: &str = r#"mv -T "$1" "$2"; [ $# = 2 ] || mkdir "$1"; sync -f "$2""#;
 
 /// A volume on a node with a login.
-pub(crate) struct VolumeFiles {
+pub struct VolumeFiles {
     place: VolumePlace,
     engine: Engine,
     guest: Guest,
@@ -80,7 +80,7 @@ pub(crate) struct VolumeFiles {
 }
 
 impl VolumeFiles {
-    pub(crate) async fn open(
+    pub async fn open(
         access: &SwarmAccess,
         place: &VolumePlace,
         cancel: &CancellationToken,
@@ -91,7 +91,7 @@ impl VolumeFiles {
     }
 
     /// Opens a volume of a machine that need not be a node.
-    pub(crate) async fn of_machine(
+    pub async fn of_machine(
         cluster: &Cluster,
         machine: &MachineRecord,
         name: &str,
@@ -142,10 +142,7 @@ impl VolumeFiles {
     }
 
     /// Returns the engine's description, if the volume exists.
-    pub(crate) async fn inspect(
-        &self,
-        cancel: &CancellationToken,
-    ) -> Result<Option<Value>, ClusterError> {
+    pub async fn inspect(&self, cancel: &CancellationToken) -> Result<Option<Value>, ClusterError> {
         match list_of_engine(&self.engine, false, cancel).await?.remove(&self.place.name) {
             Some(details) if !is_local(&details) => Err(ClusterError::request(format!(
                 "the data of volume {} is not on its node",
@@ -163,10 +160,7 @@ impl VolumeFiles {
         Ok(containers.iter().any(|container| !is_of_services(container, &self.shared_with)))
     }
 
-    pub(crate) async fn check_unused(
-        &self,
-        cancel: &CancellationToken,
-    ) -> Result<(), ClusterError> {
+    pub async fn check_unused(&self, cancel: &CancellationToken) -> Result<(), ClusterError> {
         self.inspect(cancel).await?;
         match self.is_mounted(cancel).await? {
             true => Err(ClusterError::refusal(
@@ -188,7 +182,7 @@ impl VolumeFiles {
     }
 
     /// Unpacks an archive beside the volume. `compression` is an option of tar, or empty.
-    pub(crate) async fn stage(
+    pub async fn stage(
         &self,
         input: impl AsyncRead + Unpin + Send,
         compression: &str,
@@ -211,11 +205,7 @@ impl VolumeFiles {
     }
 
     /// Makes the staged files those of the volume.
-    pub(crate) async fn commit(
-        &self,
-        labels: &Value,
-        context: Context<'_>,
-    ) -> Result<(), ClusterError> {
+    pub async fn commit(&self, labels: &Value, context: Context<'_>) -> Result<(), ClusterError> {
         self.check_unused(context.cancel).await?;
         // From here on, an interruption would leave the volume empty.
         let (name, lasting) = (&self.place.name, &CancellationToken::new());
@@ -316,7 +306,7 @@ impl VolumeFiles {
     }
 }
 
-pub(crate) async fn copy_volume(
+pub async fn copy_volume(
     access: &SwarmAccess,
     from: &VolumePlace,
     to: &VolumePlace,
@@ -351,7 +341,7 @@ pub async fn export_volume(
 }
 
 /// Replaces the files of a volume by those of an archive, which may be a pipe.
-pub(crate) async fn import_volume(
+pub async fn import_volume(
     access: &SwarmAccess,
     place: &VolumePlace,
     archive: &Path,

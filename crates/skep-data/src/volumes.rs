@@ -23,20 +23,14 @@ use skep_swarm::{NodeId, NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
 use self::contents::{SIZE_TIMEOUT, is_local, is_of_task};
-pub(crate) use self::data::BUFFER;
 pub use self::{
-    contents::{Data, DataKind, read_machines},
-    data::export_volume,
-    gaps::DataGap,
-    inventory::Inventory,
-    moving::VolumeMove,
-};
-pub(crate) use self::{
-    contents::{classify_volume, is_anonymous, list_of_engine, read_machine},
-    data::{VolumeFiles, copy_volume, import_volume},
-    gaps::warn_of_ending_tasks,
-    inventory::Depth,
-    moving::plan_moves,
+    contents::{
+        Data, DataKind, classify_volume, is_anonymous, list_of_engine, read_machine, read_machines,
+    },
+    data::{BUFFER, VolumeFiles, copy_volume, export_volume, import_volume},
+    gaps::{DataGap, warn_of_ending_tasks},
+    inventory::{Depth, Inventory},
+    moving::{VolumeMove, plan_moves},
 };
 
 /// A volume of a node.
@@ -178,7 +172,7 @@ pub async fn list_stored(
 }
 
 /// Sets or removes the labels of volumes on a node, in one update.
-pub(crate) async fn label_node(
+pub async fn label_node(
     manager: &Engine,
     node: &NodeId,
     volumes: &BTreeSet<String>,
@@ -235,7 +229,7 @@ async fn delete_volume(
 }
 
 /// Removes a volume, and its pin unless a service still needs a node.
-pub(crate) async fn remove_volume(
+pub async fn remove_volume(
     access: &SwarmAccess,
     volume: &Volume,
     cancel: &CancellationToken,

@@ -20,17 +20,14 @@ sync -f "$1"
 
 impl VolumeFiles {
     /// Removes the staged files.
-    pub(crate) async fn discard_staged(
-        &self,
-        cancel: &CancellationToken,
-    ) -> Result<(), ClusterError> {
+    pub async fn discard_staged(&self, cancel: &CancellationToken) -> Result<(), ClusterError> {
         let remove = self.script("discarding", r#"rm -rf "$1""#).arg(self.staging_path());
         Ok(self.guest.run(&remove, cancel).await.map(drop)?)
     }
 
     /// Gives the volume the files that the first commit has set aside since its engine had the volumes `existing`. Its
     /// present files stay in another volume. Needs no disk space.
-    pub(crate) async fn undo_commit(
+    pub async fn undo_commit(
         &self,
         existing: &BTreeSet<String>,
         Context { events, cancel, .. }: Context<'_>,

@@ -9,7 +9,7 @@ use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_va
 use skep_swarm::NodeId;
 
 /// The labels of each node.
-pub(crate) type NodeLabels = BTreeMap<NodeId, BTreeMap<String, String>>;
+pub type NodeLabels = BTreeMap<NodeId, BTreeMap<String, String>>;
 
 /// From a node to its specification, its annotations, and each label.
 const LABELS: [u32; 3] = [3, 1, 2];
@@ -23,7 +23,7 @@ const REMOVE: u8 = 3;
 
 /// Encoded objects by their IDs.
 #[derive(Debug, Default)]
-pub(crate) struct StoredObjects {
+pub struct StoredObjects {
     nodes: BTreeMap<String, Vec<u8>>,
     services: BTreeMap<String, Vec<u8>>,
 }
@@ -65,7 +65,7 @@ impl StoredObjects {
         Some(())
     }
 
-    pub(crate) fn list_labels(&self) -> Option<NodeLabels> {
+    pub fn list_labels(&self) -> Option<NodeLabels> {
         let of_node = |node| -> Option<_> {
             let labels = select(node, &LABELS)?.into_iter();
             labels.map(|label| Some((read_text(label, 1)?, read_text(label, 2)?))).collect()
@@ -74,7 +74,7 @@ impl StoredObjects {
     }
 
     /// Returns the volumes and directories that services mount.
-    pub(crate) fn list_mount_sources(&self) -> Option<BTreeSet<String>> {
+    pub fn list_mount_sources(&self) -> Option<BTreeSet<String>> {
         let mut sources = BTreeSet::new();
         for service in self.services.values() {
             let own = select(service, &MOUNT_SOURCES)?.into_iter();
