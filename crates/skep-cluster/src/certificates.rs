@@ -1,15 +1,6 @@
-//! CA certificates on the machines of a cluster.
-//!
-//! The desired certificates are recorded before any machine is changed. Then all running machines get them in parallel,
-//! and the engines that must read them are restarted in the order of [`restarts`](crate::restarts). A machine that is off is updated
-//! when it is started (`machine::catch_up`), or by `up`. New machines have the certificates from the start.
-
-pub(crate) mod update;
+//! CA certificates on the machines of a cluster. [`skep_lifecycle::certificates`] describes the order of a change.
 
 pub use skep_access::certificates::{lifetimes, trust};
+pub use skep_lifecycle::certificates::{Installed, Removal, find, list, verify};
 
-pub use self::update::{Installed, Removal, find, list, verify};
 pub use crate::change::direct::{install_certificates as install, remove_certificates as remove};
-
-#[cfg(test)]
-mod tests;

@@ -28,6 +28,8 @@ mod temporary;
 mod upgrade;
 mod volumes;
 
+pub use skep_lifecycle::guard::enforce;
+
 pub(crate) use self::machines::import_machine;
 pub use self::{
     certificates::{install_certificates, remove_certificates},
@@ -46,4 +48,4 @@ pub use self::{
     upgrade::{Rehearsal, rehearse_upgrade, upgrade},
     volumes::{copy_volume, import_volume, move_volume, move_volumes_from, remove_volumes},
 };
-pub use crate::{executor::swarm::Initialized, guard::enforce, operation::JoinRequest};
+pub use crate::{executor::swarm::Initialized, operation::JoinRequest};

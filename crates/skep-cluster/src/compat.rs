@@ -9,8 +9,7 @@ pub(crate) mod modules {
     pub use super::{desired, find, up};
     pub use crate::{
         images::registry,
-        machines::{adopt, dissolve, down, power, standby as rest, unfinished},
-        snapshots::{clones, guest_systems},
+        machines::{dissolve, power, standby as rest},
     };
     pub use skep_access::{
         certificates::{lifetimes, trust},
@@ -18,6 +17,10 @@ pub(crate) mod modules {
         drivers as choice,
         state::{problems as ailment, status, survey},
         store::{home, record},
+    };
+    pub use skep_lifecycle::{
+        machines::{adopt, down, unfinished},
+        snapshots::{clones, guest_systems},
     };
 }
 

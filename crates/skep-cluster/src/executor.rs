@@ -37,18 +37,18 @@ use skep_access::{
     },
 };
 use skep_context::Context;
+use skep_lifecycle::{
+    guard::GuardApproval,
+    machines::Stage,
+    restarts::{self, RestartOptions},
+};
 use skep_model::{ClusterName, MachineName};
 use skep_store::Lock;
 use skep_swarm::Swarm;
 
 use self::clearance::Needs;
 pub use self::{assembly::Report, preview::ActionPlan};
-use crate::{
-    guard::GuardApproval,
-    machines::Stage,
-    operation::{Operation, Order, Phase},
-    restarts::{self, RestartOptions},
-};
+use crate::operation::{Operation, Order, Phase};
 
 pub(crate) type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
 

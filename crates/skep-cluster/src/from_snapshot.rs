@@ -2,13 +2,10 @@
 
 use skep_access::{Cluster, ClusterError, Home};
 use skep_context::Context;
+use skep_lifecycle::snapshots::{self, clones::Identity};
 use skep_model::{ClusterName, NameError};
 
-use crate::{
-    ClusterSpec, change,
-    execute::Report,
-    snapshots::{self, clones::Identity},
-};
+use crate::{ClusterSpec, change, execute::Report};
 
 /// Creates the cluster `name` from a snapshot, unless the cluster exists. `from` is the name of one of its own
 /// snapshots, or `CLUSTER/SNAPSHOT`.

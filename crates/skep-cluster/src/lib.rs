@@ -65,7 +65,6 @@ pub mod deployment;
 pub mod execute;
 mod executor;
 mod from_snapshot;
-pub mod guard;
 pub mod images;
 pub mod import;
 pub mod machines;
@@ -74,14 +73,11 @@ mod operation;
 mod planner;
 pub mod recovery;
 
-pub mod restarts;
-pub mod snapshots;
 pub mod spec;
 pub mod state;
 pub mod support;
 pub mod tasks;
 mod tree;
-pub mod upgrade;
 pub mod watch;
 
 pub use from_snapshot::create_from_snapshot;
@@ -92,6 +88,7 @@ pub use skep_access::{
     error, store,
 };
 pub use skep_data::volumes;
+pub use skep_lifecycle::{guard, restarts, snapshots, upgrade};
 pub use skep_machine::HostEngine;
 pub use spec::ClusterSpec;
 

@@ -24,6 +24,10 @@ use skep_access::{
 };
 use skep_context::Context;
 use skep_engine::Engine;
+use skep_lifecycle::machines::{
+    engine_versions::{check_engines, choose_engines},
+    gone, unfinished,
+};
 use skep_machine::{DriverKind, Request, subnet::overlay_pools};
 use skep_model::{Check, ClusterName, MachineName, MachineState, Role};
 use skep_service::pins;
@@ -33,10 +37,6 @@ use tokio_util::sync::CancellationToken;
 use self::{hosts::check_hosts, logins::Logins};
 use crate::{
     ClusterSpec,
-    machines::{
-        engine_versions::{check_engines, choose_engines},
-        gone, unfinished,
-    },
     recovery::diagnosis::check_recovered,
     spec::{
         Nodes,

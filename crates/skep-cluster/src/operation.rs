@@ -18,6 +18,13 @@ use std::{
 use secrecy::SecretString;
 use serde_json::{Map, Value};
 use skep_data::volumes::{Volume, VolumeMove, VolumePlace};
+use skep_lifecycle::{
+    import::machine::ImportedMachine,
+    machines::{NewMachine, switch::Power, switch_all::StandbyMode},
+    restarts::{RestartOptions, StoppedTasks},
+    snapshots::clones::Identity,
+    upgrade::NodeUpgrade,
+};
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName, MachineState, Mount, Role, Size};
 use skep_pki::{CaCertificate, Registry};
@@ -33,13 +40,8 @@ use crate::{
     backup::{Backup, BackupRequest},
     deployment::{Deployment, ImageBuilds, Preparations, VolumePin},
     images::{ImageCopy, ImageSource, ImageTransfer, registry::RegistryRequest},
-    import::machine::ImportedMachine,
-    machines::{NewMachine, switch::Power, switch_all::StandbyMode},
     recovery::swarm::Recovery,
-    restarts::{RestartOptions, StoppedTasks},
-    snapshots::clones::Identity,
     state::Script,
-    upgrade::NodeUpgrade,
 };
 
 /// One thing that the executor does. Where a field is called `machines` and is empty, it means all.

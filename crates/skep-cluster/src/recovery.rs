@@ -9,11 +9,11 @@ pub(crate) mod rejoin;
 pub(crate) mod swarm;
 
 pub use skep_access::rebuild;
+pub use skep_lifecycle::machines::gone::list_gone;
+pub use skep_lifecycle::machines::unfinished;
 
 pub use self::{
     addresses::read_node_addresses,
     diagnosis::{RecoveryOptions, check_recovered},
     swarm::Recovery,
 };
-pub use crate::machines::gone::list_gone;
-pub use crate::machines::unfinished;

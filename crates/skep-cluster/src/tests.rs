@@ -1,5 +1,8 @@
 //! A store with the fake driver, for the tests of several modules.
 
+mod certificates;
+mod machines;
+
 use std::{sync::Arc, time::Duration};
 
 use skep_access::{Cluster, ClusterError, Home, Settings};

@@ -2,19 +2,21 @@
 
 use skep_access::{Cluster, ClusterError, MachineRecord, state::status::states};
 use skep_context::Context;
-use skep_model::{MachineName, MachineState, Role};
-use tokio_util::sync::CancellationToken;
-
-use crate::{
-    executor::{ActionPlan, Executor},
+use skep_lifecycle::{
     guard::Loss,
     machines::{
         gone,
         switch::Power,
         switch_all::{StandbyMode, can_rest},
     },
-    operation::{Operation, Order, Phase},
     restarts::{RestartOptions, StoppedTasks},
+};
+use skep_model::{MachineName, MachineState, Role};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    executor::{ActionPlan, Executor},
+    operation::{Operation, Order, Phase},
 };
 
 /// An action on existing machines. [`change::machines`](crate::change::machines()) runs it.

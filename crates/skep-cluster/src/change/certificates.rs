@@ -1,14 +1,11 @@
 //! Changes of the CA certificates that machines trust.
 
 use skep_access::connect::answers::{Answers, Scope};
+use skep_lifecycle::certificates::{Installed, Removal};
 use skep_pki::{CaCertificate, Registry};
 
 use super::planned::Change;
-use crate::{
-    certificates::{Installed, Removal},
-    executor::Executor,
-    operation::Operation,
-};
+use crate::{executor::Executor, operation::Operation};
 
 /// Installs CA certificates: see [`install`](crate::certificates::install).
 pub fn install_certificates<'a>(

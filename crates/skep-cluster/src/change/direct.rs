@@ -8,6 +8,12 @@ use skep_access::{
     connect::answers::{Answers, Scope},
 };
 use skep_context::Context;
+use skep_lifecycle::{
+    certificates::{Installed, Removal},
+    guard::GuardApproval,
+    machines::{switch::Power, switch_all::StandbyMode},
+    restarts::RestartOptions,
+};
 use skep_model::{ClusterName, MachineName};
 use skep_pki::{CaCertificate, Registry};
 
@@ -17,13 +23,9 @@ use super::{
     planned::Change,
 };
 use crate::{
-    certificates::{Installed, Removal},
     executor::Executor,
-    guard::GuardApproval,
     images::registry::RegistryRequest,
-    machines::{switch::Power, switch_all::StandbyMode},
     operation::{Operation, Order, Phase},
-    restarts::RestartOptions,
 };
 
 /// Changes the power state of machines in parallel; restarts follow the order of [`restarts`](crate::restarts).

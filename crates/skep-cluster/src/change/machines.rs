@@ -4,18 +4,17 @@ use std::sync::Arc;
 
 use skep_access::{Cluster, ClusterError, Home};
 use skep_context::Context;
+use skep_lifecycle::{
+    import::machine::ImportedMachine,
+    machines::{NewMachine, Stage, down::Removed, switch_all::StandbyMode},
+};
 use skep_model::{ClusterName, MachineName};
 
 use super::{
     action::{ClusterAction, MachineAction, plan_removal},
     planned::Change,
 };
-use crate::{
-    executor::Executor,
-    import::machine::ImportedMachine,
-    machines::{NewMachine, Stage, down::Removed, switch_all::StandbyMode},
-    operation::Operation,
-};
+use crate::{executor::Executor, operation::Operation};
 
 /// Creates a machine outside of any swarm, as [`create`](crate::machines::create()) does. Also copies the images to it
 /// that the cluster's services use, and that no registry has.

@@ -2,13 +2,14 @@
 
 use skep_access::{Cluster, ClusterError};
 use skep_context::Context;
+use skep_lifecycle::guard::enforce;
 use skep_model::Role;
 use skep_swarm::{
     Change as Membership, Node, NodeId, NodeUpdate, Swarm, quorum::judge, select::find,
 };
 
 use super::planned::Change;
-use crate::{executor::Executor, guard::enforce, operation::Operation};
+use crate::{executor::Executor, operation::Operation};
 
 /// Nodes of a swarm to change, one after the other.
 #[derive(Debug)]

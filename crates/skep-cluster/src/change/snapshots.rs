@@ -4,17 +4,17 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use skep_access::{Cluster, Home};
 use skep_context::Context;
+use skep_lifecycle::snapshots::{
+    Snapshot,
+    clones::{Copies, Identity},
+    find,
+};
 use skep_model::ClusterName;
 
 use super::planned::Change;
 use crate::{
     executor::Executor,
     operation::{Operation, Order, Phase},
-    snapshots::{
-        Snapshot,
-        clones::{Copies, Identity},
-        find,
-    },
 };
 
 fn since_epoch(home: &Home) -> Duration {

@@ -2,10 +2,9 @@
 
 use skep_access::{ClusterError, Home};
 use skep_context::Context;
+use skep_lifecycle::machines::down::down;
 use skep_model::ClusterName;
 use tokio_util::sync::CancellationToken;
-
-use crate::machines::down::down;
 
 /// Returns the same name for each trial of a swarm, so that the next one removes what a killed one has left.
 pub(super) fn name_cluster(purpose: &str, swarm: &str) -> Result<ClusterName, ClusterError> {

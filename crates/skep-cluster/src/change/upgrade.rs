@@ -10,6 +10,13 @@ use skep_access::{
     Cluster, ClusterError, engine_versions::EngineVersions, state::survey::survey_once_led,
 };
 use skep_context::Context;
+use skep_lifecycle::{
+    snapshots::{check_driver, clones::Identity},
+    upgrade::{
+        UpgradedNode,
+        plan::{NewestVersions, plan_upgrades},
+    },
+};
 use skep_service::{Services, pins::is_held};
 
 use super::{
@@ -21,11 +28,6 @@ use crate::{
     executor::{Executor, services::list_healthy},
     images::plan_copies_for_drain,
     operation::{Operation, Order, Phase},
-    snapshots::{check_driver, clones::Identity},
-    upgrade::{
-        UpgradedNode,
-        plan::{NewestVersions, plan_upgrades},
-    },
 };
 
 /// Gives machines this program's guest system with the `wanted` engines, and hosts their packages: see

@@ -13,6 +13,10 @@ use skep_access::{
     },
 };
 use skep_context::Context;
+use skep_lifecycle::machines::{
+    down::{Removed, down},
+    unfinished::{self, Removal, removal},
+};
 use skep_machine::{
     DriverKind, MachineError, MachineId, Work,
     roles::{Discovery as _, Lifecycle as _, PowerControl as _},
@@ -24,10 +28,6 @@ use crate::{
     ClusterSpec,
     execute::{Report, up},
     file::Node,
-    machines::{
-        down::{Removed, down},
-        unfinished::{self, Removal, removal},
-    },
     plan::{Step, plan},
     spec::Nodes,
     tests::{Bench, pair},

@@ -10,6 +10,16 @@ use skep_access::{
     store::{existing, journal, marks},
 };
 use skep_context::{Context, pause, scaled};
+use skep_lifecycle::{
+    machines::{
+        adopt::Allowed,
+        clone_secrets,
+        engine_versions::choose_engines,
+        provision::{MachineProvisioner, Provisioned},
+        unfinished,
+    },
+    restarts,
+};
 use skep_machine::{MachineError, Provider, Work};
 use skep_model::{ClusterName, MachineName, MachineState, Role};
 use skep_pki::AnchorName;
@@ -25,16 +35,8 @@ use super::{
 };
 use crate::{
     ClusterSpec,
-    machines::{
-        adopt::Allowed,
-        clone_secrets,
-        engine_versions::choose_engines,
-        provision::{MachineProvisioner, Provisioned},
-        unfinished,
-    },
     observe::current_and_desired,
     operation::{Assembly, Step},
-    restarts,
 };
 
 /// The interval of connection attempts, and the time limit for all endpoints.

@@ -2,9 +2,10 @@
 
 use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_context::Context;
+use skep_lifecycle::machines::reset::reset_node;
 use skep_swarm::LocalState;
 
-use crate::{machines::reset::reset_node, recovery::addresses};
+use crate::recovery::addresses;
 
 /// A node that cannot start.
 pub(super) struct BrokenNode<'a> {

@@ -5,15 +5,17 @@ use std::{sync::atomic::Ordering, time::Duration};
 use skep_access::{ClusterError, ClusterRecord, store::locks};
 use skep_context::{Context, scaled};
 use skep_data::volumes::warn_of_ending_tasks;
+use skep_lifecycle::{
+    guard::{GuardApproval, Loss, guard, guard_demotion, membership},
+    machines::switch_all::StandbyMode,
+};
 use skep_model::{Event, Events, MachineName, Reason};
 use skep_store::Lock;
 use skep_swarm::NodeId;
 
 use super::{Executor, lock};
 use crate::{
-    guard::{GuardApproval, Loss, guard, guard_demotion, membership},
     images::plan_copies_for_drain,
-    machines::switch_all::StandbyMode,
     operation::{Locks, Operation, Order, Phase, Risk},
 };
 

@@ -7,23 +7,20 @@ use skep_access::{
 };
 use skep_data::volumes;
 use skep_guest::Guest;
-use skep_service::{Services, pins::HERE};
-
-use super::{Output, Pending, Run, assembly, services};
-use crate::{
-    backup::take_backup,
+use skep_lifecycle::{
     certificates::update as certificates,
-    images,
     import::machine::import_machine,
     machines::{
         adopt::without_force, create::create, dissolution::dissolve_swarm, down::down, maintenance,
         registry, remove::remove_cleared, reset, switch::switch_and_check, switch_all,
     },
-    operation::Operation,
-    recovery::rejoin::rejoin_node,
     snapshots::{self, clones},
     upgrade::systems::prepare_guest_system,
 };
+use skep_service::{Services, pins::HERE};
+
+use super::{Output, Pending, Run, assembly, services};
+use crate::{backup::take_backup, images, operation::Operation, recovery::rejoin::rejoin_node};
 
 /// Boxes an operation, so that the executor's future is not as large as the largest one.
 fn boxed<'a, T: Send + 'static>(

@@ -5,6 +5,15 @@ use std::time::Duration;
 use skep_access::{Cluster, ClusterError, MachineRecord, store::edit::update_record};
 use skep_context::{Context, scaled};
 use skep_guest::Command;
+use skep_lifecycle::{
+    machines::{
+        NewMachine,
+        create::create,
+        provision::{is_down, machine_plan, revive_engine},
+        switch::{Power, switch_and_check},
+    },
+    restarts::RestartOptions,
+};
 use skep_machine::{MachinePlan, Work};
 use skep_model::{Advice, MachineName, MachineState, Mount, Reason, Size};
 use skep_service::{Services, api::Id};
@@ -13,14 +22,7 @@ use skep_store::Journal;
 use super::Run;
 use crate::{
     images::{ImageCopy, copy_image, plan_copies_for_services},
-    machines::{
-        NewMachine,
-        create::create,
-        provision::{is_down, machine_plan, revive_engine},
-        switch::{Power, switch_and_check},
-    },
     operation::{Operation, Order, Phase},
-    restarts::RestartOptions,
     state::Script,
 };
 

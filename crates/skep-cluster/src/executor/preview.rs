@@ -10,6 +10,12 @@ use skep_access::{
     },
 };
 use skep_guest::certificate::{Listed, restart_due};
+use skep_lifecycle::{
+    certificates::update as certificates,
+    guard::{GuardApproval, Loss},
+    machines::{NewMachine, create::can_take},
+    snapshots::{self, clones},
+};
 use skep_model::{ClusterName, MachineName};
 use skep_pki::{Anchor, CaCertificate, Registry};
 use skep_service::drain::DrainPlan;
@@ -17,15 +23,11 @@ use skep_swarm::LocalNodeState;
 
 use super::{Executor, clearance::Needs};
 use crate::{
-    certificates::update as certificates,
-    guard::{GuardApproval, Loss},
     images::{
         self, ImageSource,
         registry::{RegistryRequest, choose},
     },
-    machines::{NewMachine, create::can_take},
     operation::{Operation, Phase, Risk, Step},
-    snapshots::{self, clones},
 };
 
 type Steps = Vec<(String, &'static str)>;

@@ -9,6 +9,7 @@ use skep_access::{
     state::{stale_nodes::orphaned_nodes, survey::remember},
 };
 use skep_context::scaled;
+use skep_lifecycle::{guard::enforce, machines::gone};
 use skep_model::{Advice, MachineName, Reason, Role};
 use skep_swarm::{
     Change, InitOptions, JoinOptions, Node, NodeId, NodeRole, NodeUpdate, Swarm, SwarmError,
@@ -17,11 +18,7 @@ use skep_swarm::{
 use tokio_util::sync::CancellationToken;
 
 use super::Run;
-use crate::{
-    guard::enforce,
-    machines::gone,
-    operation::{JoinRequest, Operation},
-};
+use crate::operation::{JoinRequest, Operation};
 
 /// The result of a swarm's initialization.
 #[derive(Debug)]

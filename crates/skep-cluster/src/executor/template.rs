@@ -16,16 +16,14 @@ use futures_util::future::{join_all, try_join_all};
 use skep_access::{Cluster, ClusterError, ClusterRecord, MachineRecord, swarms::format_names};
 use skep_context::{Context, deadline_after};
 use skep_guest::Guest;
+use skep_lifecycle::machines::{provision::machine_plan, unfinished};
 use skep_machine::{MachineError, Provider, Work, roles::SwarmTemplates, subnet::overlay_pools};
 use skep_model::{MachineName, Reason};
 use skep_os::{Template, TemplateKey};
 use skep_swarm::{Expected, NodeId};
 
 use self::saved::{Fit, SavedNode, SavedSwarm, Shape};
-use crate::{
-    ClusterSpec,
-    machines::{provision::machine_plan, unfinished},
-};
+use crate::ClusterSpec;
 
 /// The sizes of swarms that are saved. A single machine gains little, and each machine takes disk space.
 const SMALLEST: usize = 2;

@@ -3,14 +3,11 @@
 use futures_util::future::join_all;
 use skep_access::{ClusterError, ClusterRecord, EngineOptions, Home};
 use skep_context::Context;
+use skep_lifecycle::machines::{NewMachine, create::can_take};
 use skep_machine::{DriverKind, DriverOptions};
 use skep_model::{Check, ClusterName, Verdict};
 
-use crate::{
-    ClusterSpec,
-    file::Address,
-    machines::{NewMachine, create::can_take},
-};
+use crate::{ClusterSpec, file::Address};
 
 /// Checks whether all hosts that are not in the cluster yet can be adopted. Changes nothing.
 ///

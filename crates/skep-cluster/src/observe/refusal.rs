@@ -9,6 +9,7 @@ use skep_access::{
     },
     swarms::SwarmConflict,
 };
+use skep_lifecycle::machines::unfinished;
 use skep_machine::DriverOptions;
 use skep_model::{MachineName, Role};
 use skep_swarm::Swarm;
@@ -16,7 +17,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     ClusterSpec,
-    machines::unfinished,
     spec::file::{Address, Node},
     state::ClusterState,
 };

@@ -1,5 +1,9 @@
 //! What each operation shows in a plan, and what the executor must do before it runs.
 
+use skep_lifecycle::{
+    guard::Loss,
+    machines::{switch::Power, switch_all::StandbyMode},
+};
 use skep_model::{MachineName, MachineState, Role};
 use skep_swarm::{Availability, Node, NodeId, NodeUpdate};
 
@@ -7,11 +11,7 @@ use super::{
     Operation,
     step::{DELETES_DISK, MOVES_CONSTRAINED, MOVES_TASKS, RESTARTS_ENGINES, Step},
 };
-use crate::{
-    guard::Loss,
-    machines::{switch::Power, switch_all::StandbyMode},
-    recovery::swarm::Source,
-};
+use crate::recovery::swarm::Source;
 
 const MAY_RESTART: &str = "restarts its engine, if necessary";
 

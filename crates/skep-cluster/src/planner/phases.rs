@@ -9,6 +9,7 @@
 use std::path::Path;
 
 use skep_access::{ClusterError, ClusterRecord, Home};
+use skep_lifecycle::restarts::RestartOptions;
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName};
 use skep_service::{
@@ -22,7 +23,6 @@ use crate::{
     deployment::{Deployment, Outlook},
     observe::{Observed, hosts},
     operation::{Assembly, Operation, Order, Phase, Step},
-    restarts::RestartOptions,
     spec::Nodes,
     state::Script,
 };

@@ -11,6 +11,7 @@ use skep_access::{
 };
 use skep_context::Context;
 use skep_engine::Engine;
+use skep_lifecycle::{guard::keep_registry, machines::unfinished::is_unfinished};
 use skep_model::{ClusterName, MachineName, Role};
 use skep_service::{
     Services,
@@ -27,9 +28,7 @@ use super::{
 use crate::{
     ClusterSpec,
     deployment::{Deployment, Preparations},
-    guard::keep_registry,
     images,
-    machines::unfinished::is_unfinished,
     observe::{Observed, observe_cluster},
     operation::{Operation, Step},
     spec::file::Availability,

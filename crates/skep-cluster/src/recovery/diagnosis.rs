@@ -17,16 +17,14 @@ use skep_access::{
 use skep_context::{deadline_after, poll_until, scaled};
 use skep_data::manager_state::ManagerState;
 use skep_guest::Command;
+use skep_lifecycle::machines::gone::{clear_returned, list_gone};
 use skep_model::{MachineName, MachineState, Role};
 use skep_swarm::{LocalNodeState, LocalState, Node, NodeState, quorum::needed};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::restoration::plan_restoration;
 use super::swarm::{Recovery, Source, clear_marks};
-use crate::{
-    backup::Backup,
-    machines::gone::{clear_returned, list_gone},
-};
+use crate::backup::Backup;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

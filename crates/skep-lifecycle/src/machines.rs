@@ -1,0 +1,35 @@
+//! Machines of a cluster, individually or all together: creation, power, provisioning, removal.
+//!
+//! [`create()`] creates a machine without a role, as docker-machine does. It joins a swarm when the user
+//! runs `skep swarm join` or `docker swarm join`, and `up` does not change its membership. Machines of one
+//! driver share a cluster, and so a network: see `docs/design/0007`.
+
+pub mod adopt;
+pub mod clone_secrets;
+pub mod create;
+pub mod dissolution;
+pub mod down;
+pub mod engine_versions;
+pub mod gone;
+mod incomplete;
+mod leave;
+pub mod maintenance;
+mod placement;
+pub mod provision;
+pub(crate) mod pruned;
+pub mod registry;
+pub mod remove;
+mod request;
+pub mod reset;
+pub mod switch;
+pub mod switch_all;
+pub mod unfinished;
+
+pub(crate) use self::placement::record_for;
+pub use self::{
+    create::{can_take, create},
+    down::down,
+    incomplete::check_name,
+    placement::place_for,
+    request::{NewMachine, Stage},
+};

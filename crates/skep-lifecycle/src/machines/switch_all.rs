@@ -1,0 +1,215 @@
+//! Stopping or suspending a whole cluster, and resuming it.
+//!
+//! This does not protect the quorum, because all machines stop and start together.
+
+use std::time::Duration;
+
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord, MachineRecord,
+    state::{status::states, survey::survey},
+    store::{locks, marks},
+};
+use skep_context::{Context, deadline_after, scaled};
+use skep_guest::Guest;
+use skep_machine::MachineId;
+use skep_model::{Advice, Events, MachineState, Reason, Role};
+use skep_swarm::{Expected, LocalNodeState};
+
+use crate::{
+    guard::survey_after_role_changes,
+    machines::{
+        clone_secrets::renew_secrets,
+        gone::{clear_returned, list_gone},
+        incomplete,
+        pruned::recreate_if_pruned,
+        switch::{Power, all_at_once, check_node, run_as_step, switch_power},
+    },
+};
+
+/// Interval between queries for a manager.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Timeout for the first manager, before all machines are queried.
+const FIRST_MANAGER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time to wait for all nodes, before checking which machines are nodes.
+const NODES_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How a cluster is put on standby.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StandbyMode {
+    /// All machines are off.
+    Stopped,
+    /// All machines are suspended: they keep their memory, and resume from there.
+    Suspended,
+}
+
+/// Stops or suspends a cluster. The caller holds the locks.
+pub async fn stop_all(
+    cluster: &Cluster,
+    how: StandbyMode,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    put_to_rest(cluster, how, context).await?;
+    incomplete::clear_marks(cluster, &cluster.record().machines)
+}
+
+/// Checks whether a cluster's driver supports this.
+///
+/// # Errors
+/// [`ClusterError::Guarded`] if it cannot suspend machines.
+pub fn can_rest(record: &ClusterRecord, how: StandbyMode) -> Result<(), ClusterError> {
+    if how == StandbyMode::Stopped || record.driver.features().suspends {
+        return Ok(());
+    }
+    let reason = format!(
+        "driver {} cannot suspend machines: stop them instead, which stops their tasks",
+        record.driver
+    );
+    let fix = Advice::StopCluster(record.name.clone());
+    Err(ClusterError::Guarded { reason: reason.into(), fix })
+}
+
+/// As [`stop_all`], without counting the machines as used.
+pub(crate) async fn put_to_rest(
+    cluster: &Cluster,
+    how: StandbyMode,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let (record, home) = (cluster.record(), cluster.home());
+    if how == StandbyMode::Suspended {
+        let step = context.events.step("", "suspending");
+        let ids: Vec<MachineId> = record.machines.iter().map(|one| cluster.id(one)).collect();
+        let driver = home.provider(record.driver);
+        return Ok(step.end_with(driver.suspend(&ids, context).await)?);
+    }
+    // Saved now, because machines that are off cannot be queried for their roles.
+    let names: Vec<_> = record.machines.iter().map(|machine| machine.name.clone()).collect();
+    if let Ok((survey, _)) = survey_after_role_changes(cluster, &names, context.cancel).await {
+        survey.save_in(home, &record.name, |_| {})?;
+        clear_returned(cluster, &survey)?;
+    }
+    let all: Vec<_> = record.machines.iter().collect();
+    let driver = home.provider(record.driver);
+    let stop = |machine| {
+        switch_power(cluster, machine, Power::Off, MachineState::Running, driver.as_ref(), context)
+    };
+    all_at_once(&all, context, stop).await
+}
+
+/// As [`start_all`], for a cluster that was just restored or cloned, whose locks did not exist before.
+pub(crate) async fn lock_and_start_all(
+    cluster: &Cluster,
+    context: Context<'_>,
+) -> Result<bool, ClusterError> {
+    let (record, home) = (cluster.record(), cluster.home());
+    let _lock = locks::lock_cluster(home, &record.name, context).await?;
+    let _locks =
+        locks::lock_machines(home, &record.name, record.machines.iter().map(|one| &one.name))?;
+    start_all(cluster, context).await
+}
+
+/// Starts or resumes a cluster, and returns whether any machine was not running. The caller holds the locks.
+pub async fn start_all(cluster: &Cluster, context: Context<'_>) -> Result<bool, ClusterError> {
+    let (record, home) = (cluster.record(), cluster.home());
+    let (mut found, gone) = (states(cluster).await?, list_gone(cluster)?);
+    found.retain(|(machine, _)| !gone.contains(&machine.name));
+    for name in &gone {
+        context.events.warn(name, "it is not started, because the swarm has continued without it");
+    }
+    if marks::recovery(home, &record.name).is_set() {
+        for (machine, _) in found.iter().filter(|(_, state)| !state.exists()) {
+            Box::pin(recreate_if_pruned(cluster, &machine.name, context)).await?;
+        }
+    }
+    let rested = found.iter().any(|(_, state)| *state != MachineState::Running);
+    // A machine that was saved in VirtualBox's window needs its clock set, which requires a login.
+    let is_suspended = |state| state == MachineState::Saved && record.driver.features().suspends;
+    let of = |saved: bool| {
+        let chosen = found.iter().filter(|(_, state)| is_suspended(*state) == saved);
+        chosen.map(|(machine, _)| machine).collect::<Vec<_>>()
+    };
+    // Suspended machines resume with running engines: only the others are waited for.
+    let (saved, others) = (of(true), of(false));
+    let driver = home.provider(record.driver);
+    let resume = async |machine: &MachineRecord| {
+        let id = cluster.id(machine);
+        Ok(run_as_step(context.events, machine, "starting", driver.start(&id, context)).await?)
+    };
+    all_at_once(&saved, context, resume).await?;
+    let state_of = |machine: &MachineRecord| {
+        let own = found.iter().find(|(one, _)| one.name == machine.name);
+        own.map_or(MachineState::Absent, |(_, state)| *state)
+    };
+    let start = |machine| {
+        switch_power(cluster, machine, Power::On, state_of(machine), driver.as_ref(), context)
+    };
+    all_at_once(&others, context, start).await?;
+    all_at_once(&others, context, |machine| check_node(cluster, machine, context)).await?;
+    if record.machines.iter().any(|machine| machine.role.is_some()) {
+        let step = context.events.step("", "waiting for all nodes to be ready");
+        step.end_with(members_ready(cluster, context).await)?;
+        renew_secrets(cluster, None, context).await?;
+    }
+    marks::restoration(home.layout().cluster(&record.name).directory()).clear()?;
+    incomplete::clear_marks(cluster, &record.machines)?;
+    Ok(rested)
+}
+
+/// Waits for the nodes of the swarm. Only checks which machines are nodes if that takes long,
+/// because the check needs a login to each machine.
+async fn members_ready(cluster: &Cluster, context: Context<'_>) -> Result<(), ClusterError> {
+    let gone = list_gone(cluster)?;
+    let is_member =
+        |machine: &&MachineRecord| machine.role.is_some() && !gone.contains(&machine.name);
+    let machines = cluster.record().machines.iter().filter(is_member);
+    let expected = |machine: &MachineRecord| Expected::host(machine.name.as_str());
+    let all: Vec<_> = machines.clone().map(expected).collect();
+    let first = context.timeout.min(scaled(NODES_TIMEOUT));
+    let late = match wait_for_swarm(cluster, &all, context.within(first)).await {
+        Err(error) if !error.is_cancelled() && context.timeout > first => error,
+        ended => return ended,
+    };
+    let found = survey(cluster, context.cancel).await?;
+    let has_left = |machine: &&MachineRecord| {
+        let local = found.local(&machine.name);
+        local.is_some_and(|local| local.state == LocalNodeState::Inactive)
+    };
+    let (left, members): (Vec<_>, Vec<_>) = machines.partition(has_left);
+    if members.is_empty() {
+        return Err(late);
+    }
+    for machine in left {
+        let advice = Advice::JoinAgain(cluster.record().name.clone());
+        context.events.warn(&machine.name, Reason::new("it is no longer in a swarm", advice));
+    }
+    let members: Vec<_> = members.into_iter().map(expected).collect();
+    wait_for_swarm(cluster, &members, context.within(context.timeout.saturating_sub(first))).await
+}
+
+/// Waits until a manager responds, and then for the nodes.
+async fn wait_for_swarm(
+    cluster: &Cluster,
+    nodes: &[Expected],
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let (end, cancel) = (deadline_after(context.timeout), context.cancel);
+    // A machine that has just resumed rejects logins for a moment. Waiting for one manager avoids
+    // queries to all others: each login to an emulated machine takes a second.
+    let mut machines = cluster.record().machines.iter();
+    let manager = machines.find(|machine| machine.role == Some(Role::Manager));
+    if let Some(Ok(access)) = manager.map(|manager| cluster.access(manager)) {
+        let (events, timeout) =
+            (&Events::none(), context.timeout.min(scaled(FIRST_MANAGER_TIMEOUT)));
+        let let_in = Guest::wait(&access, Context { events, timeout, ..context }).await;
+        if let_in.is_err() && cancel.is_cancelled() {
+            return Err(ClusterError::Cancelled);
+        }
+    }
+    cluster.wait_until_ready(nodes, POLL_INTERVAL, end, cancel).await
+}
+
+/// Earlier name of [`StandbyMode`].
+#[doc(hidden)]
+#[deprecated(note = "use `StandbyMode`")]
+pub use self::StandbyMode as Rest;

@@ -1,0 +1,337 @@
+//! Upgrades one machine, or restores it.
+
+use std::collections::BTreeMap;
+
+use secrecy::SecretString;
+use serde::Serialize;
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    error::{UpgradeError, with_causes},
+    state::survey::{Survey, survey},
+    store::marks::{self, BeforeUpgrade},
+};
+use skep_context::Context;
+use skep_data::volumes::read_machine;
+use skep_guest::Command;
+use skep_model::{EngineVersion, MachineName, MachineState, Role};
+use skep_service::Services;
+use skep_swarm::{LocalNodeState, Node};
+
+use super::{
+    evacuation::Evacuation,
+    health::{Required, await_ready, read_unlock_key, unlock_node},
+    requests::{RequestCount, count_requests_during},
+    systems::{SystemVersion, install_system, read_guest_system},
+};
+use crate::restarts::{StoppedTasks, give_back};
+
+/// The name of a manager's saved state, in its engine's directory.
+const SAVED_STATE: &str = "swarm-before-upgrade";
+
+/// Succeeds if no engine has started the node since its state was saved: each start writes `docker-state.json`.
+const IS_UNTOUCHED: &str =
+    r#"[ -f "$1/$2.tar.gz" ] && ! [ "$1/swarm/docker-state.json" -nt "$1/$2.tar.gz" ]"#;
+
+/// The planned upgrade of a machine.
+#[derive(Debug, Clone)]
+pub struct NodeUpgrade {
+    pub machine: MachineName,
+    pub(super) before: BeforeUpgrade,
+    pub to: SystemVersion,
+    /// Further lines of the plan, with their consequences.
+    pub(super) notes: Vec<(String, &'static str)>,
+}
+
+/// A machine after its upgrade.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct UpgradedNode {
+    pub machine: MachineName,
+    pub before: EngineVersion,
+    pub after: EngineVersion,
+    /// The requests to each published service meanwhile.
+    pub requests: BTreeMap<String, RequestCount>,
+}
+
+/// Returns the version of a machine's engine.
+pub(super) fn read_version(
+    survey: &Survey,
+    machine: &MachineName,
+) -> Result<EngineVersion, UpgradeError> {
+    let version =
+        survey.engine(machine).and_then(|engine| EngineVersion::of_release(engine.release()));
+    version.ok_or_else(|| UpgradeError::NotReady {
+        reason: format!("the engine of {machine} reports no version"),
+    })
+}
+
+/// Returns a machine's node, and a manager that lists it.
+pub(super) fn find_node<'s>(
+    survey: &'s Survey,
+    machine: &MachineName,
+) -> Option<(Services, &'s Node)> {
+    let manager = survey.swarm_of(machine)?.managers.iter().find_map(|name| survey.engine(name))?;
+    Some((Services::new(manager), survey.node_of(machine)?))
+}
+
+impl NodeUpgrade {
+    pub fn list_steps(&self) -> Vec<(String, &'static str)> {
+        let (machine, from) = (&self.machine, self.before.version);
+        let step = match self.to.engine {
+            Some(to) if to == from => format!("~ upgrade {machine} with the same Docker {to}"),
+            Some(to) if to < from => format!("~ downgrade {machine} from Docker {from} to {to}"),
+            Some(to) => format!("~ upgrade {machine} from Docker {from} to {to}"),
+            None => format!("~ upgrade {machine} from Docker {from} to its distribution's"),
+        };
+        [(step, "drains and restarts it")].into_iter().chain(self.notes.clone()).collect()
+    }
+
+    pub async fn run(
+        &self,
+        cluster: &Cluster,
+        context: Context<'_>,
+    ) -> Result<UpgradedNode, ClusterError> {
+        match Box::pin(self.prepare_and_replace(cluster, context)).await {
+            Err(_) if context.cancel.is_cancelled() => Err(ClusterError::Cancelled),
+            upgraded => upgraded,
+        }
+    }
+
+    async fn prepare_and_replace(
+        &self,
+        cluster: &Cluster,
+        context: Context<'_>,
+    ) -> Result<UpgradedNode, ClusterError> {
+        let (name, cancel) = (&self.machine, context.cancel);
+        let (machine, mark) =
+            (cluster.machine(name.as_str())?, marks::upgrade(&cluster.files(name)));
+        let is_resumed = mark.is_set();
+        let mut found = survey(cluster, cancel).await?;
+        // The swarm loses nothing with a machine that an interruption has left out of it.
+        let is_out = is_resumed
+            && found.local(name).is_none_or(|local| local.state != LocalNodeState::Active);
+        if !is_out {
+            found = await_ready(cluster, name, Required::NodeAndManagers, context)
+                .await
+                .map_err(|error| self.stopped_by(&error))?;
+        }
+        let is_installed = is_resumed
+            && !is_out
+            && read_guest_system(cluster, machine)
+                .await
+                .is_ok_and(|system| system == self.to.system);
+        let node = find_node(&found, name).filter(|_| !is_out && !is_installed);
+        let unlock_key = read_unlock_key(&found, context).await?;
+        let is_manager = found.role_of(name).or(machine.role) == Some(Role::Manager);
+        let before = self.before.clone();
+        let mut attempt = Attempt {
+            cluster,
+            machine,
+            before,
+            is_manager,
+            is_resumed,
+            data_root: None,
+            unlock_key,
+            context,
+        };
+        let mut evacuation = Evacuation::default();
+        if let Some((client, node)) = &node {
+            let planned = async {
+                let data = read_machine(cluster, machine, cancel).await?;
+                Evacuation::plan(client, node, &data, cancel).await
+            };
+            evacuation = planned.await.map_err(|error| self.stopped_by(&error))?;
+            attempt.before.tasks.extend(evacuation.tasks.clone());
+            attempt.before.services.extend(evacuation.services.clone());
+            if is_manager {
+                attempt.data_root = Some(cluster.data_root(machine, cancel).await?);
+            }
+            if node.manager.is_some() && !is_resumed {
+                cluster.save_swarm_state(machine, SAVED_STATE, cancel).await?;
+            }
+        }
+        let running = read_version(&found, name).unwrap_or(self.before.version);
+        mark.set(attempt.before.clone())?;
+        let work = Box::pin(async {
+            if let Some((client, node)) = &node
+                && let Err(error) = evacuation.run(client, cluster, machine, node, context).await
+            {
+                return Err(self.abandon_drain(&attempt, error, running).await);
+            }
+            let upgraded = if is_installed {
+                attempt.await_node(&self.to).await
+            } else {
+                attempt.install(&self.to).await
+            };
+            let version = match upgraded {
+                Ok(version) => version,
+                Err(error) => return Err(self.restore(&attempt, error).await),
+            };
+            // The engine works, so another restart would not help a service that is slow.
+            attempt.return_tasks().await.map_err(|error| UpgradeError::Unfinished {
+                machine: name.clone(),
+                version,
+                reason: describe_cause(&error),
+            })?;
+            Ok(version)
+        });
+        let client = node.as_ref().map(|(client, _)| client);
+        let (after, requests) = count_requests_during(cluster, client, name, work, cancel).await?;
+        Ok(UpgradedNode { machine: name.clone(), before: self.before.version, after, requests })
+    }
+
+    /// Returns a machine to its tasks after its drain has failed. Returns the error of the upgrade.
+    async fn abandon_drain(
+        &self,
+        attempt: &Attempt<'_>,
+        error: ClusterError,
+        running: EngineVersion,
+    ) -> ClusterError {
+        if attempt.context.cancel.is_cancelled() {
+            return error;
+        }
+        attempt.context.events.warn(&self.machine, "its upgrade has failed: restoring it");
+        self.conclude(&error, running, attempt.return_tasks().await)
+    }
+
+    /// Gives a machine whose new engine has failed its old system and its tasks. Returns the error of the upgrade.
+    async fn restore(&self, attempt: &Attempt<'_>, error: ClusterError) -> ClusterError {
+        // Another system would be locked, too.
+        let is_locked = matches!(&error, ClusterError::NotManager { local, .. } if local.state == LocalNodeState::Locked);
+        if is_locked || attempt.context.cancel.is_cancelled() {
+            return error;
+        }
+        let from = self.before.version;
+        let is_newer = self.to.engine.is_none_or(|to| to.major() > from.major());
+        if attempt.is_manager && is_newer && !attempt.has_untouched_state().await {
+            return UpgradeError::KeptNewer {
+                machine: self.machine.clone(),
+                before: from,
+                reason: describe_cause(&error),
+            }
+            .into();
+        }
+        attempt.context.events.warn(&self.machine, "its upgrade has failed: restoring it");
+        let old = SystemVersion { system: self.before.system.clone(), engine: Some(from) };
+        let restored = async {
+            attempt.install(&old).await?;
+            attempt.return_tasks().await
+        };
+        self.conclude(&error, from, Box::pin(restored).await)
+    }
+
+    fn conclude(
+        &self,
+        error: &ClusterError,
+        version: EngineVersion,
+        restored: Result<(), ClusterError>,
+    ) -> ClusterError {
+        match restored {
+            Ok(()) => UpgradeError::Stopped {
+                machine: self.machine.clone(),
+                version,
+                reason: describe_cause(error),
+            }
+            .into(),
+            Err(other) => UpgradeError::NotRestored {
+                machine: self.machine.clone(),
+                reason: describe_cause(error),
+                restoration: describe_cause(&other),
+            }
+            .into(),
+        }
+    }
+
+    fn stopped_by(&self, error: &ClusterError) -> ClusterError {
+        UpgradeError::Stopped {
+            machine: self.machine.clone(),
+            version: self.before.version,
+            reason: describe_cause(error),
+        }
+        .into()
+    }
+}
+
+fn describe_cause(error: &ClusterError) -> String {
+    match error {
+        ClusterError::Upgrade(UpgradeError::NotReady { reason }) => reason.clone(),
+        error => with_causes(error),
+    }
+}
+
+/// A machine that has the mark of an upgrade.
+struct Attempt<'a> {
+    cluster: &'a Cluster,
+    machine: &'a MachineRecord,
+    before: BeforeUpgrade,
+    is_manager: bool,
+    /// Whether an earlier command has begun it.
+    is_resumed: bool,
+    /// That of a manager, if its engine has responded before the upgrade.
+    data_root: Option<String>,
+    unlock_key: Option<SecretString>,
+    context: Context<'a>,
+}
+
+impl Attempt<'_> {
+    async fn install(&self, to: &SystemVersion) -> Result<EngineVersion, ClusterError> {
+        Box::pin(install_system(self.cluster, self.machine, to, self.context)).await?;
+        self.await_node(to).await
+    }
+
+    /// Whether it is certain that the new engine has not run with a manager's state.
+    async fn has_untouched_state(&self) -> bool {
+        let Self { cluster, machine, context: Context { cancel, .. }, .. } = *self;
+        let checked = async {
+            let record = cluster.record();
+            let states = cluster.home().provider(record.driver).states(&record.name).await?;
+            if states.get(&machine.name) != Some(&MachineState::Running) {
+                // Its new system was not installed, or has not started.
+                return Ok(!self.is_resumed);
+            }
+            let Some(root) = &self.data_root else { return Ok(false) };
+            let check = Command::script("comparing the swarm's state", IS_UNTOUCHED);
+            let check = check.args([root.as_str(), SAVED_STATE]).as_root();
+            cluster.guest(machine, cancel).await?.run(&check, cancel).await?;
+            Ok::<_, ClusterError>(true)
+        };
+        matches!(checked.await, Ok(true))
+    }
+
+    /// Waits until the node is back. Returns the engine's version.
+    async fn await_node(&self, to: &SystemVersion) -> Result<EngineVersion, ClusterError> {
+        let Self { cluster, machine, context, .. } = *self;
+        let name = &machine.name;
+        unlock_node(cluster, name, self.unlock_key.as_ref(), context).await?;
+        let step = context.events.step(name, "waiting for its node");
+        let found =
+            step.end_with(Box::pin(await_ready(cluster, name, Required::Node, context)).await)?;
+        let (version, is_node) = (read_version(&found, name)?, found.node_of(name).is_some());
+        if to.engine.is_some_and(|expected| expected != version) {
+            return Err(ClusterError::request(format!(
+                "it runs Docker {version} instead: was that installed in the machine?"
+            )));
+        }
+        if self.before.is_node && !is_node {
+            return Err(ClusterError::request("its engine has lost its swarm"));
+        }
+        Ok(version)
+    }
+
+    async fn return_tasks(&self) -> Result<(), ClusterError> {
+        let Self { cluster, machine, context, .. } = *self;
+        if self.before.is_node {
+            give_back(cluster, machine, context.events).await?;
+            let BeforeUpgrade { services, tasks, .. } = self.before.clone();
+            Box::pin(
+                StoppedTasks { services, ids: tasks.into_iter().collect(), ..Default::default() }
+                    .until_running_within(cluster, context.timeout, context),
+            )
+            .await?;
+            Services::new(&cluster.manager(context.cancel).await?.0)
+                .release_held_tasks(context.cancel)
+                .await?;
+        }
+        Ok(marks::upgrade(&cluster.files(&machine.name)).clear()?)
+    }
+}
