@@ -27,6 +27,7 @@ use skep_access::{
     store::{edit::update_record, locks, marks},
 };
 use skep_context::Context;
+use skep_deploy::images::plan_copies_for_services;
 use skep_lifecycle::machines::{engine_versions::check_engines, unfinished};
 use skep_model::{ClusterName, MachineName};
 use skep_store::Lock;
@@ -40,7 +41,6 @@ use crate::{
         Executor,
         services::{list_all, list_healthy},
     },
-    images::plan_copies_for_services,
     observe::{Observed, observe_cluster},
     operation::{Operation, Phase, Step},
     planner::{Plan, phases::Phases, plan_additional, preview_of},

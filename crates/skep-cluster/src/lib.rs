@@ -61,7 +61,6 @@ pub mod backup;
 pub mod certificates;
 pub mod change;
 mod compat;
-pub mod deployment;
 pub mod execute;
 mod executor;
 mod from_snapshot;
@@ -76,9 +75,6 @@ pub mod recovery;
 pub mod spec;
 pub mod state;
 pub mod support;
-pub mod tasks;
-mod tree;
-pub mod watch;
 
 pub use from_snapshot::create_from_snapshot;
 pub use skep_access::{
@@ -88,6 +84,7 @@ pub use skep_access::{
     error, store,
 };
 pub use skep_data::volumes;
+pub use skep_deploy::{deployment, tasks, watch};
 pub use skep_lifecycle::{guard, restarts, snapshots, upgrade};
 pub use skep_machine::HostEngine;
 pub use spec::ClusterSpec;

@@ -18,6 +18,10 @@ use std::{
 use secrecy::SecretString;
 use serde_json::{Map, Value};
 use skep_data::volumes::{Volume, VolumeMove, VolumePlace};
+use skep_deploy::{
+    deployment::{Deployment, ImageBuilds, Preparations, VolumePin},
+    images::{ImageCopy, ImageSource, ImageTransfer},
+};
 use skep_lifecycle::{
     import::machine::ImportedMachine,
     machines::{NewMachine, switch::Power, switch_all::StandbyMode},
@@ -38,8 +42,7 @@ pub use self::{
 };
 use crate::{
     backup::{Backup, BackupRequest},
-    deployment::{Deployment, ImageBuilds, Preparations, VolumePin},
-    images::{ImageCopy, ImageSource, ImageTransfer, registry::RegistryRequest},
+    images::registry::RegistryRequest,
     recovery::swarm::Recovery,
     state::Script,
 };

@@ -12,16 +12,14 @@ use std::{
 use ipnet::Ipv4Net;
 use skep_access::{ClusterRecord, MachineRecord, certificates::trust::MachineSelection};
 pub use skep_access::{engine_options, engine_versions::EngineVersions, error::conflict::Conflict};
+use skep_deploy::deployment::Deployment;
 use skep_machine::{DriverKind, DriverOptions, qemu};
 use skep_model::{ClusterName, MachineName, Mount, Port, Role, Size};
 use skep_pki::CaCertificate;
 use skep_service::stack::Project;
 
 pub use self::mounts::resolve_mounts;
-use crate::{
-    deployment::Deployment,
-    spec::file::{Node, Settings},
-};
+use crate::spec::file::{Node, Settings};
 
 /// The desired state of a cluster. Omitted values stay unchanged, or get a default in a new cluster.
 ///

@@ -4,13 +4,10 @@ use std::future::ready;
 
 use secrecy::SecretString;
 use skep_access::connect::answers::{Answer, Scope};
+use skep_deploy::images::{ImageSource, LoadedImage};
 
 use super::planned::Change;
-use crate::{
-    executor::Executor,
-    images::{ImageSource, LoadedImage},
-    operation::Operation,
-};
+use crate::{executor::Executor, operation::Operation};
 
 fn change_machines<T: 'static>(
     scope: Scope<'_>,

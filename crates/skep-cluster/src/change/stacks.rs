@@ -2,15 +2,12 @@
 
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
+use skep_deploy::deployment::{Deployment, Preparations};
 use skep_machine::HostEngine;
 use skep_service::stack::{Plan, Stacks};
 
 use super::planned::Change;
-use crate::{
-    deployment::{Deployment, Preparations},
-    executor::Executor,
-    operation::Operation,
-};
+use crate::{executor::Executor, operation::Operation};
 
 /// Runs all builds of a stack, because only the builder knows whether a base image has changed. Does nothing if neither
 /// this host has an engine, nor a swarm exists yet.

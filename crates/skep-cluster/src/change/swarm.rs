@@ -3,6 +3,7 @@
 use secrecy::SecretString;
 use skep_access::Cluster;
 use skep_context::Context;
+use skep_deploy::images::plan_copies_for_services;
 use skep_model::{MachineName, Reason, Role};
 use skep_service::api::Service;
 use skep_swarm::{CaRotation, InitOptions, Swarm, SwarmError, SwarmUpdate, Tokens, Unlocked};
@@ -10,7 +11,6 @@ use skep_swarm::{CaRotation, InitOptions, Swarm, SwarmError, SwarmUpdate, Tokens
 use super::planned::Change;
 use crate::{
     executor::{Executor, swarm::Initialized},
-    images::plan_copies_for_services,
     operation::{JoinRequest, Operation, Order, Phase},
 };
 

@@ -10,6 +10,7 @@ use skep_access::{
     Cluster, ClusterError, engine_versions::EngineVersions, state::survey::survey_once_led,
 };
 use skep_context::Context;
+use skep_deploy::images::plan_copies_for_drain;
 use skep_lifecycle::{
     snapshots::{check_driver, clones::Identity},
     upgrade::{
@@ -26,7 +27,6 @@ use super::{
 };
 use crate::{
     executor::{Executor, services::list_healthy},
-    images::plan_copies_for_drain,
     operation::{Operation, Order, Phase},
 };
 

@@ -5,12 +5,12 @@ use std::path::Path;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_data::volumes::{Volume, VolumeFiles, VolumePlace, plan_moves};
+use skep_deploy::images::plan_copies_for_drain;
 use skep_swarm::NodeId;
 
 use super::planned::Change;
 use crate::{
     executor::Executor,
-    images::plan_copies_for_drain,
     operation::{Operation, Order, Phase},
 };
 

@@ -5,6 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use skep_access::{ClusterError, ClusterRecord, store::locks};
 use skep_context::{Context, scaled};
 use skep_data::volumes::warn_of_ending_tasks;
+use skep_deploy::images::plan_copies_for_drain;
 use skep_lifecycle::{
     guard::{GuardApproval, Loss, guard, guard_demotion, membership},
     machines::switch_all::StandbyMode,
@@ -14,10 +15,7 @@ use skep_store::Lock;
 use skep_swarm::NodeId;
 
 use super::{Executor, lock};
-use crate::{
-    images::plan_copies_for_drain,
-    operation::{Locks, Operation, Order, Phase, Risk},
-};
+use crate::operation::{Locks, Operation, Order, Phase, Risk};
 
 /// Timeout for the cluster's lock, which is only needed to write the record.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(60);

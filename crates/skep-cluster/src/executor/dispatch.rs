@@ -6,6 +6,7 @@ use skep_access::{
     state::problems::set_clock,
 };
 use skep_data::volumes;
+use skep_deploy::images;
 use skep_guest::Guest;
 use skep_lifecycle::{
     certificates::update as certificates,
@@ -20,7 +21,7 @@ use skep_lifecycle::{
 use skep_service::{Services, pins::HERE};
 
 use super::{Output, Pending, Run, assembly, services};
-use crate::{backup::take_backup, images, operation::Operation, recovery::rejoin::rejoin_node};
+use crate::{backup::take_backup, operation::Operation, recovery::rejoin::rejoin_node};
 
 /// Boxes an operation, so that the executor's future is not as large as the largest one.
 fn boxed<'a, T: Send + 'static>(

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use skep_access::{Cluster, ClusterError, MachineRecord, store::edit::update_record};
 use skep_context::{Context, scaled};
+use skep_deploy::images::{ImageCopy, copy_image, plan_copies_for_services};
 use skep_guest::Command;
 use skep_lifecycle::{
     machines::{
@@ -21,7 +22,6 @@ use skep_store::Journal;
 
 use super::Run;
 use crate::{
-    images::{ImageCopy, copy_image, plan_copies_for_services},
     operation::{Operation, Order, Phase},
     state::Script,
 };

@@ -9,6 +9,7 @@ use skep_access::{
         engines::swarm_part,
     },
 };
+use skep_deploy::images::{self, ImageSource};
 use skep_guest::certificate::{Listed, restart_due};
 use skep_lifecycle::{
     certificates::update as certificates,
@@ -23,10 +24,7 @@ use skep_swarm::LocalNodeState;
 
 use super::{Executor, clearance::Needs};
 use crate::{
-    images::{
-        self, ImageSource,
-        registry::{RegistryRequest, choose},
-    },
+    images::registry::{RegistryRequest, choose},
     operation::{Operation, Phase, Risk, Step},
 };
 

@@ -3,6 +3,9 @@
 use futures_util::future::join_all;
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::edit::update_record};
 use skep_context::Context;
+use skep_deploy::deployment::{
+    Deployment, Preparations, record_deployment, remove_old_images, warn_of_new_anonymous_volumes,
+};
 use skep_service::{
     Services,
     api::{Id, Service},
@@ -13,10 +16,6 @@ use skep_service::{
 use super::Executor;
 use crate::{
     HostEngine,
-    deployment::{
-        Deployment, Preparations, record_deployment, remove_old_images,
-        warn_of_new_anonymous_volumes,
-    },
     operation::{Operation, Order, Phase},
 };
 

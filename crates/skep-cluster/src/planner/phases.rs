@@ -9,6 +9,7 @@
 use std::path::Path;
 
 use skep_access::{ClusterError, ClusterRecord, Home};
+use skep_deploy::deployment::{Deployment, Outlook};
 use skep_lifecycle::restarts::RestartOptions;
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName};
@@ -20,7 +21,6 @@ use skep_swarm::{NodeUpdate, SwarmUpdate};
 
 use crate::{
     ClusterSpec,
-    deployment::{Deployment, Outlook},
     observe::{Observed, hosts},
     operation::{Assembly, Operation, Order, Phase, Step},
     spec::Nodes,

@@ -10,6 +10,10 @@ use skep_access::{
     state::quorum::without_leader,
 };
 use skep_context::Context;
+use skep_deploy::{
+    deployment::{Deployment, Preparations},
+    images,
+};
 use skep_engine::Engine;
 use skep_lifecycle::{guard::keep_registry, machines::unfinished::is_unfinished};
 use skep_model::{ClusterName, MachineName, Role};
@@ -27,8 +31,6 @@ use super::{
 };
 use crate::{
     ClusterSpec,
-    deployment::{Deployment, Preparations},
-    images,
     observe::{Observed, observe_cluster},
     operation::{Operation, Step},
     spec::file::Availability,

@@ -7,11 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use skep_deploy::{deployment::list_host_binds, images::short_digest};
 use skep_model::ClusterName;
 use skep_service::stack::{LoadOptions, Project, Unsupported, collect_variables};
 
 use super::{NAME, STARTER, load::read_compose_file};
-use crate::{deployment::list_host_binds, images::short_digest};
 
 /// The names that `docker compose` looks for, in its order, and those of stacks.
 const COMPOSE_NAMES: [&str; 4] = ["compose", "docker-compose", "docker-stack", "stack"];

@@ -8,6 +8,7 @@ use std::{
 
 use skep_access::{ClusterError, ClusterRecord, Home};
 use skep_context::Context;
+use skep_deploy::deployment::Deployment;
 use skep_model::ClusterName;
 use skep_pki::{CaCertificate, CaCertificates, MAX_FILE, Purpose};
 use skep_read::limit;
@@ -16,7 +17,6 @@ use skep_service::stack::{ComposeFile, LoadOptions, Project, Unsupported, collec
 use super::{Address, File, FileError, Machine, Node, Nodes, WrittenStack, parse_stacks};
 use crate::{
     ClusterSpec,
-    deployment::Deployment,
     spec::{self, Certificates, resolve_mounts},
 };
 

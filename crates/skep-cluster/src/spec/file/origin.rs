@@ -6,9 +6,8 @@ use skep_access::{
     ClusterError, Home,
     store::marks::{self, Origin},
 };
+use skep_deploy::tree::resolve_links;
 use skep_model::ClusterName;
-
-use crate::tree::resolve_links;
 
 fn locate(file: &Path) -> Result<PathBuf, ClusterError> {
     Ok(resolve_links(&std::path::absolute(file).map_err(ClusterError::of_file("read", file))?))

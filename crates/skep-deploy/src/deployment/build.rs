@@ -130,7 +130,7 @@ impl ImageBuilds {
         self.builds.iter().map(|build| build.service.as_str()).collect()
     }
 
-    pub(crate) async fn run(&self, context: Context<'_>) -> Result<(), ClusterError> {
+    pub async fn run(&self, context: Context<'_>) -> Result<(), ClusterError> {
         let builder =
             self.builder.as_ref().ok_or_else(|| ClusterError::request("no engine can build"))?;
         // In parallel, the classic builder runs common steps twice, and its next build picks either result.

@@ -23,7 +23,7 @@ use super::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns twelve hexadecimal digits.
-pub(crate) fn short_digest(content: impl AsRef<[u8]>) -> String {
+pub fn short_digest(content: impl AsRef<[u8]>) -> String {
     content_digest(content)["sha256:".len()..][..12].to_owned()
 }
 
@@ -97,7 +97,7 @@ impl ImageSource {
 
 /// Replaces images of this host by later builds of the same name on a machine, which they would overwrite. Also returns
 /// a warning for each.
-pub(crate) async fn prefer_later_builds(
+pub async fn prefer_later_builds(
     scope: Scope<'_>,
     sources: &[ImageSource],
 ) -> Result<(Vec<ImageSource>, Vec<String>), ClusterError> {
@@ -156,7 +156,7 @@ impl ImageTransfer {
     }
 
     /// Sends the layers that the nodes lack, and names the image there.
-    pub(crate) async fn run(&self, context: Context<'_>) -> Result<(), ClusterError> {
+    pub async fn run(&self, context: Context<'_>) -> Result<(), ClusterError> {
         let (Self { image, name, .. }, cancel) = (self, context.cancel);
         if FoundImage::find(&image.engine, name, cancel)
             .await?

@@ -19,7 +19,7 @@ use crate::tree::{join_path, resolve_links};
 const MOUNTS: &str = "/TaskTemplate/ContainerSpec/Mounts";
 
 /// Returns the paths of this host that services bind.
-pub(crate) fn list_host_binds(project: &Project, workflow: &Workflow) -> BTreeSet<PathBuf> {
+pub fn list_host_binds(project: &Project, workflow: &Workflow) -> BTreeSet<PathBuf> {
     let mounts =
         project.services.iter().filter_map(|one| one.spec.pointer(MOUNTS)?.as_array()).flatten();
     let sources =

@@ -108,7 +108,7 @@ pub(crate) fn join_path(base: &Path, relative: &Path) -> PathBuf {
 }
 
 /// Returns an absolute path without links. Its end need not exist.
-pub(crate) fn resolve_links(path: &Path) -> PathBuf {
+pub fn resolve_links(path: &Path) -> PathBuf {
     let resolve =
         |known: &Path| Some(join_path(&known.canonicalize().ok()?, path.strip_prefix(known).ok()?));
     path.ancestors().find_map(resolve).unwrap_or_else(|| path.to_owned())

@@ -22,10 +22,10 @@ use super::{
 
 /// An image of one machine, and the machines that lack it.
 #[derive(Debug)]
-pub(crate) struct ImageCopy {
-    pub(crate) image: String,
-    pub(crate) from: MachineName,
-    pub(crate) to: Vec<MachineName>,
+pub struct ImageCopy {
+    pub image: String,
+    pub from: MachineName,
+    pub to: Vec<MachineName>,
 }
 
 /// Copies to `machines` the images that services use and only other machines have. Skips machines that cannot run them.
@@ -48,7 +48,7 @@ pub async fn copy_for_services(
 }
 
 /// Returns the copies of [`copy_for_services`], for existing `machines` and for `new` ones, which have no images.
-pub(crate) async fn plan_copies_for_services(
+pub async fn plan_copies_for_services(
     cluster: &Cluster,
     machines: &[MachineName],
     new: &[MachineName],
@@ -79,7 +79,7 @@ pub(crate) async fn plan_copies_for_services(
 }
 
 /// Returns the copies of the images of the tasks on the nodes `leaving`, to the active nodes that lack them.
-pub(crate) async fn plan_copies_for_drain(
+pub async fn plan_copies_for_drain(
     cluster: &Cluster,
     leaving: &[NodeId],
     context: Context<'_>,
@@ -150,7 +150,7 @@ async fn find_copies(
 }
 
 /// Copies an image from one machine to others. If that `is_optional`, a failure is only a warning.
-pub(crate) async fn copy_image(
+pub async fn copy_image(
     cluster: &Cluster,
     image: &str,
     from: &MachineName,

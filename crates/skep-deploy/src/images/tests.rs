@@ -1,22 +1,25 @@
 //! Images in engines with different stores, which give the same image different IDs.
 
+use std::path::Path;
+
 use serde_json::{Value, json};
-use skep_access::{Cluster, ClusterRecord, MachineRecord};
+use skep_access::{Cluster, ClusterRecord, Home, MachineRecord, Settings};
+use skep_context::Context;
 use skep_engine::fake::FakeEngine;
 use skep_machine::DriverKind;
+use skep_model::Events;
 use skep_store::StoreError;
 
 use super::*;
-use crate::tests::Bench;
 
 /// Returns a cluster whose machines have these names.
-fn cluster(bench: &Bench, names: &[&str]) -> Cluster {
-    let mut record = ClusterRecord::new(bench.name.clone(), DriverKind::Container);
+fn cluster(store: &Path, names: &[&str]) -> Cluster {
+    let mut record = ClusterRecord::new("demo".parse().unwrap(), DriverKind::Container);
     record.subnet = Some("192.168.99.0/24".parse().unwrap());
     for (place, name) in names.iter().enumerate() {
         record.machines.push(MachineRecord::new(name.parse().unwrap(), None, place, record.driver));
     }
-    Cluster::new(&bench.home, record)
+    Cluster::new(&Home::open(Settings::of_test(store)).unwrap(), record)
 }
 
 fn image(id: &str, command: &str) -> Value {
@@ -58,8 +61,9 @@ async fn an_image_is_there_though_its_identifier_is_another() {
 
 #[tokio::test]
 async fn a_machine_that_is_being_stopped_gets_no_image() {
-    let bench = Bench::new();
-    let cluster = cluster(&bench, &["m1"]);
+    let directory = tempfile::tempdir().unwrap();
+    let cancel = CancellationToken::new();
+    let cluster = cluster(directory.path(), &["m1"]);
     let own = &cluster.record().machines[0];
 
     let nginx = image("sha256:a", "nginx");
@@ -71,24 +75,26 @@ async fn a_machine_that_is_being_stopped_gets_no_image() {
     .await;
     let socket = cluster.access(own).unwrap().engine;
     std::os::unix::fs::symlink(fake.engine.socket(), socket).unwrap();
-    let found = find_host_image(&fake.engine, "nginx:1", &bench.cancel).await.unwrap();
+    let found = find_host_image(&fake.engine, "nginx:1", &cancel).await.unwrap();
     let sources = [ImageSource::Host(Box::new(found))];
-    let scope = Scope { cluster: &cluster, machines: &[], context: bench.context() };
+    let events = Events::none();
+    let scope = Scope { cluster: &cluster, machines: &[], context: Context::new(&events, &cancel) };
 
-    let stopping = locks::lock_machine(&bench.home, &bench.name, &own.name).unwrap();
+    let stopping = locks::lock_machine(cluster.home(), &cluster.record().name, &own.name).unwrap();
     let busy = load(scope, &sources).await.unwrap().remove(0).result.unwrap_err();
     assert!(matches!(busy, ClusterError::Store(StoreError::Locked { .. })), "{busy}");
     drop(stopping);
     // Other commands that load images do not interfere.
-    let _loading = locks::keep_machine(&bench.home, &bench.name, &own.name).unwrap();
+    let _loading = locks::keep_machine(cluster.home(), &cluster.record().name, &own.name).unwrap();
     let there = load(scope, &sources).await.unwrap().remove(0).result.unwrap();
     assert_eq!(there[0].outcome, ImageOutcome::Present);
 }
 
 #[tokio::test]
 async fn images_are_only_copied_to_nodes_that_can_run_them() {
-    let bench = Bench::new();
-    let cluster = cluster(&bench, &["m1", "w1"]);
+    let directory = tempfile::tempdir().unwrap();
+    let cancel = CancellationToken::new();
+    let cluster = cluster(directory.path(), &["m1", "w1"]);
     let nginx = image("sha256:a", "nginx");
     let swarm = json!({"LocalNodeState": "active", "NodeID": "m1", "ControlAvailable": true});
     let service = json!({"ID": "s", "Spec": {"Name": "web", "Mode": {"Replicated": {"Replicas": 1}},
@@ -109,6 +115,8 @@ async fn images_are_only_copied_to_nodes_that_can_run_them() {
         let socket = cluster.access(machine).unwrap().engine;
         std::os::unix::fs::symlink(fake.engine.socket(), socket).unwrap();
     }
-    copy_for_services(&cluster, &["w1".parse().unwrap()], bench.context()).await.unwrap();
+    copy_for_services(&cluster, &["w1".parse().unwrap()], Context::new(&Events::none(), &cancel))
+        .await
+        .unwrap();
     assert!(worker.requests().iter().all(|request| request.starts_with("GET ")));
 }

@@ -24,7 +24,7 @@ async fn list_services(
 }
 
 /// Records the versions that a plan is about to replace.
-pub(crate) async fn record_deployment(
+pub async fn record_deployment(
     cluster: &Cluster,
     manager: &Engine,
     plan: &Plan,

@@ -7,7 +7,7 @@
 //! A built image, and one whose name has moved, gets a name from its content: `localhost:0/shop_web:3f2a9c01b7de`. So Swarm
 //! replaces tasks by the service's own settings, and a rollback finds the earlier image.
 //!
-//! [`change::prepare_stack`](crate::change::prepare_stack) executes all but the last step.
+//! [`change::prepare_stack`](skep_cluster::change::prepare_stack) executes all but the last step.
 
 mod binds;
 mod build;
@@ -30,10 +30,14 @@ use skep_service::{
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::{binds::list_host_binds, build::Builder, history::record_deployment};
+pub(crate) use self::build::Builder;
 pub use self::{
-    build::ImageBuilds, data::warn_of_new_anonymous_volumes, history::plan_rollback,
-    images::remove_old_images, pins::VolumePin,
+    binds::list_host_binds,
+    build::ImageBuilds,
+    data::warn_of_new_anonymous_volumes,
+    history::{plan_rollback, record_deployment},
+    images::remove_old_images,
+    pins::VolumePin,
 };
 use crate::images::{ImageSource, ImageTransfer};
 
@@ -47,21 +51,21 @@ pub struct Deployment {
     workflow: Workflow,
     builds: Vec<build::ImageBuild>,
     /// What the plan of a cluster knows beyond the cluster's record.
-    pub(crate) outlook: Outlook,
+    pub outlook: Outlook,
 }
 
 /// The parts of a cluster's desired state that concern its stacks.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Outlook {
-    pub(crate) mounts: Option<Vec<Mount>>,
+pub struct Outlook {
+    pub mounts: Option<Vec<Mount>>,
     /// Machines that will be removed.
-    pub(crate) leaving: Vec<MachineName>,
+    pub leaving: Vec<MachineName>,
     /// Whether scripts will run, which may create any path.
-    pub(crate) runs_scripts: bool,
+    pub runs_scripts: bool,
     /// Whether node labels will change, which may satisfy any constraint.
-    pub(crate) changes_labels: bool,
+    pub changes_labels: bool,
     /// Whether the machines get images from archives, which count before those of this host.
-    pub(crate) loads_archives: bool,
+    pub loads_archives: bool,
 }
 
 /// What must happen before a stack's objects are applied.
@@ -77,9 +81,9 @@ pub struct Preparations {
     /// Services that Swarm may move away from their data, each with these volumes.
     pub unpinned: Vec<(String, String)>,
     /// The data that new tasks would lack.
-    pub(crate) gaps: Vec<DataGap>,
+    pub gaps: Vec<DataGap>,
     /// Why the deployment must wait for a node. A plan only shows that, because its earlier steps may repair the node.
-    pub(crate) unanswered: Vec<String>,
+    pub unanswered: Vec<String>,
 }
 
 /// A swarm before a deployment.
@@ -126,7 +130,7 @@ impl Deployment {
     }
 
     /// Returns all its builds, unless it has none, or no engine is available yet.
-    pub(crate) async fn list_builds(
+    pub async fn list_builds(
         &self,
         host: &HostEngine,
         access: Option<&SwarmAccess>,
@@ -188,7 +192,7 @@ impl Deployment {
     }
 
     /// Returns what is known about the preparations for a cluster that has no machines yet.
-    pub(crate) async fn plan_for_new_cluster(
+    pub async fn plan_for_new_cluster(
         &self,
         record: &ClusterRecord,
         host: &HostEngine,
