@@ -25,6 +25,7 @@ use skep_data::{
     volumes::{BUFFER, VolumeFiles},
 };
 use skep_model::{EngineVersion, MachineName};
+use skep_spec::{ClusterSpec, Nodes, file::Node};
 use tokio::io::{AsyncWriteExt as _, duplex};
 use tokio_util::sync::CancellationToken;
 
@@ -33,10 +34,6 @@ pub use self::{manifest::Manifest, take::BackupRequest};
 pub(crate) use self::{
     manifest::{describe_objects, list_objects},
     take::{choose_manager, take_backup},
-};
-use crate::{
-    ClusterSpec,
-    spec::{Nodes, file::Node},
 };
 
 /// What protects a backup.
@@ -90,7 +87,9 @@ impl Backup {
             .nodes
             .iter()
             .filter_map(|node| Some(Node::new(node.name.parse().ok()?, node.role)));
-        ClusterSpec { nodes: Nodes::Including(nodes.collect()), ..ClusterSpec::default() }
+        let mut spec = ClusterSpec::default();
+        spec.nodes = Nodes::Including(nodes.collect());
+        spec
     }
 
     /// Returns the engines that new machines need to read its state; none if the default engine can.

@@ -33,7 +33,7 @@ pub mod find {
 pub(crate) mod file {
     /// Initial settings of a swarm.
     #[deprecated(note = "use `InitialSettings`")]
-    pub type Founding = crate::spec::file::InitialSettings;
+    pub type Founding = skep_spec::file::InitialSettings;
 }
 
 /// Formerly the request for a cluster.
@@ -47,13 +47,12 @@ pub mod desired {
     use skep_pki::CaCertificate;
 
     use super::file::Founding;
-    use crate::{
-        ClusterSpec,
-        file::{Engine, Node, Settings},
-        spec::{Certificates, Nodes},
-    };
     use skep_access::ClusterRecord;
     pub use skep_access::error::conflict::Conflict;
+    use skep_spec::{
+        Certificates, ClusterSpec, Nodes,
+        file::{Engine, Node, Settings},
+    };
 
     /// A request for a cluster.
     #[derive(Debug, Clone, Default)]
@@ -122,25 +121,24 @@ pub mod desired {
                 [] => Nodes::Count { managers: desired.managers, workers: desired.workers },
                 named => Nodes::Including(named.iter().map(Node::from).collect()),
             };
-            Self {
-                driver: desired.driver,
-                qemu: desired.qemu.clone(),
-                subnet: desired.subnet,
-                nodes,
-                size: desired.size,
-                mounts: desired.mounts.clone(),
-                publish: desired.publish.clone(),
-                certificates: Certificates::Including(desired.ca_certificates.clone()),
-                swarm: Settings {
-                    address_pool: pools,
-                    subnet_size,
-                    data_path_port,
-                    ..Settings::default()
-                },
-                replace_swarm: desired.replace_swarm,
-                remove_failed: desired.remove_failed,
-                ..Self::default()
-            }
+            let mut spec = Self::default();
+            spec.driver = desired.driver;
+            spec.qemu = desired.qemu.clone();
+            spec.subnet = desired.subnet;
+            spec.nodes = nodes;
+            spec.size = desired.size;
+            spec.mounts = desired.mounts.clone();
+            spec.publish = desired.publish.clone();
+            spec.certificates = Certificates::Including(desired.ca_certificates.clone());
+            spec.swarm = Settings {
+                address_pool: pools,
+                subnet_size,
+                data_path_port,
+                ..Settings::default()
+            };
+            spec.replace_swarm = desired.replace_swarm;
+            spec.remove_failed = desired.remove_failed;
+            spec
         }
     }
 }
@@ -175,13 +173,12 @@ pub(crate) mod plan {
     use skep_service::stack::Project;
 
     use super::desired::Desired;
-    use crate::{
-        ClusterSpec,
-        file::{Node, Settings},
-        planner::{Plan, preview},
-        spec::{Certificates, Nodes},
-    };
+    use crate::planner::{Plan, preview};
     use skep_access::{ClusterError, Home};
+    use skep_spec::{
+        Certificates, ClusterSpec, Nodes,
+        file::{Node, Settings},
+    };
 
     /// The state of a cluster. No function has taken or returned it.
     #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -219,24 +216,23 @@ pub(crate) mod plan {
     impl From<&Wanted> for ClusterSpec {
         fn from(wanted: &Wanted) -> Self {
             let certificates = wanted.certificates.clone();
-            Self {
-                driver: wanted.driver,
-                qemu: wanted.qemu.clone(),
-                subnet: wanted.subnet,
-                nodes: Nodes::Exactly(wanted.nodes.clone()),
-                publish: wanted.publish.clone(),
-                certificates: certificates
-                    .map_or_else(Certificates::default, Certificates::Exactly),
-                swarm: wanted.settings.clone(),
-                registry: wanted.registry,
-                images: wanted.images.clone(),
-                stacks: Some(wanted.stacks.clone()),
-                scripts: wanted.scripts.clone(),
-                of_file: wanted.of_file.clone(),
-                replace_swarm: wanted.replace_swarm,
-                remove_failed: wanted.remove_failed,
-                ..Self::default()
-            }
+            let mut spec = Self::default();
+            spec.driver = wanted.driver;
+            spec.qemu = wanted.qemu.clone();
+            spec.subnet = wanted.subnet;
+            spec.nodes = Nodes::Exactly(wanted.nodes.clone());
+            spec.publish = wanted.publish.clone();
+            spec.certificates =
+                certificates.map_or_else(Certificates::default, Certificates::Exactly);
+            spec.swarm = wanted.settings.clone();
+            spec.registry = wanted.registry;
+            spec.images = wanted.images.clone();
+            spec.stacks = Some(wanted.stacks.clone());
+            spec.scripts = wanted.scripts.clone();
+            spec.of_file = wanted.of_file.clone();
+            spec.replace_swarm = wanted.replace_swarm;
+            spec.remove_failed = wanted.remove_failed;
+            spec
         }
     }
 

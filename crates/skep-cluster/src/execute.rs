@@ -30,13 +30,14 @@ use skep_context::Context;
 use skep_deploy::images::plan_copies_for_services;
 use skep_lifecycle::machines::{engine_versions::check_engines, unfinished};
 use skep_model::{ClusterName, MachineName};
+use skep_spec::{ClusterSpec, Nodes};
 use skep_store::Lock;
 
 #[doc(hidden)]
 #[deprecated]
 pub use crate::observe::hosts::look_at_hosts;
+pub use crate::{executor::Report, observe::hosts::check_hosts};
 use crate::{
-    ClusterSpec,
     executor::{
         Executor,
         services::{list_all, list_healthy},
@@ -45,9 +46,7 @@ use crate::{
     operation::{Operation, Phase, Step},
     planner::{Plan, phases::Phases, plan_additional, preview_of},
     recovery::diagnosis::clear_obsolete_marks,
-    spec::Nodes,
 };
-pub use crate::{executor::Report, observe::hosts::check_hosts};
 
 /// Changes the cluster `name` to match `spec`, or completes an interrupted command.
 ///
@@ -155,7 +154,8 @@ async fn execute_plan(
     if observed.state.lacks_leader
         || assembles && observed.cluster.is_some() && !spec.named().is_empty()
     {
-        let mut spec_now = ClusterSpec { engine_versions: Default::default(), ..spec.clone() };
+        let mut spec_now = spec.clone();
+        spec_now.engine_versions = Default::default();
         let observed = observe_cluster(home, name, &mut spec_now, context).await?;
         let steps = preview_of(home, name, spec, &observed, context).await?.plan.steps;
         let phases = Phases::new(&steps, spec, &observed);

@@ -4,8 +4,9 @@ use skep_access::{Cluster, ClusterError, Home};
 use skep_context::Context;
 use skep_lifecycle::snapshots::{self, clones::Identity};
 use skep_model::{ClusterName, NameError};
+use skep_spec::ClusterSpec;
 
-use crate::{ClusterSpec, change, execute::Report};
+use crate::{change, execute::Report};
 
 /// Creates the cluster `name` from a snapshot, unless the cluster exists. `from` is the name of one of its own
 /// snapshots, or `CLUSTER/SNAPSHOT`.

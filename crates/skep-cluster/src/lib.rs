@@ -72,7 +72,6 @@ mod operation;
 mod planner;
 pub mod recovery;
 
-pub mod spec;
 pub mod state;
 pub mod support;
 
@@ -87,13 +86,26 @@ pub use skep_data::volumes;
 pub use skep_deploy::{deployment, tasks, watch};
 pub use skep_lifecycle::{guard, restarts, snapshots, upgrade};
 pub use skep_machine::HostEngine;
-pub use spec::ClusterSpec;
+pub use skep_spec::ClusterSpec;
+
+/// The desired state of a cluster.
+pub mod spec {
+    pub use skep_access::{
+        engine_options, engine_versions::EngineVersions, error::conflict::Conflict,
+    };
+    pub use skep_spec::{Certificates, ClusterSpec, Nodes, resolve_mounts};
+
+    pub use crate::file;
+}
 
 /// The cluster file, `skep.toml`.
 pub mod file {
     #[doc(hidden)]
     pub use crate::compat::file::*;
-    pub use crate::spec::file::*;
+    pub use skep_spec::{
+        ClusterFile, UserEnvironment, describe_directory, file::*, find_nearest, find_other_origin,
+        record_origin,
+    };
 }
 
 /// Plans: the steps that lead to the desired state, with their costs.

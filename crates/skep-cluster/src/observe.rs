@@ -31,17 +31,16 @@ use skep_lifecycle::machines::{
 use skep_machine::{DriverKind, Request, subnet::overlay_pools};
 use skep_model::{Check, ClusterName, MachineName, MachineState, Role};
 use skep_service::pins;
+use skep_spec::{
+    ClusterSpec, Nodes,
+    file::{Availability, Settings},
+};
 use skep_swarm::{LocalNodeState, Node, Swarm};
 use tokio_util::sync::CancellationToken;
 
 use self::{hosts::check_hosts, logins::Logins};
 use crate::{
-    ClusterSpec,
     recovery::diagnosis::check_recovered,
-    spec::{
-        Nodes,
-        file::{Availability, Settings},
-    },
     state::{ClusterState, Health, Machine, Script},
 };
 

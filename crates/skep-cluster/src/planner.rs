@@ -17,12 +17,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use skep_model::{ClusterName, MachineName, Reason, Role, natural};
+use skep_spec::file::Availability;
 
 pub use self::preview::{plan, preview};
 pub(crate) use self::preview::{plan_additional, preview_of};
 use crate::{
     operation::{Cost, Operation, Step},
-    spec::file::Availability,
     state::{ClusterState, Health, Machine},
 };
 

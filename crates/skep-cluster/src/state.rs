@@ -14,13 +14,9 @@ use skep_access::ClusterRecord;
 pub use skep_access::state::{problems, status, survey};
 use skep_machine::DriverKind;
 use skep_model::{MachineName, Port, Role, Size};
-
-use crate::{
-    ClusterSpec,
-    spec::{
-        Certificates, Nodes,
-        file::{Availability, Node, Settings},
-    },
+use skep_spec::{
+    Certificates, ClusterSpec, Nodes,
+    file::{Availability, Node, Settings},
 };
 
 /// The state of a cluster. In a desired state, `None` stands for any value.
@@ -106,10 +102,14 @@ impl Machine {
     }
 }
 
-impl ClusterSpec {
+impl ClusterState {
     /// Returns the desired state. `target` is the cluster's record after [`ClusterSpec::apply_to`].
-    pub(crate) fn state(&self, target: &ClusterRecord, found: &ClusterState) -> ClusterState {
-        let script = |path: &PathBuf| Some(Script::new(path, self.scripts.get(path)?));
+    pub(crate) fn of_spec(
+        spec: &ClusterSpec,
+        target: &ClusterRecord,
+        found: &ClusterState,
+    ) -> Self {
+        let script = |path: &PathBuf| Some(Script::new(path, spec.scripts.get(path)?));
         let machine = |node: &Node| Machine {
             role: node.role,
             availability: node.availability,
@@ -119,34 +119,34 @@ impl ClusterSpec {
             script: node.script.as_ref().and_then(script),
             ..Machine::fresh()
         };
-        let named = self.named().iter().map(|node| (node.name.clone(), machine(node)));
+        let named = spec.named().iter().map(|node| (node.name.clone(), machine(node)));
         let mut machines: BTreeMap<MachineName, Machine> = named.collect();
-        if !matches!(self.nodes, Nodes::Exactly(_)) {
+        if !matches!(spec.nodes, Nodes::Exactly(_)) {
             for own in &target.machines {
                 let Some(role) = own.role else { continue };
                 let unchanged = machine(&Node::new(own.name.clone(), role));
                 machines.entry(own.name.clone()).or_insert(unchanged).role = role;
             }
         }
-        let mut certificates: BTreeMap<_, _> = self
+        let mut certificates: BTreeMap<_, _> = spec
             .certificates
             .named()
             .iter()
             .map(|one| (one.fingerprint().to_owned(), one.subject().to_owned()))
             .collect();
-        if let Certificates::Including(_) = self.certificates {
+        if let Certificates::Including(_) = spec.certificates {
             certificates.extend(found.certificates.clone().unwrap_or_default());
         }
-        ClusterState {
+        Self {
             is_given_up: false,
             lacks_leader: false,
-            driver: self.driver,
+            driver: spec.driver,
             machines,
             leftovers: BTreeSet::new(),
-            publish: self.publish.iter().copied().collect(),
+            publish: spec.publish.iter().copied().collect(),
             certificates: Some(certificates),
-            settings: self.swarm.clone(),
-            registry: self.registry,
+            settings: spec.swarm.clone(),
+            registry: spec.registry,
         }
     }
 }

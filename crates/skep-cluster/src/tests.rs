@@ -9,14 +9,11 @@ use skep_access::{Cluster, ClusterError, Home, Settings};
 use skep_context::Context;
 use skep_machine::{DriverKind, fake::FakeDriver};
 use skep_model::{ClusterName, Events};
+use skep_spec::{ClusterSpec, Nodes};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    ClusterSpec,
-    execute::{Report, up},
-    spec::Nodes,
-};
+use crate::execute::{Report, up};
 
 pub(crate) struct Bench {
     _directory: TempDir,
@@ -64,9 +61,8 @@ impl Bench {
 
 /// A manager and a worker in containers.
 pub(crate) fn pair() -> ClusterSpec {
-    ClusterSpec {
-        driver: Some(DriverKind::Container),
-        nodes: Nodes::Count { managers: None, workers: Some(1) },
-        ..ClusterSpec::default()
-    }
+    let mut spec = ClusterSpec::default();
+    spec.driver = Some(DriverKind::Container);
+    spec.nodes = Nodes::Count { managers: None, workers: Some(1) };
+    spec
 }

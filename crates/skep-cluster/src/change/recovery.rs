@@ -5,13 +5,13 @@ use std::{future::ready, sync::Arc};
 use skep_access::{Cluster, ClusterError, Home, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_guest::Command;
+use skep_spec::{ClusterSpec, Nodes};
 
 use super::{
     planned::Change,
     temporary::{name_cluster, run_trial},
 };
 use crate::{
-    ClusterSpec,
     backup::{Backup, BackupRequest, Manifest, choose_manager, list_objects},
     execute::up,
     executor::Executor,
@@ -20,7 +20,6 @@ use crate::{
         diagnosis::{RecoveryOptions, plan_recovery, plan_restoration},
         swarm::{Recovery, Source},
     },
-    spec::Nodes,
 };
 
 /// Lets a machine and its containers answer, but not connect. The engine does not use this table on its own.

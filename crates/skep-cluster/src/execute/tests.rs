@@ -22,14 +22,12 @@ use skep_machine::{
     roles::{Discovery as _, Lifecycle as _, PowerControl as _},
 };
 use skep_model::{Advice, Advise as _, Events, MachineState, Role, Size, Transition};
+use skep_spec::{ClusterSpec, Nodes, file::Node};
 use skep_store::Journal;
 
 use crate::{
-    ClusterSpec,
     execute::{Report, up},
-    file::Node,
     plan::{Step, plan},
-    spec::Nodes,
     tests::{Bench, pair},
 };
 
@@ -60,10 +58,8 @@ async fn a_cancelled_up_touches_nothing() {
 #[tokio::test]
 async fn an_impossible_wish_touches_nothing() {
     let bench = Bench::new();
-    let spec = ClusterSpec {
-        nodes: Nodes::Count { managers: Some(0), workers: None },
-        ..ClusterSpec::default()
-    };
+    let mut spec = ClusterSpec::default();
+    spec.nodes = Nodes::Count { managers: Some(0), workers: None };
     let ended = bench.up(&spec).await;
     assert!(matches!(ended, Err(ClusterError::Conflict(_))));
     assert!(!bench.cluster_directory().exists());
@@ -98,22 +94,18 @@ async fn an_unavailable_accelerator_leaves_no_cluster_and_removes_none() {
 async fn a_wish_of_which_no_machine_was_made_is_replaced_by_the_next() {
     let bench = Bench::new();
     bench.driver.refuse("manager1".parse().unwrap(), Transition::Create);
-    let first = ClusterSpec {
-        driver: Some(DriverKind::Container),
-        nodes: Nodes::Count { managers: None, workers: Some(0) },
-        size: Size { memory: Some(5 << 20), ..Size::default() },
-        subnet: Some("192.168.77.0/24".parse().unwrap()),
-        ..ClusterSpec::default()
-    };
+    let mut first = ClusterSpec::default();
+    first.driver = Some(DriverKind::Container);
+    first.nodes = Nodes::Count { managers: None, workers: Some(0) };
+    first.size = Size { memory: Some(5 << 20), ..Size::default() };
+    first.subnet = Some("192.168.77.0/24".parse().unwrap());
     let ended = bench.up(&first).await;
     assert!(matches!(ended, Err(ClusterError::Partly { .. })));
 
-    let second = ClusterSpec {
-        nodes: Nodes::Count { managers: Some(1), workers: None },
-        size: Size { memory: Some(512 << 20), ..Size::default() },
-        subnet: Some("192.168.78.0/24".parse().unwrap()),
-        ..first
-    };
+    let mut second = first;
+    second.nodes = Nodes::Count { managers: Some(1), workers: None };
+    second.size = Size { memory: Some(512 << 20), ..Size::default() };
+    second.subnet = Some("192.168.78.0/24".parse().unwrap());
     let ended = bench.up(&second).await;
     assert!(matches!(ended, Err(ClusterError::Partly { .. })), "it is refused as before");
     let record = bench.cluster().record().clone();
@@ -128,17 +120,15 @@ async fn machines_that_were_never_made_are_dropped_with_what_the_store_has_of_th
     let bench = Bench::new();
     bench.driver.refuse("worker1".parse().unwrap(), Transition::Create);
     bench.up(&pair()).await.unwrap_err();
-    let none = ClusterSpec {
-        nodes: Nodes::Count { managers: None, workers: Some(0) },
-        ..ClusterSpec::default()
-    };
+    let mut none = ClusterSpec::default();
+    none.nodes = Nodes::Count { managers: None, workers: Some(0) };
     bench.up(&none).await.unwrap_err();
     let record = bench.cluster().record().clone();
     let names: Vec<_> = record.machines.iter().map(|machine| machine.name.as_str()).collect();
     assert_eq!(names, ["manager1"]);
     assert!(!bench.cluster_directory().join("machines/worker1").exists());
-    let other =
-        ClusterSpec { size: Size { cpus: Some(1), ..Size::default() }, ..ClusterSpec::default() };
+    let mut other = ClusterSpec::default();
+    other.size = Size { cpus: Some(1), ..Size::default() };
     let ended = bench.up(&other).await;
     assert!(matches!(ended, Err(ClusterError::Conflict(_))), "manager1 was made");
 }
@@ -154,7 +144,8 @@ async fn an_unfinished_registry_is_completed_or_removed() {
     marks::registry(&bench.cluster_directory()).set(Nothing {}).unwrap();
     let context = bench.context().within(Duration::ZERO);
     for (registry, step) in [(true, Step::MakeRegistry), (false, Step::RemoveRegistry)] {
-        let spec = ClusterSpec { registry: Some(registry), ..ClusterSpec::default() };
+        let mut spec = ClusterSpec::default();
+        spec.registry = Some(registry);
         let plan = plan(&bench.home, &bench.name, spec, context).await.unwrap();
         assert!(plan.steps.contains(&step), "{:?}", plan.steps);
     }
@@ -176,10 +167,8 @@ async fn individual_machines_that_are_off_stay_off() {
     let bench = Bench::new();
     let id = with_individual_machine(&bench).await;
     bench.driver.stop(&id, bench.context()).await.unwrap();
-    let spec = ClusterSpec {
-        nodes: Nodes::Count { managers: None, workers: Some(0) },
-        ..ClusterSpec::default()
-    };
+    let mut spec = ClusterSpec::default();
+    spec.nodes = Nodes::Count { managers: None, workers: Some(0) };
     bench.up(&spec).await.unwrap_err();
     let states = bench.driver.states(&bench.name).await.unwrap();
     assert_eq!(states[&id.machine], MachineState::Stopped);
@@ -191,7 +180,8 @@ async fn the_disk_of_an_individual_machine_is_kept() {
     let id = with_individual_machine(&bench).await;
     bench.driver.prune(&id);
     let manager = Node::new("manager1".parse().unwrap(), Role::Manager);
-    let spec = ClusterSpec { nodes: Nodes::Exactly(vec![manager]), ..ClusterSpec::default() };
+    let mut spec = ClusterSpec::default();
+    spec.nodes = Nodes::Exactly(vec![manager]);
     bench.up(&spec).await.unwrap_err();
     assert!(bench.driver.disks(&bench.name).await.unwrap().contains(&id.machine));
     let record = bench.cluster().record().clone();
@@ -395,14 +385,13 @@ async fn remains_of_a_lost_swarm_are_removed_before_a_new_one() {
 async fn a_new_machine_that_fails_to_start_is_removed_unless_it_should_be_kept() {
     let ends_with = async |managers, remove_failed, twice| {
         let bench = Bench::new();
-        let spec = ClusterSpec {
-            driver: Some(DriverKind::Container),
-            nodes: Nodes::Count { managers: Some(managers), workers: Some(1) },
-            remove_failed,
-            ..ClusterSpec::default()
-        };
+        let mut spec = ClusterSpec::default();
+        spec.driver = Some(DriverKind::Container);
+        spec.nodes = Nodes::Count { managers: Some(managers), workers: Some(1) };
+        spec.remove_failed = remove_failed;
         if twice {
-            let kept = ClusterSpec { remove_failed: false, ..spec.clone() };
+            let mut kept = spec.clone();
+            kept.remove_failed = false;
             bench.up(&kept).await.unwrap_err();
         }
         bench.up(&spec).await.unwrap_err();

@@ -23,6 +23,7 @@ use skep_lifecycle::{
 use skep_machine::{MachineError, Provider, Work};
 use skep_model::{ClusterName, MachineName, MachineState, Role};
 use skep_pki::AnchorName;
+use skep_spec::ClusterSpec;
 use skep_store::Journal;
 use skep_swarm::NodeId;
 use tokio::net::TcpStream;
@@ -34,7 +35,6 @@ use super::{
     template::{SwarmTemplate, TemplateCopy},
 };
 use crate::{
-    ClusterSpec,
     observe::current_and_desired,
     operation::{Assembly, Step},
 };

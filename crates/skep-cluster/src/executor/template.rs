@@ -20,10 +20,10 @@ use skep_lifecycle::machines::{provision::machine_plan, unfinished};
 use skep_machine::{MachineError, Provider, Work, roles::SwarmTemplates, subnet::overlay_pools};
 use skep_model::{MachineName, Reason};
 use skep_os::{Template, TemplateKey};
+use skep_spec::ClusterSpec;
 use skep_swarm::{Expected, NodeId};
 
 use self::saved::{Fit, SavedNode, SavedSwarm, Shape};
-use crate::ClusterSpec;
 
 /// The sizes of swarms that are saved. A single machine gains little, and each machine takes disk space.
 const SMALLEST: usize = 2;

@@ -6,8 +6,7 @@ use skep_context::Context;
 use skep_lifecycle::machines::{NewMachine, create::can_take};
 use skep_machine::{DriverKind, DriverOptions};
 use skep_model::{Check, ClusterName, Verdict};
-
-use crate::{ClusterSpec, file::Address};
+use skep_spec::{ClusterSpec, file::Address};
 
 /// Checks whether all hosts that are not in the cluster yet can be adopted. Changes nothing.
 ///
@@ -55,10 +54,10 @@ pub(crate) fn new_hosts(
     spec: &ClusterSpec,
 ) -> Result<Vec<NewMachine>, ClusterError> {
     let there = ClusterRecord::load(home, name)?;
-    let is_new = |node: &&crate::spec::file::Node| {
+    let is_new = |node: &&skep_spec::file::Node| {
         there.as_ref().is_none_or(|record| record.machine(node.name.as_str()).is_none())
     };
-    let of = |node: &crate::spec::file::Node| NewMachine {
+    let of = |node: &skep_spec::file::Node| NewMachine {
         cluster: Some(name.clone()),
         driver: Some(DriverOptions::Ssh(match &node.host {
             Some(Address::At(host)) => Some(host.clone()),
@@ -88,8 +87,8 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::spec::{Nodes, file::Node};
     use skep_access::Settings;
+    use skep_spec::{Nodes, file::Node};
 
     #[tokio::test]
     async fn what_keeps_hosts_from_being_taken_is_found_before_any_is() {
@@ -105,7 +104,9 @@ mod tests {
         };
         let nodes = vec![host("web1", directory.path().join("no-key")), host("web2", key)];
         let nodes = Nodes::Exactly(nodes);
-        let spec = ClusterSpec { driver: Some(DriverKind::Ssh), nodes, ..Default::default() };
+        let mut spec = ClusterSpec::default();
+        spec.driver = Some(DriverKind::Ssh);
+        spec.nodes = nodes;
         let (name, events, cancel) =
             ("prod".parse().unwrap(), Events::none(), CancellationToken::new());
         let context = Context::new(&events, &cancel);

@@ -10,11 +10,10 @@ use skep_access::{
 };
 use skep_machine::MachineError;
 use skep_model::{Advice, MachineName};
+use skep_spec::{ClusterSpec, Nodes};
 use skep_swarm::NodeState;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-
-use crate::{ClusterSpec, spec::Nodes};
 
 /// The machines whose logins need an operation of their own.
 #[derive(Debug, Default)]

@@ -12,14 +12,14 @@ use skep_access::{
 use skep_lifecycle::machines::unfinished;
 use skep_machine::DriverOptions;
 use skep_model::{MachineName, Role};
+use skep_spec::{
+    ClusterSpec,
+    file::{Address, Node},
+};
 use skep_swarm::Swarm;
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    ClusterSpec,
-    spec::file::{Address, Node},
-    state::ClusterState,
-};
+use crate::state::ClusterState;
 
 /// Returns an error for properties that existing machines cannot change.
 pub(crate) fn another_shape(

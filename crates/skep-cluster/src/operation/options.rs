@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use skep_access::state::survey::Survey;
 use skep_model::{MachineName, Role};
+use skep_spec::ClusterSpec;
 use skep_swarm::{Availability, NodeAddress};
 
 use super::step::Step;
-use crate::ClusterSpec;
 
 /// The machines of a cluster that become one swarm.
 #[derive(Debug, Clone)]

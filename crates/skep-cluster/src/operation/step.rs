@@ -9,8 +9,7 @@ use serde::Serialize;
 use skep_access::swarms::format_names;
 use skep_machine::DriverKind;
 use skep_model::{MachineName, Port, Role, Size};
-
-use crate::spec::file::Availability;
+use skep_spec::file::Availability;
 
 // Consequences that single changes share with steps.
 pub(super) const RESTARTS_ENGINES: &str =

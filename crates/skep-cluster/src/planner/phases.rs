@@ -17,13 +17,12 @@ use skep_service::{
     api::Id,
     stack::{Project, Workflow},
 };
+use skep_spec::{ClusterSpec, Nodes};
 use skep_swarm::{NodeUpdate, SwarmUpdate};
 
 use crate::{
-    ClusterSpec,
     observe::{Observed, hosts},
     operation::{Assembly, Operation, Order, Phase, Step},
-    spec::Nodes,
     state::Script,
 };
 

@@ -22,6 +22,7 @@ use skep_service::{
     api::Service,
     stack::{Action, Change, NAMESPACE_LABEL, PAUSED, Stacks},
 };
+use skep_spec::{ClusterSpec, file::Availability};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -30,10 +31,8 @@ use super::{
     plan_steps,
 };
 use crate::{
-    ClusterSpec,
     observe::{Observed, observe_cluster},
     operation::{Operation, Step},
-    spec::file::Availability,
     state::ClusterState,
 };
 
@@ -89,7 +88,7 @@ pub(crate) async fn preview_of(
     context: Context<'_>,
 ) -> Result<Preview, ClusterError> {
     let Observed { cluster, target, state: found, manager, .. } = observed;
-    let meant = spec.state(target, found);
+    let meant = ClusterState::of_spec(spec, target, found);
     let mut steps = plan_steps(found, &meant);
     if let Some(cluster) = cluster {
         let (record, survey) = (cluster.record(), &observed.survey);

@@ -4,16 +4,13 @@ use proptest::prelude::*;
 use skep_access::ClusterRecord;
 use skep_machine::DriverKind;
 use skep_model::{MachineName, Role, Size};
+use skep_spec::{
+    ClusterSpec, Nodes,
+    file::{Availability, Settings},
+};
 
 use super::*;
-use crate::{
-    ClusterSpec,
-    spec::{
-        Nodes,
-        file::{Availability, Settings},
-    },
-    state::Script,
-};
+use crate::state::Script;
 
 /// Changes a state as the execution of a step does.
 fn done(state: &mut ClusterState, step: &Step, to: &ClusterState) {
@@ -236,26 +233,24 @@ proptest! {
         place in any::<prop::sample::Index>(),
         whole in any::<bool>(),
     ) {
-        let mut text: String = if whole { crate::spec::file::STARTER.into() } else { pieces.concat() };
+        let mut text: String = if whole { skep_spec::file::STARTER.into() } else { pieces.concat() };
         let places: Vec<usize> = text.char_indices().map(|(place, _)| place).collect();
         if !places.is_empty() && noise.len() % 3 != 0 {
             text.insert_str(*place.get(&places), &noise);
         }
-        match crate::spec::file::File::parse(&text) {
+        match skep_spec::file::File::parse(&text) {
             Err(error) => prop_assert!(!error.to_string().is_empty()),
             Ok(file) => {
                 let written = file.to_text().unwrap();
-                prop_assert_eq!(&crate::spec::file::File::parse(&written).unwrap(), &file, "{}", written);
+                prop_assert_eq!(&skep_spec::file::File::parse(&written).unwrap(), &file, "{}", written);
                 let nodes = file.nodes().unwrap();
                 let count = nodes.len();
-                let spec = ClusterSpec {
-                    nodes: Nodes::Exactly(nodes),
-                    swarm: file.swarm,
-                    ..ClusterSpec::default()
-                };
+                let mut spec = ClusterSpec::default();
+spec.nodes =  Nodes::Exactly(nodes);
+spec.swarm =  file.swarm;
                 let (new, nothing) = ("lab".parse().unwrap(), ClusterState::default());
                 let record = ClusterRecord::new(new, DriverKind::Container);
-                let steps = plan_steps(&nothing, &spec.state(&record, &nothing));
+                let steps = plan_steps(&nothing, &ClusterState::of_spec(&spec, &record, &nothing));
                 let made = steps.iter().filter(|step| matches!(step, Step::Make { .. }));
                 prop_assert_eq!(made.count(), count);
             }

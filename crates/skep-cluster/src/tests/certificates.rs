@@ -20,12 +20,11 @@ use skep_context::Context;
 use skep_lifecycle::restarts;
 use skep_machine::{MachineId, roles::PowerControl as _};
 use skep_model::{Events, MachineName, MachineState};
+use skep_spec::Certificates;
 use skep_store::StoreError;
 
 use crate::{
-    ClusterSpec,
     certificates::*,
-    spec::Certificates,
     tests::{Bench, pair},
 };
 
@@ -33,7 +32,9 @@ use crate::{
 async fn with_roots() -> Bench {
     let bench = Bench::new();
     let certificates = Certificates::Including(roots()[..2].to_vec());
-    bench.up(&ClusterSpec { certificates, ..pair() }).await.unwrap_err();
+    let mut spec = pair();
+    spec.certificates = certificates;
+    bench.up(&spec).await.unwrap_err();
     bench
 }
 

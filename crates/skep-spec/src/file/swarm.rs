@@ -59,7 +59,7 @@ impl Settings {
     }
 
     /// Returns the initial settings of the swarm.
-    pub(crate) fn initial(&self) -> InitialSettings {
+    pub fn initial(&self) -> InitialSettings {
         InitialSettings {
             pools: self.address_pool.clone(),
             subnet_size: self.subnet_size,
@@ -68,7 +68,7 @@ impl Settings {
     }
 
     /// Returns the settings that are given here and differ from `there`, with name and value.
-    pub(crate) fn changed_from(&self, there: &Self) -> Vec<(&'static str, String)> {
+    pub fn changed_from(&self, there: &Self) -> Vec<(&'static str, String)> {
         let time = |time: Duration| humantime::format_duration(time).to_string();
         let each = [
             (
@@ -107,7 +107,7 @@ pub struct InitialSettings {
 
 impl InitialSettings {
     /// Returns the options for a first manager that the others reach at `address`.
-    pub(crate) fn options(&self, address: IpAddr) -> InitOptions {
+    pub fn options(&self, address: IpAddr) -> InitOptions {
         let Self { pools, subnet_size, data_path_port } = self.clone();
         InitOptions { pools, subnet_size, data_path_port, ..InitOptions::new(address) }
     }

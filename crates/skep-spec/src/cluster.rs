@@ -1,6 +1,5 @@
 //! The desired state of a cluster.
 
-pub mod file;
 mod mounts;
 mod nodes;
 
@@ -10,8 +9,10 @@ use std::{
 };
 
 use ipnet::Ipv4Net;
-use skep_access::{ClusterRecord, MachineRecord, certificates::trust::MachineSelection};
-pub use skep_access::{engine_options, engine_versions::EngineVersions, error::conflict::Conflict};
+use skep_access::{
+    ClusterRecord, MachineRecord, certificates::trust::MachineSelection,
+    engine_versions::EngineVersions, error::conflict::Conflict,
+};
 use skep_deploy::deployment::Deployment;
 use skep_machine::{DriverKind, DriverOptions, qemu};
 use skep_model::{ClusterName, MachineName, Mount, Port, Role, Size};
@@ -19,7 +20,7 @@ use skep_pki::CaCertificate;
 use skep_service::stack::Project;
 
 pub use self::mounts::resolve_mounts;
-use crate::spec::file::{Node, Settings};
+use crate::file::{Node, Settings};
 
 /// The desired state of a cluster. Omitted values stay unchanged, or get a default in a new cluster.
 ///
@@ -40,7 +41,7 @@ pub struct ClusterSpec {
     pub nodes: Nodes,
     /// The size of all machines.
     pub size: Size,
-    /// The engines of new machines. Existing ones must have theirs: see [`upgrade`](crate::upgrade).
+    /// The engines of new machines. Existing ones must have theirs: see [`upgrade`](skep_cluster::upgrade).
     pub engine_versions: EngineVersions,
     /// Directories of this host to mount in all machines, as absolute paths, in addition to existing ones.
     pub mounts: Vec<Mount>,
@@ -135,7 +136,7 @@ impl ClusterSpec {
     }
 
     /// Returns the role with which a machine joins. Only a list of all nodes overrides the recorded role.
-    pub(crate) fn role_of(&self, machine: &MachineRecord) -> Option<Role> {
+    pub fn role_of(&self, machine: &MachineRecord) -> Option<Role> {
         let Nodes::Exactly(nodes) = &self.nodes else { return machine.role };
         nodes.iter().find(|node| node.name == machine.name).map(|node| node.role).or(machine.role)
     }

@@ -6,16 +6,13 @@
 //! [`ClusterFile`] converts a file to a [`ClusterSpec`](crate::ClusterSpec), and [`File::describe`] a cluster to a file.
 
 mod describe;
-mod discover;
 mod engine;
 mod error;
 mod host;
-mod load;
 mod machine;
 mod node;
-mod origin;
 mod swarm;
-mod versions;
+pub(crate) mod versions;
 mod written;
 
 use std::{
@@ -31,14 +28,11 @@ use skep_model::{ClusterName, Port};
 
 pub(crate) use self::node::{DEFAULT_MANAGERS, DEFAULT_WORKERS};
 pub use self::{
-    discover::{describe_directory, find_nearest},
     engine::Engine,
     error::FileError,
     host::Address,
-    load::{ClusterFile, UserEnvironment},
     machine::Machine,
     node::{Availability, Node, Nodes},
-    origin::{find_other_origin, record_origin},
     swarm::{InitialSettings, Settings},
 };
 
@@ -105,31 +99,31 @@ pub struct Stack {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 #[schemars(rename = "Stack")]
-struct WrittenStack {
+pub(crate) struct WrittenStack {
     /// Its Compose files. Later files override earlier ones.
-    compose: Vec<PathBuf>,
+    pub(crate) compose: Vec<PathBuf>,
     /// Whether to ignore keys that swarms do not support.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(extend("default" = false))]
-    ignore_unsupported: bool,
+    pub(crate) ignore_unsupported: bool,
     /// Files with variables for the Compose files. The environment takes precedence.
     #[serde(default, skip_serializing_if = "is_default")]
-    env_file: Vec<PathBuf>,
+    pub(crate) env_file: Vec<PathBuf>,
     /// The active profiles.
     #[serde(default, skip_serializing_if = "is_default")]
-    profiles: Vec<String>,
+    pub(crate) profiles: Vec<String>,
     /// Whether to build services that have both `build` and `image`. Those without `image` are always built.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(extend("default" = false))]
-    build: bool,
+    pub(crate) build: bool,
     /// Whether services with one task stay on the node that has their local volumes.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(extend("default" = true))]
-    pin_volumes: Option<bool>,
+    pub(crate) pin_volumes: Option<bool>,
 }
 
 /// Returns the stacks in a file's text, with all their settings.
-fn parse_stacks(text: &str) -> Result<BTreeMap<String, WrittenStack>, FileError> {
+pub(crate) fn parse_stacks(text: &str) -> Result<BTreeMap<String, WrittenStack>, FileError> {
     #[derive(Deserialize)]
     struct Stacks {
         #[serde(default)]
@@ -202,7 +196,7 @@ impl File {
         self.to_text_with(&self.stack.iter().map(write).collect(), &Default::default())
     }
 
-    fn to_text_with(
+    pub(crate) fn to_text_with(
         &self,
         stacks: &BTreeMap<String, WrittenStack>,
         engines: &skep_access::engine_versions::EngineVersions,

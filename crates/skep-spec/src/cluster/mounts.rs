@@ -5,11 +5,11 @@ use std::path::Path;
 use skep_access::{ClusterError, ClusterRecord, MachineRecord};
 use skep_model::Mount;
 
-use super::ClusterSpec;
+use crate::ClusterSpec;
 
 impl ClusterSpec {
     /// Returns the desired mounts of a machine.
-    pub(crate) fn mounts_of(&self, record: &ClusterRecord, machine: &MachineRecord) -> Vec<Mount> {
+    pub fn mounts_of(&self, record: &ClusterRecord, machine: &MachineRecord) -> Vec<Mount> {
         let own = self
             .named()
             .iter()

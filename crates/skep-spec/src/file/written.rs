@@ -32,7 +32,7 @@ impl<'de, T: FromStr<Err: fmt::Display>> Deserialize<'de> for Written<T> {
     }
 }
 
-pub(super) mod option {
+pub(crate) mod option {
     use super::*;
 
     pub(in super::super) fn serialize<S: Serializer, T: fmt::Display>(
@@ -53,7 +53,7 @@ pub(super) mod option {
     }
 }
 
-pub(super) mod list {
+pub(crate) mod list {
     use super::*;
 
     pub(in super::super) fn serialize<S: Serializer, T: fmt::Display>(
@@ -74,7 +74,7 @@ pub(super) mod list {
     }
 }
 
-pub(super) mod some_list {
+pub(crate) mod some_list {
     use super::*;
 
     pub(in super::super) fn serialize<S: Serializer, T: fmt::Display>(
@@ -95,7 +95,7 @@ pub(super) mod some_list {
     }
 }
 
-pub(super) mod duration {
+pub(crate) mod duration {
     use std::time::Duration;
 
     use super::*;

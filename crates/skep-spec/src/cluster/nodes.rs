@@ -6,7 +6,7 @@ use skep_access::{ClusterRecord, EngineOptions, MachineRecord, error::conflict::
 use skep_machine::{DriverOptions, subnet::MAX_MACHINES};
 use skep_model::{MachineName, Role};
 
-use super::file::{Address, DEFAULT_MANAGERS, DEFAULT_WORKERS, Node};
+use crate::file::{Address, DEFAULT_MANAGERS, DEFAULT_WORKERS, Node};
 
 /// Adds machines until each role has the requested number of them. `None` keeps a number.
 pub(super) fn resize(
@@ -107,7 +107,7 @@ fn add_machine(record: &mut ClusterRecord, role: Role) {
 
 impl Node {
     /// Sets the properties of a machine that does not exist yet.
-    pub(crate) fn shape(&self, machine: &mut MachineRecord) {
+    pub fn shape(&self, machine: &mut MachineRecord) {
         machine.role = Some(self.role);
         machine.size = self.size;
         machine.mounts = Some(self.mounts.clone().unwrap_or_default());

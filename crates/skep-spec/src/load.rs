@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_access::{ClusterError, ClusterRecord, Home};
+use skep_access::{ClusterError, ClusterRecord, Home, engine_versions::EngineVersions};
 use skep_context::Context;
 use skep_deploy::deployment::Deployment;
 use skep_model::ClusterName;
@@ -14,10 +14,10 @@ use skep_pki::{CaCertificate, CaCertificates, MAX_FILE, Purpose};
 use skep_read::limit;
 use skep_service::stack::{ComposeFile, LoadOptions, Project, Unsupported, collect_variables};
 
-use super::{Address, File, FileError, Machine, Node, Nodes, WrittenStack, parse_stacks};
 use crate::{
-    ClusterSpec,
-    spec::{self, Certificates, resolve_mounts},
+    Certificates, ClusterSpec, cluster,
+    file::{Address, File, FileError, Machine, Node, Nodes, WrittenStack, parse_stacks},
+    resolve_mounts,
 };
 
 /// Maximum size of a provisioning script.
@@ -29,7 +29,7 @@ pub struct ClusterFile {
     path: PathBuf,
     content: File,
     stacks: BTreeMap<String, WrittenStack>,
-    engine_versions: spec::EngineVersions,
+    engine_versions: EngineVersions,
     options: LoadOptions,
 }
 
@@ -53,7 +53,8 @@ impl ClusterFile {
         let invalid = |error| refuse(format!("{}: {error}", path.display()));
         let content = File::parse(&text).map_err(invalid)?;
         let stacks = parse_stacks(&text).map_err(invalid)?;
-        let (_, engine_versions) = super::versions::parse_with_versions(&text).map_err(invalid)?;
+        let (_, engine_versions) =
+            crate::file::versions::parse_with_versions(&text).map_err(invalid)?;
         Ok(Self { path, content, stacks, engine_versions, options: LoadOptions::default() })
     }
 
@@ -64,7 +65,7 @@ impl ClusterFile {
         self
     }
 
-    /// Reads also the rules for a [`Watcher`](crate::watch::Watcher).
+    /// Reads also the rules for a [`Watcher`](skep_cluster::watch::Watcher).
     #[must_use]
     pub fn with_watch_rules(mut self, watches: bool) -> Self {
         self.options.watches = watches;
@@ -89,7 +90,7 @@ impl ClusterFile {
     }
 
     /// Returns the values of `engine-version`, which [`File`] does not have.
-    pub fn engine_versions(&self) -> &spec::EngineVersions {
+    pub fn engine_versions(&self) -> &EngineVersions {
         &self.engine_versions
     }
 
@@ -107,7 +108,7 @@ impl ClusterFile {
     /// file names. Changes nothing.
     ///
     /// A file without nodes keeps those in the cluster's record. If that may be lost, call
-    /// [`rebuild`](crate::rebuild::rebuild) first.
+    /// [`rebuild`](skep_cluster::rebuild::rebuild) first.
     ///
     /// # Errors
     /// [`ClusterError::Request`] for an unreadable file, an invalid node or an unknown host;
@@ -147,8 +148,8 @@ impl ClusterFile {
             subnet: file.subnet,
             engine_versions: self.engine_versions.clone(),
             nodes: match keeps_nodes {
-                true => spec::Nodes::Including(nodes),
-                false => spec::Nodes::Exactly(nodes),
+                true => cluster::Nodes::Including(nodes),
+                false => cluster::Nodes::Exactly(nodes),
             },
             publish: file.publish.clone(),
             certificates,
@@ -299,7 +300,7 @@ mod tests {
             stack.shop.compose = ["compose.yaml"]
         "#;
         let spec = load_spec(directory.path(), text).await.unwrap();
-        assert!(matches!(&spec.nodes, spec::Nodes::Exactly(nodes) if nodes.len() == 4));
+        assert!(matches!(&spec.nodes, cluster::Nodes::Exactly(nodes) if nodes.len() == 4));
         assert_eq!(spec.images, [path("app.tar").display().to_string(), "redis:7".into()]);
         assert_eq!(spec.scripts, BTreeMap::from([(path("setup.sh"), b"true".to_vec())]));
         assert_eq!(spec.stacks.unwrap()[0].services[0].image, "nginx:1.26");

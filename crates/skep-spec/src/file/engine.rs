@@ -215,7 +215,7 @@ impl JsonSchema for Engine {
 
 #[cfg(test)]
 mod tests {
-    use crate::spec::file::File;
+    use crate::file::File;
 
     fn read(engine: &str) -> Result<String, String> {
         let file = File::parse(&format!("[machine.engine]\n{engine}\n"));

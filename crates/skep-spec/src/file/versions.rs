@@ -12,7 +12,7 @@ use super::{File, FileError, node::names_of};
 const KEY: &str = "engine-version";
 
 /// Parses a file, and its versions.
-pub(super) fn parse_with_versions(text: &str) -> Result<(File, EngineVersions), FileError> {
+pub(crate) fn parse_with_versions(text: &str) -> Result<(File, EngineVersions), FileError> {
     let invalid = |error| FileError::of(text, &error);
     let take_version = |table: &mut DeValue<'_>| -> Result<Option<EngineVersion>, FileError> {
         let DeValue::Table(table) = table else { return Ok(None) };
@@ -56,7 +56,7 @@ pub(super) fn parse_with_versions(text: &str) -> Result<(File, EngineVersions), 
 }
 
 /// Adds the key to the nodes of a file, which must be listed individually.
-pub(super) fn add_to_nodes(file: &mut toml::Table, versions: &EngineVersions) {
+pub(crate) fn add_to_nodes(file: &mut toml::Table, versions: &EngineVersions) {
     let nodes = file.get_mut("node").and_then(toml::Value::as_array_mut).into_iter().flatten();
     for node in nodes.filter_map(toml::Value::as_table_mut) {
         let version =
@@ -65,7 +65,7 @@ pub(super) fn add_to_nodes(file: &mut toml::Table, versions: &EngineVersions) {
     }
 }
 
-pub(super) fn add_to_schema(mut schema: serde_json::Value) -> serde_json::Value {
+pub(crate) fn add_to_schema(mut schema: serde_json::Value) -> serde_json::Value {
     for table in ["Machine", "Nodes"] {
         schema["$defs"][table]["properties"][KEY] = json!({"description": "The version of its Docker Engine: \"28\", \"28.5\" or \"28.5.2\".", "type": ["string", "number"]});
     }

@@ -11,7 +11,8 @@ use skep_deploy::{deployment::list_host_binds, images::short_digest};
 use skep_model::ClusterName;
 use skep_service::stack::{LoadOptions, Project, Unsupported, collect_variables};
 
-use super::{NAME, STARTER, load::read_compose_file};
+use super::load::read_compose_file;
+use crate::file::{NAME, STARTER};
 
 /// The names that `docker compose` looks for, in its order, and those of stacks.
 const COMPOSE_NAMES: [&str; 4] = ["compose", "docker-compose", "docker-stack", "stack"];
@@ -88,7 +89,8 @@ pub fn describe_directory(
 mod tests {
     use std::fs;
 
-    use super::{super::File, *};
+    use super::*;
+    use crate::file::File;
 
     #[test]
     fn directories_with_other_letters_get_other_names() {

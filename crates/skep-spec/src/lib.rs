@@ -1,0 +1,30 @@
+//! The desired state of a cluster, and the file `skep.toml` that describes it.
+//!
+//! ```no_run
+//! use crate::ClusterFile;
+//!
+//! /// Returns the names of the stacks in a cluster file.
+//! fn list_stacks() -> Result<Vec<String>, Box<dyn std::error::Error>> {
+//!     Ok(ClusterFile::read("skep.toml")?.content().stack.keys().cloned().collect())
+//! }
+//! ```
+//!
+//! [`file`](mod@file) is the format. [`ClusterFile`] reads a file with all that it names, and converts it to a
+//! [`ClusterSpec`]. Omitted values stay as they are in the cluster.
+//!
+//! **Never here:** changing a cluster, or comparing it with the desired state.
+//!
+//! **Start reading** at [`ClusterSpec`].
+
+mod cluster;
+mod discover;
+pub mod file;
+mod load;
+mod origin;
+
+pub use self::{
+    cluster::{Certificates, ClusterSpec, Nodes, resolve_mounts},
+    discover::{describe_directory, find_nearest},
+    load::{ClusterFile, UserEnvironment},
+    origin::{find_other_origin, record_origin},
+};
