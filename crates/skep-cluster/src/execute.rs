@@ -30,6 +30,7 @@ use skep_context::Context;
 use skep_deploy::images::plan_copies_for_services;
 use skep_lifecycle::machines::{engine_versions::check_engines, unfinished};
 use skep_model::{ClusterName, MachineName};
+use skep_recovery::diagnosis::clear_obsolete_marks;
 use skep_spec::{ClusterSpec, Nodes};
 use skep_store::Lock;
 
@@ -45,7 +46,6 @@ use crate::{
     observe::{Observed, observe_cluster},
     operation::{Operation, Phase, Step},
     planner::{Plan, phases::Phases, plan_additional, preview_of},
-    recovery::diagnosis::clear_obsolete_marks,
 };
 
 /// Changes the cluster `name` to match `spec`, or completes an interrupted command.

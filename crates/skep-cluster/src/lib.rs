@@ -57,7 +57,6 @@
 //!
 //! **Start reading** at [`plan::Operation`], and then `executor.rs`.
 
-pub mod backup;
 pub mod certificates;
 pub mod change;
 mod compat;
@@ -86,6 +85,7 @@ pub use skep_data::volumes;
 pub use skep_deploy::{deployment, tasks, watch};
 pub use skep_lifecycle::{guard, restarts, snapshots, upgrade};
 pub use skep_machine::HostEngine;
+pub use skep_recovery::backup;
 pub use skep_spec::ClusterSpec;
 
 /// The desired state of a cluster.

@@ -30,6 +30,7 @@ use skep_lifecycle::machines::{
 };
 use skep_machine::{DriverKind, Request, subnet::overlay_pools};
 use skep_model::{Check, ClusterName, MachineName, MachineState, Role};
+use skep_recovery::diagnosis::check_recovered;
 use skep_service::pins;
 use skep_spec::{
     ClusterSpec, Nodes,
@@ -39,10 +40,7 @@ use skep_swarm::{LocalNodeState, Node, Swarm};
 use tokio_util::sync::CancellationToken;
 
 use self::{hosts::check_hosts, logins::Logins};
-use crate::{
-    recovery::diagnosis::check_recovered,
-    state::{ClusterState, Health, Machine, Script},
-};
+use crate::state::{ClusterState, Health, Machine, Script};
 
 /// A cluster before a change.
 #[derive(Debug)]

@@ -32,6 +32,10 @@ use skep_lifecycle::{
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName, MachineState, Mount, Role, Size};
 use skep_pki::{CaCertificate, Registry};
+use skep_recovery::{
+    backup::{Backup, BackupRequest},
+    swarm::Recovery,
+};
 use skep_service::api::Id;
 use skep_swarm::{CaRotation, InitOptions, Node, NodeId, NodeUpdate, Swarm, SwarmUpdate};
 
@@ -40,12 +44,7 @@ pub use self::{
     options::{Assembly, JoinRequest},
     step::{Cost, Step},
 };
-use crate::{
-    backup::{Backup, BackupRequest},
-    images::registry::RegistryRequest,
-    recovery::swarm::Recovery,
-    state::Script,
-};
+use crate::{images::registry::RegistryRequest, state::Script};
 
 /// One thing that the executor does. Where a field is called `machines` and is empty, it means all.
 #[derive(Debug, Clone)]

@@ -5,6 +5,11 @@ use std::{future::ready, sync::Arc};
 use skep_access::{Cluster, ClusterError, Home, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_guest::Command;
+use skep_recovery::{
+    backup::{Backup, BackupRequest, Manifest, choose_manager, list_objects},
+    diagnosis::{RecoveryOptions, plan_recovery, plan_restoration},
+    swarm::{Recovery, Source},
+};
 use skep_spec::{ClusterSpec, Nodes};
 
 use super::{
@@ -12,14 +17,9 @@ use super::{
     temporary::{name_cluster, run_trial},
 };
 use crate::{
-    backup::{Backup, BackupRequest, Manifest, choose_manager, list_objects},
     execute::up,
     executor::Executor,
     operation::{Operation, Order, Phase},
-    recovery::{
-        diagnosis::{RecoveryOptions, plan_recovery, plan_restoration},
-        swarm::{Recovery, Source},
-    },
 };
 
 /// Lets a machine and its containers answer, but not connect. The engine does not use this table on its own.

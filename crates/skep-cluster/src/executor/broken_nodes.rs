@@ -3,9 +3,8 @@
 use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_context::Context;
 use skep_lifecycle::machines::reset::reset_node;
+use skep_recovery::addresses;
 use skep_swarm::LocalState;
-
-use crate::recovery::addresses;
 
 /// A node that cannot start.
 pub(super) struct BrokenNode<'a> {

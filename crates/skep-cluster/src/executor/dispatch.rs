@@ -18,10 +18,11 @@ use skep_lifecycle::{
     snapshots::{self, clones},
     upgrade::systems::prepare_guest_system,
 };
+use skep_recovery::{backup::take_backup, rejoin::rejoin_node};
 use skep_service::{Services, pins::HERE};
 
 use super::{Output, Pending, Run, assembly, services};
-use crate::{backup::take_backup, operation::Operation, recovery::rejoin::rejoin_node};
+use crate::operation::Operation;
 
 /// Boxes an operation, so that the executor's future is not as large as the largest one.
 fn boxed<'a, T: Send + 'static>(

@@ -26,6 +26,7 @@ use skep_context::{Context, Polled, deadline_after, poll_until, scaled};
 use skep_engine::Engine;
 use skep_machine::subnet::overlay_pools;
 use skep_model::{MachineName, Role};
+use skep_recovery::addresses;
 use skep_spec::{ClusterSpec, Nodes};
 use skep_swarm::{
     Cause, Expected, JoinOptions, Joined, LocalNodeState, LocalState, Node, NodeId, NodeState,
@@ -34,7 +35,6 @@ use skep_swarm::{
 use tokio::sync::watch;
 
 use super::broken_nodes::BrokenNode;
-use crate::recovery::addresses;
 
 /// The interval of queries whether an engine has reconnected to its swarm.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -5,13 +5,13 @@ use skep_lifecycle::{
     machines::{switch::Power, switch_all::StandbyMode},
 };
 use skep_model::{MachineName, MachineState, Role};
+use skep_recovery::swarm::Source;
 use skep_swarm::{Availability, Node, NodeId, NodeUpdate};
 
 use super::{
     Operation,
     step::{DELETES_DISK, MOVES_CONSTRAINED, MOVES_TASKS, RESTARTS_ENGINES, Step},
 };
-use crate::recovery::swarm::Source;
 
 const MAY_RESTART: &str = "restarts its engine, if necessary";
 

@@ -13,7 +13,7 @@ use skep_model::{Advice, MachineName, Role};
 use skep_swarm::{LocalNodeState, Node, NodeState};
 
 use super::{Candidate, Examination, RecoveryOptions};
-use crate::recovery::swarm::{Recovery, Source};
+use crate::swarm::{Recovery, Source};
 
 impl<'a> Examination<'a> {
     /// Whether the swarm runs or has run with the state that a recovery has given its manager.

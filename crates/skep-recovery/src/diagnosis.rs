@@ -22,7 +22,7 @@ use skep_model::{MachineName, MachineState, Role};
 use skep_swarm::{LocalNodeState, LocalState, Node, NodeState, quorum::needed};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::restoration::plan_restoration;
+pub use self::restoration::plan_restoration;
 use super::swarm::{Recovery, Source, clear_marks};
 use crate::backup::Backup;
 
@@ -103,7 +103,7 @@ fn check_interruption(cluster: &Cluster, survey: &Survey) -> Result<(), ClusterE
 }
 
 /// Clears the marks of a recovery that a repair of the cluster has made obsolete.
-pub(crate) async fn clear_obsolete_marks(
+pub async fn clear_obsolete_marks(
     cluster: &Cluster,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
@@ -128,7 +128,7 @@ pub(crate) async fn clear_obsolete_marks(
 }
 
 /// Returns `None` if there is nothing to recover.
-pub(crate) async fn plan_recovery(
+pub async fn plan_recovery(
     cluster: &Cluster,
     options: &RecoveryOptions,
     cancel: &CancellationToken,

@@ -56,39 +56,39 @@ until index=$(ls "$1/swarm/raft/snap-v3-encrypted" | sed -n 's/.*-\(.*\)\.snap$/
 #[derive(Debug, Clone)]
 pub struct Recovery {
     /// What was found, and what is kept or lost.
-    pub(crate) findings: Vec<(String, &'static str)>,
+    pub findings: Vec<(String, &'static str)>,
     /// The machine that has the swarm first.
-    pub(crate) manager: MachineName,
-    pub(crate) source: Source,
+    pub manager: MachineName,
+    pub source: Source,
     /// The machines whose states are saved.
-    pub(crate) saved: Vec<MachineName>,
-    pub(crate) leaving: Vec<MachineName>,
+    pub saved: Vec<MachineName>,
+    pub leaving: Vec<MachineName>,
     /// The machines that join, each with its role and the node that it replaces.
-    pub(crate) joining: Vec<(MachineName, Role, Option<NodeId>)>,
+    pub joining: Vec<(MachineName, Role, Option<NodeId>)>,
     /// Nodes that no machine replaces.
-    pub(crate) dropped: Vec<NodeId>,
+    pub dropped: Vec<NodeId>,
     /// The manager's own node, if the state is another's. The state's node gets its settings.
-    pub(crate) displaced: Option<NodeId>,
+    pub displaced: Option<NodeId>,
     /// New addresses among the nodes.
-    pub(crate) addresses: BTreeMap<MachineName, Ipv4Addr>,
+    pub addresses: BTreeMap<MachineName, Ipv4Addr>,
     /// The addresses of the manager's node, and of those that join.
-    pub(crate) node_addresses: BTreeMap<MachineName, NodeAddresses>,
+    pub node_addresses: BTreeMap<MachineName, NodeAddresses>,
     /// Managers that must not start again.
-    pub(crate) gone: Vec<MachineName>,
-    pub(crate) pins: Corrections,
+    pub gone: Vec<MachineName>,
+    pub pins: Corrections,
     /// Whether the state's pins cannot be read, so that they are corrected once the swarm runs.
-    pub(crate) has_unchecked_pins: bool,
+    pub has_unchecked_pins: bool,
     /// The swarm's Raft settings, if an interrupted run may have changed them.
-    pub(crate) raft: Option<Value>,
+    pub raft: Option<Value>,
     /// What a restoration replaces, and any other recovery returns to.
-    pub(crate) replaced: Option<Replaced>,
+    pub replaced: Option<Replaced>,
     /// The state that a restoration replaces, unless the store has it already.
-    pub(crate) replaced_state: Option<Arc<ManagerState>>,
+    pub replaced_state: Option<Arc<ManagerState>>,
 }
 
 /// Where a manager gets the swarm's state from.
 #[derive(Debug, Clone)]
-pub(crate) enum Source {
+pub enum Source {
     /// The swarm has its quorum.
     Running,
     /// An interrupted run has restarted it.
@@ -120,7 +120,7 @@ impl Source {
 }
 
 impl Recovery {
-    pub(crate) fn new(manager: &MachineName, source: Source) -> Self {
+    pub fn new(manager: &MachineName, source: Source) -> Self {
         Self {
             findings: Vec::new(),
             manager: manager.clone(),
@@ -150,11 +150,7 @@ impl Recovery {
     }
 
     /// Unpacks the volumes of a backup, and stores what cannot be observed after the nodes have left.
-    pub(crate) async fn begin(
-        &self,
-        cluster: &Cluster,
-        context: Context<'_>,
-    ) -> Result<(), ClusterError> {
+    pub async fn begin(&self, cluster: &Cluster, context: Context<'_>) -> Result<(), ClusterError> {
         let begun = async {
             if let Source::Backup(backup, Some(machines)) = &self.source {
                 Box::pin(backup.stage_volumes(cluster, machines, context)).await?;
@@ -234,7 +230,7 @@ impl Recovery {
     }
 
     /// Makes the manager the only one of the swarm.
-    pub(crate) async fn restart_swarm(
+    pub async fn restart_swarm(
         &self,
         cluster: &Cluster,
         context: Context<'_>,
@@ -315,7 +311,7 @@ impl Recovery {
     }
 
     /// Waits for the nodes of all running machines, and then removes their former ones, whose tasks thereby move.
-    pub(crate) async fn finish(
+    pub async fn finish(
         &self,
         cluster: &Cluster,
         context: Context<'_>,

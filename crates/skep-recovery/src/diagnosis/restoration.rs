@@ -14,14 +14,14 @@ use tokio_util::sync::CancellationToken;
 use super::{Examination, effects::MAY_START_ELSEWHERE, survey_running};
 use crate::{
     backup::{Backup, describe_objects, list_objects},
-    recovery::swarm::{Recovery, Source},
+    swarm::{Recovery, Source},
 };
 
 const LOSES_CHANGES: &str = "later changes are lost";
 
 /// Plans to replace a cluster's swarm, which must be empty or broken unless `force` is set. Without it, an interrupted
 /// restoration of the same file whose swarm works is completed.
-pub(crate) async fn plan_restoration(
+pub async fn plan_restoration(
     cluster: &Cluster,
     backup: &Arc<Backup>,
     force: bool,

@@ -34,7 +34,7 @@ pub async fn read_node_addresses(
 }
 
 /// Marks the addresses of a node that is about to leave and join again.
-pub(crate) async fn remember(
+pub async fn remember(
     cluster: &Cluster,
     machine: &MachineRecord,
     context: Context<'_>,
@@ -48,7 +48,7 @@ pub(crate) async fn remember(
 }
 
 /// Returns the marked addresses of a machine, or else the defaults.
-pub(crate) fn load(cluster: &Cluster, machine: &MachineRecord) -> Result<Addresses, ClusterError> {
+pub fn load(cluster: &Cluster, machine: &MachineRecord) -> Result<Addresses, ClusterError> {
     Ok(convert(load_marked(cluster, machine)?))
 }
 

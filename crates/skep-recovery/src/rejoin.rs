@@ -8,7 +8,7 @@ use skep_swarm::{JoinOptions, NodeUpdate, Swarm};
 use super::addresses;
 
 /// Joins a machine with the labels and the availability of the node in its record.
-pub(crate) async fn rejoin_node(
+pub async fn rejoin_node(
     cluster: &Cluster,
     machine: &MachineName,
     role: Role,

@@ -52,7 +52,7 @@ impl BackupRequest {
 }
 
 /// Checks a request, and returns the manager to read from: the leader only if there is no other.
-pub(crate) fn choose_manager(
+pub fn choose_manager(
     cluster: &Cluster,
     access: &SwarmAccess,
     request: &BackupRequest,
@@ -80,7 +80,7 @@ pub(crate) fn choose_manager(
         .ok_or_else(|| ClusterError::refusal("no machine is a reachable manager", ""))
 }
 
-pub(crate) async fn take_backup(
+pub async fn take_backup(
     cluster: &Cluster,
     manager: &MachineName,
     request: &BackupRequest,

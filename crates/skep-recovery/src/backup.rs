@@ -1,4 +1,4 @@
-//! Backups of a swarm's state and volumes. [`change`](crate::change) takes, verifies and restores them.
+//! Backups of a swarm's state and volumes. [`change`](skep_cluster::change) takes, verifies and restores them.
 //!
 //! `docs/backups.md` describes the format. Encryption needs the feature `encryption`.
 
@@ -30,10 +30,10 @@ use tokio::io::{AsyncWriteExt as _, duplex};
 use tokio_util::sync::CancellationToken;
 
 use self::file::{MANIFEST, Reader, STATE};
-pub use self::{manifest::Manifest, take::BackupRequest};
-pub(crate) use self::{
-    manifest::{describe_objects, list_objects},
-    take::{choose_manager, take_backup},
+pub(crate) use self::manifest::describe_objects;
+pub use self::{
+    manifest::{Manifest, list_objects},
+    take::{BackupRequest, choose_manager, take_backup},
 };
 
 /// What protects a backup.
@@ -53,7 +53,7 @@ pub enum BackupKey {
 pub struct Backup {
     pub(crate) path: PathBuf,
     key: BackupKey,
-    pub(crate) manifest: Manifest,
+    pub manifest: Manifest,
     pub(crate) state: ManagerState,
 }
 
@@ -148,7 +148,7 @@ impl Backup {
     }
 
     /// Replaces volumes by the unpacked ones.
-    pub(crate) async fn commit_volumes(
+    pub async fn commit_volumes(
         &self,
         cluster: &Cluster,
         machines: &BTreeMap<String, MachineName>,

@@ -21,7 +21,7 @@ pub(super) type Successors = BTreeMap<NodeId, Option<MachineName>>;
 
 /// What must change so that each pin is where the data is.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Corrections {
+pub struct Corrections {
     /// All labels of the nodes that change.
     pub(super) labels: NodeLabels,
     /// Volumes on machines that have no node in the state.

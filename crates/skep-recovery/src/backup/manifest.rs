@@ -30,12 +30,12 @@ pub struct Manifest {
     pub(super) format: u64,
     /// Seconds since 1970.
     pub(crate) created: u32,
-    pub(crate) swarm: String,
+    pub swarm: String,
     /// The release of the manager's engine.
     pub(crate) engine: String,
-    pub(crate) nodes: Vec<SavedNode>,
-    pub(crate) objects: Objects,
-    pub(crate) volumes: Vec<SavedVolume>,
+    pub nodes: Vec<SavedNode>,
+    pub objects: Objects,
+    pub volumes: Vec<SavedVolume>,
     /// The data of nodes that a backup with volumes lacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) omitted: Vec<OmittedData>,
@@ -50,25 +50,25 @@ pub(crate) struct OmittedData {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SavedNode {
+pub struct SavedNode {
     pub(crate) id: NodeId,
     /// That of its machine.
-    pub(crate) name: String,
+    pub name: String,
     pub(crate) role: Role,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Object {
-    pub(crate) kind: String,
-    pub(crate) name: String,
+pub struct Object {
+    pub kind: String,
+    pub name: String,
     /// The index of the Raft entry that has last changed it.
-    pub(crate) version: u64,
+    pub version: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SavedVolume {
-    pub(crate) node: String,
-    pub(crate) name: String,
+pub struct SavedVolume {
+    pub node: String,
+    pub name: String,
     pub(crate) labels: Value,
     /// Whether its services may start on another node.
     pub(crate) unpinned: bool,
@@ -147,7 +147,7 @@ fn format_count(number: usize, noun: &str) -> String {
 }
 
 /// Lists the nodes of a swarm, and what users have created in it.
-pub(crate) async fn list_objects(
+pub async fn list_objects(
     manager: &Engine,
     cancel: &CancellationToken,
 ) -> Result<Objects, ClusterError> {

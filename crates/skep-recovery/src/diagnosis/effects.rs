@@ -11,7 +11,7 @@ use skep_data::{
 use skep_model::MachineName;
 
 use super::Examination;
-use crate::recovery::{
+use crate::{
     addresses::find_kept,
     pins::{Disks, Successors, compare_pins, list_pins, read_disks},
     swarm::{Recovery, Source},

@@ -1,0 +1,33 @@
+//! Backups of a swarm, and the recovery of one that has lost its quorum, its certificates or its state.
+//!
+//! ```no_run
+//! use std::path::Path;
+//!
+//! use skep_access::ClusterError;
+//! use crate::backup::{Backup, BackupKey};
+//! use tokio_util::sync::CancellationToken;
+//!
+//! /// Checks a backup, and describes its contents.
+//! async fn describe(file: &Path) -> Result<String, ClusterError> {
+//!     let backup = Backup::open(file, BackupKey::None, &CancellationToken::new()).await?;
+//!     Ok(backup.manifest().to_string())
+//! }
+//! ```
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`backup`] | a swarm's state and volumes in one file |
+//! | [`diagnosis`] | which state a broken swarm continues with, and what that loses |
+//! | [`swarm`], [`rejoin`] | the steps of a recovery |
+//! | [`addresses`] | the addresses with which nodes have joined |
+//!
+//! **Never here:** the order of the steps and their locks. `skep_cluster::change` has them.
+//!
+//! **Start reading** at [`diagnosis`].
+
+pub mod addresses;
+pub mod backup;
+pub mod diagnosis;
+mod pins;
+pub mod rejoin;
+pub mod swarm;
