@@ -70,7 +70,8 @@ pub async fn rebuild(
             return Err(rebuild_error(name, Reason::new(text, RESTORE.into())));
         }
         Err(source) => {
-            let (cluster, lost) = (name.clone(), lost.to_string());
+            let cluster = name.clone();
+            let lost = lost.to_string();
             return Err(ClusterError::Unrecovered { cluster, lost, source });
         }
     };
@@ -143,7 +144,8 @@ async fn complete_record(
     context: Context<'_>,
 ) -> Result<ClusterRecord, ClusterError> {
     let cluster = Cluster::new(home, made);
-    let (name, kind) = (&cluster.record().name, cluster.record().driver);
+    let name = &cluster.record().name;
+    let kind = cluster.record().driver;
     if kind == DriverKind::None {
         // Nothing else is known of a machine that is only an engine's URL.
         return Ok(cluster.record().clone());
@@ -224,7 +226,8 @@ async fn read_guest_data(
     let cancel = context.cancel;
     let read = Command::script("reading the engine's settings", SETTINGS).as_root();
     let mut said = guest.run(&read, cancel).await?.stdout;
-    let (mut env, held) = (Vec::new(), format!("{TLS_FILES}/server-cert.pem"));
+    let mut env = Vec::new();
+    let held = format!("{TLS_FILES}/server-cert.pem");
     let held = if machine.system() == System::Found {
         let found = adopt::collect_facts(guest, cancel).await?;
         let Some((variables, options)) = adopt::written(&found) else {
@@ -258,7 +261,8 @@ async fn read_guest_data(
 fn parse_settings(said: &[u8], machine: &MachineRecord) -> (Map<String, Value>, Option<Registry>) {
     let mut parts = said.split(|&byte| byte == 0);
     let mut json = || serde_json::from_slice::<Value>(parts.next().unwrap_or_default()).ok();
-    let (daemon, upstream) = (json(), json());
+    let daemon = json();
+    let upstream = json();
     let holds = parts.next() == Some(b"holds");
     let Some(Value::Object(mut settings)) = daemon else { return (Map::new(), None) };
     let mut own = None;

@@ -117,7 +117,8 @@ mod tests {
         let text = |doubt: fn(Vec<MachineName>) -> SwarmConflict, names: &[&str]| {
             doubt(names.iter().map(|name| name.parse().unwrap()).collect()).to_string()
         };
-        let (one, two): (&[&str], &[&str]) = (&["m0"], &["m0", "m1"]);
+        let one: &[&str] = &["m0"];
+        let two: &[&str] = &["m0", "m1"];
         let unasked = "may have the swarm's state, but cannot be queried";
         assert_eq!(text(SwarmConflict::Unasked, one), format!("m0 {unasked}"));
         assert_eq!(text(SwarmConflict::Unasked, two), format!("m0, m1 {unasked}"));

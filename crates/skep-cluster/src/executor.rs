@@ -136,7 +136,8 @@ impl<'a> Executor<'a> {
     pub(crate) fn compare_with_shown(&self, phases: &[Phase]) -> Result<(), ClusterError> {
         let mut shown = lock(&self.shown);
         let Some(shown) = shown.as_mut() else { return Ok(()) };
-        let (mut added, mut unconfirmed) = (Vec::new(), Vec::new());
+        let mut added = Vec::new();
+        let mut unconfirmed = Vec::new();
         for description in
             phases.iter().flat_map(|phase| &phase.operations).map(Operation::describe)
         {

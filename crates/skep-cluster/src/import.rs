@@ -39,7 +39,8 @@ pub async fn import_and_report(
     source: &MachineStore<'_>,
     context: Context<'_>,
 ) -> Result<(Vec<Imported>, ActionPlan), ClusterError> {
-    let (mut imported, mut plan) = (Vec::new(), ActionPlan::default());
+    let mut imported = Vec::new();
+    let mut plan = ActionPlan::default();
     for entry in list_entries(source)? {
         let directory = source.from.join("machines").join(&entry);
         let outcome = async {

@@ -141,22 +141,22 @@ pub(crate) async fn observe_cluster(
     let mut checks = if grows { checks } else { Vec::new() };
     checks.extend(Box::pin(check_lost_machines(home, &target, &states)).await?);
     let Some(cluster) = cluster else {
-        let (survey, state, logins) = Default::default();
         return Ok(Observed {
             cluster: None,
-            survey,
+            survey: Arc::default(),
             target,
-            state,
+            state: ClusterState::default(),
             manager: None,
             checks,
-            logins,
+            logins: Logins::default(),
         });
     };
     let (looked, logins) = tokio::join!(
         Box::pin(observe_state(&cluster, &target, spec, &states, &survey, cancel)),
         Box::pin(Logins::check(&cluster, &target, spec, &survey, cancel))
     );
-    let (logins, (mut state, manager)) = (logins?, looked?);
+    let logins = logins?;
+    let (mut state, manager) = looked?;
     for (_, machine) in state.machines.iter_mut().filter(|(name, _)| logins.failing.contains(name))
     {
         machine.health = Health::Node;
@@ -415,4 +415,9 @@ async fn swarm_settings(
         task_history: there.task_history_limit,
         ..Settings::default()
     })
+}
+
+/// Returns whether a spec lists all nodes, and not this machine.
+pub(crate) fn is_omitted(spec: &ClusterSpec, machine: &MachineRecord) -> bool {
+    matches!(&spec.nodes, Nodes::Exactly(nodes) if nodes.iter().all(|one| one.name != machine.name))
 }

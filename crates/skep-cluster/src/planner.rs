@@ -113,7 +113,8 @@ pub(crate) fn plan_steps(found: &ClusterState, wanted: &ClusterState) -> Vec<Ste
     let mut machines: Vec<_> = wanted.machines.iter().collect();
     machines.sort_by(|(one, _), (other, _)| natural(one.as_str(), other.as_str()));
     for (name, machine) in machines {
-        let (name, role) = (name.clone(), machine.role);
+        let name = name.clone();
+        let role = machine.role;
         let Some(there) = found.machines.get(&name) else {
             steps.push(Step::Make { machine: name, role });
             continue;
@@ -166,7 +167,9 @@ pub(crate) fn plan_steps(found: &ClusterState, wanted: &ClusterState) -> Vec<Ste
     for (name, machine) in &wanted.machines {
         let Some(there) = found.machines.get(name) else { continue };
         if machine.size.or(there.size) != there.size {
-            let (machine, from, to) = (name.clone(), there.size, machine.size.or(there.size));
+            let from = there.size;
+            let to = machine.size.or(there.size);
+            let machine = name.clone();
             steps.push(Step::Resize { machine, from, to, driver: found.driver });
         }
     }

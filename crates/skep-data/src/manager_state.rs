@@ -92,7 +92,8 @@ impl ManagerState {
             .arg(cluster.data_root(machine, cancel).await?)
             .as_root()
             .deadline(COPY_TIMEOUT);
-        let (guest, mut archive) = (cluster.guest(machine, cancel).await?, Vec::new());
+        let guest = cluster.guest(machine, cancel).await?;
+        let mut archive = Vec::new();
         Box::pin(guest.run_piped(&pack, tokio::io::empty(), &mut archive, cancel)).await?;
         Ok(Self::unpack(&archive[..])?)
     }
@@ -125,7 +126,8 @@ impl ManagerState {
                 .and_then(|file| pem::parse(file).ok())
                 .ok_or_else(|| RecoveryError::damaged(format!("{path} is invalid")))?;
         }
-        let (mut log, mut end) = (None, LogEnd::default());
+        let mut log = None;
+        let mut end = LogEnd::default();
         for (path, bytes) in
             files.iter_mut().filter(|(path, _)| path.starts_with(LOGS) && path.ends_with(".wal"))
         {
@@ -183,7 +185,8 @@ impl ManagerState {
             self.files.iter().filter(move |(path, _)| is_meant(path)).map(|(_, file)| &file[..])
         };
         let read = || {
-            let (mut objects, mut applied) = (StoredObjects::default(), 0);
+            let mut objects = StoredObjects::default();
+            let mut applied = 0;
             if let Some(file) = list_files(SNAPSHOTS, ".snap").next_back() {
                 let (index, sealed) = read_snapshot_file(file)?;
                 (objects, applied) = (StoredObjects::of_snapshot(&key.decrypt(sealed)?)?, index);
@@ -217,7 +220,8 @@ fn unknown_objects() -> RecoveryError {
 }
 
 fn read_files(archive: impl Read) -> io::Result<BTreeMap<String, Vec<u8>>> {
-    let (mut files, mut left) = (BTreeMap::new(), MAX_BYTES);
+    let mut files = BTreeMap::new();
+    let mut left = MAX_BYTES;
     for entry in tar::Archive::new(GzDecoder::new(archive)).entries()? {
         let entry = entry?;
         let path = entry.path()?.into_owned();

@@ -179,8 +179,8 @@ pub async fn label_node(
     value: Option<&str>,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    let (labels, mut update) =
-        (volumes.iter().map(|volume| format_label(volume)), NodeUpdate::default());
+    let labels = volumes.iter().map(|volume| format_label(volume));
+    let mut update = NodeUpdate::default();
     match value {
         Some(value) => update.label_add = labels.map(|label| (label, value.to_owned())).collect(),
         None => update.label_rm = labels.collect(),

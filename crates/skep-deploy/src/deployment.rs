@@ -156,14 +156,16 @@ impl Deployment {
         loaded: &[ImageSource],
         context: Context<'_>,
     ) -> Result<(stack::Plan, Preparations), ClusterError> {
-        let (cancel, services) = (context.cancel, stacks.services());
+        let cancel = context.cancel;
+        let services = stacks.services();
         let label = format!("{}={}", stack::NAMESPACE_LABEL, self.project.stack);
         let filters = [("label", label.as_str())];
         let (services, tasks) =
             tokio::try_join!(services.list(cancel), services.tasks(&filters, cancel))?;
         let current = Current { access, services, tasks, inventory: OnceCell::new() };
-        let (mut project, mut needs, mut warnings) =
-            (self.project.clone(), Preparations::default(), Vec::new());
+        let mut project = self.project.clone();
+        let mut needs = Preparations::default();
+        let mut warnings = Vec::new();
         if let Some(cluster) = &access.cluster {
             needs.directories =
                 Box::pin(self.resolve_binds(&mut project, cluster.record(), Some(access), cancel))

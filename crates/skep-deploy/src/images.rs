@@ -106,7 +106,8 @@ impl Node {
     ) -> Result<Self, ClusterError> {
         let (images, info) = tokio::try_join!(engine.images(cancel), engine.info(cancel))?;
         let spares_layers = info.storage_driver == "overlay2";
-        let (architecture, ids) = (info.architecture, HashMap::new());
+        let architecture = info.architecture;
+        let ids = HashMap::new();
         let mut node = Node { engine, images, architecture, spares_layers, ids };
         node.recognize(sources, cancel).await?;
         Ok(node)
@@ -187,8 +188,8 @@ pub async fn check_load(
     scope: Scope<'_>,
     sources: &[ImageSource],
 ) -> Result<Vec<Answer<Vec<String>>>, ClusterError> {
-    let (sources, mut answers) =
-        (&Box::pin(prefer_later_builds(scope, sources)).await?.0, Vec::new());
+    let sources = &Box::pin(prefer_later_builds(scope, sources)).await?.0;
+    let mut answers = Vec::new();
     for (machine, node) in inspect_engines(scope, sources).await? {
         if let Ok(node) = &node {
             check_architecture(sources, &machine, node)?;
@@ -245,8 +246,10 @@ async fn send_images(
     sources: &[ImageSource],
     keeps_machines: bool,
 ) -> Result<Vec<Answer<Vec<LoadedImage>>>, ClusterError> {
-    let (mut machines, mut locks) = (Vec::new(), Vec::new());
-    let (home, cluster) = (scope.cluster.home(), &scope.cluster.record().name);
+    let mut machines = Vec::new();
+    let mut locks = Vec::new();
+    let home = scope.cluster.home();
+    let cluster = &scope.cluster.record().name;
     for (name, node) in inspect_engines(scope, sources).await? {
         // After the response, because the lock of a deleted machine would leave its file behind.
         let node = node.and_then(|node| {

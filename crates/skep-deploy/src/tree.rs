@@ -29,7 +29,8 @@ impl Patterns {
     pub(crate) fn parse(lines: impl IntoIterator<Item: AsRef<str>>) -> Result<Self, ClusterError> {
         let invalid =
             |error: globset::Error| ClusterError::request(format!("invalid pattern: {error}"));
-        let (mut globs, mut exceptions) = (GlobSetBuilder::new(), Vec::new());
+        let mut globs = GlobSetBuilder::new();
+        let mut exceptions = Vec::new();
         for line in lines.into_iter().filter(|line| !line.as_ref().starts_with('#')) {
             let line = line.as_ref().trim();
             let exception = line.strip_prefix('!').map(str::trim);
@@ -118,7 +119,8 @@ pub(crate) type Archive = tar::Builder<Box<dyn Write>>;
 
 /// Adds a file, a link, or a directory without its content. As with `docker cp`, it belongs to root.
 pub(crate) fn append_entry(archive: &mut Archive, path: &Path, name: &Path) -> io::Result<()> {
-    let (found, mut header) = (fs::symlink_metadata(path)?, tar::Header::new_gnu());
+    let found = fs::symlink_metadata(path)?;
+    let mut header = tar::Header::new_gnu();
     header.set_metadata_in_mode(&found, tar::HeaderMode::Deterministic);
     header.set_mode(found.permissions().mode() & 0o7777);
     header.set_mtime(found.mtime().try_into().unwrap_or_default());

@@ -151,8 +151,8 @@ impl Watcher {
 
     /// Returns the next changed paths; none if nothing happens for a while.
     async fn collect_changes(&mut self) -> BTreeSet<PathBuf> {
-        let (mut next, mut is_new) =
-            (timeout(TASKS_INTERVAL, self.events.recv()).await, BTreeMap::new());
+        let mut next = timeout(TASKS_INTERVAL, self.events.recv()).await;
+        let mut is_new = BTreeMap::new();
         let end = Instant::now() + BATCH_TIMEOUT;
         while let Ok(Some(event)) = next {
             let paths = if event.need_rescan() {

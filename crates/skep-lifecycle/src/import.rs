@@ -97,7 +97,8 @@ pub async fn plan_import(
 ) -> Result<(MachineName, Option<ImportedMachine>), ClusterError> {
     let taken = read_candidate(source, &source.from.join("machines").join(entry), entry)?;
     let name = taken.name.clone();
-    let (all, kind) = (everything(home)?, taken.record.options.kind());
+    let all = everything(home)?;
+    let kind = taken.record.options.kind();
     let there = all.clusters.iter().find_map(|cluster| {
         let machine = cluster.record().machine(taken.name.as_str())?;
         Some((cluster.id(machine), machine))

@@ -338,7 +338,8 @@ impl Restart<'_> {
     }
 
     async fn until_ready(&self, expected: &[Expected]) -> Result<(), ClusterError> {
-        let (end, cancel) = (deadline_after(scaled(READY_TIMEOUT)), self.context.cancel);
+        let end = deadline_after(scaled(READY_TIMEOUT));
+        let cancel = self.context.cancel;
         // Managers whose engines have just been started elect a leader first.
         self.cluster.wait_until_ready(expected, POLL_INTERVAL, end, cancel).await
     }

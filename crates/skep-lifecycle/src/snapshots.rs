@@ -210,7 +210,8 @@ pub fn check_driver(record: &ClusterRecord) -> Result<(), ClusterError> {
 }
 
 fn check_unused(cluster: &Cluster, name: &str) -> Result<(), ClusterError> {
-    let (home, cluster) = (cluster.home(), &cluster.record().name);
+    let home = cluster.home();
+    let cluster = &cluster.record().name;
     match record_in(&home.layout().snapshots(cluster).join(name)).exists() {
         true => {
             Err(SnapshotError::Exists { cluster: cluster.clone(), name: name.to_owned() }.into())
@@ -226,7 +227,8 @@ pub(crate) async fn save_as(
     made: u64,
     context: Context<'_>,
 ) -> Result<Snapshot, ClusterError> {
-    let (record, home) = (cluster.record(), cluster.home());
+    let record = cluster.record();
+    let home = cluster.home();
     check_driver(record)?;
     let to = home.layout().snapshots(&record.name).join(name);
     let _lock = locks::lock_cluster(home, &record.name, context).await?;
@@ -254,7 +256,8 @@ async fn write_snapshot(
     running: Vec<MachineName>,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (home, cluster_record) = (cluster.home(), cluster.record());
+    let home = cluster.home();
+    let cluster_record = cluster.record();
     // A snapshot without metadata is the remains of a killed command.
     skep_store::file::remove_dir(to)?;
     let name = to.file_name().unwrap_or_default().to_string_lossy();
@@ -472,14 +475,16 @@ async fn copy_directory(
     cancel: &CancellationToken,
 ) -> Result<Vec<PathBuf>, ClusterError> {
     let mut left = vec![(from.to_owned(), to.to_owned())];
-    let (mut disks, mut big) = (Vec::new(), Vec::new());
+    let mut disks = Vec::new();
+    let mut big = Vec::new();
     while let Some((from, to)) = left.pop() {
         skep_store::file::create_private_dir(&to)?;
         for name in skep_store::file::names(&from)? {
             if LOCKS.contains(&name.as_str()) {
                 continue;
             }
-            let (from, to) = (from.join(&name), to.join(&name));
+            let from = from.join(&name);
+            let to = to.join(&name);
             let metadata = fs::metadata(&from).map_err(failed("read", &from))?;
             if metadata.is_dir() {
                 left.push((from, to));

@@ -128,7 +128,8 @@ impl Backup {
             files.inspect(context.cancel).await?;
             let step =
                 context.events.step(&machine.name, format!("unpacking volume {}", volume.name));
-            let ((mut writer, input), reader) = (duplex(BUFFER), &mut reader);
+            let (mut writer, input) = duplex(BUFFER);
+            let reader = &mut reader;
             let feed = async move {
                 for number in 0.. {
                     let piece = reader.read_entry(&volume.name_piece(number)).await?;

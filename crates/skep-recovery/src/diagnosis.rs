@@ -107,7 +107,8 @@ pub async fn clear_obsolete_marks(
     cluster: &Cluster,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    let (home, record) = (cluster.home(), cluster.record());
+    let home = cluster.home();
+    let record = cluster.record();
     let mut files = record.machines.iter().map(|machine| cluster.files(&machine.name));
     if !marks::recovery(home, &record.name).is_set()
         && !files.any(|files| marks::addresses(&files).is_set() || marks::gone(&files).is_set())
@@ -138,7 +139,8 @@ pub async fn plan_recovery(
     let mark = marks::recovery(cluster.home(), &cluster.record().name).get()?;
     let as_recorded = Examination { cluster, survey, cancel };
     let cluster = &as_recorded.revert_record(mark.as_ref());
-    let (examination, record) = (Examination { cluster, survey, cancel }, cluster.record());
+    let examination = Examination { cluster, survey, cancel };
+    let record = cluster.record();
     let moved = examination.find_moved(&options.addresses).await?;
     let mut recovery = match (&mark, examination.find_quorum(&moved)) {
         (Some(mark), Some(quorum)) => examination.plan_completion(mark, quorum, &moved)?,
@@ -374,7 +376,8 @@ impl<'a> Examination<'a> {
         &self,
         are_gone: bool,
     ) -> Result<Vec<MachineName>, ClusterError> {
-        let (record, members) = (self.cluster.record(), self.list_members());
+        let record = self.cluster.record();
+        let members = self.list_members();
         let disks = self.cluster.home().provider(record.driver).disks(&record.name).await?;
         let known: Vec<_> = members.iter().flat_map(|(_, local)| &local.managers).collect();
         let may_run = |machine: &&MachineRecord| match self.survey.part(&machine.name) {
@@ -429,7 +432,8 @@ impl<'a> Examination<'a> {
 
     /// Returns the manager with the newest intact state; the first of equals.
     async fn read_newest_state(&self) -> Result<Option<Candidate<'a>>, ClusterError> {
-        let (mut candidates, gone) = (Vec::new(), list_gone(self.cluster)?);
+        let mut candidates = Vec::new();
+        let gone = list_gone(self.cluster)?;
         for (machine, local) in self.list_members() {
             if !gone.contains(&machine.name) && self.may_have_state(machine, local).await? {
                 candidates.push((machine, local));

@@ -15,8 +15,9 @@ pub async fn rejoin_node(
     manager: &MachineName,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (machine, manager, cancel) =
-        (cluster.machine(machine.as_str())?, cluster.machine(manager.as_str())?, context.cancel);
+    let machine = cluster.machine(machine.as_str())?;
+    let manager = cluster.machine(manager.as_str())?;
+    let cancel = context.cancel;
     let swarm = Swarm::new(&cluster.engine(manager, cancel).await?);
     let (nodes, tokens) = tokio::try_join!(
         swarm.nodes_once_led(scaled(ELECTION_TIMEOUT), cancel),

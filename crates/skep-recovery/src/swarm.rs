@@ -172,7 +172,8 @@ impl Recovery {
     }
 
     fn write_marks(&self, cluster: &Cluster) -> Result<(), ClusterError> {
-        let (home, mut record) = (cluster.home(), cluster.record().clone());
+        let home = cluster.home();
+        let mut record = cluster.record().clone();
         let mark = marks::recovery(home, &record.name);
         let (attached, backup) = match &self.source {
             Source::Backup(backup, Some(_)) => {
@@ -235,7 +236,8 @@ impl Recovery {
         cluster: &Cluster,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let (machine, cancel) = (cluster.machine(self.manager.as_str())?, context.cancel);
+        let machine = cluster.machine(self.manager.as_str())?;
+        let cancel = context.cancel;
         let swarm = Swarm::new(&cluster.engine(machine, cancel).await?);
         let is_restoration = matches!(self.source, Source::Backup(_, Some(_)));
         let returning = self.replaced.iter().filter(|_| !is_restoration);
@@ -319,7 +321,8 @@ impl Recovery {
         let cancel = context.cancel;
         let swarm =
             Swarm::new(&cluster.engine(cluster.machine(self.manager.as_str())?, cancel).await?);
-        let (found, listed) = (survey(cluster, cancel).await?, swarm.nodes(cancel).await?);
+        let found = survey(cluster, cancel).await?;
+        let listed = swarm.nodes(cancel).await?;
         let is_current = |id: &NodeId| {
             found
                 .parts
@@ -333,8 +336,8 @@ impl Recovery {
             Some(Role::Manager) => Expected::id(&node.id).as_manager(),
             _ => Expected::id(&node.id),
         });
-        let (expected, step) =
-            (Vec::from_iter(expected), context.events.step("", "waiting for the nodes"));
+        let expected = Vec::from_iter(expected);
+        let step = context.events.step("", "waiting for the nodes");
         step.end_with(swarm.wait_until_ready(&expected, scaled(RECONNECT_TIMEOUT), cancel).await)?;
         for node in others {
             if self.joining.iter().any(|(.., former)| former.as_ref() == Some(&node.id)) {

@@ -175,7 +175,7 @@ impl ClusterSpec {
                 nodes::resize(&mut wanted, *managers, *workers, made)?;
             }
             Nodes::Including(nodes) | Nodes::Exactly(nodes) => {
-                nodes::include(&mut wanted, nodes, made)?
+                nodes::include(&mut wanted, nodes, made)?;
             }
         }
         wanted.add_anchors(self.certificates.named(), None, MachineSelection::All);
@@ -226,7 +226,8 @@ impl ClusterSpec {
             return Ok(());
         }
         if !bound.is_empty() {
-            let (cluster, machines) = (wanted.name.clone(), bound.to_vec());
+            let cluster = wanted.name.clone();
+            let machines = bound.to_vec();
             return Err(Conflict::Driver { cluster, driver: wanted.driver, machines, asked: kind });
         }
         // Options for the other driver may be invalid for this one.
@@ -252,7 +253,8 @@ impl ClusterSpec {
             return Ok(());
         }
         if !bound.is_empty() {
-            let (cluster, machines) = (wanted.name.clone(), bound.to_vec());
+            let cluster = wanted.name.clone();
+            let machines = bound.to_vec();
             return Err(Conflict::Network { cluster, network: there, machines, asked });
         }
         wanted.subnet = None;
@@ -266,7 +268,8 @@ impl ClusterSpec {
     ) -> Result<(), Conflict> {
         let size = self.size.or(wanted.size);
         if size != wanted.size && !bound.is_empty() {
-            let (cluster, machines) = (wanted.name.clone(), bound.to_vec());
+            let cluster = wanted.name.clone();
+            let machines = bound.to_vec();
             return Err(Conflict::Size { cluster, machines });
         }
         wanted.size = size;

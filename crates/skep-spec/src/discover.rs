@@ -63,8 +63,8 @@ pub fn describe_directory(
             .iter()
             .map(|name| read_compose_file(&directory.join(name)).ok())
             .collect::<Option<Vec<_>>>()?;
-        let (variables, mut options) =
-            (collect_variables(variables, &env_files, &[]).ok()?.0, LoadOptions::default());
+        let variables = collect_variables(variables, &env_files, &[]).ok()?.0;
+        let mut options = LoadOptions::default();
         options.unsupported = Unsupported::Ignored;
         let (project, workflow) =
             Project::load_with_workflow(&name, &sources, directory, &variables, options).ok()?;

@@ -190,7 +190,8 @@ impl File {
     /// As [`File::to_text`].
     pub fn to_text_ignoring(&self, stacks: &BTreeSet<String>) -> Result<String, FileError> {
         let write = |(name, stack): (&String, &Stack)| {
-            let (compose, ignore_unsupported) = (stack.compose.clone(), stacks.contains(name));
+            let compose = stack.compose.clone();
+            let ignore_unsupported = stacks.contains(name);
             (name.clone(), WrittenStack { compose, ignore_unsupported, ..WrittenStack::default() })
         };
         self.to_text_with(&self.stack.iter().map(write).collect(), &Default::default())

@@ -281,8 +281,10 @@ mod tests {
         let home = Home::open(Settings::of_test(directory)).unwrap();
         let variables = BTreeMap::from([("TAG".to_owned(), "1.26".to_owned())]);
         let environment = UserEnvironment { variables: &variables, home_directory: None };
-        let (events, cancel) = (Events::none(), CancellationToken::new());
-        let (name, context) = ("lab".parse().unwrap(), Context::new(&events, &cancel));
+        let events = Events::none();
+        let cancel = CancellationToken::new();
+        let name = "lab".parse().unwrap();
+        let context = Context::new(&events, &cancel);
         ClusterFile::read(path)?.to_spec(&home, &name, environment, context).await
     }
 

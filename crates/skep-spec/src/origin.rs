@@ -23,7 +23,8 @@ pub fn find_other_origin(
     file: &Path,
 ) -> Result<Option<PathBuf>, ClusterError> {
     let Some(origin) = marks::origin(home, cluster).get()? else { return Ok(None) };
-    let (origin, file) = (resolve_links(origin.file.as_ref()), locate(file)?);
+    let origin = resolve_links(origin.file.as_ref());
+    let file = locate(file)?;
     Ok((origin.is_file() && origin.parent() != file.parent()).then_some(origin))
 }
 
@@ -32,7 +33,8 @@ pub fn find_other_origin(
 /// # Errors
 /// As [`find_other_origin`].
 pub fn record_origin(home: &Home, cluster: &ClusterName, file: &Path) -> Result<(), ClusterError> {
-    let (mark, file) = (marks::origin(home, cluster), locate(file)?.into_os_string());
+    let mark = marks::origin(home, cluster);
+    let file = locate(file)?.into_os_string();
     let exists = home.layout().cluster(cluster).record().exists();
     if exists && mark.get()?.is_none_or(|origin| origin.file != file) {
         mark.set(Origin { file })?;

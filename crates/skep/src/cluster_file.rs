@@ -28,7 +28,8 @@ impl Skep {
         let cluster = ClusterHandle::named(self, cluster)?;
         // A rebuilt record may have machines that a file without nodes keeps.
         rebuild(self.home(), cluster.name(), self.context()).await?;
-        let (variables, home_directory) = (environment::variables(), environment::path("HOME"));
+        let variables = environment::variables();
+        let home_directory = environment::path("HOME");
         let user =
             UserEnvironment { variables: &variables, home_directory: home_directory.as_deref() };
         let spec = file.to_spec(self.home(), cluster.name(), user, self.context()).await?;

@@ -147,7 +147,8 @@ impl ClusterHandle {
     /// # Errors
     /// As [`images::open`] and [`images::load`]; [`ClusterError::Partly`] for machines that failed.
     pub async fn load_images(&self, images: &[&str]) -> Result<(), ClusterError> {
-        let (context, cluster) = (self.context(), self.open()?);
+        let context = self.context();
+        let cluster = self.open()?;
         let names: Vec<String> = images.iter().map(ToString::to_string).collect();
         let sources = images::open(self.skep.home(), &names, context).await?;
         let answers =

@@ -38,7 +38,9 @@ pub struct LogIn {
 /// agent are not used. The connection stays open for ten minutes, so the next login is fast;
 /// [`Guest::log_out`] closes it.
 pub fn log_in(destination: impl Into<String>) -> LogIn {
-    let (key, known_hosts, timeout) = (None, None, Duration::from_secs(20));
+    let key = None;
+    let known_hosts = None;
+    let timeout = Duration::from_secs(20);
     LogIn { destination: destination.into(), key, known_hosts, timeout }
 }
 
@@ -181,7 +183,8 @@ mod tests {
     #[tokio::test]
     async fn a_host_that_is_not_known_is_refused() {
         let directory = tempfile::tempdir().unwrap();
-        let (key, known) = (directory.path().join("key"), directory.path().join("known_hosts"));
+        let key = directory.path().join("key");
+        let known = directory.path().join("known_hosts");
         std::fs::write(&known, "").unwrap();
         let error = log_in("me@127.0.0.1:1").key(key).known_hosts(known).await.unwrap_err();
         assert!(error.to_string().contains("log in with `ssh` once"), "{error}");

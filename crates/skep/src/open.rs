@@ -52,7 +52,8 @@ impl Skep {
         let root = std::path::absolute(&directory).unwrap_or(directory);
         let home =
             environment::open_home(environment::settings(root, "a program with the crate skep"))?;
-        let (events, cancel) = (Events::none(), CancellationToken::new());
+        let events = Events::none();
+        let cancel = CancellationToken::new();
         Ok(Self { home, events, cancel, timeout: Duration::from_secs(10 * 60) })
     }
 

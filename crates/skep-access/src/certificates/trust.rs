@@ -93,7 +93,8 @@ pub fn outdated_machines(home: &Home, record: &ClusterRecord) -> Vec<OutdatedMac
 /// Returns the system-wide CA certificates by fingerprint: the desired ones that all machines have, and the removed
 /// ones that some machine may still have. Additional certificates of single machines are not included.
 pub fn system_certificates(home: &Home, record: &ClusterRecord) -> BTreeMap<String, String> {
-    let (mut held, mut left) = (BTreeMap::new(), BTreeMap::new());
+    let mut held = BTreeMap::new();
+    let mut left = BTreeMap::new();
     for one in &record.ca_certificates {
         held.insert(one.fingerprint().to_owned(), one.subject().to_owned());
     }

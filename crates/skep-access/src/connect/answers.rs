@@ -59,7 +59,8 @@ impl<'a> Scope<'a> {
     ) -> Result<(Vec<&'a MachineRecord>, Vec<(MachineName, MachineState)>), ClusterError> {
         let record = self.cluster.record();
         let states = self.cluster.home().provider(record.driver).states(&record.name).await?;
-        let (mut running, mut off) = (Vec::new(), Vec::new());
+        let mut running = Vec::new();
+        let mut off = Vec::new();
         for machine in self.meant()? {
             match states.get(&machine.name).copied().unwrap_or(MachineState::Absent) {
                 MachineState::Running => running.push(machine),

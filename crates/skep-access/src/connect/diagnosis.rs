@@ -48,7 +48,8 @@ impl Cluster {
         if machines.is_empty() || ids.is_empty() {
             return;
         }
-        let (engine, cancel) = (services.engine(), context.cancel);
+        let engine = services.engine();
+        let cancel = context.cancel;
         // These are only hints, and the wait for the services reports what does not answer.
         let list =
             async |path| engine.get_json::<Vec<Value>>(path, &[], cancel).await.unwrap_or_default();

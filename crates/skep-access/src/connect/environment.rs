@@ -31,9 +31,10 @@ pub fn engine_access(
     machine: &MachineRecord,
 ) -> Result<EngineAccess, ClusterError> {
     let home = cluster.home();
-    let (host, address) = (url(cluster, machine)?, host(cluster, machine)?);
+    let url = url(cluster, machine)?;
+    let address = host(cluster, machine)?;
     home.authority()?;
-    Ok(EngineAccess { host, address, certificates: home.layout().certs() })
+    Ok(EngineAccess { host: url, address, certificates: home.layout().certs() })
 }
 
 /// The time limit for the docker CLI's first request to an engine.

@@ -46,7 +46,8 @@ impl Cluster {
         machine: &str,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let (machine, cancel) = (self.machine(machine)?, context.cancel);
+        let machine = self.machine(machine)?;
+        let cancel = context.cancel;
         let engine = self.engine(machine, cancel).await?;
         let containers: Vec<Container> = engine.get_json("/containers/json", &[], cancel).await?;
         let containers: Vec<_> =

@@ -62,9 +62,11 @@ mod tests {
     fn a_manager_with_the_name_of_another_node_gets_its_own_back() {
         let names = [("m", "manager1"), ("w", "worker1"), ("r", "worker2")];
         let names: Names = names.map(|(id, name)| (id.to_owned(), name.to_owned())).into();
-        let (manager, worker) = (node("m", "manager1"), node("w", "worker1"));
+        let manager = node("m", "manager1");
+        let worker = node("w", "worker1");
         // A host that was joined with the docker CLI, and a renamed machine.
-        let (guest, renamed) = (node("g", "laptop"), node("r", "build-7"));
+        let guest = node("g", "laptop");
+        let renamed = node("r", "build-7");
         for taken in ["worker1", "laptop"] {
             let mut list = json!([node("m", taken), worker, guest, renamed]);
             correct_hostnames(&mut list, &names);

@@ -49,7 +49,8 @@ impl Cluster {
         match forwarded {
             Some(port) => Ok(SocketAddr::new(host, port)),
             None => {
-                let (machine, cluster) = (machine.name.clone(), record.name.clone());
+                let machine = machine.name.clone();
+                let cluster = record.name.clone();
                 Err(ClusterError::NotForwarded { machine, cluster, port })
             }
         }

@@ -106,7 +106,8 @@ pub enum ReadError {
 
 impl From<serde_json::Error> for ReadError {
     fn from(error: serde_json::Error) -> Self {
-        let (line, column) = (error.line(), error.column());
+        let line = error.line();
+        let column = error.column();
         match error.classify() {
             serde_json::error::Category::Data => {
                 ReadError::Unexpected { line, column, found: describe_json_error(&error) }

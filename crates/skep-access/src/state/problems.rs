@@ -114,7 +114,8 @@ mod tests {
             MachineProblem::of(&vitals, now).iter().map(ToString::to_string).collect()
         };
         assert_eq!(said(now - Duration::from_secs(20), 1 << 30), [""; 0]);
-        let (minutes, days) = (Duration::from_secs(61 * 60), Duration::from_secs(100 * 86_400));
+        let minutes = Duration::from_secs(61 * 60);
+        let days = Duration::from_secs(100 * 86_400);
         assert_eq!(said(now - minutes, 1 << 30), ["its clock is 61 min behind this host's"]);
         assert_eq!(
             said(now + days, 3 << 20),

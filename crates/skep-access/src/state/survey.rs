@@ -115,7 +115,8 @@ pub async fn survey_once_led(
 /// As [`survey`]; [`ClusterError::Store`].
 pub async fn remember(cluster: &Cluster, cancel: &CancellationToken) -> Result<(), ClusterError> {
     let found = survey(cluster, cancel).await?;
-    let (home, name) = (cluster.home(), &cluster.record().name);
+    let home = cluster.home();
+    let name = &cluster.record().name;
     let Ok(_lock) = home.lock(name) else { return Ok(()) };
     Ok(found.save_in(home, name, |_| {})?)
 }
@@ -236,7 +237,8 @@ impl Survey {
 
     /// Returns why a swarm cannot be managed.
     pub fn doubt(&self, swarm: &ObservedSwarm) -> SwarmConflict {
-        let (locked, reachable) = (self.locked(), swarm.managers.len());
+        let locked = self.locked();
+        let reachable = swarm.managers.len();
         if reachable > 0 {
             let members = swarm.known_managers.max(quorum::needed(reachable));
             SwarmConflict::NoQuorum { quorum: Quorum { members, reachable }, locked }
@@ -293,7 +295,8 @@ impl Survey {
             return Ok(());
         }
         if let Some(swarm) = self.swarms.first() {
-            let (machine, members) = (machine.clone(), swarm.machines.clone());
+            let machine = machine.clone();
+            let members = swarm.machines.clone();
             let cluster = record.name.clone();
             return Err(ClusterError::SwarmExists { cluster, machine, members });
         }

@@ -292,7 +292,8 @@ impl Home {
                 Arc::new(driver.with_engine(self.engine().clone()))
             }
             DriverOptions::Qemu(options) => {
-                let (layout, runtime) = (&self.layout, &self.settings.runtime);
+                let layout = &self.layout;
+                let runtime = &self.settings.runtime;
                 let driver = QemuDriver::new(root, layout, runtime, &self.store, os, options);
                 Arc::new(driver.on_ports(self.on_ports.clone()))
             }

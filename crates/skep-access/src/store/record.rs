@@ -218,7 +218,8 @@ impl<'de> Deserialize<'de> for ClusterRecord {
             if machine.options == stored::none() {
                 machine.options = record.driver.into();
             }
-            let (of, own) = (machine.options.kind(), record.driver);
+            let of = machine.options.kind();
+            let own = record.driver;
             if of != own {
                 let name = &machine.name;
                 let reason = format!("machine {name} uses driver {of}, but its cluster uses {own}");

@@ -60,7 +60,8 @@ impl SelectedFile {
     /// The file's cluster. `--name` and `--file` take precedence over the environment. With another
     /// name, the file describes another cluster with the same configuration.
     fn cluster(&self, context: &Context, home: &Home) -> ClusterName {
-        let (global, of_file) = (&context.global, self.file.content().name.as_ref());
+        let global = &context.global;
+        let of_file = self.file.content().name.as_ref();
         let typed = global.typed_name().or(of_file.filter(|_| self.is_typed));
         let name = typed.or(global.of_environment()).or(of_file).cloned();
         let name = name.unwrap_or_else(default_cluster);
@@ -146,7 +147,8 @@ impl SelectedFile {
         home: &Home,
         name: &ClusterName,
     ) -> Result<ClusterSpec, Failure> {
-        let (variables, home_directory) = (variables(), variable_path("HOME"));
+        let variables = variables();
+        let home_directory = variable_path("HOME");
         let environment =
             UserEnvironment { variables: &variables, home_directory: home_directory.as_deref() };
         Ok(self.file.to_spec(home, name, environment, context.operation()).await?)
@@ -311,7 +313,8 @@ fn is_about_another_cluster(context: &Context, args: &args::Up) -> bool {
     if args.which.file.is_some() || find_file_above().is_none() {
         return false;
     }
-    let (home, here) = (context.existing_home(), cluster_here());
+    let home = context.existing_home();
+    let here = cluster_here();
     if let Ok(Some(of)) = &here
         && (of == name || home.as_ref().is_some_and(|home| is_of_file(home, name, of)))
     {
@@ -458,7 +461,8 @@ async fn apply_file(
     if driver.is_none() {
         machine_options::warn_of_ignored(context, cluster.record().driver, &args.machines);
     }
-    let (count, option) = (cluster.record().machines.len(), name_option(&name));
+    let count = cluster.record().machines.len();
+    let option = name_option(&name);
     let steps = plan.steps.len() + preview.additional.len();
     context.say(&format!(
         "Cluster {name} is up to date with {}: {count} machine{}, {steps} change{}.\nList nodes:         \
@@ -492,7 +496,8 @@ async fn not_applied(
     let is_stack = matches!(error, ClusterError::Stack(_));
     let resumable =
         is_stack || error.is_cancelled() || matches!(error, ClusterError::Partly { .. });
-    let (stays, is_cancelled) = (is_permanent(&error), error.is_cancelled());
+    let stays = is_permanent(&error);
+    let is_cancelled = error.is_cancelled();
     let mut failure = Failure::from(error);
     if is_stack && failure.exit != Exit::Interrupted {
         failure.exit = Exit::Partly;

@@ -140,13 +140,15 @@ async fn deploy_stack(context: &Context, args: &DeployArgs) -> Result<(), Failur
     for warning in &project.warnings {
         context.events.warn("", warning.as_str());
     }
-    let (access, host) = (context.reach_nodes().await?, skep_environment::host_engine());
+    let access = context.reach_nodes().await?;
+    let host = skep_environment::host_engine();
     let stacks = Stacks::new(access.services().engine()).with_pruning(args.prune);
     let stacks = match args.with_registry_auth {
         true => with_credentials(context, stacks, &project).await?,
         false => stacks,
     };
-    let (mut deployment, operation) = (Deployment::new(project, workflow), context.operation());
+    let mut deployment = Deployment::new(project, workflow);
+    let operation = context.operation();
     (deployment.resolve, deployment.pins_volumes) = (args.resolve_image.into(), args.pin_volumes);
     let (plan, needs) = if args.dry_run {
         deployment.plan(&stacks, &access, &host, &[], operation).await?
@@ -387,7 +389,8 @@ async fn remove_stacks(context: &Context, names: &[String], wait: &Wait) -> Resu
     names.iter().try_for_each(|name| check_name(name))?;
     let stacks = Stacks::new(&context.manager().await?);
     warn_of_removed_services(context, stacks.services(), |one| is_of_stacks(one, names)).await;
-    let (mut removed, mut failures) = (0, Vec::new());
+    let mut removed = 0;
+    let mut failures = Vec::new();
     for name in names {
         let parts = stacks.parts(name, &context.cancel).await;
         let parts = parts.map_err(|error| Failure::partly(error, removed))?;

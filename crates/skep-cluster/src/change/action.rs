@@ -146,7 +146,8 @@ impl ClusterAction {
     /// # Errors
     /// As [`can_rest`] and [`states`].
     pub async fn plan(self, cluster: &Cluster) -> Result<ActionPlan, ClusterError> {
-        let (events, cancel) = (skep_model::Events::none(), CancellationToken::new());
+        let events = skep_model::Events::none();
+        let cancel = CancellationToken::new();
         let executor = Executor::of_cluster(cluster, Context::new(&events, &cancel));
         executor.preview(&self.plan_phases(cluster).await?).await
     }
@@ -157,7 +158,8 @@ impl ClusterAction {
         };
         let operation = match self {
             Self::Start => {
-                let (mut found, gone) = (states(cluster).await?, gone::list_gone(cluster)?);
+                let mut found = states(cluster).await?;
+                let gone = gone::list_gone(cluster)?;
                 found.retain(|(machine, _)| !gone.contains(&machine.name));
                 Operation::StartCluster { states: named(found) }
             }

@@ -14,8 +14,9 @@ pub fn install_certificates<'a>(
     registry: Option<&'a Registry>,
     drain: bool,
 ) -> Change<'a, Answers<Installed>> {
-    let (machines, certificates, registry) =
-        (scope.machines.to_vec(), roots.to_vec(), registry.cloned());
+    let machines = scope.machines.to_vec();
+    let certificates = roots.to_vec();
+    let registry = registry.cloned();
     let operation = Operation::InstallCertificates { machines, certificates, registry, drain };
     Change::of_phase(Executor::of_cluster(scope.cluster, scope.context), operation)
 }
@@ -27,8 +28,9 @@ pub fn remove_certificates<'a>(
     registry: Option<&'a Registry>,
     drain: bool,
 ) -> Change<'a, Removal> {
-    let (machines, selectors, registry) =
-        (scope.machines.to_vec(), selectors.to_vec(), registry.cloned());
+    let machines = scope.machines.to_vec();
+    let selectors = selectors.to_vec();
+    let registry = registry.cloned();
     let operation = Operation::RemoveCertificates { machines, selectors, registry, drain };
     Change::of_phase(Executor::of_cluster(scope.cluster, scope.context), operation)
 }

@@ -36,7 +36,8 @@ pub fn pull_image<'a>(
     image: &str,
     credentials: SecretString,
 ) -> Change<'a, Vec<Answer<()>>> {
-    let (machines, image) = (scope.machines.to_vec(), image.to_owned());
+    let machines = scope.machines.to_vec();
+    let image = image.to_owned();
     change_machines(scope, false, Operation::PullImage { machines, image, credentials })
 }
 

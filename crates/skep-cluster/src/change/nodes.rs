@@ -101,7 +101,8 @@ impl SelectedNodes {
                 .cluster
                 .as_ref()
                 .and_then(|cluster| Some(cluster.machine_of(node)?.name.clone()));
-            let (node, update) = (Box::new(node.clone()), update.clone());
+            let node = Box::new(node.clone());
+            let update = update.clone();
             Change::of_phase(
                 self.create_executor(force, context),
                 Operation::UpdateNode { node, update, batch, machine },

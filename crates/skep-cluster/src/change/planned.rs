@@ -71,7 +71,9 @@ impl<'a, T> Change<'a, T> {
     pub fn plan(
         &self,
     ) -> impl Future<Output = Result<ActionPlan, ClusterError>> + Send + use<'a, T> {
-        let (executor, phases, plan) = (self.executor.clone(), (self.planner)(), self.plan.clone());
+        let executor = self.executor.clone();
+        let phases = (self.planner)();
+        let plan = self.plan.clone();
         let planned: Pending<'a, _> = Box::pin(async move {
             match plan {
                 Some(plan) => Ok(plan),

@@ -70,7 +70,8 @@ pub fn clone_cluster<'a>(
     identity: Identity,
     context: Context<'a>,
 ) -> Change<'a, Copies> {
-    let (snapshot, names) = (snapshot.map(str::to_owned), names.to_vec());
+    let snapshot = snapshot.map(str::to_owned);
+    let names = names.to_vec();
     let operation = Operation::CloneCluster { snapshot, names, identity, now: since_epoch(home) };
     Change::of_phase(Executor::new(home, of, context), operation)
 }

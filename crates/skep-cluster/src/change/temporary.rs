@@ -26,6 +26,7 @@ pub(super) async fn run_trial<T>(
         false => Ok(()),
     };
     remove().await?;
-    let (result, removed) = (trial.await, remove().await);
+    let result = trial.await;
+    let removed = remove().await;
     result.and_then(|result| removed.map(|()| result))
 }

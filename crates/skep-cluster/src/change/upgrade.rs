@@ -62,7 +62,8 @@ async fn plan_phases(
 ) -> Result<[Phase; 2], ClusterError> {
     let survey = survey_once_led(cluster, context.cancel).await?;
     let upgrades = plan_upgrades(cluster, &survey, wanted, newest, context).await?;
-    let (mut engines, mut copies) = (BTreeSet::new(), BTreeMap::new());
+    let mut engines = BTreeSet::new();
+    let mut copies = BTreeMap::new();
     for upgrade in &upgrades {
         engines
             .extend(cluster.record().driver.features().makes_machines.then_some(upgrade.to.engine));
@@ -106,7 +107,8 @@ pub async fn rehearse_upgrade(
     wanted: &EngineVersions,
     context: Context<'_>,
 ) -> Result<Rehearsal, ClusterError> {
-    let (home, record) = (cluster.home(), cluster.record());
+    let home = cluster.home();
+    let record = cluster.record();
     check_driver(record)?;
     let names = [name_cluster("rehearse", record.swarm.as_deref().unwrap_or_default())?];
     let newest = Arc::default();

@@ -31,11 +31,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     announce_steps, failed_machines,
-    membership::{Membership, is_omitted},
+    membership::Membership,
     template::{SwarmTemplate, TemplateCopy},
 };
 use crate::{
-    observe::current_and_desired,
+    observe::{current_and_desired, is_omitted},
     operation::{Assembly, Step},
 };
 
@@ -156,7 +156,8 @@ async fn prepare_and_assemble(
     record.save(home)?;
     let dropped = before.machines.iter().filter(|one| record.machine(one.name.as_str()).is_none());
     let dropped: Vec<NodeId> = dropped.filter_map(|machine| machine.node.clone()).collect();
-    let (cluster, driver) = (Cluster::new(home, record), driver.as_ref());
+    let cluster = Cluster::new(home, record);
+    let driver = driver.as_ref();
     let template = SwarmTemplate::of(&cluster, spec, driver, work).await?;
     let has_leader = found.swarms.iter().any(|swarm| swarm.nodes.is_some());
     let parts = Parts { spec, steps, has_leader, driver, dropped: &dropped, work };
@@ -225,7 +226,9 @@ async fn assemble_swarm(
     Parts { spec, steps, has_leader, driver, dropped, work }: Parts<'_>,
 ) -> Result<Report, ClusterError> {
     let Work { journal, context } = work;
-    let (home, name, cancel) = (cluster.home(), &cluster.record().name, context.cancel);
+    let home = cluster.home();
+    let name = &cluster.record().name;
+    let cancel = context.cancel;
     let authority = home.authority()?;
     let (mut states, disks) = match template {
         Some(_) => Default::default(),
@@ -255,7 +258,8 @@ async fn assemble_swarm(
         context,
     };
     let bring = |machine| {
-        let (provisioner, membership) = (&provisioner, &membership);
+        let provisioner = &provisioner;
+        let membership = &membership;
         let machine: &MachineRecord = machine;
         let state = states.get(&machine.name).copied().unwrap_or(MachineState::Absent);
         async move {
@@ -335,7 +339,8 @@ async fn assemble_swarm(
         Some(asked) => match provisioner.waiter(asked).while_it_runs(ready).await {
             Ok(ready) => ready?,
             Err(error) => {
-                let (machine, error) = (asked.name.clone(), error.into());
+                let machine = asked.name.clone();
+                let error = error.into();
                 failures.push(MachineFailure { machine, error });
             }
         },

@@ -127,10 +127,13 @@ impl Executor<'_> {
         let (Some(risk), Some(_)) = (&needs.risk, &self.place) else {
             return Ok((GuardApproval::default(), Phase::new(Order::Sequence, [])));
         };
-        let (cluster, events) = (self.open_cluster()?, self.warn_once());
-        let (machines, force, context) =
-            (&needs.machines, self.force, Context { events: &events, ..self.context });
-        let (mut cleared, mut drained) = (GuardApproval::default(), Vec::<NodeId>::new());
+        let cluster = self.open_cluster()?;
+        let events = self.warn_once();
+        let machines = &needs.machines;
+        let force = self.force;
+        let context = Context { events: &events, ..self.context };
+        let mut cleared = GuardApproval::default();
+        let mut drained = Vec::<NodeId>::new();
         match *risk {
             Risk::Loss { loss, moves_tasks } => {
                 cleared = guard(&cluster, machines, loss, force, context).await?;
@@ -209,7 +212,8 @@ impl Executor<'_> {
 
     /// Returns events that pass on each warning once.
     fn warn_once(&self) -> Events {
-        let (events, warnings) = (self.context.events.clone(), self.warnings.clone());
+        let events = self.context.events.clone();
+        let warnings = self.warnings.clone();
         Events::new(move |event| {
             if let Event::Warning { subject, text, advice } = event
                 && lock(&warnings).insert(text.clone())

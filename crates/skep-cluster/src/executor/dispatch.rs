@@ -38,7 +38,9 @@ impl Run<'_> {
         operation: &'o Operation,
     ) -> Result<Pending<'o, Output>, ClusterError> {
         let executor = self.executor;
-        let (context, cancel, force) = (executor.context, executor.context.cancel, executor.force);
+        let context = executor.context;
+        let cancel = executor.context.cancel;
+        let force = executor.force;
         let open = move || executor.open_cluster();
         Ok(match operation {
             Operation::CreateMachine(new) => boxed(self.create_machine(new)),

@@ -45,7 +45,8 @@ fn is_its_own(error: &ClusterError) -> bool {
 }
 
 async fn remove(cluster: &Cluster, driver: &dyn Provider, machine: &MachineRecord, work: Work<'_>) {
-    let (id, events) = (cluster.id(machine), work.context.events);
+    let id = cluster.id(machine);
+    let events = work.context.events;
     let log = cluster.home().layout().cluster(&cluster.record().name).failed_log(&machine.name);
     // The console only adds to the error that the user gets.
     let printed = driver.console(&id).await.unwrap_or_default();

@@ -43,7 +43,8 @@ cd /
 
 impl Run<'_> {
     pub(super) async fn create_machine(&self, new: &NewMachine) -> Result<Cluster, ClusterError> {
-        let (home, context) = (self.executor.place()?.0, self.executor.context);
+        let home = self.executor.place()?.0;
+        let context = self.executor.context;
         let cluster = Box::pin(create(home, new.clone(), &self.executor.on_stage, context)).await?;
         let copies =
             match plan_copies_for_services(&cluster, std::slice::from_ref(&new.name), &[], context)
@@ -67,7 +68,8 @@ impl Run<'_> {
 
     /// Restarts an engine that does not respond, or a machine that accepts no login and is down for its swarm.
     pub(super) async fn revive(&self, name: &MachineName) -> Result<(), ClusterError> {
-        let (cluster, context) = (self.executor.open_cluster()?, self.executor.context);
+        let cluster = self.executor.open_cluster()?;
+        let context = self.executor.context;
         let machine = cluster.machine(name.as_str())?;
         let guest =
             tokio::time::timeout(scaled(LOGIN_TIMEOUT), cluster.guest(machine, context.cancel))
@@ -85,7 +87,8 @@ impl Run<'_> {
     }
 
     async fn restart(&self, machine: &MachineName, drain: bool) -> Result<(), ClusterError> {
-        let (machine, from) = (machine.clone(), MachineState::Running);
+        let machine = machine.clone();
+        let from = MachineState::Running;
         let restart = Operation::Power { machine, power: Power::Again, from, is_last: false };
         self.run_nested(Phase::new(
             Order::Rolling(RestartOptions { drain, certain: true }),
@@ -96,9 +99,11 @@ impl Run<'_> {
 
     /// Changes the size of a machine, which is drained first if it must be restarted.
     pub(super) async fn resize(&self, name: &MachineName, to: Size) -> Result<(), ClusterError> {
-        let (cluster, context) = (self.executor.open_cluster()?, self.executor.context);
-        let (home, record, machine) =
-            (cluster.home(), cluster.record(), cluster.machine(name.as_str())?);
+        let cluster = self.executor.open_cluster()?;
+        let context = self.executor.context;
+        let home = cluster.home();
+        let record = cluster.record();
+        let machine = cluster.machine(name.as_str())?;
         if home.provider(record.driver).resize(&cluster.id(machine), to, context).await? {
             self.restart(name, can_drain(&cluster, machine, context).await).await?;
         }
@@ -115,17 +120,19 @@ impl Run<'_> {
         name: &MachineName,
         mounts: &[Mount],
     ) -> Result<(), ClusterError> {
-        let (cluster, context) = (self.executor.open_cluster()?, self.executor.context);
-        let (home, record, machine) =
-            (cluster.home(), cluster.record(), cluster.machine(name.as_str())?);
+        let cluster = self.executor.open_cluster()?;
+        let context = self.executor.context;
+        let home = cluster.home();
+        let record = cluster.record();
+        let machine = cluster.machine(name.as_str())?;
         let plan = MachinePlan {
             mounts: mounts.to_vec(),
             ..machine_plan(&cluster, machine, &home.authority()?)?
         };
         let journal = Journal::open(&home.layout().cluster(&record.name).journal())?;
         switch_and_check(&cluster, name, Power::Off, MachineState::Running, context).await?;
-        let (driver, step) =
-            (home.provider(record.driver), context.events.step(name, "changing its mounts"));
+        let driver = home.provider(record.driver);
+        let step = context.events.step(name, "changing its mounts");
         step.end_with(driver.remount(&plan, Work { journal: &journal, context }).await)?;
         update_record(home, &record.name, context, |record| {
             let own = record.machines.iter_mut().find(|own| own.name == *name);
@@ -142,7 +149,8 @@ impl Run<'_> {
         script: &Script,
         text: &[u8],
     ) -> Result<(), ClusterError> {
-        let (cluster, context) = (self.executor.open_cluster()?, self.executor.context);
+        let cluster = self.executor.open_cluster()?;
+        let context = self.executor.context;
         let guest = cluster.guest(cluster.machine(name.as_str())?, context.cancel).await?;
         let what = format!("running {}", script.name);
         let step = context.events.step(name, what.as_str());

@@ -27,7 +27,7 @@ use skep_engine::Engine;
 use skep_machine::subnet::overlay_pools;
 use skep_model::{MachineName, Role};
 use skep_recovery::addresses;
-use skep_spec::{ClusterSpec, Nodes};
+use skep_spec::ClusterSpec;
 use skep_swarm::{
     Cause, Expected, JoinOptions, Joined, LocalNodeState, LocalState, Node, NodeId, NodeState,
     NodeUpdate, Quorum, Swarm, SwarmError, Tokens, options::MANAGER_PORT,
@@ -35,6 +35,7 @@ use skep_swarm::{
 use tokio::sync::watch;
 
 use super::broken_nodes::BrokenNode;
+use crate::observe::is_omitted;
 
 /// The interval of queries whether an engine has reconnected to its swarm.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -83,11 +84,6 @@ struct Progress {
     nodes: BTreeMap<MachineName, NodeId>,
     /// The machines that were in no swarm, or in another one, before.
     joined: BTreeSet<MachineName>,
-}
-
-/// Returns whether a spec lists all nodes, and not this machine.
-pub(super) fn is_omitted(spec: &ClusterSpec, machine: &MachineRecord) -> bool {
-    matches!(&spec.nodes, Nodes::Exactly(nodes) if nodes.iter().all(|one| one.name != machine.name))
 }
 
 /// The machines that become nodes, and the state of their swarm.
@@ -186,7 +182,8 @@ impl<'a> Membership<'a> {
         machine: &MachineRecord,
         engine: Engine,
     ) -> Result<(), ClusterError> {
-        let (record, cancel) = (self.cluster.record(), self.context.cancel);
+        let record = self.cluster.record();
+        let cancel = self.context.cancel;
         if record.machines.iter().find(|one| one.role == Some(Role::Manager)) == Some(machine) {
             let swarm = Swarm::new(&engine);
             let entry = JoinTarget {
@@ -292,7 +289,8 @@ impl<'a> Membership<'a> {
             })
             .collect();
         // Before the wait, because a machine's old node counts as its new one until it is marked as down.
-        let (record, (_, selves)) = (self.cluster.record(), self.members());
+        let record = self.cluster.record();
+        let (_, selves) = self.members();
         let nodes = swarm.nodes(self.context.cancel).await?;
         for (name, own) in &selves {
             if !former_nodes(record, self.cluster.machine(name.as_str())?, &nodes, own).is_empty() {
@@ -583,7 +581,8 @@ impl<'a> Membership<'a> {
         let arrival = self.progress().arrivals.get(machine).cloned();
         let Some(Arrival::Here { local: Some(local), .. }) = arrival else { return Ok(()) };
         if self.is_broken_and_replaced(record, &local) {
-            let (cluster, context) = (self.cluster, self.context);
+            let cluster = self.cluster;
+            let context = self.context;
             let node = BrokenNode { cluster, machine: record, local: &local, context };
             Box::pin(node.leave_replaced_swarm()).await?;
         } else if local.node.is_some() && self.is_given_up(record, &local) {

@@ -75,7 +75,8 @@ impl Executor<'_> {
         operation: &Operation,
         cleared: &GuardApproval,
     ) -> Result<(), ClusterError> {
-        let (context, mut steps) = (self.context, operation.steps());
+        let context = self.context;
+        let mut steps = operation.steps();
         let is_node =
             |machine| cleared.survey.local(machine).is_some_and(|local| local.node.is_some());
         match operation {
@@ -184,7 +185,8 @@ async fn preview_trust(
     roots: &[CaCertificate],
     registry: Option<&Registry>,
 ) -> Result<Vec<String>, ClusterError> {
-    let (record, machines) = (scope.cluster.record(), scope.meant()?);
+    let record = scope.cluster.record();
+    let machines = scope.meant()?;
     let listed = all(certificates::list(scope).await?.answers)?;
     let step = |anchor: Anchor| {
         let is_anchor = |found: &Listed| {

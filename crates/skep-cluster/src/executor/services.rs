@@ -70,9 +70,10 @@ pub(super) async fn deploy_stack(
     context: Context<'_>,
 ) -> Result<Deployed, ClusterError> {
     let Context { events, cancel, .. } = context;
-    let (project, access) = (&deployment.project, SwarmAccess::of_cluster(cluster, cancel).await?);
-    let (stacks, executor) =
-        (Stacks::new(&access.manager).with_pruning(true), Executor::of_cluster(cluster, context));
+    let project = &deployment.project;
+    let access = SwarmAccess::of_cluster(cluster, cancel).await?;
+    let stacks = Stacks::new(&access.manager).with_pruning(true);
+    let executor = Executor::of_cluster(cluster, context);
     let (plan, needs) =
         executor.prepare_stack(deployment, &stacks, &access, cluster.home().engine()).await?;
     // Recorded first, so that the stack is known to belong to the cluster file.
@@ -201,6 +202,7 @@ pub(super) async fn remove_stack(
         Ok::<_, ClusterError>(())
     };
     step.end_with(removed.await)?;
-    let (home, name) = (cluster.home(), &cluster.record().name);
+    let home = cluster.home();
+    let name = &cluster.record().name;
     update_record(home, name, context, |record| record.stacks.retain(|other| other != stack)).await
 }

@@ -48,7 +48,8 @@ impl Run<'_> {
         machine: &MachineName,
         options: &InitOptions,
     ) -> Result<Initialized, ClusterError> {
-        let (cluster, cancel) = (self.executor.open_cluster()?, self.executor.context.cancel);
+        let cluster = self.executor.open_cluster()?;
+        let cancel = self.executor.context.cancel;
         let swarm = self.connect(&cluster, machine).await?;
         let joined = swarm.init(options, cancel).await?;
         if options.force_new_cluster {
@@ -74,7 +75,8 @@ impl Run<'_> {
         machine: &MachineName,
         request: &JoinRequest,
     ) -> Result<bool, ClusterError> {
-        let (cluster, context) = (self.executor.open_cluster()?, self.executor.context);
+        let cluster = self.executor.open_cluster()?;
+        let context = self.executor.context;
         let (engine, manager) = cluster.manager(context.cancel).await?;
         let swarm = Swarm::new(&engine);
         let remote = SocketAddr::new(cluster.address(manager)?, MANAGER_PORT);
@@ -131,7 +133,8 @@ impl Run<'_> {
         node: &Node,
         update: &NodeUpdate,
     ) -> Result<bool, ClusterError> {
-        let (cluster, cancel) = (self.executor.open_cluster().ok(), self.executor.context.cancel);
+        let cluster = self.executor.open_cluster().ok();
+        let cancel = self.executor.context.cancel;
         let swarm = match (&self.executor.swarm, &cluster) {
             (None, Some(cluster)) => cluster.settled_nodes(cancel).await?.0,
             _ => self.executor.find_swarm().await?,
@@ -157,7 +160,8 @@ impl Run<'_> {
         machine: &MachineName,
         update: &NodeUpdate,
     ) -> Result<(), ClusterError> {
-        let (cluster, context) = (self.executor.open_cluster()?, self.executor.context);
+        let cluster = self.executor.open_cluster()?;
+        let context = self.executor.context;
         let (_, nodes) = cluster.settled_nodes(context.cancel).await?;
         let node = Box::new(find_node(&cluster, &nodes, machine)?.clone());
         let batch = vec![node.id.clone()];
@@ -188,7 +192,8 @@ impl Run<'_> {
         &self,
         machine: &MachineName,
     ) -> Result<(), ClusterError> {
-        let (cluster, context) = (self.executor.open_cluster()?, self.executor.context);
+        let cluster = self.executor.open_cluster()?;
+        let context = self.executor.context;
         let (swarm, nodes) = cluster.settled_nodes(context.cancel).await?;
         if cluster.record().machine(machine.as_str()).is_some() {
             let own = &find_node(&cluster, &nodes, machine)?.id;
@@ -224,7 +229,8 @@ async fn has_settings(
     options: &InitOptions,
     cancel: &CancellationToken,
 ) -> Result<bool, ClusterError> {
-    let (there, asked) = (swarm.settings(cancel).await?, options.settings.clone());
+    let there = swarm.settings(cancel).await?;
+    let asked = options.settings.clone();
     // Settings that were not requested match.
     let with_there = SwarmUpdate {
         autolock: asked.autolock.or(there.autolock),

@@ -63,7 +63,8 @@ impl<'a> SwarmTemplate<'a> {
         driver: &'a dyn Provider,
         work: Work<'a>,
     ) -> Result<Option<Self>, ClusterError> {
-        let (home, record) = (cluster.home(), cluster.record());
+        let home = cluster.home();
+        let record = cluster.record();
         let Some(templates) = driver.swarm_templates() else { return Ok(None) };
         let is_new = |machine: &MachineRecord| machine.role.is_some() && machine.node.is_none();
         if record.machines.len() < SMALLEST
@@ -73,7 +74,8 @@ impl<'a> SwarmTemplate<'a> {
         {
             return Ok(None);
         }
-        let (authority, mut sources) = (home.authority()?, Vec::new());
+        let authority = home.authority()?;
+        let mut sources = Vec::new();
         let mut machines: Vec<_> =
             record.machines.iter().map(|one| (one.name.clone(), None)).collect();
         for (machine, (_, shape)) in record.machines.iter().zip(&mut machines).take(LARGEST) {
@@ -84,7 +86,8 @@ impl<'a> SwarmTemplate<'a> {
             let Some(source) = templates.template_of(&plan, work.context).await? else {
                 return Ok(None);
             };
-            let (template, address) = (source.digest.clone(), plan.address);
+            let template = source.digest.clone();
+            let address = plan.address;
             *shape = machine.role.map(|role| Shape { template, role, address });
             sources.push(source);
         }
@@ -143,7 +146,8 @@ impl<'a> SwarmTemplate<'a> {
     /// Turns the running machines of a new swarm into the template, and returns whether that was attempted. Afterwards
     /// they are removed; if that fails, which is only a warning, they may also be suspended or running.
     pub(super) async fn save(&self, swarm: &ClusterRecord) -> Result<bool, ClusterError> {
-        let (home, context) = (self.cluster.home(), self.work.context);
+        let home = self.cluster.home();
+        let context = self.work.context;
         let Context { events, cancel, .. } = context;
         let Some(key) = &self.key else { return Ok(false) };
         let ids: Vec<_> = swarm.machines.iter().map(|machine| self.cluster.id(machine)).collect();
@@ -193,7 +197,8 @@ impl<'a> SwarmTemplate<'a> {
         &self,
         change: impl Future<Output = Result<T, ClusterError>>,
     ) -> Result<T, ClusterError> {
-        let (home, record) = (self.cluster.home(), self.cluster.record());
+        let home = self.cluster.home();
+        let record = self.cluster.record();
         unfinished::begin_down(home, &record.name, record.machines.len())?;
         let changed = change.await?;
         unfinished::begin_up(home, &record.name, false)?;
@@ -211,7 +216,8 @@ impl<'a> SwarmTemplate<'a> {
 
 impl TemplateCopy<'_> {
     async fn create(&self, directory: &Path) -> Result<(), ClusterError> {
-        let (cluster, SwarmTemplate { templates, work, .. }) = (&self.cluster, self.template);
+        let cluster = &self.cluster;
+        let SwarmTemplate { templates, work, .. } = self.template;
         // First, so that the secrets are rotated after an interruption, too.
         cluster.record().save(cluster.home())?;
         let authority = cluster.home().authority()?;
@@ -224,7 +230,8 @@ impl TemplateCopy<'_> {
 
     /// Starts a copy, and returns whether it has resumed.
     pub(super) async fn start(&self, machine: &MachineRecord) -> Result<bool, ClusterError> {
-        let (context, id) = (self.template.work.context, self.cluster.id(machine));
+        let context = self.template.work.context;
+        let id = self.cluster.id(machine);
         let step = context.events.step(&machine.name, "creating from the swarm template");
         let resumed = step.end_with(self.template.templates.start_copy(&id, context).await)?;
         if !resumed {

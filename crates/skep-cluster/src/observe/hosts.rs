@@ -107,8 +107,9 @@ mod tests {
         let mut spec = ClusterSpec::default();
         spec.driver = Some(DriverKind::Ssh);
         spec.nodes = nodes;
-        let (name, events, cancel) =
-            ("prod".parse().unwrap(), Events::none(), CancellationToken::new());
+        let name = "prod".parse().unwrap();
+        let events = Events::none();
+        let cancel = CancellationToken::new();
         let context = Context::new(&events, &cancel);
         let looked = check_hosts(&home, &name, &spec, context).await;
         let Err(ClusterError::Preflight { checks, .. }) = looked else { panic!("{looked:?}") };

@@ -61,7 +61,9 @@ pub(crate) fn another_shape(
             (&node.host, &own.options)
             && asked.address != host.address
         {
-            let (machine, there, asked) = (own.name.clone(), host.address, asked.address);
+            let machine = own.name.clone();
+            let there = host.address;
+            let asked = asked.address;
             return Err(Conflict::Moved { machine, there, asked });
         }
     }
@@ -126,7 +128,8 @@ async fn is_lost(
     target: &ClusterRecord,
     survey: &Survey,
 ) -> Result<(), ClusterError> {
-    let (home, record) = (cluster.home(), cluster.record());
+    let home = cluster.home();
+    let record = cluster.record();
     check_swarm_possible(target, survey)?;
     let is_node = |part: &Part| part.local().is_some_and(|local| local.node.is_some());
     let nodes = survey.parts.iter().filter(|(_, part)| is_node(part));

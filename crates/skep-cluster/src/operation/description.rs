@@ -112,7 +112,8 @@ impl Operation {
             // The assembly that follows shows it.
             Self::AdoptHost(new) => Description::default().for_machine(&new.name, Locks::None),
             Self::ImportMachine(imported) => {
-                let (name, driver) = (imported.name(), imported.driver());
+                let name = imported.name();
+                let driver = imported.driver();
                 step(format!("+ import {name}, with driver {driver}"), "")
                     .for_machine(name, Locks::None)
             }
@@ -185,8 +186,8 @@ impl Operation {
 
             Self::Assemble(assembly) => {
                 let steps = assembly.steps.iter().map(Step::to_line);
-                let (machines, locks) =
-                    (assembly.machines.clone(), Locks::Cluster { waits: false });
+                let machines = assembly.machines.clone();
+                let locks = Locks::Cluster { waits: false };
                 Description { machines, locks, ..Description::of_steps(steps) }
             }
             Self::StartCluster { states } => {
@@ -375,10 +376,8 @@ impl Operation {
 
             Self::PinVolumes(pin) => {
                 let volumes = Vec::from_iter(pin.volumes.iter().map(String::as_str)).join(", ");
-                let (node, new) = (
-                    pin.node.as_ref().map_or("one node", Node::called),
-                    if pin.is_empty { "new " } else { "" },
-                );
+                let node = pin.node.as_ref().map_or("one node", Node::called);
+                let new = if pin.is_empty { "new " } else { "" };
                 step(
                     format!("+ keep {new}volume {volumes} on {node}"),
                     "its services only run there",

@@ -43,19 +43,17 @@ pub(crate) struct Phases<'a> {
 
 impl<'a> Phases<'a> {
     pub(crate) fn new(steps: &[Step], spec: &'a ClusterSpec, observed: &'a Observed) -> Self {
-        let (revivals, assembly, renewals, scripts, engines, changes, demotions, removals) =
-            Default::default();
         let mut phases = Self {
             spec,
             observed,
-            revivals,
-            assembly,
-            renewals,
-            scripts,
-            engines,
-            changes,
-            demotions,
-            removals,
+            revivals: Vec::new(),
+            assembly: Vec::new(),
+            renewals: Vec::new(),
+            scripts: Vec::new(),
+            engines: Vec::new(),
+            changes: Vec::new(),
+            demotions: Vec::new(),
+            removals: Vec::new(),
         };
         steps.iter().cloned().for_each(|step| phases.add_step(step));
         phases
@@ -85,8 +83,8 @@ impl<'a> Phases<'a> {
                 }));
             }
             Step::Configure { machine, keys } => {
-                let (settings, keys) =
-                    (node(&machine).and_then(|node| node.engine.clone()), Vec::from_iter(keys));
+                let settings = node(&machine).and_then(|node| node.engine.clone());
+                let keys = Vec::from_iter(keys);
                 self.engines.extend(settings.map(|settings| Operation::ConfigureEngine {
                     machine,
                     settings: settings.0,
@@ -225,7 +223,8 @@ impl<'a> Phases<'a> {
         let is_new = !is_ssh && !home.layout().cluster(name).directory().exists();
         let machines =
             self.observed.target.machines.iter().map(|machine| machine.name.clone()).collect();
-        let (spec, survey) = (self.spec.clone(), self.observed.survey.clone());
+        let spec = self.spec.clone();
+        let survey = self.observed.survey.clone();
         let assembly = Assembly { spec, survey, machines, steps: steps.collect(), is_new };
         phases.push(Operation::Assemble(Box::new(assembly)).into());
         phases.push(Phase::new(Order::Parallel, self.await_logins()));

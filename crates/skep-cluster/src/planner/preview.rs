@@ -91,7 +91,8 @@ pub(crate) async fn preview_of(
     let meant = ClusterState::of_spec(spec, target, found);
     let mut steps = plan_steps(found, &meant);
     if let Some(cluster) = cluster {
-        let (record, survey) = (cluster.record(), &observed.survey);
+        let record = cluster.record();
+        let survey = &observed.survey;
         refuse_lost_registry(record, &steps)?;
         // Nodes and services cannot be compared without a leader, and no step would bring one back.
         if let Some(swarm) = without_leader(record, survey)
@@ -111,7 +112,8 @@ pub(crate) async fn preview_of(
         .0;
     }
     let lacking = image_steps(cluster.as_ref(), &sources, &meant, context).await?;
-    let (mut services, mut additional) = (Vec::new(), Vec::new());
+    let mut services = Vec::new();
+    let mut additional = Vec::new();
     let is_new = found.machines.is_empty();
     let stacks = spec.stacks.as_deref().unwrap_or_default();
     for project in stacks {
@@ -178,7 +180,9 @@ pub(crate) async fn plan_additional(
     let (Some(cluster), Some(_)) = (&observed.cluster, &observed.manager) else {
         return operations;
     };
-    let (mut new, mut joining, mut drained) = (Vec::new(), Vec::new(), Vec::new());
+    let mut new = Vec::new();
+    let mut joining = Vec::new();
+    let mut drained = Vec::new();
     for step in &plan.steps {
         match step {
             Step::Make { machine, .. } => new.push(machine.clone()),
@@ -292,10 +296,8 @@ async fn stack_changes(
             deployment.plan_for_new_cluster(&observed.target, home.engine(), context).await?,
         ));
     };
-    let (stacks, access) = (
-        Stacks::new(engine).with_pruning(true),
-        SwarmAccess::connect(engine, observed.cluster.as_ref(), context.cancel).await?,
-    );
+    let stacks = Stacks::new(engine).with_pruning(true);
+    let access = SwarmAccess::connect(engine, observed.cluster.as_ref(), context.cancel).await?;
     let (plan, needs) = deployment.plan(&stacks, &access, home.engine(), loaded, context).await?;
     // Resuming a paused update replaces working tasks, so the user must decide that.
     let is_paused = |changes: &[Change]| changes.iter().all(|one| one.field == PAUSED);

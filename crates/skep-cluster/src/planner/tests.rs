@@ -248,7 +248,8 @@ proptest! {
                 let mut spec = ClusterSpec::default();
 spec.nodes =  Nodes::Exactly(nodes);
 spec.swarm =  file.swarm;
-                let (new, nothing) = ("lab".parse().unwrap(), ClusterState::default());
+                let new = "lab".parse().unwrap();
+                let nothing = ClusterState::default();
                 let record = ClusterRecord::new(new, DriverKind::Container);
                 let steps = plan_steps(&nothing, &ClusterState::of_spec(&spec, &record, &nothing));
                 let made = steps.iter().filter(|step| matches!(step, Step::Make { .. }));

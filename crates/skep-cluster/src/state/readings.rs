@@ -37,7 +37,8 @@ pub async fn take_readings(
     max_backup_age: Option<Duration>,
     cancel: &CancellationToken,
 ) -> Vec<Reading> {
-    let (home, record) = (cluster.home(), cluster.record());
+    let home = cluster.home();
+    let record = cluster.record();
     let machines: Vec<_> = record
         .machines
         .iter()
@@ -121,8 +122,8 @@ async fn read_swarm(
     now: SystemTime,
     cancel: &CancellationToken,
 ) -> Result<(Vec<Reading>, i64), ClusterError> {
-    let (services, swarm) =
-        (Services::new(manager), manager.get_json::<Value>("/swarm", &[], cancel).await?);
+    let services = Services::new(manager);
+    let swarm = manager.get_json::<Value>("/swarm", &[], cancel).await?;
     let (nodes, unhealthy) =
         tokio::try_join!(services.nodes(cancel), services.unhealthy(|_| true, now, cancel))?;
     let mut all = Vec::from(judge_nodes(&nodes));
@@ -132,7 +133,8 @@ async fn read_swarm(
             .and_then(valid_until)
             .map(|until| judge_certificate(Kind::SwarmCa, "", until, CERTIFICATE_MARGIN, now)),
     );
-    let (mut paused, mut lacking) = (Vec::new(), Vec::new());
+    let mut paused = Vec::new();
+    let mut lacking = Vec::new();
     for one in unhealthy {
         match one.trouble {
             Trouble::UpdatePaused(_) | Trouble::RollbackPaused(_) => {
@@ -258,8 +260,8 @@ mod tests {
 
     #[test]
     fn each_limit_is_applied() {
-        let (now, day) =
-            (UNIX_EPOCH + Duration::from_secs(1_700_000_000), Duration::from_secs(86_400));
+        let now = UNIX_EPOCH + Duration::from_secs(1_700_000_000);
+        let day = Duration::from_secs(86_400);
         let manager = |reachability: &str, release: &str| -> Node {
             let node = json!({"ID": "a", "Version": {"Index": 1}, "Spec": {"Role": "manager", "Availability": "active"}, "Status": {"State": "ready"},
                 "Description": {"Engine": {"EngineVersion": release}}, "ManagerStatus": {"Reachability": reachability}});

@@ -83,7 +83,8 @@ async fn no_other_command_works_on_the_machines_meanwhile() {
     let lock = |home: &Home| {
         locks::lock_machine(home, &"demo".parse().unwrap(), &"worker1".parse().unwrap())
     };
-    let (home, refused) = (bench.home.clone(), Arc::new(AtomicBool::new(false)));
+    let home = bench.home.clone();
+    let refused = Arc::new(AtomicBool::new(false));
     let seen = refused.clone();
     let events = Events::new(move |_| {
         seen.fetch_or(lock(&home).is_err(), Ordering::Relaxed);

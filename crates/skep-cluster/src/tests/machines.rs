@@ -90,7 +90,8 @@ impl Bench {
     /// Begins to create `web1` in the cluster `skep`, and first lets another command create a machine.
     async fn overtaken(&self, cluster: &str, machine: &str) -> Result<Cluster, ClusterError> {
         let held = self.home.lock(&"skep".parse().unwrap()).unwrap();
-        let (events, making) = (Events::none(), tokio::sync::Notify::new());
+        let events = Events::none();
+        let making = tokio::sync::Notify::new();
         let told = |stage| {
             if stage == Stage::Making {
                 making.notify_one();
@@ -562,7 +563,8 @@ async fn a_killed_create_is_repeated_and_a_complete_machine_is_kept() {
 #[tokio::test]
 async fn a_mistyped_cluster_leaves_no_directory() {
     let bench = Bench::new();
-    let (events, name) = (Events::none(), "lba".parse().unwrap());
+    let events = Events::none();
+    let name = "lba".parse().unwrap();
     dissolve(&bench.home, &name, bench.context(&events)).await.unwrap_err();
     assert!(!bench.files("lba").directory().exists());
     // A command that waited for the lock while the cluster was deleted leaves one.
@@ -579,7 +581,8 @@ async fn the_last_machine_is_named_until_its_cluster_is_gone() {
     let home = bench.fake();
     bench.write("skep", DriverKind::Container, &["web1", "web2"]);
     let cluster = bench.cluster(&home, "skep");
-    let (events, cancelled) = (Events::none(), CancellationToken::new());
+    let events = Events::none();
+    let cancelled = CancellationToken::new();
     cancelled.cancel();
     let context = Context { cancel: &cancelled, ..bench.context(&events) };
     // After an interrupt both are still listed, and the same command finds them.

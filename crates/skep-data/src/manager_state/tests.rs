@@ -49,7 +49,8 @@ proptest! {
 
     #[test]
     fn labels_are_read_as_they_were_written(own in prop::collection::btree_map(".{0,8}", ".{0,60}", 0..4)) {
-        let (node, mut objects) = (NodeId::new("n"), StoredObjects::default());
+        let node = NodeId::new("n");
+        let mut objects = StoredObjects::default();
         // An action with a node that has only this ID.
         objects.apply(&[0x12, 5, 0x12, 3, 0x0a, 1, b'n']).unwrap();
         let labels = NodeLabels::from([(node, own)]);

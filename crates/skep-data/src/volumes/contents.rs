@@ -237,7 +237,8 @@ pub async fn read_machine(
     machine: &MachineRecord,
     cancel: &CancellationToken,
 ) -> Result<Vec<Data>, ClusterError> {
-    let (engine, shared) = (cluster.engine(machine, cancel).await?, list_shared(cluster, machine));
+    let engine = cluster.engine(machine, cancel).await?;
+    let shared = list_shared(cluster, machine);
     Ok(read_engine(machine.name.as_str(), &engine, &shared, false, cancel).await?)
 }
 

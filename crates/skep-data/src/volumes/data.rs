@@ -208,7 +208,8 @@ impl VolumeFiles {
     pub async fn commit(&self, labels: &Value, context: Context<'_>) -> Result<(), ClusterError> {
         self.check_unused(context.cancel).await?;
         // From here on, an interruption would leave the volume empty.
-        let (name, lasting) = (&self.place.name, &CancellationToken::new());
+        let name = &self.place.name;
+        let lasting = &CancellationToken::new();
         self.set_aside(context.ended_by(lasting)).await?;
         self.engine
             .post_json("/volumes/create", &[], &json!({"Name": name, "Labels": labels}), lasting)

@@ -80,7 +80,8 @@ impl Inventory {
         all: &[Service],
         replace: bool,
     ) -> Vec<DataGap> {
-        let (spec, mut gaps) = (&service.spec, BTreeSet::new());
+        let spec = &service.spec;
+        let mut gaps = BTreeSet::new();
         if matches!(spec.mode, Mode::Replicated { replicas: Some(0) }) {
             return Vec::new();
         }
@@ -127,8 +128,10 @@ impl Inventory {
     }
 
     fn list_gaps_of_placement(&self, service: &Service, all: &[Service]) -> Vec<DataGap> {
-        let (spec, sites) = (&service.spec, list_sites(service, &self.nodes));
-        let (groups, mut gaps) = (self.group_volumes(all), Vec::new());
+        let spec = &service.spec;
+        let sites = list_sites(service, &self.nodes);
+        let groups = self.group_volumes(all);
+        let mut gaps = Vec::new();
         let present = self.group_volumes(&self.services);
         let is_mounted = |data: &&Data| match data.kind {
             DataKind::Directory => data.services.contains(&spec.name),

@@ -75,7 +75,8 @@ pub async fn plan_moves(
             groups[0].volumes.insert(name.clone());
         }
     }
-    let (mut moves, mut nodes) = (Vec::new(), access.nodes.clone());
+    let mut moves = Vec::new();
+    let mut nodes = access.nodes.clone();
     for group in groups {
         let volumes = group.format_volumes();
         let holders = inventory
@@ -117,7 +118,8 @@ pub async fn plan_moves(
                 }
             },
         };
-        let (source, target) = (access.find_node(from.id.as_str())?, access.find_node(to)?);
+        let source = access.find_node(from.id.as_str())?;
+        let target = access.find_node(to)?;
         if source.id == target.id && interrupted.is_none() {
             continue;
         }
@@ -133,7 +135,8 @@ pub async fn plan_moves(
             node.labels
                 .extend(group.volumes.iter().map(|volume| (format_label(volume), HERE.into())));
         }
-        let (from, to) = (source.name.clone(), target.name.clone());
+        let from = source.name.clone();
+        let to = target.name.clone();
         let left_behind = list_left_behind(&inventory, &group, &from);
         moves.push(VolumeMove { group, from, to, left_behind, agents });
     }
@@ -217,8 +220,11 @@ impl VolumeMove {
         access: &SwarmAccess,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let (group, cancel, lasting) = (&self.group, context.cancel, &CancellationToken::new());
-        let (from, to) = (&access.find_node(&self.from)?.id, &access.find_node(&self.to)?.id);
+        let group = &self.group;
+        let cancel = context.cancel;
+        let lasting = &CancellationToken::new();
+        let from = &access.find_node(&self.from)?.id;
+        let to = &access.find_node(&self.to)?.id;
         let label = |node, value| label_node(&access.manager, node, &group.volumes, value, lasting);
         let is = |id: &NodeId, value| {
             access.nodes.iter().any(|node| node.id == *id && has_label(node, group, value))

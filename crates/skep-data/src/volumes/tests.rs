@@ -172,7 +172,8 @@ fn new_tasks_lack_the_data_that_other_nodes_have() {
 
 #[test]
 fn a_second_task_lacks_the_data_even_if_every_node_has_a_copy() {
-    let (before, copy) = (service("app", Some(1), |_| {}), [volume("db", OLD)]);
+    let before = service("app", Some(1), |_| {});
+    let copy = [volume("db", OLD)];
     let tasks = [task(&before, "a", "running")];
     let inventory = take((&copy, &[]), Some((&copy, &[])), &[before], &tasks);
     let after = [service("app", Some(2), |_| {})];

@@ -51,7 +51,8 @@ impl Deployment {
             record.machines.iter().flat_map(|machine| record.mounts_of(machine)).cloned().collect()
         };
         let mounts = self.outlook.mounts.clone().unwrap_or_else(recorded);
-        let (mut created, mut unmounted) = (Vec::new(), Vec::new());
+        let mut created = Vec::new();
+        let mut unmounted = Vec::new();
         for path in list_host_binds(project, &self.workflow) {
             let inside = find_in_machine(&path, &mounts);
             if inside.as_ref() != Some(&path)
@@ -83,10 +84,8 @@ impl Deployment {
     }
 
     fn refuse_binds(&self, paths: &[PathBuf], record: &ClusterRecord) -> ClusterError {
-        let (stack, listed) = (
-            &self.project.stack,
-            Vec::from_iter(paths.iter().map(|path| path.display().to_string())),
-        );
+        let stack = &self.project.stack;
+        let listed = Vec::from_iter(paths.iter().map(|path| path.display().to_string()));
         let text =
             format!("stack {stack} binds paths that only this host has: {}", listed.join(", "));
         if !record.driver.can_mount() {

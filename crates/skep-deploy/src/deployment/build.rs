@@ -106,7 +106,8 @@ pub(super) async fn find_built(
 ) -> Result<(BTreeMap<String, FoundImage>, Option<ImageBuilds>), ClusterError> {
     let builder =
         if builds.is_empty() { None } else { Builder::choose(host, access, cancel).await };
-    let (mut built, mut due) = (BTreeMap::new(), Vec::new());
+    let mut built = BTreeMap::new();
+    let mut due = Vec::new();
     for build in builds {
         if let Some(Builder { engine, .. }) = &builder
             && let Some(image) =
@@ -163,7 +164,8 @@ impl ImageBuild {
         if let Some(name) = self.name.get() {
             return Ok(name.clone());
         }
-        let (build, ignored) = (self.build.clone(), Patterns::of_build(&self.build)?);
+        let build = self.build.clone();
+        let ignored = Patterns::of_build(&self.build)?;
         let digest = tokio::task::spawn_blocking(move || digest_inputs(&build, &ignored)).await;
         let digest = digest.map_err(|panic| self.to_error([panic.to_string()]))?;
         Ok(self.name.get_or_init(|| self.name_prefix() + &digest).clone())
@@ -178,7 +180,8 @@ impl ImageBuild {
         builder: &Builder,
         Context { events, cancel, .. }: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let (step, name) = (events.step(&self.service, "building"), self.name_result().await?);
+        let step = events.step(&self.service, "building");
+        let name = self.name_result().await?;
         let tags: Vec<_> =
             [&name].into_iter().chain(&self.build.tags).map(String::as_str).collect();
         let built = match self.run_with_cli(builder, &tags, &step, cancel).await {
@@ -190,8 +193,8 @@ impl ImageBuild {
             return built;
         }
         step.end_with(built)?;
-        let (prefix, repository) =
-            (self.name_prefix(), format!("{}:", local_repository(&self.service)));
+        let prefix = self.name_prefix();
+        let repository = format!("{}:", local_repository(&self.service));
         // A node needs earlier images for rollbacks.
         let is_node = builder.engine.swarm_status().is_none_or(|status| status != "inactive")
             && builder.engine.info(cancel).await?.swarm.local_node_state != "inactive";
@@ -219,7 +222,8 @@ impl ImageBuild {
         step: &Span,
         cancel: &CancellationToken,
     ) -> Result<bool, ClusterError> {
-        let (Some(docker), build) = (builder.docker(), &self.build) else { return Ok(false) };
+        let Some(docker) = builder.docker() else { return Ok(false) };
+        let build = &self.build;
         let mut docker = docker
             .args(["build", "--force-rm"])
             .env("BUILDX_DEFAULT_LOAD", "1")
@@ -297,14 +301,16 @@ impl ImageBuild {
                 other => return Err(needs_cli(&format!("`{other}`"))),
             }
         }
-        let (arguments, labels) = (json!(build.arguments).to_string(), json!(labels).to_string());
+        let arguments = json!(build.arguments).to_string();
+        let labels = json!(labels).to_string();
         query.extend([
             ("buildargs", &*arguments),
             ("labels", &labels),
             ("dockerfile", PACKED_DOCKERFILE),
             ("forcerm", "1"),
         ]);
-        let (path, ignored) = (directory.join(&build.dockerfile), Patterns::of_build(build)?);
+        let path = directory.join(&build.dockerfile);
+        let ignored = Patterns::of_build(build)?;
         let dockerfile = match &build.inline {
             Some(text) => text.clone().into_bytes(),
             None => skep_read::bytes(&path, limit::COMPOSE_FILE)
@@ -344,9 +350,8 @@ fn digest_inputs(build: &Build, ignored: &Patterns) -> String {
         ])
         .to_string(),
     );
-    let (Some(directory), none) = (build.directory(), Patterns::default()) else {
-        return short_digest(digest.finalize());
-    };
+    let Some(directory) = build.directory() else { return short_digest(digest.finalize()) };
+    let none = Patterns::default();
     let dockerfile = directory.join(&build.dockerfile);
     let others = build.options.iter().filter(|(option, _)| *option == "build-context");
     let others = others.filter_map(|(_, value)| Some((Path::new(value.split_once('=')?.1), &none)));

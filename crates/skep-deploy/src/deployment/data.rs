@@ -29,7 +29,8 @@ pub(super) async fn find_gaps(
     current: &Current<'_>,
     cancel: &CancellationToken,
 ) -> Result<Vec<DataGap>, ClusterError> {
-    let (desired, mut gaps) = (list_desired(project, Some(current)), Vec::new());
+    let desired = list_desired(project, Some(current));
+    let mut gaps = Vec::new();
     let is_other = |name: &str| desired.iter().all(|one| one.spec.name != name);
     let others = current.services.iter().filter(|one| is_other(&one.spec.name));
     let all: Vec<_> = desired.iter().chain(others).cloned().collect();

@@ -71,7 +71,8 @@ pub async fn plan_rollback(
         newest.is_some_and(|task| task["Status"]["State"] == "complete")
     };
     let due = services.iter().filter_map(|service| {
-        let (spec, previous) = (&service["Spec"], service.get("PreviousSpec")?);
+        let spec = &service["Spec"];
+        let previous = service.get("PreviousSpec")?;
         let condition = &spec["TaskTemplate"]["RestartPolicy"]["Condition"];
         let runs_once = spec["UpdateConfig"]["FailureAction"] == "continue"
             && (condition == "none" || condition == "on-failure" && has_completed(service));

@@ -78,7 +78,8 @@ impl Deployment {
         loaded: &[ImageSource],
         cancel: &CancellationToken,
     ) -> Result<ImageChoices, ClusterError> {
-        let (services, mut all) = (&self.project.services, ImageChoices::default());
+        let services = &self.project.services;
+        let mut all = ImageChoices::default();
         let names: BTreeSet<_> = services
             .iter()
             .filter(|one| self.find_build(one).is_none())
@@ -120,7 +121,8 @@ impl Deployment {
 
     /// Returns the service whose build results in the image of `wanted`.
     fn find_build(&self, wanted: &StackService) -> Option<&String> {
-        let (builds, name) = (&self.workflow.builds, with_tag(&wanted.image));
+        let builds = &self.workflow.builds;
+        let name = with_tag(&wanted.image);
         let of_other =
             || builds.iter().find(|(_, build)| build.tags.iter().any(|tag| with_tag(tag) == name));
         builds.get_key_value(&wanted.name).or_else(of_other).map(|(service, _)| service)
@@ -223,7 +225,8 @@ async fn choose_image(
     containers: &Containers<'_>,
     cancel: &CancellationToken,
 ) -> Result<ImageChoices, ClusterError> {
-    let (service, plain) = (wanted.name.clone(), with_tag(&wanted.image));
+    let service = wanted.name.clone();
+    let plain = with_tag(&wanted.image);
     let known = current.find_service(&service);
     let running = known.map_or("", |one| &one.spec.task_template.container_spec.image);
     let (digest, image) = match meaning {
@@ -275,7 +278,8 @@ async fn choose_image(
             "{service} runs an older {plain}, and the newer one cannot be sent to {}",
             unreached.join(", ")
         );
-        let (text, none) = (Vec::from_iter(stale.map(|_| text)), ImageChoices::default());
+        let text = Vec::from_iter(stale.map(|_| text));
+        let none = ImageChoices::default();
         return Ok(match containers.silent.iter().any(SilentNode::is_unexpected) {
             true => ImageChoices { unanswered: text, ..none },
             false => ImageChoices { warnings: text, ..none },
@@ -324,7 +328,8 @@ pub(super) async fn plan_transfers(
     warnings: &mut Vec<String>,
     cancel: &CancellationToken,
 ) -> Result<Vec<ImageTransfer>, ClusterError> {
-    let (unreached, mut wanted) = (list_ready_unreached(access).join(", "), BTreeMap::new());
+    let unreached = list_ready_unreached(access).join(", ");
+    let mut wanted = BTreeMap::new();
     let used: BTreeSet<_> = plan.steps.iter().filter_map(|step| step.image()).collect();
     for choice in choices {
         let (LocalImage::Built { name, previous } | LocalImage::Loaded { name, previous }) =

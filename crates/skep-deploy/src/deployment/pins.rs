@@ -68,10 +68,8 @@ impl Deployment {
         running.retain(|task| task.desired_state <= TaskState::Running);
         let mut nodes = current.access.nodes.clone();
         for group in inventory.group_volumes(&desired) {
-            let (volumes, labels) = (
-                group.format_volumes(),
-                Vec::from_iter(group.volumes.iter().map(|one| format_label(one))),
-            );
+            let volumes = group.format_volumes();
+            let labels = Vec::from_iter(group.volumes.iter().map(|one| format_label(one)));
             let is_excluded = |node: &Node| {
                 group
                     .list_obstacles(node, &[])
@@ -128,7 +126,8 @@ impl Deployment {
                     None
                 }
             };
-            let (Some(node), is_empty) = (node.cloned(), holders.is_empty()) else { continue };
+            let Some(node) = node.cloned() else { continue };
+            let is_empty = holders.is_empty();
             if labels
                 .iter()
                 .any(|label| node.labels.get(label).is_some_and(|value| value == MOVING))

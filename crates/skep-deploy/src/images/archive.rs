@@ -177,7 +177,8 @@ impl TarIndex {
         let mut tar = tar::Archive::new(&mut file);
         for entry in tar.entries_with_seek().map_err(no_tar)? {
             let entry = entry.map_err(no_tar)?;
-            let (position, size) = (entry.raw_file_position(), entry.size());
+            let position = entry.raw_file_position();
+            let size = entry.size();
             end = size
                 .checked_next_multiple_of(512)
                 .and_then(|size| position.checked_add(size))
@@ -304,7 +305,8 @@ fn check_headers(
             return Err(wrong(ArchiveProblem::ManyFiles));
         }
         let entry = entry.map_err(no_tar)?;
-        let (kind, size) = (entry.header().entry_type(), entry.size());
+        let kind = entry.header().entry_type();
+        let size = entry.size();
         let is_header = kind.is_gnu_longname()
             || kind.is_gnu_longlink()
             || kind.is_pax_local_extensions()

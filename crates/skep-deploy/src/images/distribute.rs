@@ -49,7 +49,8 @@ pub(super) async fn send_to_engines(
         return Vec::new();
     }
     let all_sent = CancellationToken::new();
-    let (mut lanes, mut loads) = (Vec::new(), Vec::new());
+    let mut lanes = Vec::new();
+    let mut loads = Vec::new();
     for (machine, engine) in machines {
         let (pieces, taken) = channel(AHEAD);
         let step = events.step(machine, format!("loading {}", source.label()));
@@ -139,7 +140,8 @@ async fn feed_lanes(
 ) -> Result<(), ImageError> {
     let mut reading = Reading::begin(source, cancel).await?;
     let total = source.size();
-    let (mut sent, mut shown) = (0, Instant::now());
+    let mut sent = 0;
+    let mut shown = Instant::now();
     while let Some(piece) = reading.next().await? {
         sent += piece.len() as u64;
         // The slowest engine sets the pace. Otherwise the rest of the archive would wait in memory.

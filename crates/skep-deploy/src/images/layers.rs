@@ -44,7 +44,8 @@ pub(super) async fn of_engine(
 pub(super) fn as_saved(ids: &[String]) -> Vec<Layer> {
     let mut layers: Vec<Layer> =
         ids.iter().map(|id| Layer { id: id.clone(), path: blob_path(id) }).collect();
-    let (mut chain, mut above) = (String::new(), String::new());
+    let mut chain = String::new();
+    let mut above = String::new();
     for id in ids.iter().take(ids.len().saturating_sub(1)) {
         chain = if chain.is_empty() { id.clone() } else { content_digest(format!("{chain} {id}")) };
         above = content_digest(format!(
@@ -73,7 +74,8 @@ pub(super) fn unneeded_layers(
     images: &[Vec<&str>],
     engines: &[Vec<Vec<String>>],
 ) -> HashSet<String> {
-    let (mut spared, mut needed) = (HashSet::<String>::new(), HashSet::<&str>::new());
+    let mut spared = HashSet::<String>::new();
+    let mut needed = HashSet::<&str>::new();
     for layers in images {
         let common = |own: &Vec<String>| {
             layers.iter().zip(own).take_while(|(layer, own)| layer == own).count()

@@ -34,7 +34,8 @@ pub async fn of_program(
     context: Context<'_>,
 ) -> Result<ImageSource, ClusterError> {
     if !platform::IS_LINUX {
-        let (image, os) = (name.to_owned(), platform::NAME.to_owned());
+        let image = name.to_owned();
+        let os = platform::NAME.to_owned();
         return Err(ImageError::System { image, os }.into());
     }
     let mut files = vec![("program".to_owned(), program.to_owned())];
@@ -43,8 +44,10 @@ pub async fn of_program(
         let listed = Program::new(loader).arg("--list").arg(program).run(context.cancel).await?;
         files.extend(parse_libraries(&listed.text()));
     }
-    let (directory, called) = (home.layout().root().to_owned(), name.to_owned());
-    let (path, shown) = (program.to_owned(), PathBuf::from(name));
+    let directory = home.layout().root().to_owned();
+    let called = name.to_owned();
+    let path = program.to_owned();
+    let shown = PathBuf::from(name);
     let made = tokio::task::spawn_blocking(move || {
         let file = write_archive(&called, &files, &directory);
         let file =
@@ -72,8 +75,9 @@ fn find_loader(program: &Path) -> Option<PathBuf> {
     if read_bytes(0, 6)? != b"\x7fELF\x02\x01" {
         return None;
     }
-    let (table, size, count) =
-        (read_number(0x20, 8)?, read_number(0x36, 2)?, read_number(0x38, 2)?);
+    let table = read_number(0x20, 8)?;
+    let size = read_number(0x36, 2)?;
+    let count = read_number(0x38, 2)?;
     let mut headers = (0..count).map(|index| table.saturating_add(index * size));
     let header = headers.find(|header| read_number(*header, 4) == Some(PT_INTERP))?;
     let path = read_bytes(read_number(header + 0x08, 8)?, read_number(header + 0x20, 8)?)?;
@@ -140,7 +144,9 @@ fn tar_header(kind: EntryType, mode: u32, size: u64) -> Header {
 /// Returns the SHA-256 of a file in hexadecimal digits, and its size. Leaves the file at its start.
 fn hash_file(file: &mut File) -> io::Result<(String, u64)> {
     file.rewind()?;
-    let (mut digest, mut size, mut piece) = (Sha256::new(), 0, vec![0; 1 << 20]);
+    let mut digest = Sha256::new();
+    let mut size = 0;
+    let mut piece = vec![0; 1 << 20];
     loop {
         let read = file.read(&mut piece)?;
         if read == 0 {
@@ -173,7 +179,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_loader_lists_what_ldd_lists() {
-        let (program, cancel) = (Path::new("/bin/sh"), tokio_util::sync::CancellationToken::new());
+        let program = Path::new("/bin/sh");
+        let cancel = tokio_util::sync::CancellationToken::new();
         let list = async |lister: Program| {
             parse_libraries(&lister.arg(program).run(&cancel).await.unwrap().text())
         };

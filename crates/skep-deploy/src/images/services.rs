@@ -97,7 +97,8 @@ pub async fn plan_copies_for_drain(
     if images.is_empty() {
         return Ok(Vec::new());
     }
-    let (mut ready, mut takers) = (Vec::new(), Vec::new());
+    let mut ready = Vec::new();
+    let mut takers = Vec::new();
     let (running, _) = Scope { cluster, machines: &[], context }.running().await?;
     for node in Swarm::new(&manager).nodes(context.cancel).await? {
         let machine = cluster.machine_of(&node).filter(|machine| running.contains(machine));

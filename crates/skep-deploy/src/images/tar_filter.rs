@@ -30,7 +30,9 @@ pub(super) struct TarFilter {
 impl TarFilter {
     /// Creates a sieve that removes the files with these paths.
     pub(super) fn new(without: HashSet<String>) -> Self {
-        let (held, next, attributes) = (Vec::new(), 0, 0..0);
+        let held = Vec::new();
+        let next = 0;
+        let attributes = 0..0;
         Self { without, held, next, attributes, content: 0, passes: true }
     }
 

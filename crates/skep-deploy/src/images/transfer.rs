@@ -101,7 +101,9 @@ pub async fn prefer_later_builds(
     scope: Scope<'_>,
     sources: &[ImageSource],
 ) -> Result<(Vec<ImageSource>, Vec<String>), ClusterError> {
-    let (cancel, mut sources, mut warnings) = (scope.context.cancel, sources.to_vec(), Vec::new());
+    let cancel = scope.context.cancel;
+    let mut sources = sources.to_vec();
+    let mut warnings = Vec::new();
     if !sources.iter().any(|source| matches!(source, ImageSource::Host(_))) {
         return Ok((sources, warnings));
     }
@@ -157,7 +159,8 @@ impl ImageTransfer {
 
     /// Sends the layers that the nodes lack, and names the image there.
     pub async fn run(&self, context: Context<'_>) -> Result<(), ClusterError> {
-        let (Self { image, name, .. }, cancel) = (self, context.cancel);
+        let Self { image, name, .. } = self;
+        let cancel = context.cancel;
         if FoundImage::find(&image.engine, name, cancel)
             .await?
             .is_none_or(|named| named.id != image.id)

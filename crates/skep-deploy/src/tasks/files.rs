@@ -39,10 +39,8 @@ impl TaskContainer {
         target: &str,
         cancel: &CancellationToken,
     ) -> Result<(), ClusterError> {
-        let (real, none) = (
-            source.canonicalize().map_err(ClusterError::of_file("read", source))?,
-            Patterns::default(),
-        );
+        let real = source.canonicalize().map_err(ClusterError::of_file("read", source))?;
+        let none = Patterns::default();
         let absolute = Path::new("/").join(target);
         // Only a directory accepts an archive.
         let (directory, name) = match self.write_files(&absolute, Vec::new(), cancel).await {
@@ -137,10 +135,8 @@ impl TaskContainer {
                 archive.next().await.map_err(io::Error::other)?.map(|piece| (piece, archive)),
             )
         });
-        let (reader, failed) = (
-            SyncIoBridge::new(StreamReader::new(Box::pin(pieces))),
-            ClusterError::of_file("write", &target),
-        );
+        let reader = SyncIoBridge::new(StreamReader::new(Box::pin(pieces)));
+        let failed = ClusterError::of_file("write", &target);
         let name = name_in_directory(source.as_ref()).to_owned();
         let unpacked = tokio::task::spawn_blocking(move || unpack_as(reader, &name, &target)).await;
         unpacked.unwrap_or_else(|panic| Err(panic.into())).map_err(|error| {

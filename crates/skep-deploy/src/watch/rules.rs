@@ -41,18 +41,16 @@ pub(super) struct Rule {
 
 impl Rule {
     fn deploying(path: &Path) -> Self {
-        let (service, ignored, skipped) = Default::default();
-        let (action, path) = (WatchAction::Rebuild, resolve_links(path));
         Self {
-            service,
+            service: String::new(),
             is_built: false,
-            action,
-            path,
+            action: WatchAction::Rebuild,
+            path: resolve_links(path),
             target: None,
             initial_sync: false,
-            ignored,
+            ignored: Vec::new(),
             included: None,
-            skipped,
+            skipped: Vec::new(),
         }
     }
 
@@ -99,7 +97,8 @@ pub(super) fn list_rules(
         rules.extend(read.map(|file| Rule::deploying(file)));
         for StackService { name: service, spec, .. } in &deployment.project.services {
             let binds = list_bind_targets(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]);
-            let (build, own) = (workflow.builds.get(service), workflow.watches.get(service));
+            let build = workflow.builds.get(service);
+            let own = workflow.watches.get(service);
             let mut ignored = Vec::new();
             if let Some((build, directory)) =
                 build.and_then(|build| Some((build, resolve_links(build.directory()?))))
@@ -121,7 +120,8 @@ pub(super) fn list_rules(
                 }
             }
             for rule in own.into_iter().flatten() {
-                let (mut action, mut target) = (rule.action, rule.target.clone());
+                let mut action = rule.action;
+                let mut target = rule.target.clone();
                 for bind in &binds {
                     if target.take_if(|target| target.starts_with(bind)).is_some() {
                         action = WatchAction::Restart;

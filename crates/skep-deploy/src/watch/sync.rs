@@ -46,9 +46,10 @@ pub(super) struct SyncedFiles {
 impl SyncedFiles {
     /// Adds a changed path with all below it: a directory that is moved here is one event.
     pub(super) fn add(&mut self, rule: &Rule, path: &Path) {
-        (self.restarts, self.is_built) =
-            (self.restarts || rule.action != WatchAction::Sync, rule.is_built);
-        let (Some(target), none) = (&rule.target, Patterns::default()) else { return };
+        self.restarts |= rule.action != WatchAction::Sync;
+        self.is_built = rule.is_built;
+        let Some(target) = &rule.target else { return };
+        let none = Patterns::default();
         let below = walk_tree(path, &none)
             .take_while(|_| !path.is_symlink())
             .flatten()
@@ -78,7 +79,8 @@ impl SyncedFiles {
         access: &SwarmAccess,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let (pending, known) = (take(&mut self.pending), take(&mut self.containers));
+        let pending = take(&mut self.pending);
+        let known = take(&mut self.containers);
         self.all.extend(pending.clone());
         if take(&mut self.restarts) {
             let step = context.events.step(service, "restarting");

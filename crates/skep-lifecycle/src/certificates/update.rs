@@ -31,7 +31,9 @@ async fn update_machines<T>(
     let (running, off) = scope.running().await?;
     // If another command stopped or removed a machine meanwhile, the engines of the others would not be restarted.
     // A machine that is already locked is updated when it is started, or by `up`.
-    let (mut held, mut free, mut busy) = (Vec::new(), Vec::new(), Vec::new());
+    let mut held = Vec::new();
+    let mut free = Vec::new();
+    let mut busy = Vec::new();
     for machine in running {
         match locks::lock_machine(home, name, &machine.name) {
             Ok(lock) => {
@@ -154,7 +156,8 @@ pub async fn remove_from_machines(
     let named: Vec<_> = found.into_iter().map(|(name, _)| name).collect();
     if named.is_empty() {
         // No machine is known to have it, but one that did not respond may.
-        let (answers, off) = (unknown, Vec::new());
+        let answers = unknown;
+        let off = Vec::new();
         return Ok(Removal { named, machines: Answers { answers, off } });
     }
     let restart = registry.is_none().then_some(Drain(drain));
@@ -208,7 +211,8 @@ async fn known_certificates(
     scope: &Scope<'_>,
     registry: Option<&Registry>,
 ) -> Result<(Vec<KnownCertificate>, Vec<Answer<usize>>), ClusterError> {
-    let (home, record) = (scope.cluster.home(), scope.cluster.record());
+    let home = scope.cluster.home();
+    let record = scope.cluster.record();
     let mut known: Vec<KnownCertificate> = Vec::new();
     for machine in scope.meant()? {
         let desired = record.anchors_of(machine).into_iter();

@@ -137,7 +137,8 @@ pub async fn guard_dissolution(
     cluster: &Cluster,
     context: Context<'_>,
 ) -> Result<Survey, ClusterError> {
-    let (record, name) = (cluster.record(), &cluster.record().name);
+    let record = cluster.record();
+    let name = &cluster.record().name;
     let found = survey(cluster, context.cancel).await?;
     found.only_one_swarm(record)?;
     let is_away = |one: &&MachineRecord| one.node.is_some() && found.local(&one.name).is_none();

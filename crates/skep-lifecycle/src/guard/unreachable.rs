@@ -30,7 +30,8 @@ pub(super) fn refuse(
         .filter(|machine| membership_of(record, survey, machine) == MachineMembership::Unasked)
         .collect();
     let part = |machine: &&&MachineRecord| survey.part(&machine.name);
-    let (mut reasons, mut first) = (Vec::new(), Vec::new());
+    let mut reasons = Vec::new();
+    let mut first = Vec::new();
     let locked = survey.locked();
     if !locked.is_empty() {
         reasons.push(format!("{} locked", is_are(&locked)));

@@ -120,7 +120,8 @@ async fn write_machine(
     drop(lock);
     let cluster = Cluster::new(home, record);
     let step = context.events.step(&own.name, "importing");
-    let (driver, id) = (home.provider(taken.record.options.kind()), cluster.id(&own));
+    let driver = home.provider(taken.record.options.kind());
+    let id = cluster.id(&own);
     let work = async {
         let journal = Journal::open(&home.layout().cluster(name).journal())?;
         if let Some(Keys { private, public }) = &taken.keys {

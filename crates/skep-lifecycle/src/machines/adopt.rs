@@ -63,7 +63,8 @@ pub(crate) async fn adopt_host(
         let found = adopt::collect_facts(&guest, cancel).await?;
         check_adoptable(cluster, machine, &found, allowed, cancel).await?;
         if found.engine.is_none() && !allowed.install_engine {
-            let (machine, system) = (machine.name.to_string(), found.name.clone());
+            let machine = machine.name.to_string();
+            let system = found.name.clone();
             return Err(AdoptError::NoEngine { machine, system }.into());
         }
         step.progress(&found.name);
@@ -188,7 +189,8 @@ impl Adoption<'_> {
             return Ok(None);
         }
         let issued = self.authority.issue_server(&names, now)?;
-        let (certificate, key) = (issued.certificate_pem, issued.key_pem);
+        let certificate = issued.certificate_pem;
+        let key = issued.key_pem;
         Ok(Some(Tls { ca: ours.to_owned(), certificate, key }))
     }
 

@@ -12,7 +12,9 @@ pub async fn dissolve_swarm(
     found: &Survey,
     context: Context<'_>,
 ) -> Result<usize, ClusterError> {
-    let (home, record, name) = (cluster.home(), cluster.record(), &cluster.record().name);
+    let home = cluster.home();
+    let record = cluster.record();
+    let name = &cluster.record().name;
     let is_node =
         |one: &&MachineRecord| found.local(&one.name).is_some_and(|local| local.node.is_some());
     let is_manager =

@@ -47,8 +47,8 @@ pub fn check_engines(
     untouched: bool,
 ) -> Result<(), UpgradeError> {
     let differing = survey.parts.iter().find_map(|(machine, _)| {
-        let (found, wanted) =
-            (EngineVersion::of_release(survey.engine(machine)?.release())?, wanted.of(machine)?);
+        let found = EngineVersion::of_release(survey.engine(machine)?.release())?;
+        let wanted = wanted.of(machine)?;
         (!wanted.includes(found)).then(|| UpgradeError::Due {
             machine: machine.clone(),
             found,

@@ -21,7 +21,8 @@ use crate::machines::reset::{reset_node, save_state};
 /// # Errors
 /// [`ClusterError::Store`].
 pub fn list_gone(cluster: &Cluster) -> Result<Vec<MachineName>, ClusterError> {
-    let (mut gone, mut has_successor) = (Vec::new(), false);
+    let mut gone = Vec::new();
+    let mut has_successor = false;
     for machine in &cluster.record().machines {
         let shares_node = machine.node.is_some()
             && cluster.record().machines.iter().filter(|one| one.node == machine.node).count() > 1;
@@ -86,7 +87,8 @@ pub async fn check_repair(
     survey: &Survey,
     stays: impl Fn(&MachineName) -> bool,
 ) -> Result<(), ClusterError> {
-    let (gone, mut machines) = (list_gone(cluster)?, Vec::new());
+    let gone = list_gone(cluster)?;
+    let mut machines = Vec::new();
     let ClusterRecord { name: cluster_name, driver, .. } = cluster.record();
     let works = has_working_swarm(survey, &gone);
     for name in gone {

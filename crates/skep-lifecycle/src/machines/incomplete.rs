@@ -69,7 +69,8 @@ impl Incomplete {
     /// Removes the machine, unless another command has taken it meanwhile.
     pub(super) async fn remove(self, context: Context<'_>) -> Result<(), ClusterError> {
         let Some(_lock) = self.lock() else { return Ok(()) };
-        let (home, id) = (self.cluster.home(), self.cluster.id(&self.machine));
+        let home = self.cluster.home();
+        let id = self.cluster.id(&self.machine);
         let step = context.events.step(&id.machine, "removing remains of an interrupted creation");
         let driver = home.provider(self.cluster.record().driver);
         step.end_with(remove::take_out(home, &id, driver.as_ref(), context).await)
@@ -78,7 +79,8 @@ impl Incomplete {
     /// Takes the machine's lock, if it is still incomplete. The command that creates a machine holds the cluster's lock
     /// until it has the machine's, and that until it has cleared the mark.
     fn lock(&self) -> Option<Lock> {
-        let (home, cluster) = (self.cluster.home(), &self.cluster.record().name);
+        let home = self.cluster.home();
+        let cluster = &self.cluster.record().name;
         let mark = marks::creation(home, cluster, &self.machine.name);
         // Locks only if necessary, because other commands fail while they are held.
         let _cluster = mark.is_set().then(|| home.lock(cluster))?.ok()?;
@@ -130,14 +132,15 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let home = Home::open(Settings::of_test(directory.path())).unwrap();
         let home = home.with_provider(Arc::new(FakeDriver::new()));
-        let (cluster, name): (ClusterName, MachineName) =
-            ("c".parse().unwrap(), "m".parse().unwrap());
+        let cluster: ClusterName = "c".parse().unwrap();
+        let name: MachineName = "m".parse().unwrap();
         let mut record = ClusterRecord::new(cluster.clone(), DriverKind::Container);
         record.machines.push(MachineRecord::new(name.clone(), None, 0, DriverKind::Container));
         record.save(&home).unwrap();
         marks::creation(&home, &cluster, &name).set(marks::Nothing {}).unwrap();
 
-        let (events, cancel) = (Events::none(), CancellationToken::new());
+        let events = Events::none();
+        let cancel = CancellationToken::new();
         let machine = NewMachine::new(name, cluster);
 
         // Once it was seen in use, an engine that has lost its images changes nothing.

@@ -80,8 +80,8 @@ pub async fn provision_machine(
     renews: bool,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (machine, allowed) =
-        (find_with_login(cluster, name)?, Allowed { renew: renews, ..Allowed::default() });
+    let machine = find_with_login(cluster, name)?;
+    let allowed = Allowed { renew: renews, ..Allowed::default() };
     renew_machine(cluster, machine, &cluster.home().authority()?, allowed, context).await
 }
 
@@ -113,7 +113,8 @@ pub async fn upgrade_engine(
     packages: &str,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (machine, Context { events, cancel, .. }) = (find_with_login(cluster, name)?, context);
+    let machine = find_with_login(cluster, name)?;
+    let Context { events, cancel, .. } = context;
     if machine.system() == System::Boot2docker {
         return Err(ClusterError::NoNewer { machine: name.clone() });
     }
@@ -137,7 +138,8 @@ pub async fn configure_engine(
     settings: &Map<String, Value>,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (home, machine) = (cluster.home(), find_with_login(cluster, name)?);
+    let home = cluster.home();
+    let machine = find_with_login(cluster, name)?;
     let mut own = machine.clone();
     own.engine.settings.clone_from(settings);
     if machine.system() == System::Skep {

@@ -73,8 +73,8 @@ impl<'a> MachineProvisioner<'a> {
     pub(crate) async fn create(&self, machine: &MachineRecord) -> Result<(), ClusterError> {
         let work = Work { journal: self.journal, context: self.context };
         let plan = machine_plan(self.cluster, machine, self.authority)?;
-        let (home, version) =
-            (self.cluster.home(), self.cluster.read_chosen_engine(&machine.name)?);
+        let home = self.cluster.home();
+        let version = self.cluster.read_chosen_engine(&machine.name)?;
         // A driver has one guest system for its new machines.
         let other = (version != home.engine_version)
             .then(|| home.clone().with_engine_version(version).provider(machine.options.clone()));
@@ -160,7 +160,8 @@ impl<'a> MachineProvisioner<'a> {
     /// Connects to the engine of a machine that has resumed. It needs no checks of its readiness, which are slow under
     /// emulation, unless an overloaded host lets the first login time out.
     pub async fn connect(&self, machine: &MachineRecord) -> Result<Engine, ClusterError> {
-        let (Self { cluster, context, .. }, waiter) = (self, self.waiter(machine));
+        let Self { cluster, context, .. } = self;
+        let waiter = self.waiter(machine);
         let step = context.events.step(&machine.name, "connecting to the engine");
         let connected = async {
             match waiter.while_it_runs(cluster.engine(machine, context.cancel)).await? {

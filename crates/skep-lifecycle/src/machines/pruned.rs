@@ -16,7 +16,8 @@ pub(crate) async fn recreate_if_pruned(
     name: &MachineName,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (record, machine) = (cluster.record(), cluster.machine(name.as_str())?);
+    let record = cluster.record();
+    let machine = cluster.machine(name.as_str())?;
     let home = cluster.home().clone().with_engine_version(cluster.read_chosen_engine(name)?);
     let driver = home.provider(machine.options.clone());
     if driver.states(&record.name).await?.contains_key(name)
@@ -27,7 +28,9 @@ pub(crate) async fn recreate_if_pruned(
     let journal = &Journal::open(&home.layout().cluster(&record.name).journal())?;
     // Its network and its image may be pruned, too.
     driver.prepare(&record.name, record.subnet, Work { journal, context }).await?;
-    let (driver, authority, allowed) = (driver.as_ref(), &home.authority()?, Allowed::default());
+    let driver = driver.as_ref();
+    let authority = &home.authority()?;
+    let allowed = Allowed::default();
     let provisioner = MachineProvisioner { cluster, driver, authority, journal, allowed, context };
     provisioner.make(machine, MachineState::Absent).await
 }

@@ -41,7 +41,8 @@ pub async fn create_registry(
     wanted: &RegistryRequest,
     context: Context<'_>,
 ) -> Result<Registry, ClusterError> {
-    let (home, name) = (cluster.home(), &cluster.record().name);
+    let home = cluster.home();
+    let name = &cluster.record().name;
     let registry = choose(cluster.record(), wanted)?;
     let holder = cluster.machine(registry.machine.as_str())?;
     let driver = home.provider(cluster.record().driver);
@@ -68,7 +69,8 @@ pub async fn create_registry(
     };
     step.end_with(served.await)?;
     let others = cluster.record().machines.iter().filter(|one| one.name != registry.machine);
-    let (cluster, own) = (&cluster, &registry);
+    let cluster = &cluster;
+    let own = &registry;
     on_each(cluster, others, "connecting to the registry", context, async |machine, guest| {
         forward_to_registry(cluster, own, machine, &guest, context.cancel).await
     })
@@ -87,7 +89,8 @@ pub async fn remove_registry(
     cluster: &Cluster,
     context: Context<'_>,
 ) -> Result<bool, ClusterError> {
-    let (home, name) = (cluster.home(), &cluster.record().name);
+    let home = cluster.home();
+    let name = &cluster.record().name;
     let Some(own) = cluster.record().registry.clone() else { return Ok(false) };
     let driver = home.provider(cluster.record().driver);
     let journal = Journal::open(&home.layout().cluster(name).journal())?;
@@ -213,7 +216,8 @@ async fn on_each<'a, F: Future<Output = Result<(), ClusterError>>>(
 ) -> Result<(), ClusterError> {
     let record = cluster.record();
     let states = cluster.home().provider(record.driver).states(&record.name).await?;
-    let (states, work) = (&states, &work);
+    let states = &states;
+    let work = &work;
     let each = machines.map(|machine| async move {
         let step = context.events.step(&machine.name, what);
         let done = async {

@@ -29,7 +29,8 @@ pub async fn remove_cleared(
     context: Context<'_>,
 ) -> Result<Vec<MachineName>, ClusterError> {
     let Context { events, cancel, .. } = context;
-    let (home, record) = (cluster.home(), cluster.record());
+    let home = cluster.home();
+    let record = cluster.record();
     let machines = cluster.machines(&cleared.machines)?;
     if !force {
         keep_registry(record, &cleared.machines)?;
@@ -111,7 +112,8 @@ async fn record_departures<'a>(
     left: impl Iterator<Item = &'a MachineName>,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (home, name) = (cluster.home(), &cluster.record().name);
+    let home = cluster.home();
+    let name = &cluster.record().name;
     // Also after an interrupt: machines that have left are no longer nodes.
     let patient = CancellationToken::new();
     let _lock = locks::lock_cluster(home, name, context.ended_by(&patient)).await?;

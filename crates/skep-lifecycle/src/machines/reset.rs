@@ -28,7 +28,8 @@ pub async fn reset_node(
     machine: &MachineName,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (machine, cancel) = (cluster.machine(machine.as_str())?, context.cancel);
+    let machine = cluster.machine(machine.as_str())?;
+    let cancel = context.cancel;
     let swarm = Swarm::new(&cluster.engine(machine, cancel).await?);
     let local = swarm.local(cancel).await?;
     let step = context.events.step(&machine.name, "leaving the swarm");

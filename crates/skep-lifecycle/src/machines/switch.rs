@@ -97,7 +97,8 @@ pub(crate) async fn switch_power(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let Context { events, cancel, .. } = context;
-    let (id, system) = (cluster.id(machine), machine.system());
+    let id = cluster.id(machine);
+    let system = machine.system();
     match power {
         Power::Again if system == System::Found => {
             return reboot_host(cluster, machine, context).await;

@@ -76,7 +76,8 @@ pub(crate) async fn put_to_rest(
     how: StandbyMode,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (record, home) = (cluster.record(), cluster.home());
+    let record = cluster.record();
+    let home = cluster.home();
     if how == StandbyMode::Suspended {
         let step = context.events.step("", "suspending");
         let ids: Vec<MachineId> = record.machines.iter().map(|one| cluster.id(one)).collect();
@@ -102,7 +103,8 @@ pub(crate) async fn lock_and_start_all(
     cluster: &Cluster,
     context: Context<'_>,
 ) -> Result<bool, ClusterError> {
-    let (record, home) = (cluster.record(), cluster.home());
+    let record = cluster.record();
+    let home = cluster.home();
     let _lock = locks::lock_cluster(home, &record.name, context).await?;
     let _locks =
         locks::lock_machines(home, &record.name, record.machines.iter().map(|one| &one.name))?;
@@ -111,8 +113,10 @@ pub(crate) async fn lock_and_start_all(
 
 /// Starts or resumes a cluster, and returns whether any machine was not running. The caller holds the locks.
 pub async fn start_all(cluster: &Cluster, context: Context<'_>) -> Result<bool, ClusterError> {
-    let (record, home) = (cluster.record(), cluster.home());
-    let (mut found, gone) = (states(cluster).await?, list_gone(cluster)?);
+    let record = cluster.record();
+    let home = cluster.home();
+    let mut found = states(cluster).await?;
+    let gone = list_gone(cluster)?;
     found.retain(|(machine, _)| !gone.contains(&machine.name));
     for name in &gone {
         context.events.warn(name, "it is not started, because the swarm has continued without it");
@@ -130,7 +134,8 @@ pub async fn start_all(cluster: &Cluster, context: Context<'_>) -> Result<bool, 
         chosen.map(|(machine, _)| machine).collect::<Vec<_>>()
     };
     // Suspended machines resume with running engines: only the others are waited for.
-    let (saved, others) = (of(true), of(false));
+    let saved = of(true);
+    let others = of(false);
     let driver = home.provider(record.driver);
     let resume = async |machine: &MachineRecord| {
         let id = cluster.id(machine);
@@ -193,14 +198,15 @@ async fn wait_for_swarm(
     nodes: &[Expected],
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (end, cancel) = (deadline_after(context.timeout), context.cancel);
+    let end = deadline_after(context.timeout);
+    let cancel = context.cancel;
     // A machine that has just resumed rejects logins for a moment. Waiting for one manager avoids
     // queries to all others: each login to an emulated machine takes a second.
     let mut machines = cluster.record().machines.iter();
     let manager = machines.find(|machine| machine.role == Some(Role::Manager));
     if let Some(Ok(access)) = manager.map(|manager| cluster.access(manager)) {
-        let (events, timeout) =
-            (&Events::none(), context.timeout.min(scaled(FIRST_MANAGER_TIMEOUT)));
+        let events = &Events::none();
+        let timeout = context.timeout.min(scaled(FIRST_MANAGER_TIMEOUT));
         let let_in = Guest::wait(&access, Context { events, timeout, ..context }).await;
         if let_in.is_err() && cancel.is_cancelled() {
             return Err(ClusterError::Cancelled);

@@ -57,7 +57,8 @@ impl StoppedTasks {
             let mut all = services.list(cancel).await.ok()?;
             all.retain(|service| !is_always_restarted(service) && !service.spec.mode.is_job());
             all.first()?;
-            let (tasks, mut ended) = (services.tasks(&[], cancel).await.ok()?, Self::default());
+            let tasks = services.tasks(&[], cancel).await.ok()?;
+            let mut ended = Self::default();
             for service in all {
                 let own =
                     || workload::running_tasks(&tasks).filter(|task| task.service_id == service.id);
@@ -93,7 +94,8 @@ impl StoppedTasks {
             return Ok(());
         }
         let step = context.events.step("", "waiting for the tasks to run again");
-        let (replaced, context) = (Mutex::default(), context.within(timeout));
+        let replaced = Mutex::default();
+        let context = context.within(timeout);
         let back = poll_until(context.cancel, POLL_INTERVAL, deadline_after(timeout), async || {
             let missing = match self.start_missing(cluster, &replaced, context).await {
                 Ok(missing) if missing.is_empty() => return Ok(ControlFlow::Break(())),
@@ -127,10 +129,12 @@ impl StoppedTasks {
     ) -> Result<Vec<String>, ClusterError> {
         let cancel = context.cancel;
         let services = Services::new(&cluster.manager(cancel).await?.0);
-        let (all, tasks) = (services.list(cancel).await, services.tasks(&[], cancel).await);
-        let (all, tasks) =
-            (all.map_err(workload::query_error)?, tasks.map_err(workload::query_error)?);
-        let (mut missing, mut replaced) = (Vec::new(), replaced.lock().await);
+        let all = services.list(cancel).await;
+        let tasks = services.tasks(&[], cancel).await;
+        let all = all.map_err(workload::query_error)?;
+        let tasks = tasks.map_err(workload::query_error)?;
+        let mut missing = Vec::new();
+        let mut replaced = replaced.lock().await;
         for service in &all {
             let Some(before) = self.services.get(&service.id) else { continue };
             // A service that was scaled down meanwhile needs fewer tasks.
@@ -155,8 +159,8 @@ impl StoppedTasks {
             {
                 replaced.insert(service.id.clone());
             }
-            let (name, waits) =
-                (&service.spec.name, workload::describe_pending(&tasks, &service.id));
+            let name = &service.spec.name;
+            let waits = workload::describe_pending(&tasks, &service.id);
             missing.push(format!("service {name}: {there} of {wanted} tasks{waits}"));
         }
         Ok(missing)

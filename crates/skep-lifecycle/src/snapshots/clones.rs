@@ -60,7 +60,8 @@ pub async fn clone_now(
     now: u64,
     context: Context<'_>,
 ) -> Result<Copies, ClusterError> {
-    let (home, cluster) = (of.home(), &of.record().name);
+    let home = of.home();
+    let cluster = &of.record().name;
     for name in names {
         claim_name(home, name, context).await?;
     }
@@ -215,7 +216,8 @@ async fn create_clone(
     let work = Work { journal: &journal, context };
     let driver = home.provider(record.driver);
     driver.prepare_copy(name, from.directory(), work).await?;
-    let (cluster, authority) = (Cluster::new(home, record), home.authority()?);
+    let cluster = Cluster::new(home, record);
+    let authority = home.authority()?;
     let machines = cluster.record().machines.iter().map(|machine| async {
         keep_files(&cluster, machine, from, identity)?;
         let mut plan = machine_plan(&cluster, machine, &authority)?;
@@ -237,7 +239,8 @@ fn keep_files(
 ) -> Result<(), ClusterError> {
     let engine = marks::engine(from, &machine.name).get()?;
     cluster.save_chosen_engine(&machine.name, engine.map(|chosen| chosen.version))?;
-    let (from, to) = (from.machine(&machine.name), cluster.files(&machine.name));
+    let from = from.machine(&machine.name);
+    let to = cluster.files(&machine.name);
     let mut files = vec![(from.trust(), to.trust()), (from.availability(), to.availability())];
     if identity == Identity::Same {
         files.extend([(from.ssh_key(), to.ssh_key()), (from.host_key(), to.host_key())]);
@@ -259,12 +262,14 @@ mod tests {
     async fn a_cluster_that_was_made_meanwhile_is_left_alone() {
         let directory = tempfile::tempdir().unwrap();
         let home = Home::open(Settings::of_test(directory.path())).unwrap();
-        let (events, cancel) = (Events::none(), CancellationToken::new());
+        let events = Events::none();
+        let cancel = CancellationToken::new();
         let [of, other]: [ClusterName; 2] = ["of", "other"].map(|name| name.parse().unwrap());
         ClusterRecord::new(of.clone(), DriverKind::Qemu).save(&home).unwrap();
         let before = ClusterRecord::new(other.clone(), DriverKind::Container);
         before.save(&home).unwrap();
-        let (from, context) = (home.layout().cluster(&of), Context::new(&events, &cancel));
+        let from = home.layout().cluster(&of);
+        let context = Context::new(&events, &cancel);
         let refused =
             create_clone(&home, &from, &other, Identity::New, false, context).await.unwrap_err();
         assert!(

@@ -76,7 +76,8 @@ pub(super) fn find_node<'s>(
 
 impl NodeUpgrade {
     pub fn list_steps(&self) -> Vec<(String, &'static str)> {
-        let (machine, from) = (&self.machine, self.before.version);
+        let machine = &self.machine;
+        let from = self.before.version;
         let step = match self.to.engine {
             Some(to) if to == from => format!("~ upgrade {machine} with the same Docker {to}"),
             Some(to) if to < from => format!("~ downgrade {machine} from Docker {from} to {to}"),
@@ -102,9 +103,10 @@ impl NodeUpgrade {
         cluster: &Cluster,
         context: Context<'_>,
     ) -> Result<UpgradedNode, ClusterError> {
-        let (name, cancel) = (&self.machine, context.cancel);
-        let (machine, mark) =
-            (cluster.machine(name.as_str())?, marks::upgrade(&cluster.files(name)));
+        let name = &self.machine;
+        let cancel = context.cancel;
+        let machine = cluster.machine(name.as_str())?;
+        let mark = marks::upgrade(&cluster.files(name));
         let is_resumed = mark.is_set();
         let mut found = survey(cluster, cancel).await?;
         // The swarm loses nothing with a machine that an interruption has left out of it.
@@ -306,7 +308,8 @@ impl Attempt<'_> {
         let step = context.events.step(name, "waiting for its node");
         let found =
             step.end_with(Box::pin(await_ready(cluster, name, Required::Node, context)).await)?;
-        let (version, is_node) = (read_version(&found, name)?, found.node_of(name).is_some());
+        let version = read_version(&found, name)?;
+        let is_node = found.node_of(name).is_some();
         if to.engine.is_some_and(|expected| expected != version) {
             return Err(ClusterError::request(format!(
                 "it runs Docker {version} instead: was that installed in the machine?"

@@ -90,7 +90,8 @@ impl Planner<'_> {
         wanted: Option<EngineVersion>,
     ) -> Result<Option<NodeUpgrade>, ClusterError> {
         let Self { cluster, survey, context, .. } = *self;
-        let (name, mut notes) = (&machine.name, Vec::new());
+        let name = &machine.name;
+        let mut notes = Vec::new();
         let begun = marks::upgrade(&cluster.files(name)).get()?;
         let from = begun
             .as_ref()
@@ -147,10 +148,15 @@ impl Planner<'_> {
         if local.is_some_and(|local| local.auto_lock) {
             notes.push((format!("~ unlock {name}"), "after an interruption, you may need the key"));
         }
-        let (is_node, (tasks, services)) =
-            (local.is_some_and(|local| local.node.is_some()), Default::default());
-        let before =
-            begun.unwrap_or(BeforeUpgrade { system, version: from, is_node, tasks, services });
+        let is_node = local.is_some_and(|local| local.node.is_some());
+
+        let before = begun.unwrap_or(BeforeUpgrade {
+            system,
+            version: from,
+            is_node,
+            tasks: Vec::new(),
+            services: BTreeMap::new(),
+        });
         Ok(Some(NodeUpgrade { machine: name.clone(), before, to, notes }))
     }
 
@@ -161,7 +167,8 @@ impl Planner<'_> {
         from: EngineVersion,
         wanted: Option<EngineVersion>,
     ) -> Result<SystemVersion, ClusterError> {
-        let (os, Context { events, cancel, .. }) = (self.cluster.home().os()?, self.context);
+        let os = self.cluster.home().os()?;
+        let Context { events, cancel, .. } = self.context;
         let Some(wanted) = wanted else {
             return find_guest_system(
                 self.cluster,

@@ -50,7 +50,8 @@ pub(super) async fn count_requests_during<T>(
     let Some(client) = client else { return Ok((work.await?, BTreeMap::new())) };
     let request = ProbeRequest::new("HEAD", "/", "Server", scaled(REQUEST_TIMEOUT))
         .map_err(|error| ClusterError::request(error.to_string()))?;
-    let (events, stop) = (Events::none(), cancel.child_token());
+    let events = Events::none();
+    let stop = cancel.child_token();
     let context = Context::new(&events, &stop);
     let services = list_targets(cluster, client, upgraded, cancel).await?;
     let mut counts: BTreeMap<_, _> =

@@ -59,7 +59,8 @@ pub async fn prepare_guest_system(
     engine: Option<EngineVersion>,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (driver, journal) = (open_driver(cluster, engine), open_journal(cluster)?);
+    let driver = open_driver(cluster, engine);
+    let journal = open_journal(cluster)?;
     match require_replacement(&*driver)?.prepare_system(Work { journal: &journal, context }).await {
         Err(MachineError::Os(OsError::Preflight(check))) => Err(ClusterError::Preflight {
             driver: cluster.record().driver.to_string(),
@@ -80,7 +81,8 @@ pub(super) async fn install_system(
     if machine.system() == System::Found {
         return upgrade_engine(cluster, name, &to.system, context).await;
     }
-    let (driver, journal) = (open_driver(cluster, to.engine), open_journal(cluster)?);
+    let driver = open_driver(cluster, to.engine);
+    let journal = open_journal(cluster)?;
     let plan = machine_plan(cluster, machine, &cluster.home().authority()?)?;
     if let Some(state) = driver.states(&plan.id.cluster).await?.remove(name) {
         switch_and_check(cluster, name, Power::Off, state, context).await?;

@@ -43,7 +43,8 @@ pub(super) async fn write_file<T, P: Future<Output = Result<T, ClusterError>>>(
     let directory = path.parent().unwrap_or(Path::new("."));
     let file =
         tempfile::Builder::new().prefix(".skep-backup").tempfile_in(directory).map_err(failed())?;
-    let (output, (sender, entries)) = (file.reopen().map_err(failed())?, mpsc::channel(1));
+    let output = file.reopen().map_err(failed())?;
+    let (sender, entries) = mpsc::channel(1);
     let written = async {
         let written = match key {
             BackupKey::None => write_entries(output, entries, Ok).await,
@@ -70,7 +71,8 @@ async fn write_entries<W: Write + Send + 'static>(
     mut entries: mpsc::Receiver<Entry>,
     finish: fn(W) -> io::Result<File>,
 ) -> io::Result<()> {
-    let (mut archive, mut digest) = (tar::Builder::new(output), Sha256::new());
+    let mut archive = tar::Builder::new(output);
+    let mut digest = Sha256::new();
     while let Some((name, bytes)) = entries.recv().await {
         let append = move || {
             digest.update(&bytes);
@@ -115,7 +117,8 @@ impl Remainder {
         let truncated = || io::Error::other("it is truncated");
         let mut archive = tar::Archive::new(&mut self.input);
         let entry = archive.entries()?.next().ok_or_else(truncated)??;
-        let (name, size) = (entry.path()?.to_string_lossy().into_owned(), entry.size());
+        let name = entry.path()?.to_string_lossy().into_owned();
+        let size = entry.size();
         let bytes = skep_read::to_end(entry, MAX_BYTES)?;
         if bytes.len() as u64 != size {
             return Err(truncated());
@@ -135,7 +138,8 @@ impl Remainder {
 
 impl Reader {
     pub(super) fn open(path: &Path, key: &BackupKey) -> Self {
-        let (own, key) = (path.to_owned(), key.clone());
+        let own = path.to_owned();
+        let key = key.clone();
         let first = spawn_blocking(move || {
             let all = Remainder { input: open_plain(&own, &key)?, digest: Sha256::new() };
             all.read_entry().map_err(|error| describe_damage(&own, error))

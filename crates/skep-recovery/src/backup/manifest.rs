@@ -164,10 +164,8 @@ pub async fn list_objects(
                     .unwrap_or_default()
                     .to_owned()
             };
-            let (name, version) = (
-                find(&["/Spec/Name", "/Name", "/Description/Hostname"]),
-                one["Version"]["Index"].as_u64().unwrap_or_default(),
-            );
+            let name = find(&["/Spec/Name", "/Name", "/Description/Hostname"]);
+            let version = one["Version"]["Index"].as_u64().unwrap_or_default();
             objects.insert(find(&["/ID", "/Id"]), Object { kind: kind.into(), name, version });
         }
     }

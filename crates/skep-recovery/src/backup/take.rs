@@ -160,9 +160,11 @@ fn select_volumes(
     if let Some(silent) = inventory.silent.first() {
         return Err(silent.refuse("read the volumes"));
     }
-    let (mut saved, mut omitted) = (Vec::new(), Vec::new());
+    let mut saved = Vec::new();
+    let mut omitted = Vec::new();
     for data in inventory.list_data() {
-        let (node, name) = (data.node.clone(), data.name.clone());
+        let node = data.node.clone();
+        let name = data.name.clone();
         let task = data.mounts.first().filter(|_| data.kind == DataKind::Anonymous);
         let reason = match data.kind {
             DataKind::Anonymous if task.is_none() => "it is anonymous, and no task uses it",

@@ -120,7 +120,8 @@ impl Examination<'_> {
     /// Names the anonymous volumes that tasks lose when their nodes leave. Refuses to restore a volume that another
     /// container keeps in use.
     async fn check_containers(&self, recovery: &mut Recovery) -> Result<(), ClusterError> {
-        let (restored, mut findings) = (recovery.source.list_restored_volumes(), BTreeSet::new());
+        let restored = recovery.source.list_restored_volumes();
+        let mut findings = BTreeSet::new();
         for machine in &recovery.leaving {
             let Some(engine) = self.survey.engine(machine) else { continue };
             let running: Vec<Value> =

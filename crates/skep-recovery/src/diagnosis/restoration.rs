@@ -120,7 +120,8 @@ impl Examination<'_> {
         backup: &Arc<Backup>,
         with_volumes: bool,
     ) -> Result<Recovery, ClusterError> {
-        let (manifest, own) = (&backup.manifest, backup.state.node());
+        let manifest = &backup.manifest;
+        let own = backup.state.node();
         let mut free: Vec<_> =
             self.list_members().into_iter().map(|(machine, _)| machine).collect();
         let mut nodes: Vec<_> = manifest.nodes.iter().collect();

@@ -57,7 +57,8 @@ pub(super) fn include(
             }
             Some(there) => node.shape(there),
             None => {
-                let (place, role) = (record.free_place(), Some(node.role));
+                let place = record.free_place();
+                let role = Some(node.role);
                 let mut new = MachineRecord::new(node.name.clone(), role, place, record.driver);
                 node.shape(&mut new);
                 record.machines.push(new);

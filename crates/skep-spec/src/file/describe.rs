@@ -16,7 +16,8 @@ impl File {
         cluster: &Cluster,
         cancel: &CancellationToken,
     ) -> Result<String, ClusterError> {
-        let (file, mut chosen) = (Self::describe(cluster, cancel).await?, Vec::new());
+        let file = Self::describe(cluster, cancel).await?;
+        let mut chosen = Vec::new();
         for MachineRecord { name, .. } in &cluster.record().machines {
             chosen.extend(
                 cluster.read_chosen_engine(name)?.map(|version| (Some(name.clone()), version)),
@@ -38,7 +39,8 @@ impl File {
         cluster: &Cluster,
         cancel: &CancellationToken,
     ) -> Result<Self, ClusterError> {
-        let (record, status) = (cluster.record(), status(cluster, cancel).await?);
+        let record = cluster.record();
+        let status = status(cluster, cancel).await?;
         let node = |machine: &MachineRecord| {
             let seen = status.machines.iter().find(|one| one.name == machine.name);
             let row = seen.and_then(|one| one.node.as_ref());

@@ -195,7 +195,8 @@ impl File {
             ..Nodes::new(role.to_string(), role)
         });
         let entries = if self.node.is_empty() { &usual[..] } else { &self.node };
-        let (mut nodes, mut names): (Vec<Node>, BTreeSet<MachineName>) = Default::default();
+        let mut nodes = Vec::new();
+        let mut names = BTreeSet::new();
         for entry in entries {
             for name in names_of(entry)? {
                 if !names.insert(name.clone()) {

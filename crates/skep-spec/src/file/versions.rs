@@ -24,8 +24,9 @@ pub(crate) fn parse_with_versions(text: &str) -> Result<(File, EngineVersions), 
             .map(Some)
             .map_err(|error| FileError::at(text, value.span().start, format!("{error}")))
     };
-    let (mut root, mut versions, mut of_entries) =
-        (DeTable::parse(text).map_err(invalid)?, Vec::new(), Vec::new());
+    let mut root = DeTable::parse(text).map_err(invalid)?;
+    let mut versions = Vec::new();
+    let mut of_entries = Vec::new();
     for (key, value) in root.get_mut().iter_mut() {
         match (&**key.get_ref(), value.get_mut()) {
             (KEY, _) => {

@@ -21,7 +21,8 @@ fn leader(name: &'static str, swarm: &str, nodes: &[&str]) -> Answer {
         }
         node
     });
-    let (own, list) = (format!("id-{name}"), list.collect::<Vec<_>>());
+    let own = format!("id-{name}");
+    let list = list.collect::<Vec<_>>();
     let says = json!({"NodeID": own, "LocalNodeState": "active", "ControlAvailable": true,
         "Cluster": {"ID": swarm}, "RemoteManagers": [{"NodeID": own, "Addr": "10.0.0.1:2377"}]});
     (name, says, Some(list.into()))
@@ -169,7 +170,8 @@ proptest! {
     ) {
         const NAMES: [&str; 6] = ["n0", "n1", "n2", "n3", "n4", "n5"];
         let answers: Vec<Answer> = machines.iter().enumerate().map(|(place, (kind, swarm))| {
-            let (name, swarm) = (NAMES[place], ["a", "b", "c"][*swarm]);
+            let name = NAMES[place];
+            let swarm = ["a", "b", "c"][*swarm];
             match kind {
                 0 => state(name, "inactive"),
                 1 => leader(name, swarm, &[name]),

@@ -17,7 +17,8 @@ pub(super) async fn select_nodes(
     context: &Context,
     args: &Nodes,
 ) -> Result<SelectedNodes, Failure> {
-    let (names, operation) = (&args.nodes, context.operation());
+    let names = &args.nodes;
+    let operation = context.operation();
     Ok(match context.global.engine {
         None => SelectedNodes::of_cluster(&context.cluster()?, names, operation).await?,
         Some(_) => {

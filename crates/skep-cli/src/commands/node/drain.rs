@@ -21,7 +21,8 @@ use crate::{
 };
 
 pub(super) async fn drain_nodes(context: &Context, args: &DrainArgs) -> Result<(), Failure> {
-    let (selected, update) = (select_nodes(context, &args.nodes).await?, NodeUpdate::drain());
+    let selected = select_nodes(context, &args.nodes).await?;
+    let update = NodeUpdate::drain();
     let services = Services::new(selected.swarm().engine());
     let targets: Vec<_> =
         selected.nodes().iter().map(|(_, one)| Id::new(one.id.as_str())).collect();

@@ -54,7 +54,8 @@ pub(in crate::commands) async fn all_converged(
     let services = &services.watching(ids.len());
     let mut waits: FuturesUnordered<_> =
         ids.iter().map(|id| wait_for_service(context, services, id, quiet, wait.timeout)).collect();
-    let (mut failures, mut done) = (Vec::new(), 0);
+    let mut failures = Vec::new();
+    let mut done = 0;
     while let Some(waited) = waits.next().await {
         done += 1;
         failures.extend(waited.err());
@@ -303,7 +304,8 @@ pub(in crate::commands) async fn warn_of_unhealthy(
     all.retain(|one| one.trouble != Trouble::Updating);
     all.sort_by(|one, other| one.service.spec.name.cmp(&other.service.spec.name));
     let texts = all.iter().enumerate().map(async |(place, one)| {
-        let (name, trouble) = (&one.service.spec.name, &one.trouble);
+        let name = &one.service.spec.name;
+        let trouble = &one.trouble;
         let mut text = format!("service {name}: {trouble}");
         if Trouble::paused(&one.service).is_some() {
             text = format!("{text}; {}", ways_on(context, services, name).await);

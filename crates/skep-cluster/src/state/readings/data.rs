@@ -37,7 +37,8 @@ pub(super) async fn read_data(
         }
     }
     let strays = inventory.list_stray_copies().into_iter().map(|stray| {
-        let (left, used) = (stray.left, stray.used);
+        let left = stray.left;
+        let used = stray.used;
         let text = format!(
             "{} runs on {} without this copy of {}",
             used.format_services(),

@@ -99,7 +99,8 @@ async fn send_all(
     source: &ImageSource,
     machines: &[(MachineName, Engine)],
 ) -> Vec<Result<(), ClusterError>> {
-    let (events, cancel) = (Events::none(), CancellationToken::new());
+    let events = Events::none();
+    let cancel = CancellationToken::new();
     send_to_engines(source, HashSet::new(), machines, Context::new(&events, &cancel)).await
 }
 
