@@ -22,6 +22,7 @@ mod node;
 mod objects;
 mod os;
 mod registry;
+mod rollouts;
 mod service;
 mod snapshot;
 mod stack;

@@ -22,12 +22,16 @@
 pub use skep_access::swarms::Doubt;
 pub use skep_access::swarms::SwarmConflict;
 use skep_access::{
-    Cluster, ClusterError, Home, drivers,
+    Cluster, ClusterError, Home,
+    connect::nodes::SwarmAccess,
+    drivers,
     state::survey::survey,
     store::{edit::update_record, locks, marks},
 };
 use skep_context::Context;
-use skep_deploy::images::plan_copies_for_services;
+use skep_deploy::{
+    deployment::Deployment, images::plan_copies_for_services, rollout::RolloutObserver,
+};
 use skep_lifecycle::machines::{engine_versions::check_engines, unfinished};
 use skep_model::{ClusterName, MachineName};
 use skep_recovery::diagnosis::clear_obsolete_marks;
@@ -45,7 +49,11 @@ use crate::{
     },
     observe::{Observed, observe_cluster},
     operation::{Operation, Phase, Step},
-    planner::{Plan, phases::Phases, plan_additional, preview_of},
+    planner::{
+        Plan, Preview,
+        phases::{Phases, plan_builds},
+        plan_additional, preview, preview_of,
+    },
 };
 
 /// Changes the cluster `name` to match `spec`, or completes an interrupted command.
@@ -62,9 +70,49 @@ pub async fn up(
     spec: impl Into<ClusterSpec>,
     context: Context<'_>,
 ) -> Result<Report, ClusterError> {
-    let (spec, observed) = recover_and_observe(home, name, spec.into(), context).await?;
+    let spec = spec.into();
+    Box::pin(build_images(home, name, &spec, context)).await?;
+    let (spec, observed) = recover_and_observe(home, name, spec, context).await?;
     let plan = preview_of(home, name, &spec, &observed, context).await?.plan;
-    execute_plan(home, name, &spec, &plan, &observed, context).await
+    Box::pin(execute_plan(home, name, &spec, &plan, &observed, &|_| {}, context)).await
+}
+
+/// Returns what [`up`] would do after it has built the images of the stacks, which this does as well. Unlike a
+/// [`preview`], the plan then knows whether an image has changed. Changes nothing of the cluster.
+///
+/// # Errors
+/// [`ClusterError::Build`]; as [`preview`].
+pub async fn build_and_preview(
+    home: &Home,
+    name: &ClusterName,
+    spec: &ClusterSpec,
+    context: Context<'_>,
+) -> Result<Preview, ClusterError> {
+    build_images(home, name, spec, context).await?;
+    preview(home, name, spec, context).await
+}
+
+async fn build_images(
+    home: &Home,
+    name: &ClusterName,
+    spec: &ClusterSpec,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let is_built = |one: &&Deployment| {
+        let mut stacks = spec.stacks.iter().flatten();
+        !one.workflow().builds.is_empty() && stacks.any(|own| own.stack == one.project.stack)
+    };
+    let built: Vec<_> = spec.deployments.iter().filter(is_built).collect();
+    if built.is_empty() {
+        return Ok(());
+    }
+    // Without a swarm that answers, this host builds, and the plan reports the rest.
+    let access = match Cluster::open(home, name) {
+        Ok(cluster) => SwarmAccess::of_cluster(&cluster, context.cancel).await.ok(),
+        Err(_) => None,
+    };
+    let builds = plan_builds(built, home.engine(), access.as_ref(), context).await;
+    Executor::without_cluster(context).run(&[builds], &|_, _| {}).await
 }
 
 /// Executes a confirmed plan. If the cluster needs further steps by now, they are announced in a warning.
@@ -78,8 +126,23 @@ pub async fn apply(
     plan: &Plan,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
+    apply_with(home, name, spec, plan, &|_| {}, context).await
+}
+
+/// As [`apply`]. `on_rollout` receives the progress of each stack.
+///
+/// # Errors
+/// As [`apply`].
+pub async fn apply_with(
+    home: &Home,
+    name: &ClusterName,
+    spec: impl Into<ClusterSpec>,
+    plan: &Plan,
+    on_rollout: RolloutObserver<'_>,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
     let (spec, observed) = recover_and_observe(home, name, spec.into(), context).await?;
-    execute_plan(home, name, &spec, plan, &observed, context).await.map(drop)
+    Box::pin(execute_plan(home, name, &spec, plan, &observed, on_rollout, context)).await.map(drop)
 }
 
 /// Completes an interrupted removal, and then observes the cluster: a machine that is being removed must
@@ -102,6 +165,7 @@ async fn execute_plan(
     spec: &ClusterSpec,
     plan: &Plan,
     observed: &Observed,
+    on_rollout: RolloutObserver<'_>,
     context: Context<'_>,
 ) -> Result<Report, ClusterError> {
     // The first command to create a cluster has it to itself.
@@ -118,7 +182,7 @@ async fn execute_plan(
         }
         _ => Some(Vec::new()),
     };
-    let executor = Executor::new(home, name, context);
+    let executor = Executor::new(home, name, context).with_rollouts(on_rollout);
     executor.note_shown(plan.steps.iter().map(Step::to_line));
     let additional = Box::pin(plan_additional(plan, spec, observed, context)).await;
     executor.note_shown(additional.iter().flat_map(Operation::steps));

@@ -16,6 +16,7 @@ mod guests;
 mod membership;
 mod preview;
 pub(crate) mod services;
+mod stacks;
 pub(crate) mod swarm;
 mod template;
 
@@ -26,6 +27,7 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
+    time::SystemTime,
 };
 
 use futures_util::future::{BoxFuture, join_all};
@@ -37,14 +39,17 @@ use skep_access::{
     },
 };
 use skep_context::Context;
+use skep_deploy::rollout::RolloutObserver;
 use skep_lifecycle::{
     guard::GuardApproval,
     machines::Stage,
     restarts::{self, RestartOptions},
 };
+use skep_machine::HostEngine;
 use skep_model::{ClusterName, MachineName};
 use skep_store::Lock;
 use skep_swarm::Swarm;
+use tokio::time::Instant;
 
 use self::clearance::Needs;
 pub use self::{assembly::Report, preview::ActionPlan};
@@ -58,6 +63,19 @@ type Output = Box<dyn Any + Send>;
 /// Receives each operation that has succeeded, and whether it has changed anything.
 pub(crate) type Observer<'a> = &'a (dyn Fn(&Operation, bool) + Sync);
 
+/// What a deployment needs of this host: the engine that builds, and the clock.
+struct Host {
+    engine: HostEngine,
+    time: SystemTime,
+    since: Instant,
+}
+
+impl Host {
+    fn now(&self) -> SystemTime {
+        self.time + self.since.elapsed()
+    }
+}
+
 /// Runs the plans of one command.
 pub(crate) struct Executor<'a> {
     /// `None` for a swarm of other machines.
@@ -66,7 +84,10 @@ pub(crate) struct Executor<'a> {
     swarm: Option<Swarm>,
     /// Whether the guard only warns of what it would refuse.
     force: bool,
+    /// `None` without a cluster, unless stacks are deployed.
+    host: Option<Host>,
     on_stage: Box<dyn Fn(Stage) + Send + Sync + 'a>,
+    on_rollout: RolloutObserver<'a>,
     context: Context<'a>,
     /// The steps that the caller knows; `None` if it has not asked for a plan.
     shown: Mutex<Option<BTreeSet<String>>>,
@@ -80,6 +101,7 @@ pub(crate) struct Executor<'a> {
 impl<'a> Executor<'a> {
     pub(crate) fn new(home: &Home, name: &ClusterName, context: Context<'a>) -> Self {
         Self { place: Some((home.clone(), name.clone())), ..Self::without_cluster(context) }
+            .with_host(home.engine(), home.now())
     }
 
     pub(crate) fn of_cluster(cluster: &Cluster, context: Context<'a>) -> Self {
@@ -98,7 +120,9 @@ impl<'a> Executor<'a> {
             place: None,
             swarm: None,
             force: false,
+            host: None,
             on_stage: Box::new(|_| {}),
+            on_rollout: &|_| {},
             context,
             shown: Mutex::default(),
             warnings: Arc::default(),
@@ -117,6 +141,17 @@ impl<'a> Executor<'a> {
 
     pub(crate) fn with_stages(self, on_stage: impl Fn(Stage) + Send + Sync + 'a) -> Self {
         Self { on_stage: Box::new(on_stage), ..self }
+    }
+
+    pub(crate) fn with_host(self, engine: &HostEngine, now: SystemTime) -> Self {
+        Self {
+            host: Some(Host { engine: engine.clone(), time: now, since: Instant::now() }),
+            ..self
+        }
+    }
+
+    pub(crate) fn with_rollouts(self, on_rollout: RolloutObserver<'a>) -> Self {
+        Self { on_rollout, ..self }
     }
 
     pub(crate) fn with_shown_effects(self, are_shown: bool) -> Self {
@@ -199,6 +234,12 @@ impl<'a> Executor<'a> {
         let missing =
             || ClusterError::Request { reason: "this needs the machines of a cluster".into() };
         self.place.as_ref().map(|(home, name)| (home, name)).ok_or_else(missing)
+    }
+
+    fn host(&self) -> Result<&Host, ClusterError> {
+        self.host
+            .as_ref()
+            .ok_or_else(|| ClusterError::request("this needs the engine of this host"))
     }
 
     /// Opens the cluster with its current record, which operations change.

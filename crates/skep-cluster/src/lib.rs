@@ -73,6 +73,7 @@ pub mod recovery;
 
 pub mod state;
 pub mod support;
+pub mod watch;
 
 pub use from_snapshot::create_from_snapshot;
 pub use skep_access::{
@@ -82,7 +83,7 @@ pub use skep_access::{
     error, store,
 };
 pub use skep_data::volumes;
-pub use skep_deploy::{deployment, tasks, watch};
+pub use skep_deploy::{deployment, rollout, tasks};
 pub use skep_lifecycle::{guard, restarts, snapshots, upgrade};
 pub use skep_machine::HostEngine;
 pub use skep_recovery::backup;

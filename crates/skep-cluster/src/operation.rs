@@ -21,6 +21,7 @@ use skep_data::volumes::{Volume, VolumeMove, VolumePlace};
 use skep_deploy::{
     deployment::{Deployment, ImageBuilds, Preparations, VolumePin},
     images::{ImageCopy, ImageSource, ImageTransfer},
+    rollout::{DeployPhase, Rollout, ServiceRestart},
 };
 use skep_lifecycle::{
     import::machine::ImportedMachine,
@@ -279,7 +280,13 @@ pub enum Operation {
     /// Creates a directory of this host that a service binds.
     CreateDirectory(PathBuf),
 
-    /// Also runs the stack's preparations. `changes` describe those of its objects.
+    /// Creates and updates the objects of a stack.
+    ApplyStack(Arc<Rollout>),
+    AwaitStack(Arc<Rollout>),
+    PruneStack(Arc<Rollout>),
+    RestartService(Box<ServiceRestart>),
+    /// Observes the swarm, and runs the stack's [phases](DeployPhase) up to `ApplyStack`. `changes` describe those of
+    /// its objects.
     DeployStack {
         deployment: Box<Deployment>,
         changes: Vec<String>,
@@ -291,7 +298,7 @@ pub enum Operation {
         id: Id,
         name: String,
     },
-    /// Waits for the services of deployed stacks, and then removes what their files no longer contain. If one does not
+    /// Runs `AwaitStack` and `PruneStack` for all deployed stacks at once, because they may need each other. If one does not
     /// converge, or with `is_last`, also waits for the services of `stacks` and those that were `healthy` before.
     AwaitServices {
         stacks: Vec<String>,
@@ -332,13 +339,7 @@ impl Operation {
 
     /// Returns the operations that a stack needs before its objects change.
     pub fn of_preparations(needs: &Preparations) -> Vec<Self> {
-        let Preparations { builds, transfers, pins, directories, .. } = needs.clone();
-        let images = builds
-            .into_iter()
-            .map(|builds| Self::BuildImages(builds.into()))
-            .chain(transfers.into_iter().map(|one| Self::SendImage(one.into())));
-        let pins = pins.into_iter().map(|pin| Self::PinVolumes(pin.into()));
-        images.chain(pins).chain(directories.into_iter().map(Self::CreateDirectory)).collect()
+        needs.list_phases().into_iter().map(Self::from).collect()
     }
 
     /// Returns its steps, such as `~ stop worker1`, each with its consequence, if any. An operation that only waits, or
@@ -350,6 +351,21 @@ impl Operation {
     /// Returns the machines that it changes, as far as they are known before it runs.
     pub fn machines(&self) -> Vec<MachineName> {
         self.describe().machines
+    }
+}
+
+impl From<DeployPhase> for Operation {
+    fn from(phase: DeployPhase) -> Self {
+        match phase {
+            DeployPhase::Build(builds) => Self::BuildImages(builds),
+            DeployPhase::Send(transfer) => Self::SendImage(transfer),
+            DeployPhase::Pin(pin) => Self::PinVolumes(pin),
+            DeployPhase::CreateDirectory(path) => Self::CreateDirectory(path),
+            DeployPhase::Apply(rollout) => Self::ApplyStack(rollout),
+            DeployPhase::Wait(rollout) => Self::AwaitStack(rollout),
+            DeployPhase::Prune(rollout) => Self::PruneStack(rollout),
+            DeployPhase::Restart(restart) => Self::RestartService(restart),
+        }
     }
 }
 
@@ -374,6 +390,10 @@ pub(crate) enum Order {
 impl Phase {
     pub(crate) fn new(order: Order, operations: impl IntoIterator<Item = Operation>) -> Self {
         Self { order, operations: Vec::from_iter(operations) }
+    }
+
+    pub(crate) fn of_deployment(phases: impl IntoIterator<Item = DeployPhase>) -> Self {
+        Self::new(Order::Sequence, phases.into_iter().map(Operation::from))
     }
 }
 

@@ -1,13 +1,13 @@
 //! What a stack needs besides its objects in the swarm.
 //!
 //! ```text
-//!  build ──► choose the images ──► pin volumes, resolve binds ──► plan the stack ──► prepare the nodes ──► apply
+//! resolve binds ──► pin volumes ──► choose the images ──► plan the objects ──► transfers, data that tasks would lack
 //! ```
 //!
 //! A built image, and one whose name has moved, gets a name from its content: `localhost:0/shop_web:3f2a9c01b7de`. So Swarm
 //! replaces tasks by the service's own settings, and a rollback finds the earlier image.
 //!
-//! [`change::prepare_stack`](skep_cluster::change::prepare_stack) executes all but the last step.
+//! A [`Rollout`](crate::rollout::Rollout) has the phases for such a plan.
 
 mod binds;
 mod build;
@@ -16,8 +16,9 @@ mod history;
 mod images;
 mod pins;
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
+use secrecy::SecretString;
 use skep_access::{ClusterError, ClusterRecord, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_data::volumes::{DataGap, Depth, Inventory};
@@ -48,10 +49,27 @@ pub struct Deployment {
     pub resolve: ResolveImage,
     /// Whether services with one task stay on the node of their local volumes. Otherwise only existing pins stay.
     pub pins_volumes: bool,
+    pub options: DeployOptions,
     workflow: Workflow,
     builds: Vec<build::ImageBuild>,
     /// What the plan of a cluster knows beyond the cluster's record.
     pub outlook: Outlook,
+}
+
+/// How a stack is applied. By default, services change in the order of `depends_on`, are waited for, and none is removed.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct DeployOptions {
+    /// Whether services that the files no longer have are removed. The stacks of a cluster's desired state always are.
+    pub prunes: bool,
+    /// Whether all services change at once, and none is waited for.
+    pub detaches: bool,
+    /// Whether the wait has no events.
+    pub is_quiet: bool,
+    /// The time limit for services, instead of the context's.
+    pub timeout: Option<Duration>,
+    /// Values of `X-Registry-Auth` by the host of their registry. The nodes get them to pull images.
+    pub credentials: BTreeMap<String, SecretString>,
 }
 
 /// The parts of a cluster's desired state that concern its stacks.
@@ -66,6 +84,8 @@ pub struct Outlook {
     pub changes_labels: bool,
     /// Whether the machines get images from archives, which count before those of this host.
     pub loads_archives: bool,
+    /// Whether the stack is part of the desired state, and is removed when that no longer has it.
+    pub is_owned: bool,
 }
 
 /// What must happen before a stack's objects are applied.
@@ -118,6 +138,7 @@ impl Deployment {
             project,
             resolve: ResolveImage::Changed,
             pins_volumes: false,
+            options: DeployOptions::default(),
             workflow,
             builds,
             outlook: Outlook::default(),
@@ -127,6 +148,13 @@ impl Deployment {
     /// Returns the builds, the order and the watched files.
     pub fn workflow(&self) -> &Workflow {
         &self.workflow
+    }
+
+    /// Returns a client for the swarm of `access`, with the options of this deployment.
+    pub fn connect(&self, access: &SwarmAccess) -> Stacks {
+        let stacks = Stacks::new(&access.manager).with_pruning(self.options.prunes);
+        let credentials = self.options.credentials.iter();
+        credentials.fold(stacks, |stacks, (host, auth)| stacks.with_registry_auth(host, auth))
     }
 
     /// Returns all its builds, unless it has none, or no engine is available yet.

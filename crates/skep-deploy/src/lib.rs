@@ -3,23 +3,24 @@
 //! ```no_run
 //! use skep_access::{ClusterError, Home, connect::nodes::SwarmAccess};
 //! use skep_context::Context;
-//! use crate::deployment::Deployment;
-//! use skep_service::stack::Stacks;
+//! use skep_deploy::{deployment::Deployment, rollout::Rollout};
 //!
-//! /// Returns the number of images that nodes lack. Changes nothing.
-//! async fn count_transfers(
+//! /// Returns what a deployment would change: `update service shop_web: …`.
+//! async fn preview(
 //!     deployment: &Deployment,
 //!     home: &Home,
 //!     access: &SwarmAccess,
 //!     context: Context<'_>,
-//! ) -> Result<usize, ClusterError> {
-//!     let stacks = Stacks::new(access.services().engine());
-//!     Ok(deployment.plan(&stacks, access, home.engine(), &[], context).await?.1.transfers.len())
+//! ) -> Result<Vec<String>, ClusterError> {
+//!     let stacks = deployment.connect(access);
+//!     let rollout = Rollout::observe(deployment, &stacks, access, home.engine(), &[], context).await?;
+//!     Ok(rollout.list_changes())
 //! }
 //! ```
 //!
 //! | module | purpose |
 //! |---|---|
+//! | [`rollout`] | the phases: build, send, pin, apply in order, wait, prune |
 //! | [`deployment`] | what a stack needs on the nodes: builds, images, pinned volumes, directories of this host |
 //! | [`images`] | images on all machines, without a registry |
 //! | [`watch`] | follows the files of stacks |
@@ -28,10 +29,11 @@
 //!
 //! **Never here:** machines, cluster files, and running the phases: the executor of `skep-cluster` does that.
 //!
-//! **Start reading** at [`deployment`].
+//! **Start reading** at [`rollout::DeployPhase`].
 
 pub mod deployment;
 pub mod images;
+pub mod rollout;
 pub mod tasks;
 pub mod tree;
 pub mod watch;

@@ -22,6 +22,7 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
+pub use self::sync::PhaseRunner;
 use self::{
     rules::{Rule, list_rules},
     sync::SyncedFiles,
@@ -39,7 +40,7 @@ const TASKS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Watches files. It also collects changes while nothing waits for them.
 #[derive(Debug)]
-pub struct Watcher {
+pub struct FileWatcher {
     watcher: RecommendedWatcher,
     events: UnboundedReceiver<Event>,
     watched: BTreeSet<(PathBuf, bool)>,
@@ -54,7 +55,7 @@ fn watch_error(path: &Path, error: notify::Error) -> ClusterError {
     ClusterError::of_file("watch", path)(std::io::Error::other(error))
 }
 
-impl Watcher {
+impl FileWatcher {
     /// Creates a watcher without files.
     ///
     /// # Errors
@@ -122,12 +123,13 @@ impl Watcher {
     pub async fn wait_for_deployment(
         &mut self,
         cluster: Option<&Cluster>,
+        run: PhaseRunner<'_>,
         context: Context<'_>,
     ) -> Option<PathBuf> {
         self.notes.drain(..).for_each(|note| context.events.warn("", note));
         loop {
             if let Some(cluster) = cluster.filter(|_| !self.synced.is_empty()) {
-                self.apply_changes(cluster, context).await;
+                self.apply_changes(cluster, run, context).await;
             }
             let mut cause = None;
             for path in context.cancel.run_until_cancelled(self.collect_changes()).await? {
@@ -173,12 +175,17 @@ impl Watcher {
             .collect()
     }
 
-    async fn apply_changes(&mut self, cluster: &Cluster, context: Context<'_>) {
+    async fn apply_changes(
+        &mut self,
+        cluster: &Cluster,
+        run: PhaseRunner<'_>,
+        context: Context<'_>,
+    ) {
         let access = SwarmAccess::of_cluster(cluster, context.cancel).await;
         for (service, files) in &mut self.synced {
             let is_due = files.is_due();
             let applied = match &access {
-                Ok(access) => Box::pin(files.apply(service, access, context)).await.err(),
+                Ok(access) => Box::pin(files.apply(service, access, run, context)).await.err(),
                 Err(_) => None,
             };
             if let Some(error) = applied

@@ -26,6 +26,7 @@ mod observe;
 mod other_services;
 mod progress;
 mod pulls;
+mod several;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -33,7 +34,6 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
 use jiff::Timestamp;
 use skep_context::{Context, pause, scaled};
 use skep_engine::EngineError;
@@ -269,7 +269,7 @@ impl Services {
         }
     }
 
-    /// Watches several services at once, and returns those that do not converge.
+    /// Watches several services at once, and returns those that do not converge. Many share one step of progress.
     ///
     /// # Errors
     /// As [`Services::converge`].
@@ -278,13 +278,7 @@ impl Services {
         services: &[Id],
         context: Context<'_>,
     ) -> Result<Vec<Shortfall>, ServiceError> {
-        let (all, mut short) = (self.watching(services.len()), Vec::new());
-        for outcome in join_all(services.iter().map(|id| all.converge(id, context))).await {
-            if let Convergence::NotConverged(one) = outcome? {
-                short.push(*one);
-            }
-        }
-        Ok(short)
+        several::converge_all(&self.watching(services.len()), services, context).await
     }
 
     /// Evaluates the current observation: `None` while more are needed.

@@ -4,7 +4,11 @@ use std::path::Path;
 
 use skep_cluster::{
     Cluster, ClusterError, ClusterSpec, change,
-    connect::answers::{self, Scope},
+    connect::{
+        answers::{self, Scope},
+        nodes::SwarmAccess,
+    },
+    deployment::Deployment,
     execute, images,
     machines::power::Power,
     plan::{MachineAction, Plan, plan},
@@ -16,7 +20,7 @@ use skep_guest::Guest;
 use skep_model::{ClusterName, Events};
 use skep_service::{
     Services,
-    stack::{ComposeFile, Project, ResolveImage, Stacks},
+    stack::{ComposeFile, LoadOptions, Project, ResolveImage},
 };
 use skep_swarm::Swarm;
 use tokio_util::sync::CancellationToken;
@@ -157,22 +161,25 @@ impl ClusterHandle {
         answers::all(answers.await?).map(drop)
     }
 
-    /// Deploys a Compose file as a stack, and waits until its services run. Services that are not in the file any more
-    /// stay. Variables in the file come from the environment.
+    /// Deploys a Compose file as a stack, as the command does: builds the services that have no `image`, follows
+    /// `depends_on`, and waits until they run. Services that are not in the file any more stay. Variables in the file
+    /// come from the environment.
     ///
     /// # Errors
-    /// [`ClusterError::Stack`]; [`ClusterError::SeveralNotConverged`] for services that do not run.
+    /// [`ClusterError::Stack`], [`ClusterError::Build`]; [`ClusterError::SeveralNotConverged`] for services that do not
+    /// run.
     pub async fn deploy(&self, stack: &str, file: impl AsRef<Path>) -> Result<(), ClusterError> {
         let context = self.context();
-        let project = read(stack, file.as_ref(), context.events)?;
-        let services = self.services().await?;
-        let stacks = Stacks::new(services.engine());
-        let plan = stacks.plan(&project, ResolveImage::Never, context.cancel).await?;
-        let warn = |warning: String| context.events.warn(stack, warning);
-        let deployed = stacks.apply(&plan, |_| {}, warn, context.cancel).await?;
-        let ids: Vec<_> = deployed.into_iter().map(|service| service.id).collect();
-        let failed = services.converge_all(&ids, context).await?;
-        if failed.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(failed)) }
+        let home = self.skep.home();
+        let mut deployment = read(stack, file.as_ref(), context.events)?;
+        deployment.resolve = ResolveImage::Never;
+        let access = SwarmAccess::of_cluster(&self.open()?, context.cancel).await?;
+        let deploy =
+            change::deploy_stack(&deployment, &access, home.engine(), home.now(), &|_| {}, context);
+        deploy.execute().await.map_err(|error| match error {
+            ClusterError::NotConverged(short) => ClusterError::SeveralNotConverged(vec![*short]),
+            error => error,
+        })
     }
 
     /// Removes the cluster with everything in it.
@@ -185,7 +192,7 @@ impl ClusterHandle {
 }
 
 /// Reads a Compose file, with the variables of the environment.
-fn read(stack: &str, file: &Path, events: &Events) -> Result<Project, ClusterError> {
+fn read(stack: &str, file: &Path, events: &Events) -> Result<Deployment, ClusterError> {
     let name = file.display().to_string();
     let unread =
         |error| ClusterError::Request { reason: format!("cannot read {name}: {error}").into() };
@@ -193,9 +200,11 @@ fn read(stack: &str, file: &Path, events: &Events) -> Result<Project, ClusterErr
     let text = skep_read::text(&path, skep_read::limit::COMPOSE_FILE).map_err(unread)?;
     let directory = path.parent().unwrap_or(&path);
     let files = [ComposeFile { name, text }];
-    let project = Project::load(stack, &files, directory, &environment::variables())?;
+    let variables = environment::variables();
+    let (project, workflow) =
+        Project::load_with_workflow(stack, &files, directory, &variables, LoadOptions::default())?;
     project.warnings.iter().for_each(|warning| events.warn(stack, warning.as_str()));
-    Ok(project)
+    Ok(Deployment::new(project, workflow))
 }
 
 #[cfg(test)]

@@ -6,9 +6,8 @@ use std::{
 };
 
 use skep_cluster::{
-    Cluster, ClusterError, ClusterRecord, ClusterSpec, Home, change,
-    connect::nodes::SwarmAccess,
-    execute::{apply, check_hosts},
+    Cluster, ClusterError, ClusterRecord, ClusterSpec, Home,
+    execute::{apply_with, build_and_preview, check_hosts},
     file::{
         ClusterFile, File, NAME, STARTER, UserEnvironment, describe_directory, find_other_origin,
         record_origin,
@@ -19,12 +18,13 @@ use skep_cluster::{
     watch::Watcher,
 };
 use skep_model::ClusterName;
+use skep_service::Services;
 use skep_terminal::cluster::plan::{render_plan, to_json};
 
 use super::{
     confirmation::{ask_yes_no, no_answer_error},
     hand_on, interruptions, machine_options, plural_suffix, print_json_with, print_text,
-    service::watch::convergence_failure,
+    rollouts::Rollouts,
     stack::say_urls,
 };
 use crate::{
@@ -343,26 +343,6 @@ pub(super) async fn up_and_follow(
     apply_file(context, args, SelectedFile::require(&args.which)?, Some(watched)).await
 }
 
-/// Builds before anything else changes, so that the plan knows the images.
-async fn build_images(
-    context: &Context,
-    home: &Home,
-    name: &ClusterName,
-    spec: &ClusterSpec,
-) -> Result<(), Failure> {
-    // Without a swarm that answers, this host builds, and the plan reports the rest.
-    let access = async {
-        SwarmAccess::of_cluster(&Cluster::open(home, name).ok()?, &context.cancel).await.ok()
-    }
-    .await;
-    for deployment in &spec.deployments {
-        change::build_images(deployment, home.engine(), access.as_ref(), context.operation())
-            .execute()
-            .await?;
-    }
-    Ok(())
-}
-
 async fn apply_file(
     context: &Context,
     args: &args::Up,
@@ -391,9 +371,7 @@ async fn apply_file(
     }
     let has_builds = spec.deployments.iter().any(|one| !one.workflow().builds.is_empty());
     let home = if args.build && !has_builds { home.with_build() } else { home };
-    if has_builds && !args.dry_run {
-        Box::pin(build_images(context, &home, &name, &spec)).await?;
-    }
+
     let stacks: Vec<_> = found.file.content().stack.keys().map(String::as_str).collect();
     (spec.replace_swarm, spec.remove_failed) = (args.new_swarm, !args.keep_failed);
     spec.qemu = machine_options::to_spec(&args.machines)?.qemu;
@@ -413,7 +391,10 @@ async fn apply_file(
     if before_is_lost && found.file.content().node.is_empty() {
         spec.nodes = found.load_spec(context, &home, &name).await?.nodes;
     }
-    let preview = plan::preview(&home, &name, &spec, operation).await?;
+    let preview = match args.dry_run {
+        true => plan::preview(&home, &name, &spec, operation).await?,
+        false => Box::pin(build_and_preview(&home, &name, &spec, operation)).await?,
+    };
     interruptions::warn_of_removals(context, &home, &preview.plan).await?;
     if args.dry_run {
         preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
@@ -451,10 +432,12 @@ async fn apply_file(
             .with_fix("preview the changes again with `skep plan`"));
         }
     }
-    let applied = apply(&home, &name, &spec, plan, operation).await;
+    let rollouts = Rollouts::default();
+    let applied =
+        apply_with(&home, &name, &spec, plan, &|event| rollouts.note(event), operation).await;
     let recorded = record_origin(&home, &name, found.file.path());
     if let Err(error) = applied {
-        return Err(not_applied(context, &home, plan, error).await);
+        return Err(not_applied(context, &home, &name, &rollouts, error).await);
     }
     recorded?;
     let cluster = Cluster::open(&home, &name)?;
@@ -479,17 +462,15 @@ async fn apply_file(
 async fn not_applied(
     context: &Context,
     home: &Home,
-    plan: &plan::Plan,
+    name: &ClusterName,
+    rollouts: &Rollouts,
     error: ClusterError,
 ) -> Failure {
-    let error = match Cluster::open(home, &plan.cluster) {
-        Ok(cluster) => {
-            match convergence_failure(context, &cluster, &plan.updated_services(), error).await {
-                Ok(failure) => return failure,
-                Err(error) => error,
-            }
-        }
-        Err(_) => error,
+    let services =
+        async { Ok(Services::new(&Cluster::open(home, name)?.manager(&context.cancel).await?.0)) };
+    let error = match rollouts.explain(context, services, error).await {
+        Ok(failure) => return failure,
+        Err(error) => error,
     };
     // The machines already exist at this point. A stack may need a secret that can only be created
     // now.

@@ -1,59 +1,44 @@
 //! `skep stack …`: as `docker stack`, with a preview before and a wait after the deployment.
 
+mod deploy;
+
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    io::{self, IsTerminal as _, Write as _},
+    collections::BTreeMap,
+    io::{self, Write as _},
     path::{Path, PathBuf},
 };
 
-use serde_json::json;
-use skep_cluster::{
-    Cluster, change,
-    deployment::{Deployment, plan_rollback, remove_old_images, warn_of_new_anonymous_volumes},
-    plan::Operation,
-};
+use skep_cluster::{Cluster, deployment::plan_rollback};
 use skep_model::natural;
 use skep_read::limit;
 use skep_service::{
     Kind, Services,
-    spec::image,
-    stack::{
-        self, Action, ComposeFile, LoadOptions, NAMESPACE_LABEL, Plan, Project, StackError, Stacks,
-        Step, Unsupported, Variables, Workflow, check_name,
-    },
+    stack::{self, ComposeFile, NAMESPACE_LABEL, Stacks, Unsupported, Variables, check_name},
 };
 
 use super::{
     hand_on,
     interruptions::{is_of_stacks, warn_of_new_tasks, warn_of_removed_services},
-    print_json_with, print_lines, print_list, print_text,
-    service::{
-        change::{forward_ports, registry_credentials},
-        logs, view, watch,
-    },
+    print_lines, print_list, print_text,
+    service::{logs, view, watch},
 };
 use crate::{
     args::{
-        DryRun, Format,
+        DryRun,
         format::{ListFormat, TemplateListing},
         service::{LogOptions, TaskListing, Wait},
-        stack::{DeployArgs, Stack, VariableArgs},
+        stack::{Stack, VariableArgs},
     },
     context::{self, Context},
     failure::Failure,
     filters,
     input::{self, STDIN},
-    progress::Progress,
-    screens::{service_ls, stack_ls, stack_plan},
-    visible,
+    screens::{service_ls, stack_ls},
 };
-
-/// The most lines of a plan, or of a deployment on a terminal.
-const SHOWN: usize = 60;
 
 pub(super) async fn run(context: &Context, command: Stack) -> Result<(), Failure> {
     match command {
-        Stack::Deploy(args) => deploy_stack(context, &args).await,
+        Stack::Deploy(args) => deploy::deploy_stack(context, &args).await,
         Stack::Config { compose_files, skip_interpolation, variables, unsupported } => {
             print_config(
                 context,
@@ -126,75 +111,6 @@ async fn print_config(
     hand_on(&text)
 }
 
-async fn deploy_stack(context: &Context, args: &DeployArgs) -> Result<(), Failure> {
-    let (sources, directory) = read_compose_files(context, &args.compose_files).await?;
-    let mut options = LoadOptions::default();
-    (options.unsupported, options.builds_all) = (args.unsupported.into(), args.build);
-    let (project, workflow) = Project::load_with_workflow(
-        &args.stack,
-        &sources,
-        &directory,
-        &read_variables(context, &args.variables)?,
-        options,
-    )?;
-    for warning in &project.warnings {
-        context.events.warn("", warning.as_str());
-    }
-    let access = context.reach_nodes().await?;
-    let host = skep_environment::host_engine();
-    let stacks = Stacks::new(access.services().engine()).with_pruning(args.prune);
-    let stacks = match args.with_registry_auth {
-        true => with_credentials(context, stacks, &project).await?,
-        false => stacks,
-    };
-    let mut deployment = Deployment::new(project, workflow);
-    let operation = context.operation();
-    (deployment.resolve, deployment.pins_volumes) = (args.resolve_image.into(), args.pin_volumes);
-    let (plan, needs) = if args.dry_run {
-        deployment.plan(&stacks, &access, &host, &[], operation).await?
-    } else {
-        change::build_images(&deployment, &host, Some(&access), operation).execute().await?;
-        change::prepare_stack(&deployment, &stacks, &access, &host, operation).await?
-    };
-    for (services, volumes) in &needs.unpinned {
-        let text = format!(
-            "{services} may move to another node, and start there without the data of {volumes}; --pin-volumes prevents that"
-        );
-        context.events.warn("", text);
-    }
-    for warning in &plan.warnings {
-        context.events.warn("", warning.trim_end());
-    }
-    let preparations: Vec<_> = Operation::of_preparations(&needs)
-        .iter()
-        .flat_map(Operation::steps)
-        .map(|(step, _)| step)
-        .collect();
-    if args.dry_run && args.format == Format::Json {
-        return print_json_with(
-            json!({"steps": stack_plan::to_json(&plan, args.prune), "preparations": preparations}),
-        );
-    }
-    if args.dry_run {
-        print_lines(preparations)?;
-        return print_text(&stack_plan::format_plan(&plan, true, args.prune));
-    }
-    // Programs that read JSON lines get the plan with --dry-run.
-    if !args.wait.quiet && matches!(context.global.progress, Progress::Auto | Progress::Plain) {
-        let plan = truncate_plan(&stack_plan::format_plan(&plan, false, args.prune));
-        // A closed standard error must not stop the deployment.
-        let _ = io::stderr().lock().write_all(visible::text(&plan).as_bytes());
-    }
-    apply_plan(context, &stacks, &plan, deployment.workflow(), args).await?;
-    warn_of_new_anonymous_volumes(&access, &plan, &needs, operation).await;
-    remove_old_images(&access, &plan, &context.cancel).await?;
-    if let Some(cluster) = context.own_cluster()?.filter(|_| !args.wait.detach && !args.wait.quiet)
-    {
-        say_urls(context, &cluster, &[&args.stack]).await;
-    }
-    Ok(())
-}
-
 /// Ends the command with the URLs of stacks that answer. It has succeeded, also if they are unknown.
 pub(super) async fn say_urls(context: &Context, cluster: &Cluster, stacks: &[&str]) {
     if stacks.is_empty() {
@@ -249,95 +165,6 @@ async fn roll_back(
         ids.push(id);
     }
     watch::all_converged(context, &services, &ids, wait).await
-}
-
-/// The same stacks, with credentials for the images' registries.
-async fn with_credentials(
-    context: &Context,
-    mut stacks: Stacks,
-    project: &Project,
-) -> Result<Stacks, Failure> {
-    let images = project.services.iter().map(|wanted| image::registry(&wanted.image));
-    for registry in images.collect::<BTreeSet<_>>() {
-        stacks =
-            stacks.with_registry_auth(registry, &registry_credentials(context, registry).await?);
-    }
-    Ok(stacks)
-}
-
-async fn apply_plan(
-    context: &Context,
-    stacks: &Stacks,
-    plan: &Plan,
-    workflow: &Workflow,
-    args: &DeployArgs,
-) -> Result<(), Failure> {
-    // Scripts get docker's line for each object.
-    let is_summarized = plan.steps.len() > SHOWN && io::stdout().is_terminal();
-    let mut said = Ok(());
-    let mut say = |step: &Step| {
-        if said.is_ok() && (!is_summarized || matches!(step.action, Action::Prune)) {
-            said = print_text(&stack_plan::describe_step(step));
-        }
-    };
-    let warn = |text: String| context.events.warn("", text);
-    let deployed = match args.wait.detach {
-        true => stacks.apply(plan, &mut say, warn, &context.cancel).await,
-        false => {
-            stacks
-                .apply_in_order(
-                    plan,
-                    workflow,
-                    &mut say,
-                    context.operation().within(args.wait.timeout),
-                )
-                .await
-        }
-    };
-    if let Err(error @ StackError::Dependency { short, .. }) = &deployed {
-        warn(error.to_string());
-        return Err(watch::fallen_short(context, stacks.services(), short).await);
-    }
-    let deployed = deployed?;
-    if is_summarized {
-        print_text(&stack_plan::summarize_actions(plan.steps.iter().map(|step| &step.action)))?;
-    }
-    forward_ports(context, stacks.services(), deployed.iter().map(|service| &service.id)).await;
-    let changing = match args.wait.detach {
-        true => Vec::new(),
-        false => stacks.list_unsettled(plan, &deployed, context.now(), &context.cancel).await?,
-    };
-    if let Err(mut failure) =
-        watch::all_converged(context, stacks.services(), &changing, &args.wait).await
-    {
-        let left: Vec<_> = plan.pruned().map(|step| step.name.as_str()).collect();
-        if args.prune && !left.is_empty() {
-            let text = format!("nothing was pruned; {} still running", left.join(", "));
-            failure.causes.push(text.into());
-        }
-        let is_updated =
-            |step: &&Step| step.kind == Kind::Service && matches!(step.action, Action::Update(_));
-        let updated: Vec<_> =
-            plan.steps.iter().filter(is_updated).map(|step| &*step.name).collect();
-        return Err(
-            watch::note_updated_services(context, stacks.services(), &updated, failure).await
-        );
-    }
-    if args.prune {
-        stacks.prune(plan, &mut say, &context.cancel).await?;
-    }
-    stacks.remove_old_versions(plan, &mut say, &context.cancel).await?;
-    said
-}
-
-/// The first lines of a plan, and how many follow.
-fn truncate_plan(plan: &str) -> String {
-    let more = plan.lines().count().saturating_sub(SHOWN);
-    if more < 2 {
-        return plan.to_owned();
-    }
-    let shown: String = plan.split_inclusive('\n').take(SHOWN).collect();
-    format!("{shown}… and {more} more lines; `--dry-run` shows all\n")
 }
 
 async fn list_stacks(context: &Context, how: &TemplateListing) -> Result<(), Failure> {

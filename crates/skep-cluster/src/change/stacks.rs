@@ -1,13 +1,48 @@
-//! What must happen before a stack is applied.
+//! Deployments of single stacks.
+
+use std::time::SystemTime;
 
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
-use skep_deploy::deployment::{Deployment, Preparations};
+use skep_deploy::{
+    deployment::{Deployment, Preparations},
+    rollout::RolloutObserver,
+};
 use skep_machine::HostEngine;
 use skep_service::stack::{Plan, Stacks};
+use skep_swarm::Swarm;
 
 use super::planned::Change;
-use crate::{executor::Executor, operation::Operation};
+use crate::{
+    executor::Executor,
+    operation::{Operation, Phase},
+    planner::phases::plan_builds,
+};
+
+/// Builds a stack's images, sends them to the nodes, applies it, and waits until its services run: the
+/// [phases](skep_deploy::rollout) that [`up`](crate::execute::up) has for each stack. `host` builds, and `now` is the
+/// current time.
+pub fn deploy_stack<'a>(
+    deployment: &'a Deployment,
+    access: &'a SwarmAccess,
+    host: &'a HostEngine,
+    now: SystemTime,
+    on_rollout: RolloutObserver<'a>,
+    context: Context<'a>,
+) -> Change<'a, ()> {
+    let executor = Executor::of_access(access, context)
+        .with_swarm(&Swarm::new(&access.manager))
+        .with_host(host, now)
+        .with_rollouts(on_rollout);
+    Change::new(executor, move || async move {
+        let builds = plan_builds([deployment], host, Some(access), context).await;
+        let deployment = Box::new(deployment.clone());
+        let wait =
+            Operation::AwaitServices { stacks: Vec::new(), healthy: Vec::new(), is_last: false };
+        let deploy = Operation::DeployStack { deployment, changes: Vec::new() };
+        Ok(vec![builds, Phase::from(deploy), Phase::from(wait)])
+    })
+}
 
 /// Runs all builds of a stack, because only the builder knows whether a base image has changed. Does nothing if neither
 /// this host has an engine, nor a swarm exists yet.
@@ -18,12 +53,11 @@ pub fn build_images<'a>(
     context: Context<'a>,
 ) -> Change<'a, ()> {
     Change::new(Executor::without_cluster(context), move || async move {
-        let builds = deployment.list_builds(host, access, context).await;
-        Ok(builds.into_iter().map(|builds| Operation::BuildImages(builds.into()).into()).collect())
+        Ok(vec![plan_builds([deployment], host, access, context).await])
     })
 }
 
-/// Executes the preparations of [`Deployment::plan`], and returns them with the plan that remains to be applied.
+/// Runs the part of [`deploy_stack`] that changes no service, and returns it with the plan that remains to be applied.
 ///
 /// # Errors
 /// As [`Deployment::plan`]; [`ClusterError::Build`]; errors of the nodes' engines. No service has changed then.
@@ -34,6 +68,9 @@ pub async fn prepare_stack(
     host: &HostEngine,
     context: Context<'_>,
 ) -> Result<(Plan, Preparations), ClusterError> {
-    Box::pin(Executor::of_access(access, context).prepare_stack(deployment, stacks, access, host))
-        .await
+    // Only later phases read the clock.
+    let executor = Executor::of_access(access, context).with_host(host, SystemTime::UNIX_EPOCH);
+    let rollout = Box::pin(executor.prepare_stack(deployment, stacks, access, &|_, _| {})).await?;
+    rollout.record(context.cancel).await?;
+    Ok((rollout.plan().clone(), rollout.needs().clone()))
 }

@@ -19,7 +19,7 @@ use skep_lifecycle::{
     upgrade::systems::prepare_guest_system,
 };
 use skep_recovery::{backup::take_backup, rejoin::rejoin_node};
-use skep_service::{Services, pins::HERE};
+use skep_service::Services;
 
 use super::{Output, Pending, Run, assembly, services};
 use crate::operation::Operation;
@@ -243,23 +243,9 @@ impl Run<'_> {
             Operation::BuildImages(builds) => boxed(builds.run(context)),
             Operation::SendImage(transfer) => boxed(transfer.run(context)),
 
-            Operation::PinVolumes(pin) => boxed(async move {
-                let Some(node) = &pin.node else { return Ok(()) };
-                let step = context.events.step(
-                    node.called(),
-                    format!("pinning volume {}", Vec::from_iter(pin.volumes.clone()).join(", ")),
-                );
-                step.end_with(
-                    volumes::label_node(
-                        executor.find_swarm().await?.engine(),
-                        &node.id,
-                        &pin.volumes,
-                        Some(HERE),
-                        cancel,
-                    )
-                    .await,
-                )
-            }),
+            Operation::PinVolumes(pin) => {
+                boxed(async move { pin.run(executor.find_swarm().await?.engine(), context).await })
+            }
             Operation::MoveVolumes(volumes) => {
                 boxed(async move { volumes.run(&executor.reach_nodes().await?, context).await })
             }
@@ -276,9 +262,14 @@ impl Run<'_> {
                 std::fs::create_dir_all(path).map_err(ClusterError::of_file("create", path))
             }),
 
-            Operation::DeployStack { deployment, .. } => {
-                boxed(async move { services::deploy_stack(&open()?, deployment, context).await })
+            Operation::ApplyStack(rollout) => {
+                let host = executor.host()?;
+                boxed(rollout.apply(move || host.now(), executor.on_rollout, context))
             }
+            Operation::AwaitStack(rollout) => boxed(rollout.wait(context)),
+            Operation::PruneStack(rollout) => boxed(rollout.prune(executor.on_rollout, cancel)),
+            Operation::RestartService(restart) => boxed(restart.run(cancel)),
+            Operation::DeployStack { deployment, .. } => boxed(self.deploy_stack(deployment)),
             Operation::RemoveStack { stack } => {
                 boxed(async move { services::remove_stack(&open()?, stack, context).await })
             }
@@ -288,18 +279,9 @@ impl Run<'_> {
                     .await
                     .map(drop)?)
             }),
-            Operation::AwaitServices { stacks, healthy, is_last } => boxed(async move {
-                services::await_services(
-                    &open()?,
-                    executor.take_outputs(),
-                    stacks,
-                    healthy,
-                    *is_last,
-                    context,
-                )
-                .await
-            }),
-
+            Operation::AwaitServices { stacks, healthy, is_last } => {
+                boxed(self.await_services(stacks, healthy, *is_last))
+            }
             Operation::SaveSnapshot { name, now } => {
                 boxed(async move { snapshots::save(&open()?, name, now.as_secs(), context).await })
             }

@@ -126,6 +126,19 @@ impl Executor<'_> {
                 )
                 .await?;
             }
+            Operation::DeployStack { deployment, .. } => {
+                let rollout = self.preview_stack(deployment).await?;
+                let stack = deployment.project.stack.clone();
+                let changes = rollout.list_changes();
+                // The builds are an operation of their own.
+                let mut needs = rollout.needs().clone();
+                needs.builds = None;
+                steps =
+                    Operation::of_preparations(&needs).iter().flat_map(Operation::steps).collect();
+                steps.extend(
+                    (!changes.is_empty()).then(|| Step::Stack { stack, changes }.to_line()),
+                );
+            }
             Operation::SaveSnapshot { name, .. } => {
                 snapshots::check_save(&self.open_cluster()?, name)?;
             }

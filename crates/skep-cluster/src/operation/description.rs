@@ -403,6 +403,13 @@ impl Operation {
                 step(format!("+ create {} on this host", path.display()), "")
             }
 
+            // `DeployStack` shows them.
+            Self::ApplyStack(_) | Self::AwaitStack(_) | Self::PruneStack(_) => {
+                Description::default()
+            }
+            Self::RestartService(restart) => {
+                step(format!("~ restart service {}", restart.service().spec.name), "")
+            }
             Self::DeployStack { deployment, changes } => {
                 Step::Stack { stack: deployment.project.stack.clone(), changes: changes.clone() }
                     .into()

@@ -8,10 +8,14 @@
 
 use std::path::Path;
 
-use skep_access::{ClusterError, ClusterRecord, Home};
-use skep_deploy::deployment::{Deployment, Outlook};
+use skep_access::{ClusterError, ClusterRecord, Home, connect::nodes::SwarmAccess};
+use skep_context::Context;
+use skep_deploy::{
+    deployment::{Deployment, Outlook},
+    rollout::DeployPhase,
+};
 use skep_lifecycle::restarts::RestartOptions;
-use skep_machine::DriverKind;
+use skep_machine::{DriverKind, HostEngine};
 use skep_model::{ClusterName, MachineName};
 use skep_service::{
     api::Id,
@@ -267,6 +271,21 @@ impl<'a> Phases<'a> {
     }
 }
 
+/// Returns all builds of stacks, also current ones: only the builder knows whether a base image has changed.
+pub(crate) async fn plan_builds<'d>(
+    deployments: impl IntoIterator<Item = &'d Deployment, IntoIter: Send>,
+    host: &HostEngine,
+    access: Option<&SwarmAccess>,
+    context: Context<'_>,
+) -> Phase {
+    let mut phases = Vec::new();
+    for deployment in deployments {
+        let builds = deployment.list_builds(host, access, context).await;
+        phases.extend(builds.map(|builds| DeployPhase::Build(builds.into())));
+    }
+    Phase::of_deployment(phases)
+}
+
 /// Returns the deployment of a stack, for a cluster whose desired record is `target`.
 pub(super) fn describe_deployment(
     project: &Project,
@@ -277,6 +296,7 @@ pub(super) fn describe_deployment(
     let mut deployment =
         known.unwrap_or_else(|| Deployment::new(project.clone(), Workflow::default()));
     deployment.project.clone_from(project);
+    deployment.options.prunes = true;
     let is_leaving = |name: &MachineName| matches!(&spec.nodes, Nodes::Exactly(nodes) if nodes.iter().all(|node| node.name != *name));
     deployment.outlook = Outlook {
         mounts: Some(
@@ -289,6 +309,7 @@ pub(super) fn describe_deployment(
             .filter(is_leaving)
             .collect(),
         loads_archives: spec.images.iter().any(|image| Path::new(image).is_file()),
+        is_owned: true,
         ..Outlook::default()
     };
     deployment

@@ -13,15 +13,12 @@ use skep_context::Context;
 use skep_deploy::{
     deployment::{Deployment, Preparations},
     images,
+    rollout::Rollout,
 };
 use skep_engine::Engine;
 use skep_lifecycle::{guard::keep_registry, machines::unfinished::is_unfinished};
 use skep_model::{ClusterName, MachineName, Role};
-use skep_service::{
-    Services,
-    api::Service,
-    stack::{Action, Change, NAMESPACE_LABEL, PAUSED, Stacks},
-};
+use skep_service::{Services, api::Service, stack::NAMESPACE_LABEL};
 use skep_spec::{ClusterSpec, file::Availability};
 use tokio_util::sync::CancellationToken;
 
@@ -296,29 +293,9 @@ async fn stack_changes(
             deployment.plan_for_new_cluster(&observed.target, home.engine(), context).await?,
         ));
     };
-    let stacks = Stacks::new(engine).with_pruning(true);
     let access = SwarmAccess::connect(engine, observed.cluster.as_ref(), context.cancel).await?;
-    let (plan, needs) = deployment.plan(&stacks, &access, home.engine(), loaded, context).await?;
-    // Resuming a paused update replaces working tasks, so the user must decide that.
-    let is_paused = |changes: &[Change]| changes.iter().all(|one| one.field == PAUSED);
-    let change = |step: &skep_service::stack::Step| {
-        let verb = match &step.action {
-            Action::Create => "create",
-            Action::Update(changes) if is_paused(changes) => return None,
-            Action::Update(changes) => {
-                let entries = changes.iter().flat_map(Change::entries);
-                let entries: Vec<_> = entries.map(|entry| entry.to_string()).collect();
-                return Some(format!("update {} {}: {}", step.kind, step.name, entries.join("; ")));
-            }
-            Action::Prune => "remove",
-            Action::Keep => return None,
-        };
-        Some(format!("{verb} {} {}", step.kind, step.name))
-    };
-    let mut changes: Vec<_> = plan.steps.iter().filter_map(change).collect();
-    if !changes.is_empty() {
-        changes.extend(needs.gaps.iter().map(|gap| gap.effect.clone()));
-    }
-    changes.extend(needs.unanswered.iter().cloned());
-    Ok((changes, needs))
+    let stacks = deployment.connect(&access);
+    let rollout =
+        Rollout::observe(deployment, &stacks, &access, home.engine(), loaded, context).await?;
+    Ok((rollout.list_changes(), rollout.needs().clone()))
 }

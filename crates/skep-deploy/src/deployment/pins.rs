@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 use skep_access::{ClusterError, connect::nodes::Silence};
+use skep_context::Context;
+use skep_data::volumes::label_node;
+use skep_engine::Engine;
 use skep_service::{
     api::{Service, TaskState},
     pins::{
@@ -27,6 +30,21 @@ pub struct VolumePin {
     pub node: Option<Node>,
     /// Whether no node has their data.
     pub is_empty: bool,
+}
+
+impl VolumePin {
+    /// Labels the node, unless it is still unknown.
+    ///
+    /// # Errors
+    /// [`ClusterError::Swarm`].
+    pub async fn run(&self, manager: &Engine, context: Context<'_>) -> Result<(), ClusterError> {
+        let Some(node) = &self.node else { return Ok(()) };
+        let names = Vec::from_iter(self.volumes.clone()).join(", ");
+        let step = context.events.step(node.called(), format!("pinning volume {names}"));
+        step.end_with(
+            label_node(manager, &node.id, &self.volumes, Some(HERE), context.cancel).await,
+        )
+    }
 }
 
 /// Returns the desired services, with the IDs of those that exist.

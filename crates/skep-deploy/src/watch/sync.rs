@@ -8,23 +8,24 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use serde_json::{Value, json};
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
-use skep_service::{
-    make::Resolve,
-    spec::ServiceUpdate,
-    stack::{WatchAction, local_repository},
-};
+use skep_service::stack::{WatchAction, local_repository};
 use tokio_util::sync::CancellationToken;
 
 use super::rules::{Rule, list_bind_targets};
 use crate::{
     images::{FoundImage, ImageTransfer},
+    rollout::{DeployPhase, ServiceRestart},
     tasks::{TaskContainer, find_containers},
     tree::{Patterns, join_path, walk_tree},
 };
+
+/// Runs the phases of a restart.
+pub type PhaseRunner<'a> =
+    &'a (dyn Fn(Vec<DeployPhase>) -> BoxFuture<'a, Result<(), ClusterError>> + Sync);
 
 /// Paths of this host, by their paths in the containers.
 type Files = BTreeMap<PathBuf, PathBuf>;
@@ -77,6 +78,7 @@ impl SyncedFiles {
         &mut self,
         service: &str,
         access: &SwarmAccess,
+        run: PhaseRunner<'_>,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
         let pending = take(&mut self.pending);
@@ -84,7 +86,9 @@ impl SyncedFiles {
         self.all.extend(pending.clone());
         if take(&mut self.restarts) {
             let step = context.events.step(service, "restarting");
-            return step.end_with(self.restart(service, access, context).await);
+            let restarted =
+                async { run(self.plan_restart(service, access, context.cancel).await?).await };
+            return step.end_with(restarted.await);
         }
         let containers = find_containers(access, service, context.cancel).await?;
         let step = pending.keys().next().map(|first| match pending.len() {
@@ -105,30 +109,29 @@ impl SyncedFiles {
         Ok(())
     }
 
-    async fn restart(
+    /// Returns the phases of a restart. They have an image with the files, if there are any.
+    async fn plan_restart(
         &mut self,
         name: &str,
         access: &SwarmAccess,
-        context: Context<'_>,
-    ) -> Result<(), ClusterError> {
-        let service = access.services().service(name, context.cancel).await?;
-        let mut update = ServiceUpdate { force: true, ..ServiceUpdate::default() };
+        cancel: &CancellationToken,
+    ) -> Result<Vec<DeployPhase>, ClusterError> {
+        let client = access.services();
+        let service = client.service(name, cancel).await?;
+        let mut restart = ServiceRestart { client, service, image: None };
+        let mut phases = Vec::new();
         if !self.all.is_empty() {
-            let base = self
-                .base
-                .get_or_insert_with(|| service.spec.task_template.container_spec.image.clone());
-            let image = add_layer(access, base, &self.all, context.cancel).await?;
+            let own = &restart.service.spec.task_template.container_spec.image;
+            let base = self.base.get_or_insert_with(|| own.clone());
+            let image = add_layer(access, base, &self.all, cancel).await?;
             let name = format!("{}:{}", local_repository(name), image.digest);
-            update.image = Some(name.clone());
-            ImageTransfer { image, name, aliases: BTreeSet::new(), to: access.reached.clone() }
-                .run(context)
-                .await?;
+            restart.image = Some(name.clone());
+            let to = access.reached.clone();
+            let transfer = ImageTransfer { image, name, aliases: BTreeSet::new(), to };
+            phases.push(DeployPhase::Send(transfer.into()));
         }
-        Ok(access
-            .services()
-            .update(&service, &update, Resolve::Never, context.cancel)
-            .await
-            .map(drop)?)
+        phases.push(DeployPhase::Restart(restart.into()));
+        Ok(phases)
     }
 }
 

@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use futures_util::future::join_all;
 use serde_json::Value;
-use skep_cluster::{Cluster, ClusterError, deployment::plan_rollback};
 use skep_model::Events;
 use skep_service::{
     Services,
-    api::{Id, Service, UpdateState},
+    api::{Id, Service},
     cause::Cause,
-    converge::{Convergence, Reason, Shortfall},
+    converge::{Reason, Shortfall},
     health::Trouble,
     rollback::Rollback,
     stack::Change,
@@ -31,44 +30,29 @@ pub(in crate::commands) async fn until_converged(
     service: &Id,
     wait: &Wait,
 ) -> Result<(), Failure> {
-    if wait.detach {
-        return Ok(());
-    }
-    wait_for_service(context, services, service, wait.quiet, wait.timeout).await
+    all_converged(context, services, std::slice::from_ref(service), wait).await
 }
 
-/// The same for several services. Many share one progress step.
+/// The same for several services.
 pub(in crate::commands) async fn all_converged(
     context: &Context,
     services: &Services,
     ids: &[Id],
     wait: &Wait,
 ) -> Result<(), Failure> {
-    const OWN_STEPS: usize = 20;
-    if wait.detach || ids.is_empty() {
+    if wait.detach {
         return Ok(());
     }
-    let quiet = wait.quiet || ids.len() > OWN_STEPS;
-    let whole = (quiet && !wait.quiet)
-        .then(|| context.events.step("", format!("waiting for {} services", ids.len())));
-    let services = &services.watching(ids.len());
-    let mut waits: FuturesUnordered<_> =
-        ids.iter().map(|id| wait_for_service(context, services, id, quiet, wait.timeout)).collect();
-    let mut failures = Vec::new();
-    let mut done = 0;
-    while let Some(waited) = waits.next().await {
-        done += 1;
-        failures.extend(waited.err());
-        if let Some(whole) = &whole {
-            whole.progress_of(format!("{done} have converged"), done, ids.len() as u64);
+    let silent = Events::none();
+    let events = if wait.quiet { &silent } else { &context.events };
+    let operation = skep_context::Context { events, ..context.operation() }.within(wait.timeout);
+    combine_failures(match services.converge_all(ids, operation).await {
+        Ok(all) => join_all(all.iter().map(|short| fallen_short(context, services, short))).await,
+        Err(error) if error.is_cancelled() => {
+            join_all(ids.iter().map(|id| left_alone(context, services, id))).await
         }
-    }
-    match whole {
-        Some(whole) if failures.is_empty() => whole.done(),
-        Some(whole) => whole.failed(format!("{} have not converged", failures.len())),
-        None => {}
-    }
-    combine_failures(failures)
+        Err(error) => return Err(error.into()),
+    })
 }
 
 /// `skep service watch`: watches services in parallel, with one result each.
@@ -79,12 +63,8 @@ pub(super) async fn watch_services(context: &Context, args: &WatchArgs) -> Resul
     for name in &args.services {
         found.push(services.service(name, &context.cancel).await?.id);
     }
-    let services = services.watching(found.len());
-    let watched =
-        found.iter().map(|id| wait_for_service(context, &services, id, args.quiet, args.timeout));
-    let failures: Vec<Failure> =
-        futures_util::future::join_all(watched).await.into_iter().filter_map(Result::err).collect();
-    combine_failures(failures)
+    let wait = Wait { detach: false, quiet: args.quiet, timeout: args.timeout };
+    all_converged(context, &services, &found, &wait).await
 }
 
 /// Combines several failures: the text of each becomes a cause.
@@ -105,53 +85,6 @@ pub(in crate::commands) fn combine_failures(mut failures: Vec<Failure>) -> Resul
             }
             Err(all)
         }
-    }
-}
-
-/// Services that did not converge while a plan was applied to a cluster, each as `skep service watch`
-/// reports it. Another error is returned as it is.
-pub(in crate::commands) async fn convergence_failure(
-    context: &Context,
-    cluster: &Cluster,
-    updated: &[&str],
-    error: ClusterError,
-) -> Result<Failure, ClusterError> {
-    let all = match error {
-        ClusterError::NotConverged(short) => vec![*short],
-        ClusterError::SeveralNotConverged(all) => all,
-        error => return Err(error),
-    };
-    let services = Services::new(&cluster.manager(&context.cancel).await?.0);
-    let failures = all.iter().map(|short| fallen_short(context, &services, short));
-    let failures = futures_util::future::join_all(failures).await;
-    let mut replaced: Vec<_> = all.iter().map(|short| short.service.clone()).collect();
-    let failure = combine_failures(failures).err().ok_or(ClusterError::SeveralNotConverged(all))?;
-    // A service that waits for a failed dependency has not changed.
-    for stack in &cluster.record().stacks {
-        let due = plan_rollback(Some(cluster), services.engine(), stack, &context.cancel).await;
-        // Without an answer, the failure only lacks this remark.
-        replaced.extend(due.into_iter().flatten().map(|(name, _)| name));
-    }
-    let mut updated = updated.to_vec();
-    updated.retain(|name| replaced.iter().any(|one| one == name));
-    Ok(note_updated_services(context, &services, &updated, failure).await)
-}
-
-async fn wait_for_service(
-    context: &Context,
-    services: &Services,
-    service: &Id,
-    quiet: bool,
-    timeout: Duration,
-) -> Result<(), Failure> {
-    let silent = Events::none();
-    let events = if quiet { &silent } else { &context.events };
-    let operation = skep_context::Context { events, ..context.operation() }.within(timeout);
-    match services.converge(service, operation).await {
-        Ok(Convergence::Converged) => Ok(()),
-        Ok(Convergence::NotConverged(short)) => Err(fallen_short(context, services, &short).await),
-        Err(error) if error.is_cancelled() => Err(left_alone(context, services, service).await),
-        Err(error) => Err(error.into()),
     }
 }
 
@@ -229,37 +162,6 @@ pub(in crate::commands) async fn describe_cause(
     cause.to_string()
 }
 
-/// Adds to the failure of a deployment which of its `updated` services keep their new version. Swarm rolls back each
-/// service on its own.
-pub(in crate::commands) async fn note_updated_services(
-    context: &Context,
-    services: &Services,
-    updated: &[&str],
-    mut failure: Failure,
-) -> Failure {
-    if failure.exit != Exit::NotConverged || updated.len() < 2 {
-        return failure;
-    }
-    let is_updated = |service: &Service| {
-        let state = service.update_status.as_ref().map(|update| &update.state);
-        updated.contains(&service.spec.name.as_str())
-            && matches!(state, None | Some(UpdateState::None | UpdateState::Completed))
-    };
-    // Without an answer, the failure only lacks this remark.
-    let all = services.list(&context.cancel).await.unwrap_or_default();
-    let mut kept: Vec<_> = all.into_iter().filter(is_updated).map(|one| one.spec.name).collect();
-    kept.sort();
-    if let Some(first) = kept.first() {
-        let text = format!(
-            "the new version stays deployed for {}; `skep service rollback{} {first}` restores a previous one",
-            kept.join(", "),
-            selecting_options(context)
-        );
-        failure.causes.push(text.into());
-    }
-    failure
-}
-
 /// The commands that continue a paused update, or roll it back if that changes the tasks.
 async fn ways_on(context: &Context, services: &Services, name: &str) -> String {
     let option = selecting_options(context);
@@ -319,7 +221,7 @@ pub(in crate::commands) async fn warn_of_unhealthy(
         }
         text
     });
-    for text in futures_util::future::join_all(texts).await {
+    for text in join_all(texts).await {
         context.events.warn("", text);
     }
     Ok(())

@@ -1,0 +1,116 @@
+//! Runs the phases of deployments.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use skep_access::{ClusterError, connect::nodes::SwarmAccess, store::edit::update_record};
+use skep_deploy::{
+    deployment::Deployment,
+    rollout::{DeployPhase, Rollout},
+};
+use skep_service::{api::Id, stack::Stacks};
+
+use super::{Executor, Observer, Run, services::settle_others};
+use crate::operation::Phase;
+
+impl Executor<'_> {
+    /// Runs the phases that precede any change of a service.
+    pub(crate) async fn prepare_stack(
+        &self,
+        deployment: &Deployment,
+        stacks: &Stacks,
+        access: &SwarmAccess,
+        observer: Observer<'_>,
+    ) -> Result<Arc<Rollout>, ClusterError> {
+        let host = &self.host()?.engine;
+        let observe = || Rollout::observe(deployment, stacks, access, host, &[], self.context);
+        let mut rollout = observe().await?;
+        if let Some(builds) = rollout.needs().builds.clone() {
+            let build = Phase::of_deployment([DeployPhase::Build(builds.into())]);
+            self.run_holding(&[build], &[], observer).await?;
+            rollout = observe().await?;
+        }
+        if let Some(builds) = &rollout.needs().builds {
+            let output =
+                vec!["the builder has succeeded, but its engine does not have the image".into()];
+            return Err(ClusterError::Build { service: builds.services().join(", "), output });
+        }
+        rollout.check_answers()?;
+        let preparations = Phase::of_deployment(rollout.needs().list_phases());
+        self.run_holding(&[preparations], &[], observer).await?;
+        Ok(rollout)
+    }
+
+    /// Returns what [`Run::deploy_stack`] would apply, or its refusal.
+    pub(super) async fn preview_stack(
+        &self,
+        deployment: &Deployment,
+    ) -> Result<Arc<Rollout>, ClusterError> {
+        let access = self.reach_nodes().await?;
+        let stacks = deployment.connect(&access);
+        let host = &self.host()?.engine;
+        let rollout =
+            Rollout::observe(deployment, &stacks, &access, host, &[], self.context).await?;
+        rollout.check_answers()?;
+        rollout.announce(self.on_rollout, self.context.events);
+        Ok(rollout)
+    }
+}
+
+impl Run<'_> {
+    /// Applies a stack. [`await_services`](Self::await_services) continues with the result.
+    pub(super) async fn deploy_stack(
+        &self,
+        deployment: &Deployment,
+    ) -> Result<Arc<Rollout>, ClusterError> {
+        let executor = self.executor;
+        let access = executor.reach_nodes().await?;
+        let stacks = deployment.connect(&access);
+        let rollout = executor.prepare_stack(deployment, &stacks, &access, self.observer).await?;
+        if deployment.outlook.is_owned {
+            // Recorded first, so that an interrupted run leaves no stack that belongs to no file.
+            let (home, name) = executor.place()?;
+            let stack = &deployment.project.stack;
+            update_record(home, name, executor.context, |record| {
+                record.stacks.extend((!record.stacks.contains(stack)).then(|| stack.clone()));
+            })
+            .await?;
+        }
+        rollout.announce(executor.on_rollout, executor.context.events);
+        self.run_nested(Phase::of_deployment([DeployPhase::Apply(rollout.clone())])).await?;
+        Ok(rollout)
+    }
+
+    /// Waits for the deployed stacks, and prunes those that run. If one does not converge, or with `is_last`, also waits for
+    /// the other services of `stacks` and for those that were `healthy`, so that the error names all that do not.
+    pub(super) async fn await_services(
+        &self,
+        stacks: &[String],
+        healthy: &[Id],
+        is_last: bool,
+    ) -> Result<(), ClusterError> {
+        let executor = self.executor;
+        let each = executor.take_outputs::<Arc<Rollout>>().into_iter().map(|rollout| {
+            let phases = [DeployPhase::Wait(rollout.clone()), DeployPhase::Prune(rollout)];
+            self.run_nested(Phase::of_deployment(phases))
+        });
+        let mut broken = Vec::new();
+        for ended in join_all(each).await {
+            match ended {
+                Err(ClusterError::SeveralNotConverged(short)) => broken.extend(short),
+                ended => ended?,
+            }
+        }
+        let has_others = !stacks.is_empty() || !healthy.is_empty();
+        if has_others && (is_last || !broken.is_empty()) {
+            let cluster = executor.open_cluster()?;
+            broken
+                .extend(settle_others(&cluster, stacks, healthy, &broken, executor.context).await?);
+        }
+        match <[_; 1]>::try_from(broken) {
+            Ok([short]) => Err(ClusterError::NotConverged(Box::new(short))),
+            Err(broken) if broken.is_empty() => Ok(()),
+            Err(broken) => Err(ClusterError::SeveralNotConverged(broken)),
+        }
+    }
+}

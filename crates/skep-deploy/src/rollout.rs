@@ -1,0 +1,323 @@
+//! The phases of a deployment.
+//!
+//! ```text
+//! build ──► (plan again) ──► send ──► pin ──► create directories ──► apply in order ──► wait ──► prune
+//! └─────────────────── no service has changed ──────────────────┘
+//! ```
+//!
+//! Images are named by their content, so the phases after a build are only known once it has run.
+
+use std::{
+    path::PathBuf,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::SystemTime,
+};
+
+use skep_access::{ClusterError, connect::nodes::SwarmAccess};
+use skep_context::Context;
+use skep_machine::HostEngine;
+use skep_model::Events;
+use skep_service::{
+    Kind, Services,
+    api::{Id, Service, UpdateState},
+    make::Resolve,
+    spec::ServiceUpdate,
+    stack::{Action, Change, PAUSED, Plan, StackError, Stacks, Step},
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    deployment::{
+        Deployment, ImageBuilds, Preparations, VolumePin, record_deployment, remove_old_images,
+        warn_of_new_anonymous_volumes,
+    },
+    images::{ImageSource, ImageTransfer},
+};
+
+/// One phase of a deployment. Each skips what is so already.
+#[derive(Debug, Clone)]
+pub enum DeployPhase {
+    Build(Box<ImageBuilds>),
+    Send(Box<ImageTransfer>),
+    Pin(Box<VolumePin>),
+    /// Creates a directory of this host that a service binds.
+    CreateDirectory(PathBuf),
+    Apply(Arc<Rollout>),
+    Wait(Arc<Rollout>),
+    Prune(Arc<Rollout>),
+    /// Instead of the last three, for a [watch](crate::watch) rule that restarts one service.
+    Restart(Box<ServiceRestart>),
+}
+
+impl Preparations {
+    /// Returns the phases that precede any change of a service.
+    pub fn list_phases(&self) -> Vec<DeployPhase> {
+        let Self { builds, transfers, pins, directories, .. } = self.clone();
+        let builds = builds.into_iter().map(|builds| DeployPhase::Build(builds.into()));
+        builds
+            .chain(transfers.into_iter().map(|one| DeployPhase::Send(one.into())))
+            .chain(pins.into_iter().map(|pin| DeployPhase::Pin(pin.into())))
+            .chain(directories.into_iter().map(DeployPhase::CreateDirectory))
+            .collect()
+    }
+}
+
+/// The progress of a rollout.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub enum RolloutEvent<'a> {
+    /// The objects are about to change, or a preview has planned them.
+    Planned(&'a Arc<Rollout>),
+    /// An object is about to be created, updated, kept or removed.
+    Object(&'a Step),
+    /// All objects are as the files have them. The services may not run yet.
+    Applied(&'a Rollout),
+}
+
+/// Receives the progress of rollouts.
+pub type RolloutObserver<'a> = &'a (dyn Fn(RolloutEvent<'_>) + Sync);
+
+/// The deployment of a stack to an observed swarm, with what has run of it.
+#[derive(Debug)]
+pub struct Rollout {
+    deployment: Deployment,
+    stacks: Stacks,
+    access: SwarmAccess,
+    plan: Plan,
+    needs: Preparations,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    /// The names of the services that were updated, except those that have failed since.
+    updated: Vec<String>,
+    /// The services to wait for.
+    unsettled: Vec<Id>,
+    is_pruned: bool,
+}
+
+impl Rollout {
+    /// Observes the swarm. Changes nothing. The arguments are those of [`Deployment::plan`].
+    ///
+    /// # Errors
+    /// As [`Deployment::plan`].
+    pub async fn observe(
+        deployment: &Deployment,
+        stacks: &Stacks,
+        access: &SwarmAccess,
+        host: &HostEngine,
+        loaded: &[ImageSource],
+        context: Context<'_>,
+    ) -> Result<Arc<Self>, ClusterError> {
+        let (plan, needs) =
+            Box::pin(deployment.plan(stacks, access, host, loaded, context)).await?;
+        Ok(Arc::new(Self {
+            deployment: deployment.clone(),
+            stacks: stacks.clone(),
+            access: access.clone(),
+            plan,
+            needs,
+            progress: Mutex::default(),
+        }))
+    }
+
+    /// Returns the changes of the stack's objects.
+    pub fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    /// Returns what the nodes need first.
+    pub fn needs(&self) -> &Preparations {
+        &self.needs
+    }
+
+    /// Describes the changes: `create service shop_web`, `update service shop_web: Env: "N=1" → "N=2"`.
+    pub fn list_changes(&self) -> Vec<String> {
+        let mut changes: Vec<_> = self.plan.steps.iter().filter_map(describe_change).collect();
+        if !changes.is_empty() {
+            changes.extend(self.needs.gaps.iter().map(|gap| gap.effect.clone()));
+        }
+        changes.extend(self.needs.unanswered.iter().cloned());
+        changes
+    }
+
+    /// Refuses a plan that lacks the answer of a node.
+    ///
+    /// # Errors
+    /// [`ClusterError::Guarded`].
+    pub fn check_answers(&self) -> Result<(), ClusterError> {
+        let refuse = |reason| {
+            ClusterError::refusal(reason, "run the command again, or restart that machine")
+        };
+        self.needs.unanswered.first().map_or(Ok(()), |reason| Err(refuse(reason)))
+    }
+
+    /// Passes on the warnings of the plan, and the plan itself.
+    pub fn announce(self: &Arc<Self>, observer: RolloutObserver<'_>, events: &Events) {
+        self.plan.warnings.iter().for_each(|text| events.warn("", text.trim_end()));
+        observer(RolloutEvent::Planned(self));
+    }
+
+    /// Records the versions that are about to be replaced, for a rollback of the stack.
+    ///
+    /// # Errors
+    /// [`ClusterError::Engine`], [`ClusterError::Store`].
+    pub async fn record(&self, cancel: &CancellationToken) -> Result<(), ClusterError> {
+        let Some(cluster) = &self.access.cluster else { return Ok(()) };
+        record_deployment(cluster, &self.access.manager, &self.plan, cancel).await
+    }
+
+    /// Creates and updates the objects. `now` tells the time.
+    ///
+    /// # Errors
+    /// [`ClusterError::Stack`]; [`ClusterError::NotConverged`] with a dependency whose dependents were left unchanged.
+    pub async fn apply(
+        &self,
+        now: impl Fn() -> SystemTime,
+        observer: RolloutObserver<'_>,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let Self { stacks, plan, deployment, .. } = self;
+        let warn = |text: String| context.events.warn("", text);
+        let tell = |step: &Step| {
+            if step.kind == Kind::Service && matches!(step.action, Action::Update(_)) {
+                self.progress().updated.push(step.name.clone());
+            }
+            observer(RolloutEvent::Object(step));
+        };
+        self.record(context.cancel).await?;
+        let applied = match deployment.options.detaches {
+            true => stacks.apply(plan, tell, warn, context.cancel).await,
+            false => {
+                stacks.apply_in_order(plan, deployment.workflow(), tell, self.limit(context)).await
+            }
+        };
+        if let Err(error @ StackError::Dependency { short, .. }) = &applied {
+            warn(error.to_string());
+            self.progress().updated.retain(|name| *name != short.service);
+            return Err(ClusterError::NotConverged(short.clone()));
+        }
+        let deployed = applied?;
+        observer(RolloutEvent::Applied(self));
+        if let Some(cluster) = &self.access.cluster {
+            let ids: Vec<_> = deployed.iter().map(|service| &service.id).collect();
+            cluster.publish_services(stacks.services(), ids, context).await;
+        }
+        if !deployment.options.detaches {
+            let unsettled = stacks.list_unsettled(plan, &deployed, now(), context.cancel).await?;
+            self.progress().unsettled = unsettled;
+        }
+        Ok(())
+    }
+
+    /// Waits until the applied services run.
+    ///
+    /// # Errors
+    /// [`ClusterError::SeveralNotConverged`], also for one service; [`ClusterError::Service`].
+    pub async fn wait(&self, context: Context<'_>) -> Result<(), ClusterError> {
+        let silent = Events::none();
+        let events = if self.deployment.options.is_quiet { &silent } else { context.events };
+        let waiting = Context { events, ..self.limit(context) };
+        let unsettled = self.progress().unsettled.clone();
+        let broken = self.stacks.services().converge_all(&unsettled, waiting).await?;
+        warn_of_new_anonymous_volumes(&self.access, &self.plan, &self.needs, context).await;
+        self.progress().updated.retain(|name| broken.iter().all(|one| one.service != *name));
+        if broken.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(broken)) }
+    }
+
+    /// Removes the services, secrets, configs and images that neither the files nor a rollback need.
+    ///
+    /// # Errors
+    /// [`ClusterError::Stack`], [`ClusterError::Engine`].
+    pub async fn prune(
+        &self,
+        observer: RolloutObserver<'_>,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        let tell = |step: &Step| observer(RolloutEvent::Object(step));
+        if self.deployment.options.prunes {
+            self.stacks.prune(&self.plan, tell, cancel).await?;
+        }
+        self.progress().is_pruned = true;
+        self.stacks.remove_old_versions(&self.plan, tell, cancel).await?;
+        remove_old_images(&self.access, &self.plan, cancel).await
+    }
+
+    /// Returns the services that this rollout has updated, and that have neither failed nor been rolled back.
+    ///
+    /// # Errors
+    /// [`ClusterError::Service`].
+    pub async fn list_updated(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<String>, ClusterError> {
+        let mut updated = self.progress().updated.clone();
+        if !updated.is_empty() {
+            let all = self.stacks.services().list(cancel).await?;
+            updated.retain(|name| all.iter().any(|one| one.spec.name == *name && is_kept(one)));
+        }
+        Ok(updated)
+    }
+
+    /// Returns the services that it would have removed, had it come that far.
+    pub fn list_unpruned(&self) -> Vec<&str> {
+        let is_due = self.deployment.options.prunes && !self.progress().is_pruned;
+        self.plan.pruned().filter(|_| is_due).map(|step| step.name.as_str()).collect()
+    }
+
+    fn limit<'a>(&self, context: Context<'a>) -> Context<'a> {
+        context.within(self.deployment.options.timeout.unwrap_or(context.timeout))
+    }
+
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether a service has its newest version, or is still on its way there.
+fn is_kept(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|update| &update.state);
+    matches!(state, None | Some(UpdateState::None | UpdateState::Updating | UpdateState::Completed))
+}
+
+fn describe_change(step: &Step) -> Option<String> {
+    let verb = match &step.action {
+        Action::Create => "create",
+        // Resuming a paused update replaces working tasks, so the user must decide that.
+        Action::Update(changes) if changes.iter().all(|one| one.field == PAUSED) => return None,
+        Action::Update(changes) => {
+            let entries = changes.iter().flat_map(Change::entries);
+            let entries: Vec<_> = entries.map(|entry| entry.to_string()).collect();
+            return Some(format!("update {} {}: {}", step.kind, step.name, entries.join("; ")));
+        }
+        Action::Prune => "remove",
+        Action::Keep => return None,
+    };
+    Some(format!("{verb} {} {}", step.kind, step.name))
+}
+
+/// The replacement of a service's tasks, with another image if it has one.
+#[derive(Debug, Clone)]
+pub struct ServiceRestart {
+    pub(crate) client: Services,
+    pub(crate) service: Service,
+    pub(crate) image: Option<String>,
+}
+
+impl ServiceRestart {
+    /// Returns the service that is restarted.
+    pub fn service(&self) -> &Service {
+        &self.service
+    }
+
+    /// Begins the update, and does not wait for it.
+    ///
+    /// # Errors
+    /// [`ClusterError::Service`].
+    pub async fn run(&self, cancel: &CancellationToken) -> Result<(), ClusterError> {
+        let update =
+            ServiceUpdate { force: true, image: self.image.clone(), ..ServiceUpdate::default() };
+        Ok(self.client.update(&self.service, &update, Resolve::Never, cancel).await.map(drop)?)
+    }
+}
