@@ -81,7 +81,16 @@ pub enum Operation {
     },
     /// Builds or downloads the guest system with an engine, or with the default one.
     PrepareGuestSystem(Option<skep_model::EngineVersion>),
-    /// Replaces a machine's guest system or packages while its node is drained, and restores them if that fails.
+    /// Waits until the swarm can spare a node, and marks its machine. The next three operations continue with it.
+    BeginUpgrade(Box<NodeUpgrade>),
+    DrainForUpgrade {
+        machine: MachineName,
+    },
+    /// Replaces a machine's guest system or packages, and restores them if that fails.
+    ReplaceSystem {
+        machine: MachineName,
+    },
+    /// Completes the upgrade of a machine: its tasks return. Its steps describe the whole upgrade.
     UpgradeNode(Box<NodeUpgrade>),
     /// Gives services their own placement again, which an unfinished upgrade has limited.
     ReleaseServices {

@@ -18,6 +18,6 @@ mod requests;
 pub mod systems;
 
 pub use self::{
-    node::{NodeUpgrade, UpgradedNode},
+    node::{Attempt, NodeUpgrade, UpgradedNode},
     requests::RequestCount,
 };

@@ -14,7 +14,7 @@ use skep_deploy::images::plan_copies_for_drain;
 use skep_lifecycle::{
     snapshots::{check_driver, clones::Identity},
     upgrade::{
-        UpgradedNode,
+        NodeUpgrade, UpgradedNode,
         plan::{NewestVersions, plan_upgrades},
     },
 };
@@ -48,18 +48,18 @@ fn upgrade_with<'a>(
 ) -> Change<'a, Vec<UpgradedNode>> {
     let planner = move || {
         let newest = newest.clone();
-        async move { Ok(plan_phases(cluster, wanted, &newest, context).await?.into()) }
+        async move { plan_phases(cluster, wanted, &newest, context).await }
     };
     Change::new(Executor::of_cluster(cluster, context), planner).with_all_results()
 }
 
-/// Returns the preparation of guest systems, which changes no machine, and the rest.
+/// The first phase prepares the guest systems, and changes no machine.
 async fn plan_phases(
     cluster: &Cluster,
     wanted: &EngineVersions,
     newest: &NewestVersions,
     context: Context<'_>,
-) -> Result<[Phase; 2], ClusterError> {
+) -> Result<Vec<Phase>, ClusterError> {
     let survey = survey_once_led(cluster, context.cancel).await?;
     let upgrades = plan_upgrades(cluster, &survey, wanted, newest, context).await?;
     let mut engines = BTreeSet::new();
@@ -81,11 +81,23 @@ async fn plan_phases(
         names.extend(held.map(|service| service.spec.name));
     }
     let release = (!names.is_empty()).then_some(Operation::ReleaseServices { names });
-    let upgrades = upgrades.into_iter().map(|upgrade| Operation::UpgradeNode(upgrade.into()));
-    Ok([
+    let mut phases = vec![
         Phase::new(Order::Sequence, engines.into_iter().map(Operation::PrepareGuestSystem)),
-        Phase::new(Order::Sequence, copies.into_values().chain(upgrades).chain(release)),
-    ])
+        Phase::new(Order::Sequence, copies.into_values()),
+    ];
+    phases.extend(upgrades.into_iter().flat_map(list_phases));
+    phases.push(Phase::new(Order::Sequence, release));
+    Ok(phases)
+}
+
+fn list_phases(upgrade: NodeUpgrade) -> [Phase; 4] {
+    let machine = upgrade.machine.clone();
+    [
+        Operation::BeginUpgrade(upgrade.clone().into()).into(),
+        Operation::DrainForUpgrade { machine: machine.clone() }.into(),
+        Operation::ReplaceSystem { machine }.into(),
+        Operation::UpgradeNode(upgrade.into()).into(),
+    ]
 }
 
 /// An upgrade that has succeeded on a clone.
@@ -113,7 +125,7 @@ pub async fn rehearse_upgrade(
     let names = [name_cluster("rehearse", record.swarm.as_deref().unwrap_or_default())?];
     let newest = Arc::default();
     // A build would take the processors from twice as many machines.
-    let [preparation, _] = Box::pin(plan_phases(cluster, wanted, &newest, context)).await?;
+    let preparation = Box::pin(plan_phases(cluster, wanted, &newest, context)).await?.remove(0);
     Change::<()>::of_phase(Executor::of_cluster(cluster, context), preparation).execute().await?;
     let healthy = list_healthy(cluster, context).await?;
     let trial = Box::pin(async {

@@ -16,12 +16,13 @@ use skep_lifecycle::{
         registry, remove::remove_cleared, reset, switch::switch_and_check, switch_all,
     },
     snapshots::{self, clones},
-    upgrade::systems::prepare_guest_system,
+    upgrade::{Attempt, systems::prepare_guest_system},
 };
 use skep_recovery::{backup::take_backup, rejoin::rejoin_node};
 use skep_service::Services;
+use tokio_util::sync::CancellationToken;
 
-use super::{Output, Pending, Run, assembly, services};
+use super::{Executor, Output, Pending, Run, assembly, services};
 use crate::operation::Operation;
 
 /// Boxes an operation, so that the executor's future is not as large as the largest one.
@@ -29,6 +30,24 @@ fn boxed<'a, T: Send + 'static>(
     work: impl Future<Output = Result<T, ClusterError>> + Send + 'a,
 ) -> Pending<'a, Output> {
     Box::pin(async move { Ok(Box::new(work.await?) as Output) })
+}
+
+/// Reports a cancellation instead of the error that it has caused, which would claim a failed upgrade.
+async fn unless_cancelled<T>(
+    cancel: &CancellationToken,
+    work: impl Future<Output = Result<T, ClusterError>>,
+) -> Result<T, ClusterError> {
+    match Box::pin(work).await {
+        Err(_) if cancel.is_cancelled() => Err(ClusterError::Cancelled),
+        ended => ended,
+    }
+}
+
+impl Executor<'_> {
+    /// Returns the result of the previous phase of a node's upgrade.
+    fn take_attempt(&self) -> Result<Attempt, ClusterError> {
+        self.take_outputs().pop().ok_or_else(|| ClusterError::request("no upgrade has begun"))
+    }
 }
 
 impl Run<'_> {
@@ -80,8 +99,20 @@ impl Run<'_> {
             Operation::PrepareGuestSystem(engine) => {
                 boxed(async move { prepare_guest_system(&open()?, *engine, context).await })
             }
-            Operation::UpgradeNode(upgrade) => {
-                boxed(async move { upgrade.run(&open()?, context).await })
+            Operation::BeginUpgrade(upgrade) => {
+                boxed(unless_cancelled(
+                    cancel,
+                    async move { upgrade.begin(&open()?, context).await },
+                ))
+            }
+            Operation::DrainForUpgrade { .. } => {
+                boxed(unless_cancelled(cancel, executor.take_attempt()?.drain(context)))
+            }
+            Operation::ReplaceSystem { .. } => {
+                boxed(unless_cancelled(cancel, executor.take_attempt()?.replace_system(context)))
+            }
+            Operation::UpgradeNode(_) => {
+                boxed(unless_cancelled(cancel, executor.take_attempt()?.finish(context)))
             }
             Operation::ReleaseServices { .. } => boxed(async move {
                 Ok(Services::new(executor.find_swarm().await?.engine())

@@ -142,6 +142,12 @@ impl Operation {
             Self::UpgradeEngine { machine } => {
                 step(format!("~ upgrade the engine of {machine}"), MAY_RESTART).restarting(machine)
             }
+            Self::BeginUpgrade(upgrade) => {
+                Description::default().for_machine(&upgrade.machine, Locks::Quorum)
+            }
+            Self::DrainForUpgrade { machine } | Self::ReplaceSystem { machine } => {
+                Description::default().for_machine(machine, Locks::Quorum)
+            }
             // It needs more than the guard does, and at a later time: all managers, right before its restart.
             Self::UpgradeNode(upgrade) => Description::of_steps(upgrade.list_steps())
                 .for_machine(&upgrade.machine, Locks::Quorum),

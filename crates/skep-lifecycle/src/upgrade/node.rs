@@ -16,11 +16,12 @@ use skep_guest::Command;
 use skep_model::{EngineVersion, MachineName, MachineState, Role};
 use skep_service::Services;
 use skep_swarm::{LocalNodeState, Node};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     evacuation::Evacuation,
     health::{Required, await_ready, read_unlock_key, unlock_node},
-    requests::{RequestCount, count_requests_during},
+    requests::{RequestCount, RequestCounter},
     systems::{SystemVersion, install_system, read_guest_system},
 };
 use crate::restarts::{StoppedTasks, give_back};
@@ -87,22 +88,15 @@ impl NodeUpgrade {
         [(step, "drains and restarts it")].into_iter().chain(self.notes.clone()).collect()
     }
 
-    pub async fn run(
+    /// Waits until the swarm can spare the node, saves a manager's state, and marks the machine.
+    ///
+    /// # Errors
+    /// [`UpgradeError::Stopped`], while the machine is unchanged.
+    pub async fn begin(
         &self,
         cluster: &Cluster,
         context: Context<'_>,
-    ) -> Result<UpgradedNode, ClusterError> {
-        match Box::pin(self.prepare_and_replace(cluster, context)).await {
-            Err(_) if context.cancel.is_cancelled() => Err(ClusterError::Cancelled),
-            upgraded => upgraded,
-        }
-    }
-
-    async fn prepare_and_replace(
-        &self,
-        cluster: &Cluster,
-        context: Context<'_>,
-    ) -> Result<UpgradedNode, ClusterError> {
+    ) -> Result<Attempt, ClusterError> {
         let name = &self.machine;
         let cancel = context.cancel;
         let machine = cluster.machine(name.as_str())?;
@@ -123,134 +117,47 @@ impl NodeUpgrade {
                 .await
                 .is_ok_and(|system| system == self.to.system);
         let node = find_node(&found, name).filter(|_| !is_out && !is_installed);
-        let unlock_key = read_unlock_key(&found, context).await?;
-        let is_manager = found.role_of(name).or(machine.role) == Some(Role::Manager);
-        let before = self.before.clone();
         let mut attempt = Attempt {
-            cluster,
-            machine,
-            before,
-            is_manager,
+            cluster: cluster.clone(),
+            machine: machine.clone(),
+            before: self.before.clone(),
+            to: self.to.clone(),
+            running: read_version(&found, name).unwrap_or(self.before.version),
+            is_manager: found.role_of(name).or(machine.role) == Some(Role::Manager),
             is_resumed,
+            is_installed,
             data_root: None,
-            unlock_key,
-            context,
+            unlock_key: read_unlock_key(&found, context).await?,
+            drain: None,
+            requests: None,
         };
-        let mut evacuation = Evacuation::default();
-        if let Some((client, node)) = &node {
+        if let Some((client, node)) = node {
             let planned = async {
                 let data = read_machine(cluster, machine, cancel).await?;
-                Evacuation::plan(client, node, &data, cancel).await
+                Evacuation::plan(&client, node, &data, cancel).await
             };
-            evacuation = planned.await.map_err(|error| self.stopped_by(&error))?;
+            let evacuation = planned.await.map_err(|error| self.stopped_by(&error))?;
             attempt.before.tasks.extend(evacuation.tasks.clone());
             attempt.before.services.extend(evacuation.services.clone());
-            if is_manager {
+            if attempt.is_manager {
                 attempt.data_root = Some(cluster.data_root(machine, cancel).await?);
             }
             if node.manager.is_some() && !is_resumed {
                 cluster.save_swarm_state(machine, SAVED_STATE, cancel).await?;
             }
+            attempt.drain = Some((client, node.clone(), evacuation));
         }
-        let running = read_version(&found, name).unwrap_or(self.before.version);
         mark.set(attempt.before.clone())?;
-        let work = Box::pin(async {
-            if let Some((client, node)) = &node
-                && let Err(error) = evacuation.run(client, cluster, machine, node, context).await
-            {
-                return Err(self.abandon_drain(&attempt, error, running).await);
-            }
-            let upgraded = if is_installed {
-                attempt.await_node(&self.to).await
-            } else {
-                attempt.install(&self.to).await
-            };
-            let version = match upgraded {
-                Ok(version) => version,
-                Err(error) => return Err(self.restore(&attempt, error).await),
-            };
-            // The engine works, so another restart would not help a service that is slow.
-            attempt.return_tasks().await.map_err(|error| UpgradeError::Unfinished {
-                machine: name.clone(),
-                version,
-                reason: describe_cause(&error),
-            })?;
-            Ok(version)
-        });
-        let client = node.as_ref().map(|(client, _)| client);
-        let (after, requests) = count_requests_during(cluster, client, name, work, cancel).await?;
-        Ok(UpgradedNode { machine: name.clone(), before: self.before.version, after, requests })
-    }
-
-    /// Returns a machine to its tasks after its drain has failed. Returns the error of the upgrade.
-    async fn abandon_drain(
-        &self,
-        attempt: &Attempt<'_>,
-        error: ClusterError,
-        running: EngineVersion,
-    ) -> ClusterError {
-        if attempt.context.cancel.is_cancelled() {
-            return error;
+        if let Some((client, ..)) = &attempt.drain {
+            attempt.requests = Some(RequestCounter::start(cluster, client, name, cancel).await?);
         }
-        attempt.context.events.warn(&self.machine, "its upgrade has failed: restoring it");
-        self.conclude(&error, running, attempt.return_tasks().await)
-    }
-
-    /// Gives a machine whose new engine has failed its old system and its tasks. Returns the error of the upgrade.
-    async fn restore(&self, attempt: &Attempt<'_>, error: ClusterError) -> ClusterError {
-        // Another system would be locked, too.
-        let is_locked = matches!(&error, ClusterError::NotManager { local, .. } if local.state == LocalNodeState::Locked);
-        if is_locked || attempt.context.cancel.is_cancelled() {
-            return error;
-        }
-        let from = self.before.version;
-        let is_newer = self.to.engine.is_none_or(|to| to.major() > from.major());
-        if attempt.is_manager && is_newer && !attempt.has_untouched_state().await {
-            return UpgradeError::KeptNewer {
-                machine: self.machine.clone(),
-                before: from,
-                reason: describe_cause(&error),
-            }
-            .into();
-        }
-        attempt.context.events.warn(&self.machine, "its upgrade has failed: restoring it");
-        let old = SystemVersion { system: self.before.system.clone(), engine: Some(from) };
-        let restored = async {
-            attempt.install(&old).await?;
-            attempt.return_tasks().await
-        };
-        self.conclude(&error, from, Box::pin(restored).await)
-    }
-
-    fn conclude(
-        &self,
-        error: &ClusterError,
-        version: EngineVersion,
-        restored: Result<(), ClusterError>,
-    ) -> ClusterError {
-        match restored {
-            Ok(()) => UpgradeError::Stopped {
-                machine: self.machine.clone(),
-                version,
-                reason: describe_cause(error),
-            }
-            .into(),
-            Err(other) => UpgradeError::NotRestored {
-                machine: self.machine.clone(),
-                reason: describe_cause(error),
-                restoration: describe_cause(&other),
-            }
-            .into(),
-        }
+        Ok(attempt)
     }
 
     fn stopped_by(&self, error: &ClusterError) -> ClusterError {
-        UpgradeError::Stopped {
-            machine: self.machine.clone(),
-            version: self.before.version,
-            reason: describe_cause(error),
-        }
-        .into()
+        let machine = self.machine.clone();
+        let reason = describe_cause(error);
+        UpgradeError::Stopped { machine, version: self.before.version, reason }.into()
     }
 }
 
@@ -261,29 +168,134 @@ fn describe_cause(error: &ClusterError) -> String {
     }
 }
 
-/// A machine that has the mark of an upgrade.
-struct Attempt<'a> {
-    cluster: &'a Cluster,
-    machine: &'a MachineRecord,
+/// A machine that has the mark of an upgrade. Its phases are [`drain`](Self::drain),
+/// [`replace_system`](Self::replace_system) and [`finish`](Self::finish).
+#[derive(Debug)]
+pub struct Attempt {
+    cluster: Cluster,
+    machine: MachineRecord,
     before: BeforeUpgrade,
+    to: SystemVersion,
+    /// The engine that it runs now.
+    running: EngineVersion,
     is_manager: bool,
     /// Whether an earlier command has begun it.
     is_resumed: bool,
+    /// Whether that command has installed the new system.
+    is_installed: bool,
     /// That of a manager, if its engine has responded before the upgrade.
     data_root: Option<String>,
     unlock_key: Option<SecretString>,
-    context: Context<'a>,
+    /// A manager, the machine's node and its tasks, unless there is nothing to drain.
+    drain: Option<(Services, Node, Evacuation)>,
+    requests: Option<RequestCounter>,
 }
 
-impl Attempt<'_> {
-    async fn install(&self, to: &SystemVersion) -> Result<EngineVersion, ClusterError> {
-        Box::pin(install_system(self.cluster, self.machine, to, self.context)).await?;
-        self.await_node(to).await
+impl Attempt {
+    /// Moves the node's tasks, except those with local data.
+    ///
+    /// # Errors
+    /// [`UpgradeError::Stopped`] after the tasks have returned, else [`UpgradeError::NotRestored`].
+    pub async fn drain(self, context: Context<'_>) -> Result<Self, ClusterError> {
+        let Some((client, node, evacuation)) = &self.drain else { return Ok(self) };
+        match evacuation.run(client, &self.cluster, &self.machine, node, context).await {
+            Ok(()) => Ok(self),
+            Err(error) if context.cancel.is_cancelled() => Err(error),
+            Err(error) => {
+                context.events.warn(&self.machine.name, "its upgrade has failed: restoring it");
+                Err(self.conclude(&error, self.running, self.return_tasks(context).await))
+            }
+        }
+    }
+
+    /// Installs the new system, and waits for the node. If that fails, the old system returns.
+    ///
+    /// # Errors
+    /// [`UpgradeError::Stopped`], [`UpgradeError::KeptNewer`], [`UpgradeError::NotRestored`].
+    pub async fn replace_system(self, context: Context<'_>) -> Result<Self, ClusterError> {
+        let upgraded = match self.is_installed {
+            true => self.await_node(&self.to, context).await,
+            false => self.install(&self.to, context).await,
+        };
+        match upgraded {
+            Ok(running) => Ok(Self { running, ..self }),
+            Err(error) => Err(self.restore(error, context).await),
+        }
+    }
+
+    /// Gives the node its tasks back, and clears the mark.
+    ///
+    /// # Errors
+    /// [`UpgradeError::Unfinished`].
+    pub async fn finish(self, context: Context<'_>) -> Result<UpgradedNode, ClusterError> {
+        let machine = self.machine.name.clone();
+        // The engine works, so another restart would not help a service that is slow.
+        if let Err(error) = self.return_tasks(context).await {
+            let reason = describe_cause(&error);
+            return Err(UpgradeError::Unfinished { machine, version: self.running, reason }.into());
+        }
+        let requests = match self.requests {
+            Some(counter) => counter.finish().await?,
+            None => BTreeMap::new(),
+        };
+        Ok(UpgradedNode { machine, before: self.before.version, after: self.running, requests })
+    }
+
+    /// Gives a machine whose new engine has failed its old system and its tasks. Returns the error of the upgrade.
+    async fn restore(&self, error: ClusterError, context: Context<'_>) -> ClusterError {
+        // Another system would be locked, too.
+        let is_locked = matches!(&error, ClusterError::NotManager { local, .. } if local.state == LocalNodeState::Locked);
+        if is_locked || context.cancel.is_cancelled() {
+            return error;
+        }
+        let from = self.before.version;
+        let is_newer = self.to.engine.is_none_or(|to| to.major() > from.major());
+        if self.is_manager && is_newer && !self.has_untouched_state(context.cancel).await {
+            let machine = self.machine.name.clone();
+            return UpgradeError::KeptNewer {
+                machine,
+                before: from,
+                reason: describe_cause(&error),
+            }
+            .into();
+        }
+        context.events.warn(&self.machine.name, "its upgrade has failed: restoring it");
+        let old = SystemVersion { system: self.before.system.clone(), engine: Some(from) };
+        let restored = async {
+            self.install(&old, context).await?;
+            self.return_tasks(context).await
+        };
+        self.conclude(&error, from, Box::pin(restored).await)
+    }
+
+    fn conclude(
+        &self,
+        error: &ClusterError,
+        version: EngineVersion,
+        restored: Result<(), ClusterError>,
+    ) -> ClusterError {
+        let machine = self.machine.name.clone();
+        let reason = describe_cause(error);
+        ClusterError::from(match restored {
+            Ok(()) => UpgradeError::Stopped { machine, version, reason },
+            Err(other) => {
+                UpgradeError::NotRestored { machine, reason, restoration: describe_cause(&other) }
+            }
+        })
+    }
+
+    async fn install(
+        &self,
+        to: &SystemVersion,
+        context: Context<'_>,
+    ) -> Result<EngineVersion, ClusterError> {
+        Box::pin(install_system(&self.cluster, &self.machine, to, context)).await?;
+        self.await_node(to, context).await
     }
 
     /// Whether it is certain that the new engine has not run with a manager's state.
-    async fn has_untouched_state(&self) -> bool {
-        let Self { cluster, machine, context: Context { cancel, .. }, .. } = *self;
+    async fn has_untouched_state(&self, cancel: &CancellationToken) -> bool {
+        let Self { cluster, machine, .. } = self;
         let checked = async {
             let record = cluster.record();
             let states = cluster.home().provider(record.driver).states(&record.name).await?;
@@ -301,8 +313,12 @@ impl Attempt<'_> {
     }
 
     /// Waits until the node is back. Returns the engine's version.
-    async fn await_node(&self, to: &SystemVersion) -> Result<EngineVersion, ClusterError> {
-        let Self { cluster, machine, context, .. } = *self;
+    async fn await_node(
+        &self,
+        to: &SystemVersion,
+        context: Context<'_>,
+    ) -> Result<EngineVersion, ClusterError> {
+        let Self { cluster, machine, .. } = self;
         let name = &machine.name;
         unlock_node(cluster, name, self.unlock_key.as_ref(), context).await?;
         let step = context.events.step(name, "waiting for its node");
@@ -321,8 +337,8 @@ impl Attempt<'_> {
         Ok(version)
     }
 
-    async fn return_tasks(&self) -> Result<(), ClusterError> {
-        let Self { cluster, machine, context, .. } = *self;
+    async fn return_tasks(&self, context: Context<'_>) -> Result<(), ClusterError> {
+        let Self { cluster, machine, .. } = self;
         if self.before.is_node {
             give_back(cluster, machine, context.events).await?;
             let BeforeUpgrade { services, tasks, .. } = self.before.clone();

@@ -11,7 +11,8 @@ use skep_service::{
     api::PortProtocol,
     probe::{self, Loss, ProbeRequest, Tally, Target},
 };
-use tokio_util::sync::CancellationToken;
+use tokio::task::JoinHandle;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Requests per second, for each service at each node.
 const RATE: f64 = 2.0;
@@ -39,41 +40,58 @@ fn count_lost(tally: &Tally) -> u64 {
         .sum()
 }
 
-/// Sends requests during `work`, and returns their numbers for each published service.
-pub(super) async fn count_requests_during<T>(
-    cluster: &Cluster,
-    client: Option<&Services>,
-    upgraded: &MachineName,
-    work: impl Future<Output = Result<T, ClusterError>>,
-    cancel: &CancellationToken,
-) -> Result<(T, BTreeMap<String, RequestCount>), ClusterError> {
-    let Some(client) = client else { return Ok((work.await?, BTreeMap::new())) };
-    let request = ProbeRequest::new("HEAD", "/", "Server", scaled(REQUEST_TIMEOUT))
-        .map_err(|error| ClusterError::request(error.to_string()))?;
-    let events = Events::none();
-    let stop = cancel.child_token();
-    let context = Context::new(&events, &stop);
-    let services = list_targets(cluster, client, upgraded, cancel).await?;
-    let mut counts: BTreeMap<_, _> =
-        services.keys().map(|name| (name.clone(), RequestCount::default())).collect();
-    let (names, targets): (Vec<_>, Vec<_>) = services
-        .iter()
-        .flat_map(|(name, own)| own.iter().map(move |one| (name, one.clone())))
-        .unzip();
-    let tried = probe::count(&targets, &request, 1, 1, context).await;
-    let answering =
-        names.into_iter().zip(targets).zip(tried).filter(|(_, tally)| count_lost(tally) == 0);
-    let (names, targets): (Vec<_>, Vec<_>) = answering.map(|(target, _)| target).unzip();
-    let work = async {
-        let _stop = stop.clone().drop_guard();
-        work.await
-    };
-    let (done, tallies) = tokio::join!(work, probe::steady(&targets, &request, RATE, context));
-    for (name, tally) in names.into_iter().zip(tallies) {
-        let count = counts.entry(name.clone()).or_default();
-        (count.sent, count.lost) = (count.sent + tally.sent, count.lost + count_lost(&tally));
+/// Sends requests to the published services, until it is finished or dropped.
+#[derive(Debug)]
+pub(super) struct RequestCounter {
+    counts: BTreeMap<String, RequestCount>,
+    /// The service of each target.
+    names: Vec<String>,
+    tallies: JoinHandle<Vec<Tally>>,
+    stop: DropGuard,
+}
+
+impl RequestCounter {
+    pub(super) async fn start(
+        cluster: &Cluster,
+        client: &Services,
+        upgraded: &MachineName,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ClusterError> {
+        let request = ProbeRequest::new("HEAD", "/", "Server", scaled(REQUEST_TIMEOUT))
+            .map_err(|error| ClusterError::request(error.to_string()))?;
+        let events = Events::none();
+        let stop = cancel.child_token();
+        let services = list_targets(cluster, client, upgraded, cancel).await?;
+        let counts = services.keys().map(|name| (name.clone(), RequestCount::default())).collect();
+        let (names, targets): (Vec<_>, Vec<_>) = services
+            .iter()
+            .flat_map(|(name, own)| own.iter().map(move |one| (name.clone(), one.clone())))
+            .unzip();
+
+        let tried = probe::count(&targets, &request, 1, 1, Context::new(&events, &stop)).await;
+        let answering =
+            names.into_iter().zip(targets).zip(tried).filter(|(_, tally)| count_lost(tally) == 0);
+        let (names, targets): (Vec<_>, Vec<_>) = answering.map(|(target, _)| target).unzip();
+        let guard = stop.clone().drop_guard();
+        // A task of its own, because the requests continue through several operations.
+        let tallies = tokio::spawn(async move {
+            probe::steady(&targets, &request, RATE, Context::new(&events, &stop)).await
+        });
+        Ok(Self { counts, names, tallies, stop: guard })
     }
-    Ok((done?, counts))
+
+    /// Returns the numbers for each service.
+    pub(super) async fn finish(self) -> Result<BTreeMap<String, RequestCount>, ClusterError> {
+        let Self { mut counts, names, tallies, stop } = self;
+        drop(stop);
+        let tallies = tallies.await.map_err(|error| ClusterError::request(error.to_string()))?;
+        for (name, tally) in names.into_iter().zip(tallies) {
+            let count = counts.entry(name).or_default();
+            count.sent += tally.sent;
+            count.lost += count_lost(&tally);
+        }
+        Ok(counts)
+    }
 }
 
 /// Returns the addresses of each service's lowest TCP port at the nodes that stay up, or else at the upgraded one.
