@@ -48,7 +48,7 @@ use crate::{
         services::{list_all, list_healthy},
     },
     observe::{Observed, observe_cluster},
-    operation::{Operation, Phase, Step},
+    operation::{Goal, Operation, Phase, Step},
     planner::{
         Plan, Preview,
         phases::{Phases, plan_builds},
@@ -72,9 +72,9 @@ pub async fn up(
 ) -> Result<Report, ClusterError> {
     let spec = spec.into();
     Box::pin(build_images(home, name, &spec, context)).await?;
-    let (spec, observed) = recover_and_observe(home, name, spec, context).await?;
-    let plan = preview_of(home, name, &spec, &observed, context).await?.plan;
-    Box::pin(execute_plan(home, name, &spec, &plan, &observed, &|_| {}, context)).await
+    let locked = recover_and_observe(home, name, spec, context).await?;
+    let plan = preview_of(home, name, &locked.spec, &locked.observed, context).await?.plan;
+    Box::pin(execute_plan(home, name, locked, &plan, &|_| {}, context)).await
 }
 
 /// Returns what [`up`] would do after it has built the images of the stacks, which this does as well. Unlike a
@@ -141,8 +141,16 @@ pub async fn apply_with(
     on_rollout: RolloutObserver<'_>,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let (spec, observed) = recover_and_observe(home, name, spec.into(), context).await?;
-    Box::pin(execute_plan(home, name, &spec, plan, &observed, on_rollout, context)).await.map(drop)
+    let locked = recover_and_observe(home, name, spec.into(), context).await?;
+    Box::pin(execute_plan(home, name, locked, plan, on_rollout, context)).await.map(drop)
+}
+
+/// A cluster as it is, while no other plan can change it.
+struct Locked {
+    spec: ClusterSpec,
+    observed: Observed,
+    /// `None` for a new cluster: the first command to create it has it to itself.
+    lock: Option<Lock>,
 }
 
 /// Completes an interrupted removal, and then observes the cluster: a machine that is being removed must
@@ -152,25 +160,31 @@ async fn recover_and_observe(
     name: &ClusterName,
     mut spec: ClusterSpec,
     context: Context<'_>,
-) -> Result<(ClusterSpec, Observed), ClusterError> {
+) -> Result<Locked, ClusterError> {
     spec.replace_swarm |= unfinished::resume(home, name, context).await?;
+    let lock_existing = || {
+        let exists = home.layout().cluster(name).record().exists();
+        exists.then(|| locks::plan(home, name)).transpose()
+    };
+    let lock = lock_existing()?;
     let observed = observe_cluster(home, name, &mut spec, context).await?;
     drivers::emit_warnings(&observed.checks, context.events);
-    Ok((spec, observed))
+    // Another command may have created the cluster meanwhile.
+    let lock = if lock.is_some() { lock } else { lock_existing()? };
+    Ok(Locked { spec, observed, lock })
 }
 
 async fn execute_plan(
     home: &Home,
     name: &ClusterName,
-    spec: &ClusterSpec,
+    locked: Locked,
     plan: &Plan,
-    observed: &Observed,
     on_rollout: RolloutObserver<'_>,
     context: Context<'_>,
 ) -> Result<Report, ClusterError> {
-    // The first command to create a cluster has it to itself.
-    let is_new = !home.layout().cluster(name).record().exists();
-    let lock: Option<Lock> = (!is_new).then(|| locks::plan(home, name)).transpose()?;
+    let Locked { spec, observed, lock } = locked;
+    let spec = &spec;
+    let observed = &observed;
     if spec.replace_swarm {
         marks::recovery(home, name).clear_with_attachment()?;
     }
@@ -183,9 +197,6 @@ async fn execute_plan(
         _ => Some(Vec::new()),
     };
     let executor = Executor::new(home, name, context).with_rollouts(on_rollout);
-    executor.note_shown(plan.steps.iter().map(Step::to_line));
-    let additional = Box::pin(plan_additional(plan, spec, observed, context)).await;
-    executor.note_shown(additional.iter().flat_map(Operation::steps));
 
     let phases = Phases::new(&plan.steps, spec, observed);
     let assembles = phases.needs_assembly();
@@ -193,7 +204,13 @@ async fn execute_plan(
         // Operations find nodes by their recorded IDs, and a machine may have joined again since.
         update_record(home, name, context, |record| observed.survey.update(record)).await?;
     }
-    run_each(&executor, phases.for_machines(home, name, assembles)?).await?;
+    let first = phases.for_machines(home, name, assembles)?;
+    let later = phases.for_swarm(&observed.target, &[]);
+    let additional = Box::pin(plan_additional(plan, spec, observed, context)).await;
+    let planned = first.iter().chain(&later).flat_map(|phase| &phase.operations);
+    executor.note_shown(planned.chain(&additional).flat_map(Operation::list_goals));
+    executor.note_shown(plan.steps.iter().cloned().map(Goal::from));
+    run_each(&executor, first).await?;
     let _lock = lock.map_or_else(|| locks::plan(home, name), Ok)?;
     let cluster = Cluster::open(home, name)?;
     let report = executor

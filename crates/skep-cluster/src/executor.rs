@@ -1,9 +1,12 @@
 //! The executor: runs the phases of a plan, or previews them.
 //!
 //! ```text
-//!  phases ──► locks ──► guard ──► copies of images ──► compared with what was shown ──► operations
-//!                       └───── a preview does the same ─────┘
+//! locks ──► phases ──► guard ──► copies of images ──► compared with what was shown ──► operations
+//!           └──── a preview does the same ──────┘
 //! ```
+//!
+//! A change claims its locks before it is planned, so that no other command alters what the plan has seen. Machines that
+//! only the plan names are locked right after it.
 //!
 //! Operations that depend on what an earlier one finds, such as the restart after a resize, go the same way.
 
@@ -13,6 +16,7 @@ mod clearance;
 mod dispatch;
 mod failed_machines;
 mod guests;
+mod locks;
 mod membership;
 mod preview;
 pub(crate) mod services;
@@ -46,14 +50,14 @@ use skep_lifecycle::{
     restarts::{self, RestartOptions},
 };
 use skep_machine::HostEngine;
-use skep_model::{ClusterName, MachineName};
-use skep_store::Lock;
+use skep_model::ClusterName;
 use skep_swarm::Swarm;
 use tokio::time::Instant;
 
-use self::clearance::Needs;
+pub(crate) use self::locks::Claim;
 pub use self::{assembly::Report, preview::ActionPlan};
-use crate::operation::{Operation, Order, Phase};
+use self::{clearance::Needs, locks::HeldLocks};
+use crate::operation::{Goal, Operation, Order, Phase};
 
 pub(crate) type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
 
@@ -89,8 +93,8 @@ pub(crate) struct Executor<'a> {
     on_stage: Box<dyn Fn(Stage) + Send + Sync + 'a>,
     on_rollout: RolloutObserver<'a>,
     context: Context<'a>,
-    /// The steps that the caller knows; `None` if it has not asked for a plan.
-    shown: Mutex<Option<BTreeSet<String>>>,
+    /// The changes that the caller knows; `None` if it has not asked for a plan.
+    shown: Mutex<Option<Vec<Goal>>>,
     /// The guard's warnings so far, which a run after a preview does not repeat.
     warnings: Arc<Mutex<BTreeSet<String>>>,
     /// Whether the caller knows the effects on services.
@@ -159,12 +163,12 @@ impl<'a> Executor<'a> {
         self
     }
 
-    /// Notes steps that the caller knows. From now on others are announced, and refused if they delete something.
-    pub(crate) fn note_shown(&self, steps: impl IntoIterator<Item = (String, &'static str)>) {
-        lock(&self.shown).get_or_insert_default().extend(steps.into_iter().map(|(step, _)| step));
+    /// Notes changes that the caller knows. From now on others are announced, and refused if they delete something.
+    pub(crate) fn note_shown(&self, goals: impl IntoIterator<Item = Goal>) {
+        lock(&self.shown).get_or_insert_default().extend(goals);
     }
 
-    /// Compares phases with the steps that the caller knows, and announces the others.
+    /// Compares phases with the changes that the caller knows, and announces the others.
     ///
     /// # Errors
     /// [`ClusterError::PlanChanged`] if one of the others deletes something.
@@ -173,22 +177,42 @@ impl<'a> Executor<'a> {
         let Some(shown) = shown.as_mut() else { return Ok(()) };
         let mut added = Vec::new();
         let mut unconfirmed = Vec::new();
-        for description in
-            phases.iter().flat_map(|phase| &phase.operations).map(Operation::describe)
-        {
-            let new = description
-                .steps
-                .into_iter()
-                .map(|(step, _)| step)
-                .filter(|step| !shown.contains(step));
-            if description.deletes { &mut unconfirmed } else { &mut added }.extend(new);
+        let mut all = Vec::new();
+        for operation in phases.iter().flat_map(|phase| &phase.operations) {
+            let description = operation.describe();
+            let goals = operation.list_goals();
+            let mut new = description.steps;
+            if new.len() == goals.len() {
+                // Each goal has a step of its own.
+                let mut goals = goals.iter();
+                new.retain(|_| goals.next().is_some_and(|goal| !shown.contains(goal)));
+            } else if goals.iter().all(|goal| shown.contains(goal)) {
+                new.clear();
+            }
+            let steps = if description.deletes { &mut unconfirmed } else { &mut added };
+            steps.extend(new.into_iter().map(|(step, _)| step));
+            all.extend(goals);
         }
         if !unconfirmed.is_empty() {
             return Err(ClusterError::PlanChanged { unconfirmed });
         }
         announce_steps(&added, self.context);
-        shown.extend(added);
+        shown.extend(all);
         Ok(())
+    }
+
+    /// Takes the locks of `claim`, and only then plans and runs the phases.
+    pub(crate) async fn plan_and_run(
+        &self,
+        claim: &Claim,
+        plan: Pending<'_, Vec<Phase>>,
+        observer: Observer<'_>,
+    ) -> Result<(), ClusterError> {
+        let mut locks = HeldLocks::default();
+        self.take_locks(claim, &mut locks).await?;
+        let phases = plan.await?;
+        self.compare_with_shown(&phases)?;
+        self.run_holding(&phases, locks, observer).await
     }
 
     /// Runs phases under the locks of all of them, once the guard has cleared all of them.
@@ -198,24 +222,23 @@ impl<'a> Executor<'a> {
         observer: Observer<'_>,
     ) -> Result<(), ClusterError> {
         self.compare_with_shown(phases)?;
-        self.run_holding(phases, &[], observer).await
+        self.run_holding(phases, HeldLocks::default(), observer).await
     }
 
-    /// As [`run`](Self::run), for a caller that holds the locks of some machines.
+    /// As [`run`](Self::run), for phases that were shown, or that are part of an operation that was.
     fn run_holding<'r>(
         &'r self,
         phases: &'r [Phase],
-        held: &'r [MachineName],
+        mut locks: HeldLocks,
         observer: Observer<'r>,
     ) -> Pending<'r, ()> {
         Box::pin(async move {
             let needs = Needs::of(phases);
-            let mut locks = self.take_locks(&needs, held).await?;
+            self.take_locks(&needs.claim, &mut locks).await?;
             let (cleared, copies) = self.clear(&needs).await?;
             self.settle_clearance(&needs, &cleared, &mut locks).await?;
             self.compare_with_shown(std::slice::from_ref(&copies))?;
-            let locks = Mutex::new(locks.into_all());
-            let run = Run { executor: self, cleared, held: needs.machines, locks, observer };
+            let run = Run { executor: self, cleared, locks: Mutex::new(locks), observer };
             for phase in [&copies].into_iter().chain(phases) {
                 run.run_phase(phase).await?;
             }
@@ -282,9 +305,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 struct Run<'r> {
     executor: &'r Executor<'r>,
     cleared: GuardApproval,
-    /// The machines whose locks are among `locks`.
-    held: Vec<MachineName>,
-    locks: Mutex<Vec<Lock>>,
+    locks: Mutex<HeldLocks>,
     observer: Observer<'r>,
 }
 
@@ -360,11 +381,12 @@ impl Run<'_> {
 
     /// Runs a phase that an operation has found to be necessary, and that its description includes.
     async fn run_nested(&self, phase: Phase) -> Result<(), ClusterError> {
-        self.executor.run_holding(&[phase], &self.held, self.observer).await
+        let lent = lock(&self.locks).lend();
+        self.executor.run_holding(&[phase], lent, self.observer).await
     }
 
     /// Releases the locks early, for an operation that deletes their files.
     fn release_locks(&self) {
-        lock(&self.locks).clear();
+        *lock(&self.locks) = HeldLocks::default();
     }
 }

@@ -4,6 +4,7 @@
 //! skips what is so already. So a plan can run again after an interruption.
 
 mod description;
+mod goal;
 mod options;
 mod step;
 
@@ -40,7 +41,10 @@ use skep_recovery::{
 use skep_service::api::Id;
 use skep_swarm::{CaRotation, InitOptions, Node, NodeId, NodeUpdate, Swarm, SwarmUpdate};
 
-pub(crate) use self::description::{Locks, Risk};
+pub(crate) use self::{
+    description::{Locks, Risk},
+    goal::Goal,
+};
 pub use self::{
     options::{Assembly, JoinRequest},
     step::{Cost, Step},

@@ -15,8 +15,8 @@ use skep_model::{MachineName, MachineState, Role};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    executor::{ActionPlan, Executor},
-    operation::{Operation, Order, Phase},
+    executor::{ActionPlan, Claim, Executor},
+    operation::{Locks, Operation, Order, Phase},
 };
 
 /// An action on existing machines. [`change::machines`](crate::change::machines()) runs it.
@@ -50,6 +50,17 @@ impl MachineAction {
             Self::Remove => Some(Loss::Remove),
             Self::Provision | Self::Upgrade | Self::RenewCertificates { .. } => Some(Loss::Restart),
         }
+    }
+
+    /// Returns the locks of this action. Its plan refuses unknown names.
+    pub(super) fn claim(self, cluster: &Cluster, names: &[String]) -> Claim {
+        let machines = cluster.machine_names(names).unwrap_or_default();
+        let locks = match self.loss() {
+            _ if machines.is_empty() => Locks::None,
+            None => Locks::Machines,
+            Some(_) => Locks::Quorum,
+        };
+        Claim { locks, machines }
     }
 
     /// Returns the plan for these machines. Changes nothing.

@@ -14,7 +14,10 @@ use super::{
     action::{ClusterAction, MachineAction, plan_removal},
     planned::Change,
 };
-use crate::{executor::Executor, operation::Operation};
+use crate::{
+    executor::Executor,
+    operation::{Locks, Operation},
+};
 
 /// Creates a machine outside of any swarm, as [`create`](crate::machines::create()) does. Also copies the images to it
 /// that the cluster's services use, and that no registry has.
@@ -47,6 +50,7 @@ pub fn machines<'a>(
 ) -> Change<'a, ()> {
     let executor = Executor::of_cluster(cluster, context).with_force(force);
     Change::new(executor, move || action.plan_phases(cluster, names, force, context.cancel))
+        .claiming(action.claim(cluster, names))
 }
 
 /// As [`MachineAction::Remove`], for callers that ask for confirmation: the effects on services are only in the plan,
@@ -71,6 +75,7 @@ pub fn start<'a>(cluster: &'a Cluster, context: Context<'a>) -> Change<'a, bool>
     Change::new(Executor::of_cluster(cluster, context), || {
         ClusterAction::Start.plan_phases(cluster)
     })
+    .claiming(Locks::Cluster { waits: true })
 }
 
 /// Stops or suspends all machines.
@@ -78,6 +83,7 @@ pub fn stop<'a>(cluster: &'a Cluster, how: StandbyMode, context: Context<'a>) ->
     Change::new(Executor::of_cluster(cluster, context), move || {
         ClusterAction::Rest(how).plan_phases(cluster)
     })
+    .claiming(Locks::Cluster { waits: true })
 }
 
 /// Removes a cluster with everything in it. Only the plan needs its record.

@@ -5,7 +5,7 @@ use std::{fmt, future::ready, sync::Arc};
 use skep_access::ClusterError;
 
 use crate::{
-    executor::{ActionPlan, Executor, Pending},
+    executor::{ActionPlan, Claim, Executor, Pending},
     operation::{Operation, Phase},
 };
 
@@ -14,6 +14,8 @@ use crate::{
 #[must_use = "nothing changes before `execute`"]
 pub struct Change<'a, T> {
     executor: Arc<Executor<'a>>,
+    /// The locks under which it is planned.
+    claim: Claim,
     /// Returns the operations for the current state.
     planner: Box<dyn Fn() -> Pending<'a, Vec<Phase>> + Send + 'a>,
     /// A plan that was made in advance.
@@ -29,6 +31,7 @@ impl<'a, T: 'static> Change<'a, T> {
     ) -> Self {
         Self {
             executor: Arc::new(executor),
+            claim: Claim::default(),
             planner: Box::new(move || Box::pin(planner())),
             plan: None,
             take_result: |executor| executor.take_outputs().pop(),
@@ -39,6 +42,11 @@ impl<'a, T: 'static> Change<'a, T> {
     pub(crate) fn of_phase(executor: Executor<'a>, phase: impl Into<Phase>) -> Self {
         let phase = phase.into();
         Self::new(executor, move || ready(Ok(vec![phase.clone()])))
+    }
+
+    /// Takes these locks before it observes the cluster for the execution.
+    pub(crate) fn claiming(self, claim: impl Into<Claim>) -> Self {
+        Self { claim: claim.into(), ..self }
     }
 
     /// Results in the default value if there is no operation.
@@ -102,7 +110,7 @@ impl<'a, T> Change<'a, T> {
         on_done: impl Fn(&Operation, bool) + Sync,
     ) -> Result<T, ClusterError> {
         let phases = (self.planner)();
-        self.executor.run(&phases.await?, &on_done).await?;
+        self.executor.plan_and_run(&self.claim, phases, &on_done).await?;
         let missing = || ClusterError::Request { reason: "the change has no result".into() };
         (self.take_result)(&self.executor).ok_or_else(missing)
     }

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     execute::up,
     executor::Executor,
-    operation::{Operation, Order, Phase},
+    operation::{Locks, Operation, Order, Phase},
 };
 
 /// Lets a machine and its containers answer, but not connect. The engine does not use this table on its own.
@@ -58,6 +58,7 @@ pub fn recover_swarm<'a>(
             .map(list_phases)
             .unwrap_or_default())
     })
+    .claiming(Locks::Cluster { waits: false })
 }
 
 /// Replaces a cluster's swarm and volumes by those of a backup. Unless forced, it is refused if that swarm works and is not
@@ -71,6 +72,7 @@ pub fn restore_swarm<'a>(
     Change::new(Executor::of_cluster(cluster, context), move || async move {
         Ok(list_phases(plan_restoration(cluster, backup, force, context.cancel).await?))
     })
+    .claiming(Locks::Cluster { waits: false })
 }
 
 fn list_phases(recovery: Recovery) -> Vec<Phase> {

@@ -10,7 +10,7 @@ use skep_swarm::{CaRotation, InitOptions, Swarm, SwarmError, SwarmUpdate, Tokens
 
 use super::planned::Change;
 use crate::{
-    executor::{Executor, swarm::Initialized},
+    executor::{Claim, Executor, swarm::Initialized},
     operation::{JoinRequest, Operation, Order, Phase},
 };
 
@@ -52,6 +52,10 @@ pub fn join_swarm<'a>(
             .into_iter()
             .map(|machine| Operation::JoinSwarm { machine, request: request.clone() });
         Ok(vec![Phase::new(Order::Sequence, copies.chain(joins))])
+    })
+    .claiming(Claim {
+        locks: request.locks(),
+        machines: cluster.machine_names(names).unwrap_or_default(),
     })
 }
 

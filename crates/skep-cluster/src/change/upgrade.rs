@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     executor::{Executor, services::list_healthy},
-    operation::{Operation, Order, Phase},
+    operation::{Locks, Operation, Order, Phase},
 };
 
 /// Gives machines this program's guest system with the `wanted` engines, and hosts their packages: see
@@ -50,7 +50,9 @@ fn upgrade_with<'a>(
         let newest = newest.clone();
         async move { plan_phases(cluster, wanted, &newest, context).await }
     };
-    Change::new(Executor::of_cluster(cluster, context), planner).with_all_results()
+    Change::new(Executor::of_cluster(cluster, context), planner)
+        .claiming(Locks::Quorum)
+        .with_all_results()
 }
 
 /// The first phase prepares the guest systems, and changes no machine.

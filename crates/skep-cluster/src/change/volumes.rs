@@ -10,8 +10,8 @@ use skep_swarm::NodeId;
 
 use super::planned::Change;
 use crate::{
-    executor::Executor,
-    operation::{Operation, Order, Phase},
+    executor::{Claim, Executor},
+    operation::{Locks, Operation, Order, Phase},
 };
 
 /// Removes volumes. Refuses those that a container mounts, and without `force` those that a service names.
@@ -64,6 +64,7 @@ fn write_volume<'a>(
             Ok(vec![operation.into()])
         }
     })
+    .claiming(claim_nodes(access, [to.node.as_str()]))
 }
 
 /// Copies a volume, and verifies the copy. Files that the target has already stay in a volume `NAME.old`.
@@ -131,4 +132,18 @@ fn move_selected<'a>(
             copies.chain(moves.into_iter().map(Operation::MoveVolumes)),
         )])
     })
+    .claiming(claim_nodes(
+        access,
+        leaving.iter().map(NodeId::as_str).chain(single.map(|to| to.node.as_str())),
+    ))
+}
+
+/// Returns the locks for the volumes of nodes, by their names or IDs. A plan refuses those that are not reached.
+pub(super) fn claim_nodes<'n>(
+    access: &SwarmAccess,
+    nodes: impl IntoIterator<Item = &'n str>,
+) -> Claim {
+    let machines =
+        nodes.into_iter().filter_map(|node| access.find_node(node).ok()?.name.parse().ok());
+    Claim { locks: Locks::Machines, machines: machines.collect() }
 }

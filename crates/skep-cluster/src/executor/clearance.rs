@@ -1,8 +1,8 @@
-//! What precedes all operations: locks, the guard, and the images that moving tasks need.
+//! What precedes all operations: the guard, and the images that moving tasks need.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use skep_access::{ClusterError, ClusterRecord, store::locks};
+use skep_access::{ClusterError, store::locks};
 use skep_context::{Context, scaled};
 use skep_data::volumes::warn_of_ending_tasks;
 use skep_deploy::images::plan_copies_for_drain;
@@ -10,11 +10,13 @@ use skep_lifecycle::{
     guard::{GuardApproval, Loss, guard, guard_demotion, membership},
     machines::switch_all::StandbyMode,
 };
-use skep_model::{Event, Events, MachineName, Reason};
-use skep_store::Lock;
+use skep_model::{Event, Events, Reason};
 use skep_swarm::NodeId;
 
-use super::{Executor, lock};
+use super::{
+    Executor, lock,
+    locks::{Claim, HeldLocks},
+};
 use crate::operation::{Locks, Operation, Order, Phase, Risk};
 
 /// Timeout for the cluster's lock, which is only needed to write the record.
@@ -23,9 +25,7 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(60);
 /// What the operations of some phases need together. They have at most one kind of risk.
 #[derive(Debug, Default)]
 pub(super) struct Needs {
-    pub(super) locks: Locks,
-    /// The machines of the operations that need locks.
-    pub(super) machines: Vec<MachineName>,
+    pub(super) claim: Claim,
     pub(super) risk: Option<Risk>,
     /// Whether the tasks of all machines end.
     stops_cluster: bool,
@@ -39,10 +39,13 @@ impl Needs {
         {
             if description.locks != Locks::None {
                 for machine in description.machines {
-                    needs.machines.extend((!needs.machines.contains(&machine)).then_some(machine));
+                    needs
+                        .claim
+                        .machines
+                        .extend((!needs.claim.machines.contains(&machine)).then_some(machine));
                 }
             }
-            needs.locks = needs.locks.max(description.locks);
+            needs.claim.locks = needs.claim.locks.max(description.locks);
             needs.risk = needs.risk.or(description.risk);
         }
         let mut operations = phases.iter().flat_map(|phase| &phase.operations);
@@ -52,67 +55,7 @@ impl Needs {
     }
 }
 
-/// The locks of a run.
-#[derive(Default)]
-pub(super) struct HeldLocks {
-    quorum: Option<Lock>,
-    others: Vec<Lock>,
-}
-
-impl HeldLocks {
-    pub(super) fn into_all(self) -> Vec<Lock> {
-        self.others.into_iter().chain(self.quorum).collect()
-    }
-}
-
 impl Executor<'_> {
-    /// Takes locks in the order that [`locks`] requires, except those of the machines that are `held`.
-    pub(super) async fn take_locks(
-        &self,
-        needs: &Needs,
-        held: &[MachineName],
-    ) -> Result<HeldLocks, ClusterError> {
-        let Some((home, name)) = &self.place else { return Ok(HeldLocks::default()) };
-        let mut taken = HeldLocks::default();
-        if !matches!(needs.locks, Locks::None | Locks::Cluster { waits: false }) {
-            // A lock would create the directory of a cluster that is gone.
-            self.open_cluster()?;
-        }
-        match needs.locks {
-            Locks::None => {}
-            Locks::Machines | Locks::Quorum => {
-                let machines = needs.machines.iter().filter(|machine| !held.contains(machine));
-                taken.others = locks::lock_machines(home, name, machines)?;
-                if needs.locks == Locks::Quorum {
-                    taken.quorum = Some(locks::quorum(home, name, self.context).await?);
-                }
-            }
-            Locks::Record { restarts: true } => {
-                taken.quorum = Some(locks::quorum(home, name, self.context).await?);
-                taken.others.push(home.lock(name)?);
-            }
-            Locks::Record { restarts: false } => {
-                taken.others.push(locks::lock_cluster(home, name, self.context).await?);
-            }
-            Locks::Cluster { waits } => {
-                let cluster = if waits {
-                    locks::lock_cluster(home, name, self.context).await?
-                } else {
-                    home.lock(name)?
-                };
-                let recorded =
-                    ClusterRecord::load(home, name)?.into_iter().flat_map(|record| record.machines);
-                let mut machines: Vec<_> = recorded.map(|machine| machine.name).collect();
-                machines.extend(needs.machines.iter().cloned());
-                machines.sort_unstable();
-                machines.dedup();
-                taken.others = locks::lock_machines(home, name, &machines)?;
-                taken.others.push(cluster);
-            }
-        }
-        Ok(taken)
-    }
-
     /// Asks the guard. Returns what it has found, and the copies of images that must precede the operations.
     pub(super) async fn clear(
         &self,
@@ -129,7 +72,7 @@ impl Executor<'_> {
         };
         let cluster = self.open_cluster()?;
         let events = self.warn_once();
-        let machines = &needs.machines;
+        let machines = &needs.claim.machines;
         let force = self.force;
         let context = Context { events: &events, ..self.context };
         let mut cleared = GuardApproval::default();
@@ -205,7 +148,7 @@ impl Executor<'_> {
             cleared.survey.save_in(home, name, |_| {})?;
         }
         if !cleared.takes_managers(self.open_cluster()?.record()) {
-            locks.quorum = None;
+            locks.release_quorum();
         }
         Ok(())
     }

@@ -61,7 +61,7 @@ impl Executor<'_> {
         }
         self.note_shown([]);
         for operation in [&copies].into_iter().chain(phases).flat_map(|phase| &phase.operations) {
-            self.note_shown(operation.steps());
+            self.note_shown(operation.list_goals());
             Box::pin(self.add_steps(&mut plan, operation, &cleared)).await?;
             plan.operations.push(operation.clone());
         }

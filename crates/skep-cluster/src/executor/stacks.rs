@@ -10,7 +10,7 @@ use skep_deploy::{
 };
 use skep_service::{api::Id, stack::Stacks};
 
-use super::{Executor, Observer, Run, services::settle_others};
+use super::{Executor, Observer, Run, locks::HeldLocks, services::settle_others};
 use crate::operation::Phase;
 
 impl Executor<'_> {
@@ -27,7 +27,7 @@ impl Executor<'_> {
         let mut rollout = observe().await?;
         if let Some(builds) = rollout.needs().builds.clone() {
             let build = Phase::of_deployment([DeployPhase::Build(builds.into())]);
-            self.run_holding(&[build], &[], observer).await?;
+            self.run_holding(&[build], HeldLocks::default(), observer).await?;
             rollout = observe().await?;
         }
         if let Some(builds) = &rollout.needs().builds {
@@ -37,7 +37,7 @@ impl Executor<'_> {
         }
         rollout.check_answers()?;
         let preparations = Phase::of_deployment(rollout.needs().list_phases());
-        self.run_holding(&[preparations], &[], observer).await?;
+        self.run_holding(&[preparations], HeldLocks::default(), observer).await?;
         Ok(rollout)
     }
 

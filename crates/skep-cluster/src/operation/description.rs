@@ -9,7 +9,7 @@ use skep_recovery::swarm::Source;
 use skep_swarm::{Availability, Node, NodeId, NodeUpdate};
 
 use super::{
-    Operation,
+    JoinRequest, Operation,
     step::{DELETES_DISK, MOVES_CONSTRAINED, MOVES_TASKS, RESTARTS_ENGINES, Step},
 };
 
@@ -92,6 +92,12 @@ impl Description {
 
     fn deleting(self) -> Self {
         Self { deletes: true, ..self }
+    }
+}
+
+impl JoinRequest {
+    pub(crate) fn locks(&self) -> Locks {
+        if self.role == Role::Manager { Locks::Quorum } else { Locks::Machines }
     }
 }
 
@@ -225,10 +231,8 @@ impl Operation {
                     .with_risk(Risk::Initialization { force_new_cluster })
             }
             Self::JoinSwarm { machine, request } => {
-                let locks =
-                    if request.role == Role::Manager { Locks::Quorum } else { Locks::Machines };
                 Description::from(Step::Join { machine: machine.clone(), role: request.role })
-                    .for_machine(machine, locks)
+                    .for_machine(machine, request.locks())
             }
             Self::LeaveSwarm { machine } => {
                 step(format!("- remove {machine} from the swarm"), "its tasks stop")

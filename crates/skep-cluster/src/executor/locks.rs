@@ -1,0 +1,99 @@
+//! The locks of a run, in the order that [`locks`] requires.
+
+use std::collections::BTreeSet;
+
+use skep_access::{ClusterError, ClusterRecord, Home, store::locks};
+use skep_model::{ClusterName, MachineName};
+use skep_store::Lock;
+
+use super::Executor;
+use crate::operation::Locks;
+
+/// The locks that a change needs.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Claim {
+    pub(crate) locks: Locks,
+    /// The machines that `locks` refers to.
+    pub(crate) machines: Vec<MachineName>,
+}
+
+impl From<Locks> for Claim {
+    fn from(locks: Locks) -> Self {
+        Self { locks, machines: Vec::new() }
+    }
+}
+
+/// The locks that a run holds.
+#[derive(Default)]
+pub(super) struct HeldLocks {
+    /// The machines that this run has locked, or the one that it is a part of.
+    names: BTreeSet<MachineName>,
+    machines: Vec<Lock>,
+    cluster: Option<Lock>,
+    quorum: Option<Lock>,
+}
+
+impl HeldLocks {
+    /// Returns the locks for a part of this run, which does not lock the same machines again.
+    pub(super) fn lend(&self) -> Self {
+        Self { names: self.names.clone(), ..Self::default() }
+    }
+
+    pub(super) fn release_quorum(&mut self) {
+        self.quorum = None;
+    }
+
+    fn add_machines(
+        &mut self,
+        home: &Home,
+        cluster: &ClusterName,
+        names: impl IntoIterator<Item = MachineName>,
+    ) -> Result<(), ClusterError> {
+        let new: BTreeSet<_> =
+            names.into_iter().filter(|name| !self.names.contains(name)).collect();
+        self.machines.extend(locks::lock_machines(home, cluster, &new)?);
+        self.names.extend(new);
+        Ok(())
+    }
+}
+
+impl Executor<'_> {
+    /// Takes the locks of a claim that are not held yet.
+    pub(super) async fn take_locks(
+        &self,
+        claim: &Claim,
+        held: &mut HeldLocks,
+    ) -> Result<(), ClusterError> {
+        let Some((home, name)) = &self.place else { return Ok(()) };
+        if !matches!(claim.locks, Locks::None | Locks::Cluster { waits: false }) {
+            // A lock would create the directory of a cluster that is gone.
+            self.open_cluster()?;
+        }
+        if matches!(claim.locks, Locks::Machines | Locks::Quorum) {
+            held.add_machines(home, name, claim.machines.clone())?;
+        }
+        if matches!(claim.locks, Locks::Quorum | Locks::Record { restarts: true })
+            && held.quorum.is_none()
+        {
+            held.quorum = Some(locks::quorum(home, name, self.context).await?);
+        }
+        let waits = match claim.locks {
+            Locks::None | Locks::Machines | Locks::Quorum => return Ok(()),
+            Locks::Record { restarts } => !restarts,
+            Locks::Cluster { waits } => waits,
+        };
+        if held.cluster.is_none() {
+            held.cluster = Some(match waits {
+                true => locks::lock_cluster(home, name, self.context).await?,
+                false => home.lock(name)?,
+            });
+        }
+        if matches!(claim.locks, Locks::Cluster { .. }) {
+            let recorded =
+                ClusterRecord::load(home, name)?.into_iter().flat_map(|record| record.machines);
+            let names = recorded.map(|machine| machine.name).chain(claim.machines.clone());
+            held.add_machines(home, name, names)?;
+        }
+        Ok(())
+    }
+}
