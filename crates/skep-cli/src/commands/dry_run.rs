@@ -46,12 +46,13 @@ pub(super) async fn execute_and_print<T>(
     printed.map(|()| Some(result))
 }
 
-/// Shows the plans of several changes as one, after the steps of `all`.
+/// Shows the plans of several changes as one.
 pub(super) async fn show_all<T>(
     context: &Context,
-    mut all: ActionPlan,
+
     changes: &[Change<'_, T>],
 ) -> Result<(), Failure> {
+    let mut all = ActionPlan::default();
     for change in changes {
         let mut plan = change.plan().await?;
         // The first change may prepare the others.

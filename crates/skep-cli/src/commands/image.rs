@@ -146,12 +146,7 @@ async fn pull_images(
     let scope = machine_scope(context, &cluster, machines);
     if dry.dry_run {
         let pull = |image: &String| change::pull_image(scope, image, NO_CREDENTIALS.into());
-        return dry_run::show_all(
-            context,
-            Default::default(),
-            &Vec::from_iter(images.iter().map(pull)),
-        )
-        .await;
+        return dry_run::show_all(context, &Vec::from_iter(images.iter().map(pull))).await;
     }
     for (place, image) in images.iter().enumerate() {
         let auth =
@@ -191,7 +186,7 @@ async fn remove_images(
     let removals: Vec<_> =
         images.iter().map(|image| change::remove_image(scope, image, force)).collect();
     if dry.dry_run {
-        return dry_run::show_all(context, Default::default(), &removals).await;
+        return dry_run::show_all(context, &removals).await;
     }
     let (mut removed, mut absent) = (0, Vec::new());
     for (image, removal) in images.iter().zip(removals) {

@@ -1,15 +1,19 @@
 //! Changes of nodes, in any swarm: roles, availability, labels and removal.
 
-use skep_access::{Cluster, ClusterError};
+use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
+use skep_data::volumes::plan_moves;
 use skep_lifecycle::guard::enforce;
 use skep_model::Role;
 use skep_swarm::{
     Change as Membership, Node, NodeId, NodeUpdate, Swarm, quorum::judge, select::find,
 };
 
-use super::planned::Change;
-use crate::{executor::Executor, operation::Operation};
+use super::{planned::Change, volumes::claim_nodes};
+use crate::{
+    executor::Executor,
+    operation::{Operation, Order, Phase},
+};
 
 /// Nodes of a swarm to change, one after the other.
 #[derive(Debug)]
@@ -94,21 +98,48 @@ impl SelectedNodes {
             Some(Role::Worker) => self.guard(Membership::Demote, force, context)?,
             None => {}
         }
-        let change = |(place, (_, node)): (usize, &(String, Node))| {
-            // The first change checks and prepares all of them.
+        let change = |operation| Change::of_phase(self.create_executor(force, context), operation);
+        Ok(self.list_updates(update).into_iter().map(change).collect())
+    }
+
+    /// Returns one change that drains all nodes. With `access`, the volumes of services with one task first move to
+    /// other nodes, under the same locks: if a copy fails, no node is drained.
+    pub fn drain<'a>(
+        &'a self,
+        access: Option<&'a SwarmAccess>,
+        force: bool,
+        context: Context<'a>,
+    ) -> Change<'a, ()> {
+        let change = Change::new(self.create_executor(force, context), move || async move {
+            let moves = match access {
+                Some(access) => plan_moves(access, &self.targets(), None, context.cancel).await?,
+                None => Vec::new(),
+            };
+            Ok(vec![
+                Phase::new(Order::Sequence, moves.into_iter().map(Operation::MoveVolumes)),
+                Phase::new(Order::Sequence, self.list_updates(&NodeUpdate::drain())),
+            ])
+        });
+        let nodes = self.selected.iter().map(|(_, node)| node.id.as_str());
+        change.claiming(access.map(|access| claim_nodes(access, nodes)).unwrap_or_default())
+    }
+
+    fn list_updates(&self, update: &NodeUpdate) -> Vec<Operation> {
+        let operation = |(place, (_, node)): (usize, &(String, Node))| {
+            // The first operation checks and prepares all of them.
             let batch = if place == 0 { self.targets() } else { vec![node.id.clone()] };
             let machine = self
                 .cluster
                 .as_ref()
                 .and_then(|cluster| Some(cluster.machine_of(node)?.name.clone()));
-            let node = Box::new(node.clone());
-            let update = update.clone();
-            Change::of_phase(
-                self.create_executor(force, context),
-                Operation::UpdateNode { node, update, batch, machine },
-            )
+            Operation::UpdateNode {
+                node: Box::new(node.clone()),
+                update: update.clone(),
+                batch,
+                machine,
+            }
         };
-        Ok(self.selected.iter().enumerate().map(change).collect())
+        self.selected.iter().enumerate().map(operation).collect()
     }
 
     fn create_executor<'a>(&self, force: bool, context: Context<'a>) -> Executor<'a> {

@@ -56,7 +56,7 @@ pub(super) async fn remove_nodes(context: &Context, args: &Nodes) -> Result<(), 
 }
 
 /// Previews the changes, or executes them. As docker does, prints each node's line right after its change.
-pub(super) async fn execute_changes<T>(
+async fn execute_changes<T>(
     context: &Context,
     selected: &SelectedNodes,
     changes: Vec<Change<'_, T>>,
@@ -64,7 +64,7 @@ pub(super) async fn execute_changes<T>(
     line: Line<T>,
 ) -> Result<(), Failure> {
     if dry.dry_run {
-        return dry_run::show_all(context, Default::default(), &changes).await;
+        return dry_run::show_all(context, &changes).await;
     }
     for (place, ((name, node), change)) in selected.nodes().iter().zip(changes).enumerate() {
         let result = change.execute().await.map_err(|error| Failure::partly(error, place))?;

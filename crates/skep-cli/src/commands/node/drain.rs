@@ -2,14 +2,12 @@
 //! interrupted services, and with `--wait`.
 
 use skep_cluster::{
-    change,
     connect::nodes::SwarmAccess,
     plan::{ActionPlan, Operation},
 };
 use skep_service::{Services, api::Id, drain::DrainOutcome};
-use skep_swarm::{NodeId, NodeUpdate};
 
-use super::change::{execute_changes, select_nodes};
+use super::change::select_nodes;
 use crate::{
     args::{DrainArgs, service::Wait},
     commands::{
@@ -22,19 +20,20 @@ use crate::{
 
 pub(super) async fn drain_nodes(context: &Context, args: &DrainArgs) -> Result<(), Failure> {
     let selected = select_nodes(context, &args.nodes).await?;
-    let update = NodeUpdate::drain();
+
     let services = Services::new(selected.swarm().engine());
     let targets: Vec<_> =
         selected.nodes().iter().map(|(_, one)| Id::new(one.id.as_str())).collect();
     let (mut plan, before) = services.before_drain(&targets, &context.cancel).await?;
-    let changes = selected.update(&update, args.nodes.force, context.operation())?;
+
     let access =
         SwarmAccess::connect(services.engine(), context.own_cluster()?.as_ref(), &context.cancel)
             .await?;
-    let moving =
-        change::move_volumes_from(&access, &targets, context.operation().within(args.timeout));
-    let moves = if args.move_volumes { moving.plan().await? } else { ActionPlan::default() };
-    let groups = moves.operations.iter().filter_map(|operation| match operation {
+    let operation = context.operation().within(args.timeout);
+    let drain = selected.drain(args.move_volumes.then_some(&access), args.nodes.force, operation);
+    let is_previewed = args.move_volumes || args.nodes.dry.dry_run;
+    let preview = if is_previewed { drain.plan().await? } else { ActionPlan::default() };
+    let groups = preview.operations.iter().filter_map(|operation| match operation {
         Operation::MoveVolumes(one) => Some(&one.group),
         _ => None,
     });
@@ -50,17 +49,18 @@ pub(super) async fn drain_nodes(context: &Context, args: &DrainArgs) -> Result<(
     )
     .await;
     if args.nodes.dry.dry_run {
-        return dry_run::show_all(context, moves, &changes).await;
+        return dry_run::show(context, &preview);
     }
-    // Before the drain, so that the services return if a copy fails.
-    if args.move_volumes {
-        moving.execute().await?;
-    }
-    execute_changes(context, &selected, changes, args.nodes.dry, drained_line).await?;
+    let line = |operation: &Operation, has_changed| {
+        let Operation::UpdateNode { node, .. } = operation else { return None };
+        let (name, _) = selected.nodes().iter().find(|(_, one)| one.id == node.id)?;
+        Some(drained_line(name, has_changed))
+    };
+    dry_run::execute_and_print(context, args.nodes.dry, drain, line).await?;
     if !args.wait && !args.move_volumes {
         return Ok(());
     }
-    let watched = services.until_drained(&before, context.operation().within(args.timeout)).await;
+    let watched = services.until_drained(&before, operation).await;
     let names = args.nodes.nodes.join(" ");
     let option = selecting_options(context);
     match watched {
@@ -95,7 +95,7 @@ pub(super) async fn drain_nodes(context: &Context, args: &DrainArgs) -> Result<(
     }
 }
 
-fn drained_line(name: &str, _: &NodeId, changed: bool) -> String {
+fn drained_line(name: &str, changed: bool) -> String {
     if changed {
         format!("Node {name} is drained.")
     } else {
