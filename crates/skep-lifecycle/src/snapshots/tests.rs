@@ -1,6 +1,6 @@
 //! Saving and restoring snapshots with the fake driver.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use skep_access::{MachineRecord, Settings};
 use skep_machine::{DriverKind, Work, fake::FakeDriver, roles::PowerControl as _};
@@ -12,7 +12,7 @@ use super::*;
 use crate::machines::{
     adopt::Allowed,
     provision::MachineProvisioner,
-    switch_all::{start_all, stop_all},
+    switch_all::{can_rest, start_all, stop_all},
 };
 
 struct Bench {
@@ -43,8 +43,7 @@ async fn running_machines(kind: DriverKind) -> Bench {
     }
     record.save(&bench.home).unwrap();
     let journal = &Journal::open(&bench.home.layout().cluster(&bench.name).journal()).unwrap();
-    // Machines of the fake driver have no SSH server, so each gets as far as waiting for one.
-    let context = bench.context().within(Duration::ZERO);
+    let context = bench.context();
     let driver = bench.home.provider(kind);
     record.subnet = driver.prepare(&bench.name, None, Work { journal, context }).await.unwrap();
     record.save(&bench.home).unwrap();
@@ -57,7 +56,7 @@ async fn running_machines(kind: DriverKind) -> Bench {
         context,
     };
     for machine in &record.machines {
-        provisioner.make(machine, MachineState::Absent).await.unwrap_err();
+        provisioner.make(machine, MachineState::Absent).await.unwrap();
     }
     bench
 }
@@ -114,8 +113,7 @@ async fn machines_without_such_a_driver_are_not_suspended_and_have_no_snapshots(
     let bench = running_machines(DriverKind::Container).await;
     let refused = bench.save("a", 1).await.unwrap_err();
     assert!(matches!(refused, ClusterError::Snapshot(SnapshotError::Driver { .. })), "{refused}");
-    let refused =
-        stop_all(&bench.cluster(), StandbyMode::Suspended, bench.context()).await.unwrap_err();
+    let refused = can_rest(bench.cluster().record(), StandbyMode::Suspended).unwrap_err();
     assert!(matches!(refused, ClusterError::Guarded { .. }), "{refused}");
     assert_eq!(bench.states().await, RUNNING);
     stop_all(&bench.cluster(), StandbyMode::Stopped, bench.context()).await.unwrap();
