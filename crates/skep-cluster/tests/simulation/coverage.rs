@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The kinds that need real hosts, disks or a streamed response, each with the end-to-end test that covers it.
-const NOT_SIMULATED: [(&str, &str); 9] = [
+const NOT_SIMULATED: [(&str, &str); 10] = [
     ("ReleaseServices", "developing::the_page_is_followed_on_containers"),
     ("AdoptHost", "hosts::a_host_is_taken_over_ssh_and_given_back"),
     ("ImportMachine", "iso::a_disk_of_docker_machines_is_taken_over"),
@@ -22,8 +22,16 @@ const NOT_SIMULATED: [(&str, &str); 9] = [
     ("CopyImage", "images::machines_added_one_by_one_have_them"),
     ("BuildImages", "developing::the_page_is_followed_on_containers"),
     ("SendImage", "developing::the_page_is_followed_on_containers"),
+    ("RestartService", "developing::the_page_is_followed_on_containers"),
     ("Remount", "developing::faults_cost_no_data"),
     ("CreateDirectory", "developing::faults_cost_no_data"),
+];
+
+/// The kinds that no plan lists, each with the one that always runs it for a deployed stack.
+const PARTS: [(&str, &str); 3] = [
+    ("ApplyStack", "DeployStack"),
+    ("AwaitStack", "AwaitServices"),
+    ("PruneStack", "AwaitServices"),
 ];
 
 /// Returns the names of the variants of `Operation`, from its source.
@@ -160,7 +168,10 @@ fn every_kind_of_operation_occurs() {
     for (kind, test) in NOT_SIMULATED {
         assert!(kinds.remove(kind), "{kind}, which {test} covers, is not an operation");
     }
-    let played: BTreeSet<_> = played.iter().map(String::as_str).collect();
+    let mut played: BTreeSet<_> = played.iter().map(String::as_str).collect();
+    for (part, whole) in PARTS {
+        played.extend(played.contains(whole).then_some(part));
+    }
     let different: Vec<_> = kinds.symmetric_difference(&played).collect();
     assert!(different.is_empty(), "add these to a script, or update NOT_SIMULATED: {different:?}");
 }
