@@ -1,5 +1,5 @@
-//! Types for the swarm objects of the Docker Engine API: nodes, services and tasks. Source: Docker
-//! Engine API 1.41 to 1.45, `Node`, `Service`, `Task`.
+//! Types for the objects of a swarm in the Docker Engine API: nodes, services, tasks, containers and volumes. Source:
+//! Docker Engine API 1.41 to 1.45, `Node`, `Service`, `Task`, `ContainerSummary`, `Volume`.
 //!
 //! ```
 //! use skep_api::Availability;
@@ -15,20 +15,23 @@
 //! Enums keep unknown values and write them back unchanged, so responses of newer engines can be
 //! read.
 //!
-//! The objects ([`Node`], [`Service`], [`Task`]) are read-only: they drop unknown fields, so do
+//! The objects ([`Node`], [`Service`], [`Task`] and the others) are read-only: they drop unknown fields, so do
 //! not send them back.
 //!
 //! **Never here:** requests to an engine, and decisions based on its responses.
 //!
 //! **Start reading** at [`Service`] and [`Node`].
 
+mod container;
 mod id;
 mod node;
 mod port;
 mod service;
 mod task;
+mod volume;
 mod word;
 
+pub use container::{Container, MountPoint};
 pub use id::{Id, Version};
 pub use node::{
     Availability, ManagerStatus, Node, NodeId, NodeRole, NodeState, Platform, Reachability,
@@ -36,10 +39,11 @@ pub use node::{
 pub use port::{PortProtocol, PublishMode, PublishedPort};
 pub use service::{
     ContainerSpec, Endpoint, EndpointMode, EndpointSpec, FailureAction, JobStatus, Mode, Placement,
-    RestartCondition, RestartPolicy, Service, ServiceSpec, ServiceStatus, TaskSpec, UpdateConfig,
-    UpdateOrder, UpdateState, UpdateStatus,
+    RestartCondition, RestartPolicy, Service, ServiceSpec, ServiceStatus, ServiceVersions,
+    TaskSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
 };
 pub use task::{ContainerStatus, PortStatus, Task, TaskState, TaskStatus};
+pub use volume::Volume;
 
 use serde::{Deserialize, Deserializer};
 

@@ -48,6 +48,15 @@ impl Service {
     }
 }
 
+/// A service's specification, and the one that a rollback restores.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct ServiceVersions {
+    pub spec: ServiceSpec,
+    pub previous_spec: Option<ServiceSpec>,
+}
+
 /// A service's specification.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

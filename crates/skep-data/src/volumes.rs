@@ -18,11 +18,14 @@ use skep_access::{
 use skep_context::scaled;
 use skep_engine::{Engine, EngineError, filters_json};
 use skep_model::MachineName;
-use skep_service::{api::Id, pins::format_label};
+use skep_service::{
+    api::{self, Container, Id},
+    pins::format_label,
+};
 use skep_swarm::{NodeId, NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
-use self::contents::{SIZE_TIMEOUT, is_local, is_of_task};
+use self::contents::SIZE_TIMEOUT;
 pub use self::{
     contents::{
         Data, DataKind, classify_volume, is_anonymous, list_of_engine, read_machine, read_machines,
@@ -61,7 +64,7 @@ impl Volume {
 
     /// Whether its data is on the disk of its node.
     pub fn is_local(&self) -> bool {
-        is_local(&self.details)
+        api::Volume::read(&self.details).is_local()
     }
 
     /// Whether it is local, and neither a container nor a service has it.
@@ -194,7 +197,7 @@ async fn list_containers(
     volume: &str,
     all: bool,
     cancel: &CancellationToken,
-) -> Result<Vec<Value>, EngineError> {
+) -> Result<Vec<Container>, EngineError> {
     let filters = filters_json(&[("volume", volume)]);
     engine
         .get_json(
@@ -206,8 +209,8 @@ async fn list_containers(
 }
 
 /// Whether a container is a task of one of these services.
-fn is_of_services(container: &Value, services: &[Id]) -> bool {
-    services.iter().any(|id| container["Labels"]["com.docker.swarm.service.id"] == id.as_str())
+fn is_of_services(container: &Container, services: &[Id]) -> bool {
+    services.iter().any(|id| container.service_id() == Some(id.as_str()))
 }
 
 /// Removes a volume with the stopped containers of tasks, which a swarm keeps for their logs.
@@ -217,9 +220,9 @@ async fn delete_volume(
     cancel: &CancellationToken,
 ) -> Result<(), EngineError> {
     for container in list_containers(engine, name, true, cancel).await? {
-        if let Some(id) = container["Id"].as_str().filter(|_| is_of_task(&container)) {
+        if container.is_task() {
             // The swarm may remove it, too. If it stays, the next request says so.
-            let _ = engine.delete(&format!("/containers/{id}"), &[], cancel).await;
+            let _ = engine.delete(&format!("/containers/{}", container.id), &[], cancel).await;
         }
     }
     engine

@@ -9,7 +9,10 @@ use skep_access::{Cluster, ClusterError, MachineRecord, swarms::format_names};
 use skep_data::{manager_state::NodeLabels, volumes::list_of_engine};
 use skep_engine::EngineError;
 use skep_model::MachineName;
-use skep_service::pins::{HERE, LABEL_PREFIX, MOVING, format_label};
+use skep_service::{
+    api::Volume,
+    pins::{HERE, LABEL_PREFIX, MOVING, format_label},
+};
 use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
 
@@ -78,7 +81,7 @@ pub(super) fn list_pins(labels: &NodeLabels) -> BTreeMap<&str, &NodeId> {
 /// Returns the machines with a copy of a volume that is not known to be empty.
 fn list_holders(disks: &Disks, volume: &str) -> Vec<MachineName> {
     let holds = |volumes: &BTreeMap<String, Value>| {
-        volumes.get(volume).is_some_and(|details| details["UsageData"]["Size"] != 0)
+        volumes.get(volume).is_some_and(|details| Volume::read(details).size() != Some(0))
     };
     let holders = disks.iter().filter(|(_, volumes)| volumes.as_ref().is_some_and(holds));
     holders.map(|(name, _)| name.clone()).collect()

@@ -13,6 +13,7 @@ use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_context::scaled;
 use skep_engine::{Engine, EngineError};
 use skep_model::{MachineName, MachineState};
+use skep_service::api::{Container, Volume};
 use tokio_util::sync::CancellationToken;
 
 /// An engine reads the size of every file for it.
@@ -23,8 +24,6 @@ pub(super) const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Sockets, devices and the kernel's files, which no task expects to keep.
 const SYSTEM_PATHS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
-
-const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
 
 /// Where data is, and who finds it again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,7 +90,7 @@ impl Data {
     }
 
     pub(super) fn size(&self) -> Option<u64> {
-        self.details["UsageData"]["Size"].as_u64()
+        Volume::read(&self.details).size()
     }
 }
 
@@ -112,16 +111,6 @@ pub fn is_anonymous(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-pub(super) fn is_of_task(container: &Value) -> bool {
-    container["Labels"].get("com.docker.swarm.task.id").is_some()
-}
-
-/// Whether a volume's files are in the engine's directory.
-pub(super) fn is_local(details: &Value) -> bool {
-    details["Driver"] == "local"
-        && details["Options"].as_object().is_none_or(|options| options.is_empty())
-}
-
 /// Whether a path is on a node's own disks. `shared` are the directories of this host in its machine.
 fn is_on_disk(path: &str, shared: &[PathBuf]) -> bool {
     let mut others = SYSTEM_PATHS.iter().map(Path::new).chain(shared.iter().map(PathBuf::as_path));
@@ -130,13 +119,14 @@ fn is_on_disk(path: &str, shared: &[PathBuf]) -> bool {
 
 /// Returns the kind of a volume, from the engine's description.
 pub fn classify_volume(name: &str, details: &Value, shared: &[PathBuf]) -> DataKind {
-    if is_local(details) {
+    let volume = Volume::read(details);
+    if volume.is_local() {
         return if is_anonymous(name) { DataKind::Anonymous } else { DataKind::Named };
     }
     // Servers are `:/export` and `//host/share`.
-    let device = details["Options"]["device"].as_str().filter(|path| !path.starts_with("//"));
+    let device = volume.options.get("device").filter(|path| !path.starts_with("//"));
     let is_own = device.is_some_and(|path| path.starts_with("/dev/") || is_on_disk(path, shared));
-    if details["Driver"] == "local" && is_own { DataKind::Device } else { DataKind::Remote }
+    if volume.driver == "local" && is_own { DataKind::Device } else { DataKind::Remote }
 }
 
 /// Returns an engine's volumes by name.
@@ -176,7 +166,7 @@ pub(super) async fn read_engine(
     with_sizes: bool,
     cancel: &CancellationToken,
 ) -> Result<Vec<Data>, EngineError> {
-    let containers = engine.get_json::<Vec<Value>>("/containers/json", &[("all", "1")], cancel);
+    let containers = engine.get_json::<Vec<Container>>("/containers/json", &[("all", "1")], cancel);
     let (volumes, containers) =
         tokio::try_join!(list_of_engine(engine, with_sizes, cancel), containers)?;
     Ok(collect_data(node, volumes, &containers, shared))
@@ -185,7 +175,7 @@ pub(super) async fn read_engine(
 pub(super) fn collect_data(
     node: &str,
     volumes: BTreeMap<String, Value>,
-    containers: &[Value],
+    containers: &[Container],
     shared: &[PathBuf],
 ) -> Vec<Data> {
     let create = |kind, name: &str, details| Data {
@@ -205,25 +195,25 @@ pub(super) fn collect_data(
         all.insert(name.clone(), create(classify_volume(&name, &details, shared), &name, details));
     }
     for container in containers {
-        let is_live = !matches!(container["State"].as_str(), Some("exited" | "dead"));
-        let service = container["Labels"][SERVICE_LABEL].as_str().filter(|_| is_live);
-        for mount in container["Mounts"].as_array().into_iter().flatten() {
-            let source = mount["Source"].as_str().unwrap_or_default();
-            let is_written = mount["Type"] == "bind" && mount["RW"] == true;
+        let is_live = container.is_live();
+        let service = container.service().filter(|_| is_live);
+        for mount in &container.mounts {
+            let source = mount.source.as_str();
+            let is_written = mount.kind == "bind" && mount.is_writable;
             if is_written && service.is_some() && is_on_disk(source, shared) {
                 all.entry(source.into())
                     .or_insert_with(|| create(DataKind::Directory, source, Value::Null));
             }
-            let Some(data) = all.get_mut(mount["Name"].as_str().unwrap_or(source)) else {
+            let Some(data) = all.get_mut(mount.name.as_deref().unwrap_or(source)) else {
                 continue;
             };
             data.is_mounted |= is_live;
-            data.has_container |= is_live || !is_of_task(container);
+            data.has_container |= is_live || !container.is_task();
             if let Some(service) = service {
                 data.services.insert(service.into());
                 data.mounts.insert(TaskMount {
                     service: service.into(),
-                    target: mount["Destination"].as_str().unwrap_or_default().into(),
+                    target: mount.destination.clone(),
                 });
             }
         }

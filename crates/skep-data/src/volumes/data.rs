@@ -12,13 +12,11 @@ use skep_access::{Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAcc
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_guest::{Command, Guest, GuestError};
-use skep_service::api::Id;
+use skep_service::api::{Id, Volume};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader, duplex, empty, sink};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    VolumePlace, delete_volume, is_local, is_of_services, list_containers, list_of_engine,
-};
+use super::{VolumePlace, delete_volume, is_of_services, list_containers, list_of_engine};
 
 /// The size of buffers between a reader and a writer, in bytes.
 pub const BUFFER: usize = 256 << 10;
@@ -144,10 +142,9 @@ impl VolumeFiles {
     /// Returns the engine's description, if the volume exists.
     pub async fn inspect(&self, cancel: &CancellationToken) -> Result<Option<Value>, ClusterError> {
         match list_of_engine(&self.engine, false, cancel).await?.remove(&self.place.name) {
-            Some(details) if !is_local(&details) => Err(ClusterError::request(format!(
-                "the data of volume {} is not on its node",
-                self.place
-            ))),
+            Some(details) if !Volume::read(&details).is_local() => Err(ClusterError::request(
+                format!("the data of volume {} is not on its node", self.place),
+            )),
             found => Ok(found),
         }
     }

@@ -8,7 +8,7 @@ use skep_access::{
 };
 use skep_context::scaled;
 use skep_service::{
-    api::{Service, Task, TaskState},
+    api::{Service, Task, TaskState, Volume},
     pins::{VolumeGroup, format_label, group_volumes, is_pinned, uses_volume},
 };
 use skep_swarm::{Node, NodeId};
@@ -199,5 +199,5 @@ impl Inventory {
 }
 
 fn read_creation(data: &Data) -> Option<jiff::Timestamp> {
-    data.details["CreatedAt"].as_str()?.parse().ok()
+    Volume::read(&data.details).created()
 }

@@ -190,7 +190,7 @@ async fn check_containers(
         for node in nodes {
             let containers = list_containers(&node.engine, volume, false, cancel).await?;
             if let Some(other) = containers.iter().find(|one| !is_of_services(one, &known)) {
-                let name = other["Names"][0].as_str().unwrap_or_default().trim_start_matches('/');
+                let name = other.name();
                 return Err(ClusterError::refusal(
                     format!("container {name} on {} also uses volume {volume}", node.name),
                     "stop it first",

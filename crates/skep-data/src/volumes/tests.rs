@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use skep_access::connect::nodes::SilentNode;
 use skep_service::{
-    api::{Service, Task},
+    api::{Container, Service, Task},
     pins::{HERE, add_constraint, format_label},
 };
 use skep_swarm::Node;
@@ -17,9 +17,9 @@ fn volume(name: &str, created: &str) -> (String, Value) {
     (name.into(), json!({"Name": name, "Driver": "local", "CreatedAt": created}))
 }
 
-fn container(service: &str, state: &str, mounts: &[Value]) -> Value {
+fn container(service: &str, state: &str, mounts: &[Value]) -> Container {
     let labels = json!({"com.docker.swarm.task.id": "t", "com.docker.swarm.service.name": service});
-    json!({"State": state, "Labels": labels, "Mounts": mounts})
+    serde_json::from_value(json!({"State": state, "Labels": labels, "Mounts": mounts})).unwrap()
 }
 
 fn mount(name: &str) -> Value {
@@ -55,7 +55,7 @@ fn task(service: &Service, node: &str, state: &str) -> Task {
     Task { spec: service.spec.task_template.clone(), ..serde_json::from_value(task).unwrap() }
 }
 
-type Contents<'a> = (&'a [(String, Value)], &'a [Value]);
+type Contents<'a> = (&'a [(String, Value)], &'a [Container]);
 
 /// Returns the inventory of the nodes `a` and `b`. Without contents, `b` is silent.
 fn take(
@@ -208,7 +208,7 @@ fn only_a_replaced_task_loses_its_anonymous_volume() {
 #[test]
 fn a_copy_is_stray_if_it_is_older_or_was_used_and_is_not_empty() {
     let app = service("app", Some(1), |_| {});
-    let is_stray = |left: (String, Value), earlier: &str, containers: &[Value]| {
+    let is_stray = |left: (String, Value), earlier: &str, containers: &[Container]| {
         let tasks = [task(&app, "a", "running"), task(&app, earlier, "shutdown")];
         let running = [container("app", "running", &[mount("db")])];
         let used = [volume("db", "2026-01-15T00:00:00Z")];

@@ -1,5 +1,6 @@
 //! Which services the last deployment of a stack has updated. A swarm only knows the previous version of each.
 
+use serde::Deserialize;
 use serde_json::Value;
 use skep_access::{
     Cluster, ClusterError,
@@ -7,20 +8,50 @@ use skep_access::{
 };
 use skep_engine::{Engine, filters_json};
 use skep_service::{
-    api::Id,
+    api::{FailureAction, Id, RestartCondition, Service, Task, TaskState},
     stack::{Action, NAMESPACE_LABEL, Plan, check_name},
 };
 use tokio_util::sync::CancellationToken;
 
 use crate::images::short_digest;
 
+/// The specifications of a service as the engine has written them: their digests are stored.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WrittenSpecs {
+    spec: Value,
+    previous_spec: Option<Value>,
+}
+
 async fn list_services(
     manager: &Engine,
     stack: &str,
     cancel: &CancellationToken,
-) -> Result<Vec<Value>, ClusterError> {
+) -> Result<Vec<(Service, WrittenSpecs)>, ClusterError> {
     let filters = filters_json(&[("label", &format!("{NAMESPACE_LABEL}={stack}"))]);
-    Ok(manager.get_json("/services", &[("filters", &filters)], cancel).await?)
+    let all: Vec<Value> = manager.get_json("/services", &[("filters", &filters)], cancel).await?;
+    let read = |one: &Value| Ok((Service::deserialize(one)?, WrittenSpecs::deserialize(one)?));
+    let all: serde_json::Result<_> = all.iter().map(read).collect();
+    all.map_err(|error| {
+        ClusterError::request(format!("cannot read the services of {stack}: {error}"))
+    })
+}
+
+/// Whether a rollback would run the service's tasks again, as those of a migration.
+fn is_job(Service { id, spec, .. }: &Service, tasks: &[Task]) -> bool {
+    let newest =
+        tasks.iter().filter(|task| task.service_id == *id).max_by_key(|task| task.version.index);
+    let has_completed = newest.is_some_and(|task| task.status.state == TaskState::Complete);
+    let ignores_failures = spec
+        .update_config
+        .as_ref()
+        .is_some_and(|update| update.failure_action == FailureAction::Continue);
+    let has_ended = match spec.task_template.restart_policy.condition {
+        RestartCondition::None => true,
+        RestartCondition::OnFailure => has_completed,
+        _ => false,
+    };
+    spec.mode.is_job() || ignores_failures && has_ended
 }
 
 /// Records the versions that a plan is about to replace.
@@ -35,10 +66,9 @@ pub async fn record_deployment(
     }
     let services = list_services(manager, &plan.stack, cancel).await?;
     let updates = plan.steps.iter().filter(|step| matches!(step.action, Action::Update(_)));
-    let updated = updates.filter_map(|step| {
-        services.iter().find(|one| step.id.as_ref().is_some_and(|id| one["ID"] == id.as_str()))
-    });
-    let replaced = updated.map(|service| short_digest(service["Spec"].to_string())).collect();
+    let updated = updates
+        .filter_map(|step| services.iter().find(|(one, _)| step.id.as_ref() == Some(&one.id)));
+    let replaced = updated.map(|(_, written)| short_digest(written.spec.to_string())).collect();
     Ok(marks::deployment(cluster.home(), &cluster.record().name, &plan.stack)
         .set(Deployed { replaced })?)
 }
@@ -64,29 +94,16 @@ pub async fn plan_rollback(
         .transpose()?
         .flatten();
     let filters = filters_json(&[("label", &format!("{NAMESPACE_LABEL}={stack}"))]);
-    let tasks: Vec<Value> = manager.get_json("/tasks", &[("filters", &filters)], cancel).await?;
-    let has_completed = |service: &Value| {
-        let own = tasks.iter().filter(|task| task["ServiceID"] == service["ID"]);
-        let newest = own.max_by_key(|task| task["Version"]["Index"].as_u64());
-        newest.is_some_and(|task| task["Status"]["State"] == "complete")
-    };
-    let due = services.iter().filter_map(|service| {
-        let spec = &service["Spec"];
-        let previous = service.get("PreviousSpec")?;
-        let condition = &spec["TaskTemplate"]["RestartPolicy"]["Condition"];
-        let runs_once = spec["UpdateConfig"]["FailureAction"] == "continue"
-            && (condition == "none" || condition == "on-failure" && has_completed(service));
-        let is_job = runs_once
-            || ["ReplicatedJob", "GlobalJob"].iter().any(|job| spec["Mode"].get(job).is_some());
-        let is_updated = match &last {
-            Some(last) => last.replaced.contains(&short_digest(previous.to_string())),
-            None => !service["UpdateStatus"]["State"]
-                .as_str()
-                .unwrap_or_default()
-                .starts_with("rollback"),
+    let tasks: Vec<Task> = manager.get_json("/tasks", &[("filters", &filters)], cancel).await?;
+    let due = services.into_iter().filter_map(|(service, written)| {
+        let previous = written.previous_spec.filter(|previous| *previous != written.spec)?;
+        let is_updated = match (&last, &service.update_status) {
+            (Some(last), _) => last.replaced.contains(&short_digest(previous.to_string())),
+            (None, status) => {
+                status.as_ref().is_none_or(|one| !one.state.as_str().starts_with("rollback"))
+            }
         };
-        (is_updated && !is_job && spec != previous)
-            .then_some((spec["Name"].as_str()?.to_owned(), Id::new(service["ID"].as_str()?)))
+        (is_updated && !is_job(&service, &tasks)).then_some((service.spec.name, service.id))
     });
     let mut due: Vec<_> = due.collect();
     due.sort();

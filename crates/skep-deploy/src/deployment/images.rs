@@ -12,7 +12,7 @@ use skep_access::{
 use skep_engine::Engine;
 use skep_machine::HostEngine;
 use skep_service::{
-    api::{Service, Task, TaskState},
+    api::{Container, Service, Task, TaskState},
     spec::image::{registry, with_tag},
     stack::{LocalImage, NO_REGISTRY, Plan, ResolveImage, StackService, local_repository},
 };
@@ -208,11 +208,9 @@ async fn list_containers<'a>(
     cancel: &CancellationToken,
 ) -> Result<Containers<'a>, ClusterError> {
     let list = async |node: &NodeEngine| {
-        let all: Vec<Value> =
+        let all: Vec<Container> =
             node.engine.get_json("/containers/json", &[("all", "1")], cancel).await?;
-        let entry =
-            |one: &Value| Some((one["Id"].as_str()?.into(), one["ImageID"].as_str()?.into()));
-        Ok(all.iter().filter_map(entry).collect())
+        Ok(all.into_iter().map(|one| (one.id, one.image_id)).collect())
     };
     access.ask_nodes(cancel, list).await
 }

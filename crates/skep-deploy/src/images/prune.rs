@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use skep_access::{
     Cluster, ClusterError, MachineFailure,
     connect::answers::{Answer, Scope},
 };
 use skep_engine::{Engine, EngineError};
-use skep_service::stack::PREVIOUS_IMAGE_LABEL;
+use skep_service::{
+    api::{Container, ServiceVersions},
+    stack::PREVIOUS_IMAGE_LABEL,
+};
 use skep_swarm::LocalNodeState;
 use tokio_util::sync::CancellationToken;
 
@@ -48,13 +50,12 @@ pub(crate) async fn list_needed_images(
     manager: &Engine,
     cancel: &CancellationToken,
 ) -> Result<BTreeSet<String>, ClusterError> {
-    let services: Vec<Value> = manager.get_json("/services", &[], cancel).await?;
-    let specs = services.iter().flat_map(|service| [&service["Spec"], &service["PreviousSpec"]]);
-    let images = specs.filter_map(|spec| spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str());
-    let earlier = services
-        .iter()
-        .filter_map(|service| service["Spec"]["Labels"][PREVIOUS_IMAGE_LABEL].as_str());
-    Ok(images.chain(earlier).map(str::to_owned).collect())
+    let services: Vec<ServiceVersions> = manager.get_json("/services", &[], cancel).await?;
+    let specs = services.iter().flat_map(|one| one.previous_spec.iter().chain([&one.spec]));
+    let images = specs.map(|spec| &spec.task_template.container_spec.image);
+    let earlier = services.iter().filter_map(|one| one.spec.labels.get(PREVIOUS_IMAGE_LABEL));
+    // A service may run a plugin instead.
+    Ok(images.chain(earlier).filter(|name| !name.is_empty()).cloned().collect())
 }
 
 async fn prune_engine(
@@ -70,9 +71,9 @@ async fn prune_engine(
     if kept.is_empty() {
         return engine.prune_images(all, cancel).await;
     }
-    let containers: Vec<Value> =
+    let containers: Vec<Container> =
         engine.get_json("/containers/json", &[("all", "true")], cancel).await?;
-    kept.extend(containers.iter().filter_map(|one| one["ImageID"].as_str().map(str::to_owned)));
+    kept.extend(containers.into_iter().map(|one| one.image_id));
     let before = engine.size_of_images(cancel).await?;
     // Engines list the newest first, so an image goes before the one it is built on.
     for image in engine.images(cancel).await? {

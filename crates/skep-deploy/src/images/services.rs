@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use skep_access::{
     Cluster, ClusterError,
     connect::answers::{Scope, all},
@@ -11,7 +10,11 @@ use skep_access::{
 use skep_context::Context;
 use skep_engine::image::ImageSummary;
 use skep_model::{MachineName, Reason, natural};
-use skep_service::{Services, stack::NO_REGISTRY};
+use skep_service::{
+    Services,
+    api::{ServiceSpec, ServiceVersions},
+    stack::NO_REGISTRY,
+};
 use skep_swarm::{Availability, NodeId, NodeState, Swarm};
 
 use super::{
@@ -60,16 +63,15 @@ pub async fn plan_copies_for_services(
         return Ok(Vec::new());
     }
     let (manager, _) = cluster.manager(context.cancel).await?;
-    let services: Vec<Value> = manager.get_json("/services", &[], context.cancel).await?;
-    let image =
-        |spec: &Value| Some(spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str()?.to_owned());
+    let services: Vec<ServiceVersions> = manager.get_json("/services", &[], context.cancel).await?;
+    let image = |spec: &ServiceSpec| spec.task_template.container_spec.image.clone();
     // A rollback needs the earlier build.
-    let earlier = services
-        .iter()
-        .filter_map(|one| image(&one["PreviousSpec"]))
-        .filter(|name| name.starts_with(NO_REGISTRY));
-    let images: BTreeSet<_> =
-        services.iter().filter_map(|one| image(&one["Spec"])).chain(earlier).collect();
+    let earlier = services.iter().flat_map(|one| &one.previous_spec).map(image);
+    let earlier = earlier.filter(|name| name.starts_with(NO_REGISTRY));
+    let mut images: BTreeSet<_> =
+        services.iter().map(|one| image(&one.spec)).chain(earlier).collect();
+    // A service may run a plugin instead.
+    images.remove("");
     if images.is_empty() {
         return Ok(Vec::new());
     }

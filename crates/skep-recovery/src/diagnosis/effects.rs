@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use skep_access::{ClusterError, store::marks::ReplacedVolume};
 use skep_data::{
     manager_state::NodeLabels,
     volumes::{DataKind, classify_volume, is_anonymous},
 };
 use skep_model::MachineName;
+use skep_service::api::Container;
 
 use super::Examination;
 use crate::{
@@ -124,7 +124,7 @@ impl Examination<'_> {
         let mut findings = BTreeSet::new();
         for machine in &recovery.leaving {
             let Some(engine) = self.survey.engine(machine) else { continue };
-            let running: Vec<Value> =
+            let running: Vec<Container> =
                 match engine.get_json("/containers/json", &[], self.cancel).await {
                     Ok(running) => running,
                     Err(error) if !restored.is_empty() || self.cancel.is_cancelled() => {
@@ -138,17 +138,14 @@ impl Examination<'_> {
                     }
                 };
             for container in &running {
-                let service = container["Labels"]["com.docker.swarm.service.name"].as_str();
-                let mounts = container["Mounts"].as_array().into_iter().flatten();
-                for volume in mounts.filter_map(|mount| mount["Name"].as_str()) {
-                    match service {
+                for volume in container.mounts.iter().filter_map(|mount| mount.name.as_deref()) {
+                    match container.service() {
                         Some(service) if is_anonymous(volume) => {
                             let text = format!("{service} has an anonymous volume on {machine}");
                             findings.insert((text, "its next task gets an empty one"));
                         }
                         None if restored.contains(&(machine.clone(), volume.into())) => {
-                            let name = container["Names"][0].as_str().unwrap_or_default();
-                            let name = name.trim_start_matches('/');
+                            let name = container.name();
                             return Err(ClusterError::refusal(
                                 format!("container {name} on {machine} uses volume {volume}"),
                                 "stop it first",
