@@ -21,7 +21,7 @@ pub(crate) enum Profile {
 const DEV: [&str; 2] = ["--workspace", "--bins"];
 
 /// `skep`, and the examples that tests run.
-const TESTS: [&str; 14] = [
+const TESTS: [&str; 16] = [
     "--workspace",
     "--bins",
     "--example",
@@ -32,6 +32,8 @@ const TESTS: [&str; 14] = [
     "tasks",
     "--example",
     "survive_loss",
+    "--example",
+    "deploy",
     "--example",
     "manage_services",
     "--example",

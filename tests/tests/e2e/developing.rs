@@ -36,10 +36,10 @@ fn follow(driver: &str, more: &[&str]) {
 }
 
 /// BusyBox in the host's engine. It is removed with all images that are built on it, which inherit its label.
-struct BaseImage(String);
+pub(crate) struct BaseImage(pub(crate) String);
 
 impl BaseImage {
-    fn build(lab: &Lab) -> Self {
+    pub(crate) fn build(lab: &Lab) -> Self {
         let name = format!("localhost/{}:1", lab.cluster());
         let import = r#"
             layer=$(tar -xOf "$1" manifest.json | sed -E 's/.*"Layers": ?\["([^"]*)".*/\1/')

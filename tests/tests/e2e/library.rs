@@ -4,10 +4,24 @@ use std::time::Duration;
 
 use skep_tests::{Lab, Run, certificates::Root, images::archive};
 
-use crate::seen::until;
+use crate::{developing::BaseImage, seen::until};
 
 const COMPOSE: &str = "services:\n  work:\n    image: ping:latest\n    command: sleep 1d\n    \
     stop_grace_period: 1s\n    deploy: { replicas: 2 }\n";
+
+const BUILT: &str = r#"
+services:
+  migrate:
+    image: ping:latest
+    command: [sh, -c, "$MIGRATION"]
+    restart: "no"
+  web:
+    build: .
+    command: sleep 1d
+    stop_grace_period: 1s
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    deploy: {endpoint_mode: dnsrr, update_config: {monitor: 1s}}
+"#;
 
 /// Time limit for one program with its cluster.
 const PROGRAM: Duration = Duration::from_secs(240);
@@ -46,6 +60,8 @@ pub(crate) fn programs_use_clusters() {
 
     manages_services(&lab);
     installs_certificates(&lab, &root.display().to_string());
+    deploys_a_directory(&lab);
+
     lab.finish();
 }
 
@@ -78,6 +94,33 @@ fn manages_services(lab: &Lab) {
     lab.skep("node activate manager1").succeeds();
     let ran = manage(&["idle", "2"]);
     assert!(ran.stdout.contains("idle.2 is running"), "{ran}");
+}
+
+/// As `skep stack deploy` would: with a build, and with a failed migration that holds the service back.
+fn deploys_a_directory(lab: &Lab) {
+    let base = BaseImage::build(lab);
+    lab.file("compose.yaml", BUILT);
+    let deploy = |release: &str, migration: &str| {
+        lab.file("Dockerfile", format!("FROM {}\nRUN echo {release} >/release\n", base.0));
+        example(lab, "deploy")
+            .args([lab.cluster(), "shop"])
+            .directory(lab.files())
+            .env("MIGRATION", migration)
+    };
+    let release = || lab.skep("service exec shop_web cat /release").succeeds().text().to_owned();
+    deploy("one", "true").succeeds();
+    assert_eq!(release(), "one");
+    deploy("two", "false").exits(1).says("shop_migrate");
+    assert_eq!(release(), "one");
+
+    // Neither the migration nor the service behind it counts as deployed.
+    let failed = lab
+        .skep("stack deploy -c compose.yaml shop")
+        .directory(lab.files())
+        .env("MIGRATION", "exit 3");
+    let failed = failed.exits(4).says("not deployed, because shop_migrate is not ready: shop_web");
+    assert!(!failed.stderr.contains("stays deployed"), "{failed}");
+    lab.skep("stack rm shop").succeeds();
 }
 
 fn installs_certificates(lab: &Lab, root: &str) {
