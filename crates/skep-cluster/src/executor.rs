@@ -19,6 +19,7 @@ mod guests;
 mod locks;
 mod membership;
 mod preview;
+mod refusals;
 pub(crate) mod services;
 mod stacks;
 pub(crate) mod swarm;

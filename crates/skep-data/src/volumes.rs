@@ -30,7 +30,7 @@ pub use self::{
     contents::{
         Data, DataKind, classify_volume, is_anonymous, list_of_engine, read_machine, read_machines,
     },
-    data::{BUFFER, VolumeFiles, copy_volume, export_volume, import_volume},
+    data::{BUFFER, VolumeFiles, check_archive, copy_volume, export_volume, import_volume},
     gaps::{DataGap, warn_of_ending_tasks},
     inventory::{Depth, Inventory},
     moving::{VolumeMove, plan_moves},

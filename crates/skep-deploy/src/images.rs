@@ -12,6 +12,7 @@ mod names;
 mod program;
 mod prune;
 pub mod push;
+mod refusals;
 mod services;
 mod source;
 mod tar_filter;
@@ -44,6 +45,7 @@ use self::{
 pub use self::{
     program::of_program,
     prune::prune,
+    refusals::{check_name, check_prune, check_removal},
     services::{
         ImageCopy, copy_for_services, copy_image, plan_copies_for_drain, plan_copies_for_services,
     },

@@ -20,6 +20,9 @@ pub enum SwarmError {
         #[source]
         source: EngineError,
     },
+    /// The engine would refuse this, so a preview does.
+    #[error("cannot {action}: {cause}; {}", .cause.fix())]
+    Foreseen { action: &'static str, cause: Cause },
     /// The request to the engine failed for another reason.
     #[error("cannot {action}")]
     Engine {
@@ -133,7 +136,7 @@ impl SwarmError {
     /// The cause, if known.
     pub fn cause(&self) -> Option<Cause> {
         match self {
-            SwarmError::Refused { cause, .. } => Some(*cause),
+            SwarmError::Refused { cause, .. } | SwarmError::Foreseen { cause, .. } => Some(*cause),
             SwarmError::Stuck { state: LocalNodeState::Locked, .. } => Some(Cause::Locked),
             _ => None,
         }

@@ -30,6 +30,7 @@ mod library;
 mod managers;
 mod needs;
 mod outages;
+mod previews;
 mod probe;
 mod recovery;
 mod released;
@@ -92,7 +93,7 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], remote_engine::{
         a_cluster_needs_only_ssh_and_busybox,
     }));
-    tests.extend(tests!(&[Engine], library::{programs_use_clusters}));
+    tests.extend(tests!(&[Engine, DockerCli], library::{programs_use_clusters}));
     tests.extend(tests!(&[Engine], desired::{a_file_is_edited_and_the_cluster_follows}));
     tests.extend(tests!(&[Engine, DockerCli], documented::{
         in_skeps_words_on_containers,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use skep_tests::{Lab, Ran, Run};
 
-use crate::seen::inside;
+use crate::{previews, seen::inside};
 
 /// A file with all kinds of settings.
 const EVERYTHING: &str = include_str!("../../../crates/skep-service/tests/stacks/everything.yaml");
@@ -113,6 +113,9 @@ pub(crate) fn a_stack_is_what_docker_makes_of_it() {
     let before = versions(&lab);
     only(&deploy(&lab, EVERYTHING, "").succeeds(), "Unchanged ");
     assert_eq!(versions(&lab), before);
+    lab.skep("stack rm s").succeeds();
+
+    previews::refuse_what_their_commands_refuse(&lab);
     lab.finish();
 }
 

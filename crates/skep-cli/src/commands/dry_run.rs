@@ -52,6 +52,11 @@ pub(super) async fn show_all<T>(
 
     changes: &[Change<'_, T>],
 ) -> Result<(), Failure> {
+    show(context, &plan_all(changes).await?)
+}
+
+/// Returns the plans of several changes as one.
+pub(super) async fn plan_all<T>(changes: &[Change<'_, T>]) -> Result<ActionPlan, Failure> {
     let mut all = ActionPlan::default();
     for change in changes {
         let mut plan = change.plan().await?;
@@ -60,7 +65,7 @@ pub(super) async fn show_all<T>(
         all.steps.extend(plan.steps);
         all.cluster = plan.cluster;
     }
-    show(context, &all)
+    Ok(all)
 }
 
 pub(super) fn show(context: &Context, plan: &ActionPlan) -> Result<(), Failure> {

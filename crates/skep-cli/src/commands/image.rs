@@ -185,8 +185,14 @@ async fn remove_images(
     let scope = machine_scope(context, &cluster, machines);
     let removals: Vec<_> =
         images.iter().map(|image| change::remove_image(scope, image, force)).collect();
+    let missing =
+        |absent: &[&str]| Failure::failed(format!("no machine has {}", absent.join(", ")));
     if dry.dry_run {
-        return dry_run::show_all(context, &removals).await;
+        let all = dry_run::plan_all(&removals).await?;
+        return match all.steps.is_empty() {
+            true => Err(missing(&Vec::from_iter(images.iter().map(String::as_str)))),
+            false => dry_run::show(context, &all),
+        };
     }
     let (mut removed, mut absent) = (0, Vec::new());
     for (image, removal) in images.iter().zip(removals) {
@@ -203,8 +209,7 @@ async fn remove_images(
     if absent.is_empty() {
         return Ok(());
     }
-    let missing = Failure::failed(format!("no machine has {}", absent.join(", ")));
-    Err(Failure::partly(missing, removed))
+    Err(Failure::partly(missing(&absent), removed))
 }
 
 async fn prune_images(

@@ -15,12 +15,11 @@ use skep_lifecycle::{
     certificates::update as certificates,
     guard::{GuardApproval, Loss},
     machines::{NewMachine, create::can_take},
-    snapshots::{self, clones},
 };
 use skep_model::{ClusterName, MachineName};
 use skep_pki::{Anchor, CaCertificate, Registry};
 use skep_service::drain::DrainPlan;
-use skep_swarm::LocalNodeState;
+use skep_swarm::{Cause, LocalNodeState, SwarmError};
 
 use super::{Executor, clearance::Needs};
 use crate::{
@@ -62,6 +61,7 @@ impl Executor<'_> {
         self.note_shown([]);
         for operation in [&copies].into_iter().chain(phases).flat_map(|phase| &phase.operations) {
             self.note_shown(operation.list_goals());
+            Box::pin(self.check(operation)).await?;
             Box::pin(self.add_steps(&mut plan, operation, &cleared)).await?;
             plan.operations.push(operation.clone());
         }
@@ -77,20 +77,24 @@ impl Executor<'_> {
     ) -> Result<(), ClusterError> {
         let context = self.context;
         let mut steps = operation.steps();
-        let is_node =
-            |machine| cleared.survey.local(machine).is_some_and(|local| local.node.is_some());
         match operation {
             Operation::CreateMachine(new) => steps = self.preview_creation(plan, new).await?,
-            Operation::Power { power, .. } if power.loss() == Some(Loss::Stop) => {
-                refuse_hosts(&self.open_cluster()?)?;
-            }
-            Operation::StopCluster { .. } => refuse_hosts(&self.open_cluster()?)?,
-            // Only the preview needs the record.
-            Operation::RemoveCluster { .. } => drop(self.open_cluster()?),
-            Operation::InitSwarm { machine, options }
-                if is_node(machine) && !options.force_new_cluster =>
-            {
-                steps.clear();
+            Operation::InitSwarm { machine, options } if !options.force_new_cluster => {
+                match cleared.survey.local(machine).filter(|local| local.node.is_some()) {
+                    Some(local)
+                        if local.is_manager
+                            && local.address == options.addresses.advertise.host() =>
+                    {
+                        steps.clear();
+                    }
+                    Some(_) => {
+                        let action = "initialize a swarm";
+                        return Err(
+                            SwarmError::Foreseen { action, cause: Cause::AlreadyInSwarm }.into()
+                        );
+                    }
+                    None => {}
+                }
             }
             Operation::JoinSwarm { machine, .. } => {
                 let local =
@@ -139,17 +143,13 @@ impl Executor<'_> {
                     (!changes.is_empty()).then(|| Step::Stack { stack, changes }.to_line()),
                 );
             }
-            Operation::SaveSnapshot { name, .. } => {
-                snapshots::check_save(&self.open_cluster()?, name)?;
+            Operation::RemoveImage { machines, image } => {
+                let scope = Scope { cluster: &self.open_cluster()?, machines, context };
+                if !images::check_removal(scope, image, self.force).await? {
+                    steps.clear();
+                }
             }
-            Operation::RestoreSnapshot { name, running_too, .. } => {
-                let (home, cluster) = self.place()?;
-                snapshots::check_restore(home, cluster, name, *running_too, context).await?;
-            }
-            Operation::CloneCluster { snapshot, names, .. } => {
-                let (home, of) = self.place()?;
-                clones::check_clone(home, of, snapshot.as_deref(), names)?;
-            }
+            // The steps of the others say what they do in any state.
             _ => {}
         }
         plan.steps.extend(steps);
@@ -178,14 +178,6 @@ impl Executor<'_> {
         plan.cluster = Some(name);
         Ok(steps)
     }
-}
-
-/// Their drivers refuse each machine when the operation runs, in the words of docker-machine.
-fn refuse_hosts(cluster: &Cluster) -> Result<(), ClusterError> {
-    if cluster.record().driver.features().makes_machines {
-        return Ok(());
-    }
-    Err(ClusterError::Guarded { reason: "existing hosts cannot be stopped".into(), fix: "".into() })
 }
 
 fn with_consequence(described: &Steps, steps: Vec<String>) -> Steps {

@@ -338,6 +338,22 @@ pub async fn export_volume(
     Ok(files.pack(output, context.cancel).await?)
 }
 
+/// Returns the refusals of [`import_volume`] for a file. A pipe can only be read once.
+///
+/// # Errors
+/// [`ClusterError::Local`], [`ClusterError::Request`].
+pub fn check_archive(archive: &Path) -> Result<(), ClusterError> {
+    match archive.metadata().map_err(ClusterError::of_file("read", archive))? {
+        found if !found.is_file() && !found.is_dir() => Ok(()),
+        found if found.is_file() && found.len() == 0 => Err(refuse_empty(archive)),
+        _ => skep_read::open(archive).map(drop).map_err(ClusterError::of_file("read", archive)),
+    }
+}
+
+fn refuse_empty(archive: &Path) -> ClusterError {
+    ClusterError::request(format!("{} is empty", archive.display()))
+}
+
 /// Replaces the files of a volume by those of an archive, which may be a pipe.
 pub async fn import_volume(
     access: &SwarmAccess,
@@ -351,7 +367,7 @@ pub async fn import_volume(
     let mut input = BufReader::with_capacity(BUFFER, file);
     let compression =
         match input.fill_buf().await.map_err(ClusterError::of_file("read", archive))? {
-            [] => return Err(ClusterError::request(format!("{} is empty", archive.display()))),
+            [] => return Err(refuse_empty(archive)),
             [0x1f, 0x8b, ..] => "--gzip",
             [0xfd, b'7', b'z', ..] => "--xz",
             [0x28, 0xb5, 0x2f, 0xfd, ..] => "--zstd",

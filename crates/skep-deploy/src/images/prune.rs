@@ -28,7 +28,7 @@ pub async fn prune(scope: Scope<'_>, all: bool) -> Result<Vec<Answer<u64>>, Clus
 }
 
 /// Returns the images of all services, and those that their rollbacks need.
-async fn list_service_images(
+pub(super) async fn list_service_images(
     cluster: &Cluster,
     cancel: &CancellationToken,
 ) -> Result<BTreeSet<String>, ClusterError> {

@@ -73,6 +73,21 @@ fn find_with_login<'c>(
     }
 }
 
+/// Returns the refusals of [`provision_machine`], or with `upgrades` those of [`upgrade_engine`].
+///
+/// # Errors
+/// [`ClusterError::NoLogin`], [`ClusterError::NoNewer`].
+pub fn check_machine(
+    cluster: &Cluster,
+    name: &MachineName,
+    upgrades: bool,
+) -> Result<(), ClusterError> {
+    match find_with_login(cluster, name)?.system() {
+        System::Boot2docker if upgrades => Err(ClusterError::NoNewer { machine: name.clone() }),
+        _ => Ok(()),
+    }
+}
+
 /// Provisions a machine again. With `renews`, its engine gets new certificates even if they are not due.
 pub async fn provision_machine(
     cluster: &Cluster,
@@ -113,12 +128,9 @@ pub async fn upgrade_engine(
     packages: &str,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let machine = find_with_login(cluster, name)?;
+    check_machine(cluster, name, true)?;
     let Context { events, cancel, .. } = context;
-    if machine.system() == System::Boot2docker {
-        return Err(ClusterError::NoNewer { machine: name.clone() });
-    }
-    let guest = cluster.guest(machine, cancel).await?;
+    let guest = cluster.guest(cluster.machine(name.as_str())?, cancel).await?;
     let step = events.step(name, "upgrading docker");
     let script = Command::packages("upgrading docker", UPGRADE_SCRIPT)
         .args(packages.split_whitespace())

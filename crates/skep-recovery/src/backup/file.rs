@@ -33,6 +33,23 @@ const BLOCK_BYTES: u64 = 512;
 /// A name and a content.
 pub(super) type Entry = (String, Vec<u8>);
 
+/// Returns the refusals of [`write_file`]: of the file's directory, and of the key.
+pub(super) fn check_target(path: &Path, key: &BackupKey) -> Result<(), ClusterError> {
+    let failed = || ClusterError::of_file("write", path);
+    let absolute = std::path::absolute(path).map_err(failed())?;
+    tempfile::tempfile_in(absolute.parent().unwrap_or(&absolute)).map_err(failed())?;
+    match key {
+        BackupKey::None => Ok(()),
+        // Any passphrase works, and its key takes a second to derive.
+        #[cfg(feature = "encryption")]
+        BackupKey::Passphrase(_) => Ok(()),
+        #[cfg(feature = "encryption")]
+        _ => super::cipher::encrypt(io::sink(), key).map(drop),
+        #[cfg(not(feature = "encryption"))]
+        _ => Err(lacks_encryption()),
+    }
+}
+
 /// Writes what `produce` sends to a private file, which only gets its name if both succeed.
 pub(super) async fn write_file<T, P: Future<Output = Result<T, ClusterError>>>(
     path: &Path,

@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     BackupKey,
-    file::{Entry, MANIFEST, PIECE_BYTES, STATE, write_file},
+    file::{Entry, MANIFEST, PIECE_BYTES, STATE, check_target, write_file},
     manifest::{FORMAT, Manifest, Objects, OmittedData, SavedNode, SavedVolume, list_objects},
 };
 
@@ -63,6 +63,7 @@ pub fn choose_manager(
             request.path.display()
         )));
     }
+    check_target(&request.path, &request.key)?;
     let unreached = access.list_unreached();
     if let Some(node) = unreached.first().filter(|_| request.volumes) {
         return Err(ClusterError::refusal(

@@ -44,8 +44,10 @@ pub(super) async fn back_up_swarm(context: &Context, args: &BackupArgs) -> Resul
     }
     let cluster = context.cluster()?;
     let key = match &args.key.passphrase_file {
-        _ if args.no_encryption || args.dry.dry_run => BackupKey::None,
+        _ if args.no_encryption => BackupKey::None,
         Some(file) => BackupKey::Passphrase(read_secret(context, file).await?),
+        // A preview asks no question.
+        None if args.recipient.is_empty() && args.dry.dry_run => BackupKey::None,
         None if args.recipient.is_empty() => {
             BackupKey::Passphrase(choose_passphrase(context).await?)
         }
