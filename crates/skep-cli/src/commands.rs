@@ -8,7 +8,6 @@ mod confirmation;
 mod dashboard;
 mod doctor;
 mod dry_run;
-mod env;
 mod file;
 mod image;
 mod inspect;
@@ -87,8 +86,8 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
             machine::selection::or_service(context, machine.as_deref(), "logs", ended).await
         }
         Command::Doctor(args) => doctor::run(context, &args).await,
-        Command::Env(args) => env::print_env(context, &args).await,
-        Command::ShellInit { shell } => env::shell_init(shell.as_deref()),
+        Command::Env(args) => machine::env::print_env(context, &args).await,
+        Command::ShellInit { shell } => machine::env::shell_init(shell.as_deref()),
         Command::Machine(verb) => machine::run(context, verb).await,
         Command::Cert(command) => cert::run(context, command).await,
         Command::Swarm(command) => swarm::run(context, command).await,

@@ -10,7 +10,7 @@ use skep_model::{Advice, Advise, ClusterName, MachineName, MachineState, Port, R
 use skep_os::{OsError, SeedError};
 use skep_store::{Resource, StoreError};
 
-use crate::{subnet::Unusable, vbox_error::VBoxError};
+use crate::{unusable::Unusable, vbox_error::VBoxError};
 
 /// An error from an operation on machines.
 #[derive(Debug, thiserror::Error)]

@@ -9,7 +9,7 @@ use std::{
 use skep_model::Check;
 use skep_process::platform;
 
-use crate::subnet;
+use crate::unusable;
 
 /// The host's root directory: `/`, except in tests, or if the host's root is mounted elsewhere.
 #[derive(Debug, Clone)]
@@ -31,8 +31,8 @@ impl HostRoot {
     }
 
     /// Returns the networks that the host has routes to; empty if the system does not show them.
-    pub(crate) fn routes(&self) -> Vec<subnet::Taken> {
-        platform::list_routes(&self.0).into_iter().filter_map(subnet::reserve_route).collect()
+    pub(crate) fn routes(&self) -> Vec<unusable::Taken> {
+        platform::list_routes(&self.0).into_iter().filter_map(unusable::reserve_route).collect()
     }
 
     /// Checks whether `needed` bytes of memory are available; `remedy` is the fix if not. Too
@@ -146,6 +146,6 @@ mod tests {
         assert_eq!(little.fix.words(), Some("wait: 1024 MB needed"));
         let (subnet, by) =
             ("192.168.18.0/24".parse().unwrap(), "the host's route through eth7".into());
-        assert_eq!(host.routes(), [subnet::Taken { subnet, by }], "default routes are omitted");
+        assert_eq!(host.routes(), [unusable::Taken { subnet, by }], "default routes are omitted");
     }
 }

@@ -118,6 +118,7 @@ pub mod ssh {
     pub use self::options::*;
 }
 pub mod subnet;
+mod unusable;
 mod vbox_error;
 #[cfg(feature = "virtualbox")]
 pub mod virtualbox;

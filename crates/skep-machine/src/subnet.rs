@@ -6,20 +6,15 @@
 //! cluster can be there.
 
 mod overlay;
-mod unusable;
 
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
-use skep_process::platform::Route;
 
-use self::unusable::OVERLAY_POOL;
-pub(crate) use self::unusable::not_allowed;
-pub use self::{
-    overlay::overlay_pools,
-    unusable::{Taken, Unusable},
-};
-use crate::MachineError;
+pub use self::overlay::overlay_pools;
+pub(crate) use crate::unusable::not_allowed;
+pub use crate::unusable::{Taken, Unusable};
+use crate::{MachineError, unusable::OVERLAY_POOL};
 
 /// Maximum number of machines in a cluster: they use the addresses `.100` to `.199`.
 pub const MAX_MACHINES: usize = 100;
@@ -81,14 +76,6 @@ pub(crate) fn choose_among(
 
 fn overlap(a: Ipv4Net, b: Ipv4Net) -> bool {
     a.contains(&b.network()) || b.contains(&a.network())
-}
-
-/// Returns the network that a route of the host takes. Omits default routes, and the two halves of one that VPNs add,
-/// because they overlap every network.
-pub(crate) fn reserve_route(route: Route) -> Option<Taken> {
-    let subnet = Ipv4Net::with_netmask(route.network, route.netmask).ok()?;
-    let by = format!("the host's route through {}", route.interface);
-    (subnet.prefix_len() >= 8).then_some(Taken { subnet, by })
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::install::install_archive;
 pub use self::{error::ArchiveError, export::Exported};
+pub use crate::kind::Kind;
 use crate::{Builder, Release, Source, cache::is_digest, definition::REVISION, source, vm::FILES};
 
 /// The newest format this program knows.
@@ -33,19 +34,6 @@ pub(crate) const MANIFEST: &str = "manifest.json";
 
 /// The first bytes of a zstd frame (RFC 8878, 3.1.1).
 pub(crate) const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
-
-/// What a guest system is packaged for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum Kind {
-    /// A root file system for a container engine.
-    Container,
-    /// A kernel, an initramfs and a base disk.
-    Vm,
-    /// A bootable ISO, which VirtualBox needs.
-    Iso,
-}
 
 impl Kind {
     /// Its files in the cache. The last one may be large, the others are read into memory.

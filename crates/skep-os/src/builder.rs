@@ -16,9 +16,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Definition, Image, OsError, Source, SourceError,
-    cache::Record,
     debootstrap::{Debootstrap, Run, Variant, quote_path},
     definition::{GuestFile, SETUP},
+    image::Record,
     lock::{BUILD, POLL_INTERVAL, acquire_lock},
     paths::BuildPaths,
     prebuilt::Prebuilt,

@@ -18,19 +18,23 @@
 //!     …                anything else is a build under way, or what a killed one left
 //! ```
 
+mod swarm_templates;
+
 use std::{io, path::Path};
 
 use fs_err as fs;
-use serde::{Deserialize, Serialize};
 use skep_store::{Lock, StoreError};
 
 use crate::{
-    OsError, image::Image, iso, lock::describe_holder, paths::BuildPaths, scratch,
-    template::Template, vm,
+    OsError,
+    image::{Image, Record, SCHEMA},
+    iso,
+    lock::describe_holder,
+    paths::BuildPaths,
+    scratch,
+    template::Template,
+    vm,
 };
-
-/// The newest supported schema of `image.json`.
-const SCHEMA: u64 = 1;
 
 /// Cache entry of one digest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,28 +60,6 @@ impl Entry {
             Self::Template(template) => &template.digest,
             Self::Unfinished { digest, .. } => digest,
         }
-    }
-}
-
-/// `image.json`.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Record {
-    schema: u64,
-    pub(crate) size: u64,
-    pub(crate) release: String,
-    pub(crate) architecture: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) engine: Option<String>,
-}
-
-impl Record {
-    pub(crate) fn new(
-        size: u64,
-        release: String,
-        architecture: String,
-        engine: Option<String>,
-    ) -> Self {
-        Self { schema: SCHEMA, size, release, architecture, engine }
     }
 }
 

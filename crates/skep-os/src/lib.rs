@@ -55,6 +55,7 @@ mod image;
 pub mod import;
 pub mod iso;
 mod kernel;
+mod kind;
 mod lock;
 mod meter;
 mod netrc;

@@ -32,7 +32,7 @@ use sha2::{Digest, Sha256};
 use skep_model::{MachineName, Mount};
 use skep_pki::Anchor;
 
-use crate::{definition::to_hex, vm};
+use crate::definition::to_hex;
 
 /// The version of the seed's format.
 pub(crate) const VERSION: u32 = 2;
@@ -234,7 +234,7 @@ fn mount_line(number: usize, mount: &Mount) -> Result<String, SeedError> {
     let path = mount.machine.to_str().filter(|path| !path.contains(char::is_control));
     let path = path.ok_or_else(|| SeedError::Mount(mount.machine.clone()))?;
     let mode = if mount.read_only { "ro" } else { "rw" };
-    Ok(format!("{} {mode} {path}\n", vm::mount_tag(number)))
+    Ok(format!("{} {mode} {path}\n", mount_tag(number)))
 }
 
 struct File {
@@ -316,6 +316,11 @@ pub(crate) fn finish_archive(tar: tar::Builder<Vec<u8>>) -> Vec<u8> {
     let mut bytes = tar.into_inner().expect("finishing a tar archive in memory should succeed");
     bytes.flush().expect("flushing memory should succeed");
     bytes
+}
+
+/// The tag of the 9p device for a machine's host directory with this number, from 0.
+pub fn mount_tag(number: usize) -> String {
+    format!("skep{number}")
 }
 
 #[cfg(test)]

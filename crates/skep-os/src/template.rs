@@ -7,7 +7,7 @@
 //! A *swarm template* consists of several machines that were saved as nodes of one swarm. There is one per cluster
 //! shape, so their number and age are limited.
 //!
-//! [`Seed::shared_tar`]: crate::Seed::shared_tar
+//! [`Seed::shared_tar`]: skep_os::Seed::shared_tar
 
 mod build;
 mod swarm;
@@ -25,7 +25,7 @@ use skep_store::StoreError;
 use crate::{OsError, VmImage, definition, paths::BuildPaths, vm::file_stamp};
 
 /// The newest supported schema of `template.json`.
-const SCHEMA: u64 = 1;
+pub(crate) const SCHEMA: u64 = 1;
 
 /// The file names in the directory of the digest.
 const MEMORY: &str = "memory";
@@ -83,14 +83,14 @@ pub struct Template {
 
 /// `template.json`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Record {
+pub(crate) struct Record {
     schema: u64,
     image: String,
     name: String,
     /// By their paths in the directory.
     files: BTreeMap<String, File>,
     #[serde(default)]
-    swarm: bool,
+    pub(crate) swarm: bool,
 }
 
 /// A file's metadata when its template was created. The content is not compared, because that would

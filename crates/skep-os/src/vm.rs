@@ -24,6 +24,7 @@ pub use self::{
     disks::{DATA_LABEL, DEFAULT_DISK_BYTES, configuration_disk, copy_disk, make_data_disk},
     image::VmImage,
 };
+pub use crate::seed::mount_tag;
 
 /// The kernel's command line for a machine whose console is `console` (`ttyS0`, `hvc0`, `ttyAMA0`).
 /// Emulated machines get [`EMULATED_OPTIONS`], too.
@@ -53,11 +54,6 @@ pub fn control_port(port: &str) -> String {
 /// ports; see `guest/sv/ports/run`.
 pub fn port_signal(address: SocketAddrV4) -> String {
     format!("skep.ports={address}")
-}
-
-/// The tag of the 9p device for a machine's host directory with this number, from 0.
-pub fn mount_tag(number: usize) -> String {
-    format!("skep{number}")
 }
 
 /// Console message of the guest's init program if there is no base disk, before it powers off. It

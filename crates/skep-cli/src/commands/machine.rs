@@ -5,6 +5,7 @@
 
 pub(super) mod console;
 mod create;
+pub(super) mod env;
 mod flags;
 pub(super) mod info;
 mod inspect;
@@ -45,7 +46,7 @@ pub(super) async fn run(context: &Context, verb: Machine) -> Result<(), Failure>
         Machine::Active { timeout } => info::print_active(context, timeout).await,
         Machine::Config { machine, swarm } => info::print_config(context, &machine, swarm).await,
         Machine::Create(args) => Box::pin(create::create_machine(context, *args)).await,
-        Machine::Env(args) => super::env::print_env(context, &args).await,
+        Machine::Env(args) => env::print_env(context, &args).await,
         Machine::Inspect { machines, format } => {
             inspect::inspect_machines(context, &machines, format.as_deref()).await
         }

@@ -6,8 +6,8 @@ use std::{net::Ipv4Addr, path::Path};
 use ipnet::Ipv4Net;
 use skep_model::Check;
 
-use super::{Taken, overlap, unusable::OVERLAY_POOL};
-use crate::host::HostRoot;
+use super::{Taken, overlap};
+use crate::{host::HostRoot, unusable::OVERLAY_POOL};
 
 /// Used if the default pool has no free part. Engines assign the networks below it to their bridges first.
 const OTHER_POOL: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(172, 28, 0, 0), 14);

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Entry, IsoImage, OsError,
-    cache::Record,
+    image::Record,
     lock::{BUILD, acquire_lock},
     meter::Meter,
     paths::BuildPaths,

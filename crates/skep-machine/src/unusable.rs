@@ -3,10 +3,11 @@
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
+use skep_process::platform::Route;
 
 use crate::vbox_error::VBoxError;
 
-pub(super) const OVERLAY_POOL: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 0, 0, 0), 8);
+pub(crate) const OVERLAY_POOL: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 0, 0, 0), 8);
 
 /// An existing network.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,4 +52,12 @@ pub enum Unusable {
 
 pub(crate) fn not_allowed(allowed: &str) -> String {
     format!("VirtualBox allows host-only addresses in {allowed} only")
+}
+
+/// Returns the network that a route of the host takes. Omits default routes, and the two halves of one that VPNs add,
+/// because they overlap every network.
+pub(crate) fn reserve_route(route: Route) -> Option<Taken> {
+    let subnet = Ipv4Net::with_netmask(route.network, route.netmask).ok()?;
+    let by = format!("the host's route through {}", route.interface);
+    (subnet.prefix_len() >= 8).then_some(Taken { subnet, by })
 }

@@ -2,19 +2,22 @@
 
 use skep_cluster::connect::environment::{make_context, refused_by_cli};
 
-use super::{
-    hand_on,
-    machine::{info::no_swarm_master, lookup::ClusterMachine, selection::named_one},
-    print_text,
-};
 use crate::{
     args::EnvArgs,
+    commands::{
+        hand_on,
+        machine::{info::no_swarm_master, lookup::ClusterMachine, selection::named_one},
+        print_text,
+    },
     context::{Context, variable},
     failure::Failure,
     shell::{self, Endpoint, Shell},
 };
 
-pub(super) async fn print_env(context: &Context, args: &EnvArgs) -> Result<(), Failure> {
+pub(in crate::commands) async fn print_env(
+    context: &Context,
+    args: &EnvArgs,
+) -> Result<(), Failure> {
     if args.unset && !args.machine.is_empty() {
         return Err(Failure::failed("--unset needs no machine")
             .with_theirs("Error: Expected no machine name when the -u flag is present"));
@@ -60,7 +63,7 @@ pub(super) async fn print_env(context: &Context, args: &EnvArgs) -> Result<(), F
     hand_on(&text)
 }
 
-pub(super) fn shell_init(shell: Option<&str>) -> Result<(), Failure> {
+pub(in crate::commands) fn shell_init(shell: Option<&str>) -> Result<(), Failure> {
     let shell = which_shell(shell)?;
     hand_on(&shell::shell_init(shell, "skep"))
 }
