@@ -1,5 +1,5 @@
 //! Files of a crate must not import each other in a cycle, so that a reader of one file needs to
-//! know only the files below it.
+//! know only the files below it. Nor must the modules of one parent, each with all its files.
 //!
 //! A file imports another if a path in it resolves to that file: `crate::…`, `super::…`,
 //! `self::…`, or a module that it declares or imports by name. A re-exported name (`pub use`)
@@ -61,7 +61,12 @@ fn check_crate(folder: &str, files: &[&File]) -> Vec<Finding> {
     let krate = Crate { modules };
     let arrows: BTreeMap<&str, BTreeSet<&str>> =
         krate.modules.values().map(|module| (&*module.file, krate.imported_by(module))).collect();
-    circles(&arrows).into_iter().map(finding).collect()
+    let mut found = circles(&arrows);
+    // A circle of files is often one of modules, too, and would be reported twice.
+    if found.is_empty() {
+        found = krate.find_module_circles(&arrows);
+    }
+    found.into_iter().map(finding).collect()
 }
 
 fn finding(circle: Vec<&str>) -> Finding {
@@ -169,6 +174,26 @@ impl Crate {
         found.filter(|file| !self.is_part_of(file, &module.path)).collect()
     }
 
+    /// Circles among the modules of each parent. A module imports what any of its files imports.
+    fn find_module_circles(&self, arrows: &BTreeMap<&str, BTreeSet<&str>>) -> Vec<Vec<&str>> {
+        let paths: BTreeMap<&str, &Path> =
+            self.modules.values().map(|one| (&*one.file, &one.path)).collect();
+        let mut siblings: BTreeMap<&str, BTreeSet<&str>> =
+            paths.keys().map(|file| (*file, BTreeSet::new())).collect();
+        let all = arrows.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to)));
+        for (from, to) in all.filter(|(_, to)| !is_options_of_driver(to)) {
+            let from = paths[from];
+            let to = paths[to];
+            // The two modules below the last one that both files are part of.
+            let depth = from.iter().zip(to).take_while(|(one, other)| one == other).count();
+            let file_above = |path: &Path| Some(&*self.modules.get(path.get(..=depth)?)?.file);
+            if let Some((from, to)) = file_above(from).zip(file_above(to)) {
+                siblings.entry(from).or_default().insert(to);
+            }
+        }
+        circles(&siblings)
+    }
+
     /// Whether a file is the module at `path`, or a submodule.
     fn is_part_of(&self, file: &str, path: &Path) -> bool {
         self.modules.values().any(|module| module.file == file && module.path.starts_with(path))
@@ -216,6 +241,14 @@ impl Crate {
         }
         Some(&module.file)
     }
+}
+
+/// `DriverOptions` has the options of all drivers. They stay in their drivers' folders, so that a driver changes in one
+/// place, and the rule for files keeps them from importing their driver.
+fn is_options_of_driver(file: &str) -> bool {
+    file.starts_with("crates/skep-machine/src/")
+        && file.ends_with("/options.rs")
+        && file.matches('/').count() == 4
 }
 
 fn parent(path: &Path) -> Path {
@@ -273,6 +306,19 @@ mod tests {
     }
 
     #[test]
+    fn parts_that_import_each_others_module_are_a_circle() {
+        let files = [
+            ("lib.rs", "mod top;\n"),
+            ("top.rs", "mod b;\nmod c;\n"),
+            ("top/b.rs", "mod one;\nmod two;\n"),
+            ("top/b/one.rs", "use crate::top::c::C;\n"),
+            ("top/b/two.rs", "pub struct Two;\n"),
+            ("top/c.rs", "use super::b::two::Two;\npub struct C;\n"),
+        ];
+        assert_eq!(found(&files), ["import cycle with crates/a/src/top/c.rs"]);
+    }
+
+    #[test]
     fn a_module_and_its_parts_count_as_one() {
         let files = [
             ("lib.rs", "mod up;\nmod reach;\n"),
@@ -287,7 +333,11 @@ mod tests {
             ("up/machine.rs", "pub fn g() {}\n"),
             ("reach.rs", "fn f() { crate::up::machine::g() }\n"),
         ];
-        assert_eq!(found(&files), [""; 0], "the part needs nothing of what uses it");
+        assert_eq!(
+            found(&files),
+            ["import cycle with crates/a/src/up.rs"],
+            "a circle of modules, not of files"
+        );
         let files = [
             ("lib.rs", "mod up;\nmod reach;\n"),
             ("up.rs", "mod machine;\npub struct Options;\n"),

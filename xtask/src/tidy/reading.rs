@@ -24,12 +24,8 @@ const EXCEPTIONS: [(&str, &str, &str); 8] = [
     ("crates/skep-read/", "", "the one place"),
     ("crates/skep-engine/src/fake.rs", "", "an engine of the tests, which ask it themselves"),
     ("crates/skep-machine/src/qemu/fake.rs", "", "a monitor of the tests, which ask it themselves"),
-    ("crates/skep-cluster/src/backup/take.rs", ".take(PIECE_BYTES", "one piece of a volume"),
-    (
-        "crates/skep-cluster/src/volumes/data.rs",
-        "File::open(archive)",
-        "streamed, and may be a pipe",
-    ),
+    ("crates/skep-recovery/src/backup/take.rs", ".take(PIECE_BYTES", "one piece of a volume"),
+    ("crates/skep-data/src/volumes/data.rs", "File::open(archive)", "streamed, and may be a pipe"),
     ("crates/skep-store/src/file.rs", "File::open(directory)", "a directory, to lock it"),
     (
         "crates/skep-guest/src/engine.rs",
@@ -37,7 +33,7 @@ const EXCEPTIONS: [(&str, &str, &str); 8] = [
         "a greeting, with a limit and a deadline",
     ),
     (
-        "crates/skep-cluster/src/images/distribute.rs",
+        "crates/skep-deploy/src/images/distribute.rs",
         "part.read_to_end(",
         "`part` takes one piece of an archive",
     ),

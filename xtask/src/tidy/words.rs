@@ -96,7 +96,7 @@ const STANDARD: [&str; 13] = [
 ];
 
 /// Public names of earlier releases.
-const EARLIER: &str = "crates/skep-cluster/src/compat.rs";
+const EARLIER: [&str; 2] = ["crates/skep-cluster/src/compat.rs", "tests/tests/cli/paths.rs"];
 
 /// This file lists them.
 const HERE: &str = "tidy/words.rs";
@@ -110,7 +110,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     for file in tree.files.iter().filter(|file| is_read(file)) {
         for (number, line) in file.lines() {
             let names = NAMES.iter().filter(|(name, _)| has_word(line, name));
-            let phrases = find_phrases(line).filter(|_| file.path != EARLIER);
+            let phrases = find_phrases(line).filter(|_| !EARLIER.contains(&&*file.path));
             findings.extend(names.chain(phrases).map(|(found, standard)| Finding {
                 path: file.path.clone(),
                 line: number,
@@ -184,7 +184,7 @@ mod tests {
                 "crates/a/src/c.rs",
                 "fn what_is_no_file() {}\n// Is no longer used: there is no need.\n",
             ),
-            (EARLIER, "// An update goes on.\nstruct Bringer;\n"),
+            (EARLIER[0], "// An update goes on.\nstruct Bringer;\n"),
             ("SECURITY.md", "Recommend it.\nAn update goes on.\n"),
             ("docs/a.snap", "An update goes on.\n"),
         ];
@@ -193,7 +193,7 @@ mod tests {
         let expected = [
             ("crates/a/src/b.rs".into(), 2),
             ("crates/a/src/c.rs".into(), 1),
-            (EARLIER.into(), 2),
+            (EARLIER[0].into(), 2),
             ("SECURITY.md".into(), 2),
         ];
         assert_eq!(found, expected);
