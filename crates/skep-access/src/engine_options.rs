@@ -41,6 +41,7 @@ pub enum OptionProblem {
     Shaped(String),
 }
 
+/// The name of docker-machine's flag for an engine's variables.
 pub const ENV: &str = "engine-env";
 const OPT: &str = "engine-opt";
 
@@ -206,6 +207,7 @@ pub fn daemon_json(options: &EngineOptions) -> Result<Map<String, Value>, Option
     Ok(keys)
 }
 
+/// Whether a text has the form `KEY=VALUE`.
 pub fn is_pair(text: &str) -> bool {
     text.split_once('=').is_some_and(|(key, _)| !key.is_empty())
 }

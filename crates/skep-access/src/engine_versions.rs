@@ -20,6 +20,7 @@ impl EngineVersions {
         self.0.is_empty()
     }
 
+    /// Returns the machines that have a version of their own.
     pub fn list_machines(&self) -> impl Iterator<Item = &str> {
         self.0.keys().flatten().map(MachineName::as_str)
     }

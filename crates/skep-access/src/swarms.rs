@@ -90,10 +90,12 @@ impl fmt::Display for SwarmConflict {
     }
 }
 
+/// `worker1 is`, `worker1, worker2 are`
 pub fn is_are(names: &[MachineName]) -> String {
     format!("{} {}", format_names(names), if names.len() == 1 { "is" } else { "are" })
 }
 
+/// `manager1, worker1`
 pub fn format_names(names: &[MachineName]) -> String {
     names.iter().map(MachineName::as_str).collect::<Vec<_>>().join(", ")
 }

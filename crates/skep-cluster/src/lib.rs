@@ -28,28 +28,19 @@
 //!
 //! A single [`change`], such as a restart, needs no spec. Its operations go through the same executor.
 //!
-//! The other modules have the code of the operations, and functions that execute a change at once:
+//! The code of the operations is in the crates below. This one re-exports their modules, and adds functions that execute
+//! a change at once:
 //!
-//! | module | purpose |
+//! | crate | modules |
 //! |---|---|
-//! | [`store`] | records, marks of interrupted commands, locks |
-//! | [`connect`] | from a machine's name to its guest, its engine, and a manager of its swarm |
-//! | [`restarts`] | restarts engines in an order that services survive |
-//! | [`certificates`] | CA certificates on all machines, and the TLS certificates of engines |
-//! | [`guard`] | protects the quorum when managers are stopped or removed |
-//! | [`recovery`] | interrupted commands, lost records and lost swarms |
-//! | [`backup`] | a swarm's state and volumes in one file |
-//! | [`upgrade`] | new guest systems and engines, node by node |
-//! | [`images`] | images on all machines, with or without a registry |
-//! | [`deployment`] | what a stack needs on the nodes: builds, images, pinned volumes, directories of this host |
-//! | [`watch`] | follows the files of stacks |
-//! | [`tasks`] | files and ports of running containers |
-//! | [`volumes`] | the volumes of all nodes |
-//! | [`drivers`] | the driver that `auto` selects |
-//! | [`machines`] | creates, starts, stops, provisions and removes machines |
-//! | [`import`] | machines of docker-machine |
-//! | [`snapshots`] | saved swarms and their clones |
-//! | [`support`] | an archive for a bug report, without secrets |
+//! | [`skep_access`] | [`store`], [`connect`], [`drivers`], [`error`], most of [`state`] |
+//! | [`skep_data`] | [`volumes`] |
+//! | [`skep_deploy`] | [`rollout`], [`deployment`], [`images`], [`tasks`], [`watch`] |
+//! | [`skep_spec`] | [`spec`], [`file`](mod@file) |
+//! | [`skep_lifecycle`] | [`machines`], [`guard`], [`restarts`], [`certificates`], [`snapshots`], [`upgrade`], [`import`] |
+//! | [`skep_recovery`] | [`backup`], [`recovery`] |
+//!
+//! [`support`] writes an archive for a bug report, without secrets.
 //!
 //! `tests/simulation` plays random histories of clusters in memory, with faults.
 //!

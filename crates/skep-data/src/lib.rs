@@ -2,7 +2,7 @@
 //!
 //! ```no_run
 //! use skep_access::{ClusterError, connect::nodes::SwarmAccess};
-//! use crate::volumes::list_volumes;
+//! use skep_data::volumes::list_volumes;
 //! use tokio_util::sync::CancellationToken;
 //!
 //! /// Returns the volumes that no service or container uses, as `NODE:VOLUME`.

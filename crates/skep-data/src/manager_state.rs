@@ -143,6 +143,7 @@ impl ManagerState {
         })
     }
 
+    /// Returns its files as the archive that [`unpack`](Self::unpack) reads.
     pub fn pack(&self) -> Result<Vec<u8>, RecoveryError> {
         let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
         let appended =
@@ -150,6 +151,7 @@ impl ManagerState {
         appended.and_then(|()| archive.into_inner()?.finish()).map_err(RecoveryError::damaged)
     }
 
+    /// Returns the ID of the manager's node.
     pub fn node(&self) -> NodeId {
         NodeId::new(self.end.node_id())
     }
@@ -159,6 +161,7 @@ impl ManagerState {
         self.end.position
     }
 
+    /// Whether it needs the swarm's unlock key.
     pub fn is_locked(&self) -> bool {
         self.read_key().is_ok_and(|key| key.is_locked())
     }

@@ -32,13 +32,10 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::build::Builder;
+pub(crate) use self::history::record_deployment;
 pub use self::{
-    binds::list_host_binds,
-    build::ImageBuilds,
-    data::warn_of_new_anonymous_volumes,
-    history::{plan_rollback, record_deployment},
-    images::remove_old_images,
-    pins::VolumePin,
+    binds::list_host_binds, build::ImageBuilds, data::warn_of_new_anonymous_volumes,
+    history::plan_rollback, images::remove_old_images, pins::VolumePin,
 };
 use crate::images::{ImageSource, ImageTransfer};
 
@@ -52,7 +49,7 @@ pub struct Deployment {
     pub options: DeployOptions,
     workflow: Workflow,
     builds: Vec<build::ImageBuild>,
-    /// What the plan of a cluster knows beyond the cluster's record.
+    /// What the plan of a cluster knows beyond the cluster's record. Its planner sets this.
     pub outlook: Outlook,
 }
 

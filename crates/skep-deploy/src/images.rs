@@ -201,6 +201,7 @@ pub async fn check_load(
     Ok(answers)
 }
 
+/// Pulls an image on the selected machines. `credentials` are a value of `X-Registry-Auth`.
 pub async fn pull(
     scope: Scope<'_>,
     image: &str,

@@ -3,7 +3,7 @@
 //! ```no_run
 //! use skep_access::{Cluster, ClusterError};
 //! use skep_context::Context;
-//! use crate::snapshots;
+//! use skep_lifecycle::snapshots;
 //!
 //! /// Saves all machines at one moment, with their memory.
 //! async fn save(cluster: &Cluster, now: u64, context: Context<'_>) -> Result<(), ClusterError> {

@@ -202,6 +202,7 @@ pub fn check_save(cluster: &Cluster, name: &str) -> Result<(), ClusterError> {
     check_unused(cluster, name)
 }
 
+/// Refuses a cluster whose driver cannot suspend machines.
 pub fn check_driver(record: &ClusterRecord) -> Result<(), ClusterError> {
     match record.driver.features().suspends {
         true => Ok(()),
@@ -304,7 +305,7 @@ async fn write_snapshot(
 /// # Errors
 /// [`ClusterError::Snapshot`] before anything changes, if the snapshot does not exist, or if
 /// machines run and `running_too` is not set; [`ClusterError::Machine`], [`ClusterError::Store`] as
-/// [`save`]; as [`wake`](skep_cluster::machines::standby::wake) when the restored machines start.
+/// [`save`]; as [`start_all`](crate::machines::switch_all::start_all) when the restored machines start.
 pub async fn restore(
     home: &Home,
     cluster: &ClusterName,

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! After a failure the upgrade stops. A manager keeps a newer major version that may have written its state.
-//! A machine with a mark is the first of the next upgrade. [`change::upgrade`](skep_cluster::change::upgrade()) runs one.
+//! A machine with a mark is the first of the next upgrade. `skep_cluster::change::upgrade` runs one.
 
 mod evacuation;
 mod health;

@@ -7,7 +7,7 @@
 //! A *swarm template* consists of several machines that were saved as nodes of one swarm. There is one per cluster
 //! shape, so their number and age are limited.
 //!
-//! [`Seed::shared_tar`]: skep_os::Seed::shared_tar
+//! [`Seed::shared_tar`]: crate::Seed::shared_tar
 
 mod build;
 mod swarm;

@@ -1,4 +1,4 @@
-//! Backups of a swarm's state and volumes. [`change`](skep_cluster::change) takes, verifies and restores them.
+//! Backups of a swarm's state and volumes. `skep_cluster::change` takes, verifies and restores them.
 //!
 //! `docs/backups.md` describes the format. Encryption needs the feature `encryption`.
 

@@ -4,7 +4,7 @@
 //! use std::path::Path;
 //!
 //! use skep_access::ClusterError;
-//! use crate::backup::{Backup, BackupKey};
+//! use skep_recovery::backup::{Backup, BackupKey};
 //! use tokio_util::sync::CancellationToken;
 //!
 //! /// Checks a backup, and describes its contents.

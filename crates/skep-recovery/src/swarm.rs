@@ -72,7 +72,7 @@ pub struct Recovery {
     /// New addresses among the nodes.
     pub addresses: BTreeMap<MachineName, Ipv4Addr>,
     /// The addresses of the manager's node, and of those that join.
-    pub node_addresses: BTreeMap<MachineName, NodeAddresses>,
+    pub(crate) node_addresses: BTreeMap<MachineName, NodeAddresses>,
     /// Managers that must not start again.
     pub gone: Vec<MachineName>,
     pub pins: Corrections,
@@ -83,7 +83,7 @@ pub struct Recovery {
     /// What a restoration replaces, and any other recovery returns to.
     pub replaced: Option<Replaced>,
     /// The state that a restoration replaces, unless the store has it already.
-    pub replaced_state: Option<Arc<ManagerState>>,
+    pub(crate) replaced_state: Option<Arc<ManagerState>>,
 }
 
 /// Where a manager gets the swarm's state from.
@@ -120,6 +120,7 @@ impl Source {
 }
 
 impl Recovery {
+    /// Returns a recovery that only restarts the swarm on `manager`.
     pub fn new(manager: &MachineName, source: Source) -> Self {
         Self {
             findings: Vec::new(),

@@ -25,7 +25,7 @@ use crate::file::{Node, Settings};
 /// The desired state of a cluster. Omitted values stay unchanged, or get a default in a new cluster.
 ///
 /// ```
-/// use crate::ClusterSpec;
+/// use skep_spec::ClusterSpec;
 ///
 /// let mut spec = ClusterSpec::with_nodes(3, 2);
 /// spec.publish.push("8080:80".parse()?);
@@ -41,7 +41,7 @@ pub struct ClusterSpec {
     pub nodes: Nodes,
     /// The size of all machines.
     pub size: Size,
-    /// The engines of new machines. Existing ones must have theirs: see [`upgrade`](skep_cluster::upgrade).
+    /// The engines of new machines. Existing ones must have theirs, or be upgraded first.
     pub engine_versions: EngineVersions,
     /// Directories of this host to mount in all machines, as absolute paths, in addition to existing ones.
     pub mounts: Vec<Mount>,

@@ -3,7 +3,7 @@
 //! Unknown keys and wrong types are errors, with their position and the most similar key. Omitted values stay
 //! unchanged, or get a default.
 //!
-//! [`ClusterFile`] converts a file to a [`ClusterSpec`](crate::ClusterSpec), and [`File::describe`] a cluster to a file.
+//! [`ClusterFile`](crate::ClusterFile) converts a file to a [`ClusterSpec`](crate::ClusterSpec), and [`File::describe`] a cluster to a file.
 
 mod describe;
 mod engine;
@@ -87,7 +87,7 @@ pub struct File {
     pub stack: BTreeMap<String, Stack>,
 }
 
-/// A stack's files. [`ClusterFile`] also has its other settings.
+/// A stack's files. [`ClusterFile`](crate::ClusterFile) also has its other settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(from = "WrittenStack")]
 pub struct Stack {

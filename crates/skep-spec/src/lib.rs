@@ -1,7 +1,7 @@
 //! The desired state of a cluster, and the file `skep.toml` that describes it.
 //!
 //! ```no_run
-//! use crate::ClusterFile;
+//! use skep_spec::ClusterFile;
 //!
 //! /// Returns the names of the stacks in a cluster file.
 //! fn list_stacks() -> Result<Vec<String>, Box<dyn std::error::Error>> {

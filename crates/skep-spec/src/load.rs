@@ -65,7 +65,7 @@ impl ClusterFile {
         self
     }
 
-    /// Reads also the rules for a [`Watcher`](skep_cluster::watch::Watcher).
+    /// Reads also the rules for a [`FileWatcher`](skep_deploy::watch::FileWatcher).
     #[must_use]
     pub fn with_watch_rules(mut self, watches: bool) -> Self {
         self.options.watches = watches;
@@ -108,7 +108,7 @@ impl ClusterFile {
     /// file names. Changes nothing.
     ///
     /// A file without nodes keeps those in the cluster's record. If that may be lost, call
-    /// [`rebuild`](skep_cluster::rebuild::rebuild) first.
+    /// [`rebuild`](skep_access::rebuild::rebuild) first.
     ///
     /// # Errors
     /// [`ClusterError::Request`] for an unreadable file, an invalid node or an unknown host;

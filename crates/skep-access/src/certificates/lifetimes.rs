@@ -36,6 +36,7 @@ pub async fn lifetimes(cluster: &Cluster, cancel: &CancellationToken) -> Vec<Lif
     join_all(each).await.into_iter().filter_map(|one| one.ok()?.ok()).flatten().collect()
 }
 
+/// Returns the lifetimes of one machine's certificates.
 pub async fn machine_lifetimes(
     cluster: &Cluster,
     machine: &MachineRecord,

@@ -34,6 +34,7 @@ pub struct Answers<T> {
 }
 
 impl<'a> Scope<'a> {
+    /// Returns the selected machines.
     pub fn meant(&self) -> Result<Vec<&'a MachineRecord>, ClusterError> {
         if self.machines.is_empty() {
             return Ok(self.cluster.record().machines.iter().collect());

@@ -19,6 +19,7 @@ impl Cluster {
             .map(|chosen| chosen.version))
     }
 
+    /// Records the engine of a machine's guest system; `None` for the default.
     pub fn save_chosen_engine(
         &self,
         machine: &MachineName,

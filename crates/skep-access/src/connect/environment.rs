@@ -122,7 +122,7 @@ pub fn context_name(cluster: &ClusterName, machine: &MachineName) -> String {
 }
 
 /// Creates or updates the docker context for a machine's engine, and returns its name: `skep-CLUSTER-MACHINE`. The
-/// cluster's record keeps the name, so that [`down`](skep_cluster::machines::down::down) removes the context.
+/// cluster's record keeps the name, so that the context is removed with the cluster.
 ///
 /// # Errors
 /// [`ClusterError::Docker`] if the docker CLI is missing or fails; as [`engine_access`].

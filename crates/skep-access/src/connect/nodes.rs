@@ -211,6 +211,7 @@ impl SwarmAccess {
         })
     }
 
+    /// Logs in to the machine of a node.
     pub async fn log_in(
         &self,
         node: &NodeEngine,

@@ -54,6 +54,7 @@ impl Cluster {
         }
     }
 
+    /// Returns a cluster with a record that the caller has read or changed.
     pub fn new(home: &Home, record: ClusterRecord) -> Self {
         Self { home: home.clone(), record, checked: Arc::default() }
     }
@@ -129,6 +130,7 @@ impl Cluster {
         self.home.login(&self.id(machine))
     }
 
+    /// Returns a machine's address among the nodes.
     pub fn cluster_address(&self, machine: &MachineRecord) -> Result<Ipv4Addr, ClusterError> {
         self.record.address(machine).ok_or_else(|| ClusterError::NotMade {
             machine: machine.name.clone(),

@@ -58,6 +58,7 @@ pub enum RecoveryError {
 }
 
 impl RecoveryError {
+    /// Returns [`RecoveryError::DamagedState`].
     pub fn damaged(reason: impl std::fmt::Display) -> Self {
         Self::DamagedState { reason: reason.to_string() }
     }

@@ -44,6 +44,7 @@ fn there_are(names: &[String]) -> String {
     }
 }
 
+/// Converts an error with a file of a snapshot, for [`Result::map_err`].
 pub fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SnapshotError {
     let path = path.to_owned();
     move |source| SnapshotError::Io { action, path, source }

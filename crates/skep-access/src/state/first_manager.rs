@@ -17,6 +17,7 @@ use skep_model::MachineName;
 
 use crate::swarms::SwarmConflict;
 
+/// What is known of a machine while its cluster starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Seen {
     /// It has not responded yet. If it existed before, it may be a node of a swarm.
@@ -43,6 +44,7 @@ pub enum Part {
     Node,
 }
 
+/// The swarm that machines join, or why none is chosen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
     /// Not decidable yet.

@@ -81,6 +81,7 @@ pub fn plan(home: &Home, name: &ClusterName) -> Result<Lock, StoreError> {
     Lock::try_acquire(&path, &format!("cluster {name}"), &home.settings().holder)
 }
 
+/// Takes a machine's lock, without waiting.
 pub fn lock_machine(
     home: &Home,
     cluster: &ClusterName,

@@ -60,6 +60,7 @@ impl<T> Mark<T> {
         Self { path, value: PhantomData }
     }
 
+    /// Whether its file exists.
     pub fn is_set(&self) -> bool {
         self.path.exists()
     }
@@ -69,17 +70,20 @@ impl<T> Mark<T> {
         self.path.with_extension("tar.gz")
     }
 
+    /// Removes the mark, and the file that belongs to it.
     pub fn clear_with_attachment(&self) -> Result<(), StoreError> {
         self.clear()?;
         skep_store::file::remove(&self.attachment())
     }
 
+    /// Removes the mark, if it is set.
     pub fn clear(&self) -> Result<(), StoreError> {
         skep_store::file::remove(&self.path)
     }
 }
 
 impl<T: Serialize + DeserializeOwned> Mark<T> {
+    /// Writes the mark atomically.
     pub fn set(&self, value: T) -> Result<(), StoreError> {
         write_json(&self.path, &Stored { schema: SCHEMA, value })
     }
@@ -98,6 +102,7 @@ impl<T: Serialize + DeserializeOwned> Mark<T> {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Nothing {}
 
+/// The kind of a command for a whole cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verb {
@@ -143,10 +148,12 @@ pub struct Deployed {
     pub replaced: Vec<String>,
 }
 
+/// The mark of a stack's last deployment.
 pub fn deployment(home: &Home, cluster: &ClusterName, stack: &str) -> Mark<Deployed> {
     Mark::at(home.layout().cluster(cluster).directory().join(format!("stack-{stack}.json")))
 }
 
+/// The place and the time of a backup.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LastBackup {
     pub path: PathBuf,
@@ -155,20 +162,24 @@ pub struct LastBackup {
     pub swarm: String,
 }
 
+/// The mark of a cluster's last backup.
 pub fn last_backup(home: &Home, cluster: &ClusterName) -> Mark<LastBackup> {
     Mark::at(home.layout().cluster(cluster).directory().join("last-backup.json"))
 }
 
+/// The path of a cluster file.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Origin {
     /// An absolute path without links, which need not be UTF-8.
     pub file: OsString,
 }
 
+/// The mark of the file that was last applied to a cluster.
 pub fn origin(home: &Home, cluster: &ClusterName) -> Mark<Origin> {
     Mark::at(home.layout().cluster(cluster).directory().join("origin.json"))
 }
 
+/// What another run needs to continue a recovery.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Recovering {
     /// The machine that gets the state.
@@ -216,6 +227,7 @@ pub struct Replaced {
 }
 
 impl Replaced {
+    /// Gives a record the swarm, the roles and the nodes that it had before.
     pub fn apply_to(&self, record: &mut ClusterRecord) {
         record.swarm.clone_from(&self.swarm);
         for machine in &mut record.machines {
@@ -226,6 +238,7 @@ impl Replaced {
     }
 }
 
+/// A volume that a restoration replaces, with those that its machine had before.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ReplacedVolume {
     pub machine: MachineName,
@@ -234,6 +247,7 @@ pub struct ReplacedVolume {
     pub existing: BTreeSet<String>,
 }
 
+/// The addresses with which a node has joined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeAddresses {
     pub advertise: SocketAddr,
@@ -241,10 +255,12 @@ pub struct NodeAddresses {
     pub data_path: IpAddr,
 }
 
+/// The mark of the addresses that a machine's node keeps through a recovery.
 pub fn addresses(machine: &MachineLayout) -> Mark<NodeAddresses> {
     Mark::at(machine.directory().join("node-addresses.json"))
 }
 
+/// A manager that its swarm has continued without.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Gone {
     /// The mark is obsolete once the machine has another node.
@@ -253,14 +269,17 @@ pub struct Gone {
     pub is_declared: bool,
 }
 
+/// The mark of a manager that must not start with its cluster.
 pub fn gone(machine: &MachineLayout) -> Mark<Gone> {
     Mark::at(machine.directory().join("gone.json"))
 }
 
+/// The mark of a recovery that has begun.
 pub fn recovery(home: &Home, cluster: &ClusterName) -> Mark<Recovering> {
     Mark::at(home.layout().cluster(cluster).directory().join("recovery.json"))
 }
 
+/// The engine version of a machine's guest system.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ChosenEngine {
     pub version: EngineVersion,
@@ -282,6 +301,7 @@ pub struct BeforeUpgrade {
     pub services: BTreeMap<skep_service::api::Id, usize>,
 }
 
+/// The mark of a machine whose upgrade has begun.
 pub fn upgrade(machine: &MachineLayout) -> Mark<BeforeUpgrade> {
     Mark::at(machine.directory().join("upgrade.json"))
 }

@@ -140,10 +140,8 @@ async fn compare_restored(
         .iter()
         .map(|node| (node.name.clone(), machine.name.clone()))
         .collect();
-    let recovery = Recovery {
-        leaving: vec![machine.name.clone()],
-        ..Recovery::new(&machine.name, Source::Backup(backup.clone(), Some(machines)))
-    };
+    let mut recovery = Recovery::new(&machine.name, Source::Backup(backup.clone(), Some(machines)));
+    recovery.leaving = vec![machine.name.clone()];
     Change::<()>::new(Executor::of_cluster(cluster, context), move || {
         ready(Ok(list_phases(recovery.clone())))
     })

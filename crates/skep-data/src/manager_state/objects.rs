@@ -65,6 +65,7 @@ impl StoredObjects {
         Some(())
     }
 
+    /// Returns the labels of each node; `None` if they cannot be read.
     pub fn list_labels(&self) -> Option<NodeLabels> {
         let of_node = |node| -> Option<_> {
             let labels = select(node, &LABELS)?.into_iter();

@@ -107,6 +107,7 @@ impl fmt::Display for Data {
     }
 }
 
+/// Whether an engine has chosen the name of a volume.
 pub fn is_anonymous(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

@@ -78,6 +78,7 @@ pub struct VolumeFiles {
 }
 
 impl VolumeFiles {
+    /// Opens a volume of a node, which need not exist.
     pub async fn open(
         access: &SwarmAccess,
         place: &VolumePlace,
@@ -157,6 +158,7 @@ impl VolumeFiles {
         Ok(containers.iter().any(|container| !is_of_services(container, &self.shared_with)))
     }
 
+    /// Refuses a volume that a running container mounts, or that is not local.
     pub async fn check_unused(&self, cancel: &CancellationToken) -> Result<(), ClusterError> {
         self.inspect(cancel).await?;
         match self.is_mounted(cancel).await? {
@@ -304,6 +306,7 @@ impl VolumeFiles {
     }
 }
 
+/// Copies a volume, and verifies the copy. The caller holds the target's lock.
 pub async fn copy_volume(
     access: &SwarmAccess,
     from: &VolumePlace,

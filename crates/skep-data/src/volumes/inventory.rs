@@ -57,6 +57,7 @@ impl Inventory {
         Self::take(access, Depth::Brief, cancel).await
     }
 
+    /// Asks the manager and all nodes. Those that do not answer are [`silent`](Self::silent).
     pub async fn take(
         access: &SwarmAccess,
         depth: Depth,

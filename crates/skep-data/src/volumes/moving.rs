@@ -202,6 +202,7 @@ async fn check_containers(
 }
 
 impl VolumeMove {
+    /// Returns its lines in a plan, each with its consequence.
     pub fn list_steps(&self) -> Vec<(String, &'static str)> {
         let Self { group, from, to, left_behind, agents } = self;
         let text = format!("~ move volume {} from {from} to {to}", group.format_volumes());
@@ -215,6 +216,7 @@ impl VolumeMove {
         steps
     }
 
+    /// Moves the volumes, or continues an interrupted move. The caller holds the locks of both machines.
     pub async fn run(
         &self,
         access: &SwarmAccess,

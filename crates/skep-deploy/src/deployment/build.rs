@@ -131,6 +131,7 @@ impl ImageBuilds {
         self.builds.iter().map(|build| build.service.as_str()).collect()
     }
 
+    /// Runs the builds: in parallel with BuildKit, else one after the other.
     pub async fn run(&self, context: Context<'_>) -> Result<(), ClusterError> {
         let builder =
             self.builder.as_ref().ok_or_else(|| ClusterError::request("no engine can build"))?;

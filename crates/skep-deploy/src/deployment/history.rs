@@ -55,7 +55,7 @@ fn is_job(Service { id, spec, .. }: &Service, tasks: &[Task]) -> bool {
 }
 
 /// Records the versions that a plan is about to replace.
-pub async fn record_deployment(
+pub(crate) async fn record_deployment(
     cluster: &Cluster,
     manager: &Engine,
     plan: &Plan,

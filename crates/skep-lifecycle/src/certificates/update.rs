@@ -130,7 +130,7 @@ pub async fn install_on_machines(
 /// Lists the certificates that were installed on each running machine.
 ///
 /// # Errors
-/// As [`install`](skep_cluster::certificates::install).
+/// [`ClusterError::NoMachine`]. The errors of single machines are in their answers.
 pub async fn list(scope: Scope<'_>) -> Result<Answers<Vec<Listed>>, ClusterError> {
     let cancel = scope.context.cancel;
     let work = async |guest| Ok(certificate::list(&guest, cancel).await?);
@@ -172,11 +172,11 @@ pub async fn remove_from_machines(
     Ok(Removal { named, machines })
 }
 
-/// Returns the certificates that [`remove`](skep_cluster::certificates::remove) would remove, and the machines that did not respond. Of some certificates,
+/// Returns the certificates that [`remove_from_machines`] would remove, and the machines that did not respond. Of some certificates,
 /// only the name is known.
 ///
 /// # Errors
-/// As [`remove`](skep_cluster::certificates::remove).
+/// [`ClusterError::AmbiguousCertificate`] if a selector matches several; as [`list`].
 pub async fn find(
     scope: Scope<'_>,
     selectors: &[String],
@@ -280,7 +280,7 @@ fn meant_by(
 /// Checks from inside each machine that a server's certificate chain ends in one of `roots`.
 ///
 /// # Errors
-/// As [`install`](skep_cluster::certificates::install).
+/// [`ClusterError::NoMachine`]. The errors of single machines are in their answers.
 pub async fn verify(
     scope: Scope<'_>,
     server: &Server,

@@ -49,19 +49,23 @@ pub struct ImportedMachine {
 }
 
 impl ImportedMachine {
+    /// Returns its name in the cluster.
     pub fn name(&self) -> &MachineName {
         &self.taken.name
     }
 
+    /// Returns the cluster that it is added to.
     pub fn cluster(&self) -> &ClusterName {
         &self.cluster
     }
 
+    /// Returns its driver in this store.
     pub fn driver(&self) -> DriverKind {
         self.taken.record.options.kind()
     }
 }
 
+/// Records a machine with its keys, or completes an interrupted import.
 pub async fn import_machine(
     home: &Home,
     machine: &ImportedMachine,

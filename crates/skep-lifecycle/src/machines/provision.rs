@@ -52,6 +52,7 @@ pub struct MachineProvisioner<'a> {
     pub context: Context<'a>,
 }
 
+/// A machine whose engine responds.
 pub struct Provisioned {
     pub engine: Engine,
     /// Whether the engine was running already, and must restart to read its new certificates. That

@@ -168,7 +168,7 @@ async fn forward_to_registry(
     Ok(registry::mirror(guest, Some(&own.mirror()), cancel).await?)
 }
 
-/// Returns the registry that [`create`](super::create) would create, or the existing one.
+/// Returns the registry that [`create_registry`] would create, or the existing one.
 ///
 /// # Errors
 /// [`ClusterError::Request`], [`ClusterError::NoMachine`] if it is impossible.

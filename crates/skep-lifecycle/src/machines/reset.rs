@@ -6,6 +6,7 @@ use skep_guest::{Command, certificate::restart_engine};
 use skep_model::MachineName;
 use skep_swarm::{LocalNodeState, Swarm, options::MANAGER_PORT};
 
+/// Saves a manager's files on its own disk, under a name with the current time.
 pub async fn save_state(
     cluster: &Cluster,
     machine: &MachineName,

@@ -45,7 +45,7 @@ pub enum Identity {
 pub struct Copies {
     /// Running clones, with all nodes ready.
     pub awake: Vec<Cluster>,
-    /// Suspended clones, because this host's processors cannot run more. [`wake`](skep_cluster::machines::standby::wake) resumes them nevertheless.
+    /// Suspended clones, because this host's processors cannot run more. [`start_all`](crate::machines::switch_all::start_all) resumes them nevertheless.
     pub at_rest: Vec<Cluster>,
 }
 
@@ -82,7 +82,7 @@ pub async fn clone_now(
 ///
 /// # Errors
 /// [`ClusterError::Snapshot`] before anything changes, if the snapshot does not exist or a name is
-/// taken; [`ClusterError::Machine`] if a machine cannot be cloned; as [`wake`](skep_cluster::machines::standby::wake) when the
+/// taken; [`ClusterError::Machine`] if a machine cannot be cloned; as [`start_all`](crate::machines::switch_all::start_all) when the
 /// clones resume.
 pub async fn clone(
     home: &Home,

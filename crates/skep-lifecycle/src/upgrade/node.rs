@@ -76,6 +76,7 @@ pub(super) fn find_node<'s>(
 }
 
 impl NodeUpgrade {
+    /// Returns its lines in a plan, each with its consequence.
     pub fn list_steps(&self) -> Vec<(String, &'static str)> {
         let machine = &self.machine;
         let from = self.before.version;

@@ -49,6 +49,7 @@ pub(crate) struct OmittedData {
     pub(crate) reason: String,
 }
 
+/// A node of the swarm at the time of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedNode {
     pub(crate) id: NodeId,
@@ -57,6 +58,7 @@ pub struct SavedNode {
     pub(crate) role: Role,
 }
 
+/// An object of the swarm, with the version that a backup has at least.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Object {
     pub kind: String,
@@ -65,6 +67,7 @@ pub struct Object {
     pub version: u64,
 }
 
+/// A volume in a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedVolume {
     pub node: String,

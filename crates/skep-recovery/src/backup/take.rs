@@ -81,6 +81,7 @@ pub fn choose_manager(
         .ok_or_else(|| ClusterError::refusal("no machine is a reachable manager", ""))
 }
 
+/// Writes a backup from a manager's state, and records it as the cluster's last one.
 pub async fn take_backup(
     cluster: &Cluster,
     manager: &MachineName,
