@@ -391,3 +391,6 @@ impl Run<'_> {
         *lock(&self.locks) = HeldLocks::default();
     }
 }
+
+#[cfg(test)]
+mod tests;
