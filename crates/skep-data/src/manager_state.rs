@@ -192,7 +192,8 @@ impl ManagerState {
             let mut applied = 0;
             if let Some(file) = list_files(SNAPSHOTS, ".snap").next_back() {
                 let (index, sealed) = read_snapshot_file(file)?;
-                (objects, applied) = (StoredObjects::of_snapshot(&key.decrypt(sealed)?)?, index);
+                objects = StoredObjects::of_snapshot(&key.decrypt(sealed)?)?;
+                applied = index;
             }
             for sealed in list_requests(list_files(LOGS, ".wal"), applied)? {
                 objects.apply(&key.decrypt(&sealed)?)?;

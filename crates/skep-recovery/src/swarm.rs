@@ -214,10 +214,12 @@ impl Recovery {
             if let Some((_, role, former)) =
                 self.joining.iter().find(|(name, ..)| *name == machine.name)
             {
-                (machine.role, machine.node) = (Some(*role), former.clone());
+                machine.role = Some(*role);
+                machine.node.clone_from(former);
             } else if let Some(state) = self.source.state().filter(|_| machine.name == self.manager)
             {
-                (machine.role, machine.node) = (Some(Role::Manager), Some(state.node()));
+                machine.role = Some(Role::Manager);
+                machine.node = Some(state.node());
             } else if machine.node == self.source.state().map(ManagerState::node) {
                 machine.node = None;
             }
@@ -280,7 +282,8 @@ impl Recovery {
             let mark = marks::recovery(cluster.home(), &cluster.record().name);
             if mark.get()?.is_some_and(|mark| mark.backup.is_some()) {
                 update_mark(cluster, |mark| {
-                    (mark.stage, mark.replaced) = (RecoveryStage::Joining, None);
+                    mark.stage = RecoveryStage::Joining;
+                    mark.replaced = None;
                 })?;
                 return Ok(skep_store::file::remove(&mark.attachment())?);
             }

@@ -109,7 +109,8 @@ fn record_steps(record: &mut ClusterRecord, Assembly { spec, steps, survey, .. }
             let role = there.role;
             node.shape(there);
             // Its role in the swarm stays until a separate step changes that.
-            (there.role, there.script) = (role.or(there.role), None);
+            there.role = role.or(there.role);
+            there.script = None;
         }
     }
 }

@@ -126,7 +126,8 @@ impl<'a> SwarmTemplate<'a> {
         let found = Template::use_swarm(&home.layout().os(), &digest, home.now());
         let Ok(Some(directory)) = found else { return Ok(None) };
         let mut record = self.cluster.record().clone();
-        (record.swarm, record.shares_secrets) = (fit.swarm.clone(), true);
+        record.swarm.clone_from(&fit.swarm);
+        record.shares_secrets = true;
         for machine in &mut record.machines {
             machine.node = fit.copies.get(&machine.name).map(|node| node.id.clone());
         }

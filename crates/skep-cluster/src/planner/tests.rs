@@ -23,7 +23,8 @@ fn done(state: &mut ClusterState, step: &Step, to: &ClusterState) {
         }
         Step::Join { machine, role } => {
             let machine = state.machines.get_mut(&machine).unwrap();
-            (machine.health, machine.role) = (Health::Node, role);
+            machine.health = Health::Node;
+            machine.role = role;
         }
         Step::Renew { machine } => state.machines.get_mut(&machine).unwrap().is_due = false,
         Step::ForgetFormer { machine } => {
@@ -129,7 +130,9 @@ fn found() -> impl Strategy<Value = ClusterState> {
 /// Turns a state into a desired one: all machines are nodes, ports are only added, and completed scripts stay.
 fn wanted(mut state: ClusterState, found: &ClusterState) -> ClusterState {
     for (name, machine) in &mut state.machines {
-        (machine.health, machine.is_due, machine.has_former) = (Health::Node, false, false);
+        machine.health = Health::Node;
+        machine.is_due = false;
+        machine.has_former = false;
         let before = found.machines.get(name).and_then(|there| there.script.clone());
         machine.script = machine.script.take().or(before);
     }
@@ -149,7 +152,7 @@ proptest! {
         for (name, machine) in &to.machines {
             if !from.machines.contains_key(name) {
                 let new = state.machines.get_mut(name).unwrap();
-                (new.size, new.engine) = (machine.size, machine.engine.clone());
+                new.size = machine.size; new.engine = machine.engine.clone();
             }
         }
         prop_assert_eq!(&state, &to);

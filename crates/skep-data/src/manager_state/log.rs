@@ -156,7 +156,9 @@ impl LogEnd {
     fn append_entry(&mut self, file: &mut Vec<u8>, kind: i32, data: Vec<u8>) {
         let term = self.state.term.max(self.position.0);
         let index = self.position.1.saturating_add(1);
-        (self.position, self.state.term, self.state.commit) = ((term, index), term, index);
+        self.position = (term, index);
+        self.state.term = term;
+        self.state.commit = index;
         self.append_record(file, ENTRY, Entry { kind, term, index, data }.encode_to_vec());
         self.append_record(file, STATE, self.state.encode_to_vec());
     }

@@ -116,7 +116,8 @@ impl<'a> Examination<'a> {
                 self.plan_restart(manager, Source::Copy(state.into()), finding, |_| false);
             for (name, role, former) in &mut recovery.joining {
                 let machine = self.cluster.machine(name.as_str())?;
-                (*role, *former) = (machine.role.unwrap_or(Role::Worker), machine.node.clone());
+                *role = machine.role.unwrap_or(Role::Worker);
+                former.clone_from(&machine.node);
             }
             recovery
         };

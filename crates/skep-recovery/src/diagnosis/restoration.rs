@@ -159,8 +159,8 @@ impl Examination<'_> {
         recovery.findings = vec![(format!("the backup has {manifest}"), LOSES_CHANGES)];
         for (machine, role, former) in &mut recovery.joining {
             let node = nodes.iter().find(|node| machines.get(&node.name) == Some(machine));
-            (*role, *former) =
-                (node.map_or(*role, |node| node.role), node.map(|node| node.id.clone()));
+            *role = node.map_or(*role, |node| node.role);
+            *former = node.map(|node| node.id.clone());
         }
         for node in nodes {
             match machines.get(&node.name) {

@@ -81,7 +81,8 @@ fn judge_volumes(
     }
     let judge = |(node, (volumes, texts)): (String, (_, Vec<_>))| {
         let mut reading = judge_names(kind, &texts);
-        (reading.machine, reading.volumes) = (node, volumes);
+        reading.machine = node;
+        reading.volumes = volumes;
         reading
     };
     nodes.into_iter().map(judge).collect()
