@@ -19,7 +19,6 @@ mod guests;
 mod locks;
 mod membership;
 mod preview;
-mod refusals;
 pub(crate) mod services;
 mod stacks;
 pub(crate) mod swarm;

@@ -1,33 +1,37 @@
 //! Previews: the steps of phases that the guard has cleared, without those whose goals are reached.
 
-use std::{collections::BTreeMap, sync::atomic::Ordering};
+mod refusals;
+mod steps;
+
+use std::sync::atomic::Ordering;
 
 use skep_access::{
-    Cluster, ClusterError,
-    connect::{
-        answers::{Scope, all},
-        engines::swarm_part,
+    ClusterError,
+    connect::{answers::Scope, engines::swarm_part},
+};
+use skep_data::volumes::check_archive;
+use skep_deploy::images;
+use skep_lifecycle::{
+    guard::{GuardApproval, Loss},
+    machines::maintenance::check_machine,
+    snapshots::{check_restore, check_save, clones::check_clone},
+};
+use skep_model::ClusterName;
+use skep_service::drain::DrainPlan;
+use skep_swarm::{Cause, LocalNodeState, NodeState, SwarmError, SwarmUpdate};
+
+use self::{
+    refusals::{of_machine, refuse_host, require_running},
+    steps::{
+        Steps, is_initialized, preview_creation, preview_distrust, preview_images,
+        preview_registry, preview_rollout, preview_trust, with_consequence,
     },
 };
-use skep_deploy::images::{self, ImageSource};
-use skep_guest::certificate::{Listed, restart_due};
-use skep_lifecycle::{
-    certificates::update as certificates,
-    guard::{GuardApproval, Loss},
-    machines::{NewMachine, create::can_take},
-};
-use skep_model::{ClusterName, MachineName};
-use skep_pki::{Anchor, CaCertificate, Registry};
-use skep_service::drain::DrainPlan;
-use skep_swarm::{Cause, LocalNodeState, SwarmError};
-
 use super::{Executor, clearance::Needs};
 use crate::{
-    images::registry::{RegistryRequest, choose},
-    operation::{Operation, Phase, Risk, Step},
+    images::registry::choose,
+    operation::{Operation, Phase, Risk},
 };
-
-type Steps = Vec<(String, &'static str)>;
 
 /// The steps of a [`Change`](crate::change::Change).
 #[derive(Debug, Clone, Default)]
@@ -61,39 +65,33 @@ impl Executor<'_> {
         self.note_shown([]);
         for operation in [&copies].into_iter().chain(phases).flat_map(|phase| &phase.operations) {
             self.note_shown(operation.list_goals());
-            Box::pin(self.check(operation)).await?;
-            Box::pin(self.add_steps(&mut plan, operation, &cleared)).await?;
+            let steps = self.preview_operation(operation, &cleared, &mut plan.cluster);
+            plan.steps.extend(Box::pin(steps).await?);
             plan.operations.push(operation.clone());
         }
         Ok(plan)
     }
 
-    /// Adds the steps of an operation. Those that look at the machines when they run do the same here.
-    async fn add_steps(
+    /// Returns the steps of an operation in the current state, or its refusal.
+    #[expect(clippy::too_many_lines, reason = "one arm for each operation")]
+    async fn preview_operation(
         &self,
-        plan: &mut ActionPlan,
         operation: &Operation,
         cleared: &GuardApproval,
-    ) -> Result<(), ClusterError> {
+        cluster_name: &mut Option<ClusterName>,
+    ) -> Result<Steps, ClusterError> {
         let context = self.context;
         let mut steps = operation.steps();
         match operation {
-            Operation::CreateMachine(new) => steps = self.preview_creation(plan, new).await?,
-            Operation::InitSwarm { machine, options } if !options.force_new_cluster => {
-                match cleared.survey.local(machine).filter(|local| local.node.is_some()) {
-                    Some(local)
-                        if local.is_manager
-                            && local.address == options.addresses.advertise.host() =>
-                    {
-                        steps.clear();
-                    }
-                    Some(_) => {
-                        let action = "initialize a swarm";
-                        return Err(
-                            SwarmError::Foreseen { action, cause: Cause::AlreadyInSwarm }.into()
-                        );
-                    }
-                    None => {}
+            // The steps of these depend on the machines.
+            Operation::CreateMachine(new) => {
+                let (name, creation) = preview_creation(self.place()?.0, new, context).await?;
+                *cluster_name = Some(name);
+                steps = creation;
+            }
+            Operation::InitSwarm { machine, options } => {
+                if is_initialized(cleared.survey.local(machine), options)? {
+                    steps.clear();
                 }
             }
             Operation::JoinSwarm { machine, .. } => {
@@ -120,9 +118,6 @@ impl Executor<'_> {
                     preview_distrust(scope, selectors, registry.as_ref()).await?,
                 );
             }
-            Operation::CreateRegistry(request) => {
-                steps = preview_registry(&self.open_cluster()?, request)?;
-            }
             Operation::LoadImages { machines, sources } => {
                 steps = preview_images(
                     Scope { cluster: &self.open_cluster()?, machines, context },
@@ -131,17 +126,7 @@ impl Executor<'_> {
                 .await?;
             }
             Operation::DeployStack { deployment, .. } => {
-                let rollout = self.preview_stack(deployment).await?;
-                let stack = deployment.project.stack.clone();
-                let changes = rollout.list_changes();
-                // The builds are an operation of their own.
-                let mut needs = rollout.needs().clone();
-                needs.builds = None;
-                steps =
-                    Operation::of_preparations(&needs).iter().flat_map(Operation::steps).collect();
-                steps.extend(
-                    (!changes.is_empty()).then(|| Step::Stack { stack, changes }.to_line()),
-                );
+                let rollout = self.preview_stack(deployment).await?; steps = preview_rollout(deployment, &rollout);
             }
             Operation::RemoveImage { machines, image } => {
                 let scope = Scope { cluster: &self.open_cluster()?, machines, context };
@@ -149,112 +134,129 @@ impl Executor<'_> {
                     steps.clear();
                 }
             }
-            // The steps of the others say what they do in any state.
-            _ => {}
-        }
-        plan.steps.extend(steps);
-        Ok(())
-    }
 
-    async fn preview_creation(
-        &self,
-        plan: &mut ActionPlan,
-        new: &NewMachine,
-    ) -> Result<Steps, ClusterError> {
-        let home = self.place()?.0;
-        let (name, driver) = can_take(home, new, self.context).await?;
-        let mut steps = vec![(format!("+ create {}, with driver {driver}", new.name), "")];
-        if let Ok(cluster) = Cluster::open(home, &name) {
-            let new = std::slice::from_ref(&new.name);
-            let copies = images::plan_copies_for_services(&cluster, &[], new, self.context).await;
-            // Copies that cannot be planned yet are announced when they run.
-            steps.extend(
-                copies
-                    .into_iter()
-                    .flatten()
-                    .flat_map(|copy| Operation::copy_image(copy, true).steps()),
-            );
+            // These may refuse.
+            Operation::Power { machine, power, .. } if power.loss() == Some(Loss::Stop) => {
+                refuse_host(&self.open_cluster()?, machine)?;
+            }
+            Operation::StopCluster { states, .. } => {
+                let cluster = self.open_cluster()?;
+                states.iter().try_for_each(|(machine, _)| refuse_host(&cluster, machine))?;
+            }
+            Operation::Provision { machine }
+            | Operation::RenewCertificates { machine, .. }
+            | Operation::UpgradeEngine { machine } => {
+                let cluster = self.open_cluster()?;
+                let upgrades = matches!(operation, Operation::UpgradeEngine { .. });
+                of_machine(machine, check_machine(&cluster, machine, upgrades))?;
+                require_running(&cluster, machine).await?;
+            }
+            // Only the preview needs the record.
+            Operation::RemoveCluster { .. } => drop(self.open_cluster()?),
+            Operation::UpdateSwarm { update, .. } => self.check_update(update).await?,
+            Operation::RotateCa(rotation) => {
+                let cert_expiry = rotation.cert_expiry;
+                self.check_update(&SwarmUpdate { cert_expiry, ..SwarmUpdate::default() }).await?;
+            }
+            Operation::RotateJoinToken(_) => self.check_update(&SwarmUpdate::default()).await?,
+            Operation::RotateUnlockKey => {
+                let settings = self.find_swarm().await?.settings(context.cancel).await?;
+                if settings.autolock != Some(true) {
+                    return Err(SwarmError::NotAutolocked.into());
+                }
+            }
+            Operation::RemoveNode(node) if node.state == NodeState::Ready && !self.force => {
+                let action = "remove the node";
+                return Err(SwarmError::Foreseen { action, cause: Cause::NotDown }.into());
+            }
+            Operation::CreateRegistry(request) => {
+                let cluster = self.open_cluster()?;
+                require_running(&cluster, &choose(cluster.record(), request)?.machine).await?;
+                steps = preview_registry(&cluster, request)?;
+            }
+            Operation::PullImage { machines, image, .. } => {
+                let scope = Scope { cluster: &self.open_cluster()?, machines, context };
+                images::check_name(scope, image).await?;
+            }
+            Operation::PruneImages { machines, .. } => {
+                let scope = Scope { cluster: &self.open_cluster()?, machines, context };
+                images::check_prune(scope).await?;
+            }
+            Operation::ImportVolume { archive, .. } => check_archive(archive)?,
+            Operation::SaveSnapshot { name, .. } => check_save(&self.open_cluster()?, name)?,
+            Operation::RestoreSnapshot { name, running_too, .. } => {
+                let (home, cluster) = self.place()?;
+                check_restore(home, cluster, name, *running_too, context).await?;
+            }
+            Operation::CloneCluster { snapshot, names, .. } => {
+                let (home, of) = self.place()?;
+                check_clone(home, of, snapshot.as_deref(), names)?;
+            }
+
+            // The guard has decided.
+            Operation::Power { .. }
+            | Operation::RemoveMachines { .. }
+            | Operation::DissolveSwarm
+            | Operation::UpdateNode { .. }
+            | Operation::RemoveNode(_)
+            // Their planners have refused what they would.
+            | Operation::ImportMachine(_)
+            | Operation::StartCluster { .. }
+            | Operation::UnlockNodes { .. }
+            | Operation::BackUpSwarm { .. }
+            | Operation::ExplainRecovery(_)
+            | Operation::BeginUpgrade(_)
+            | Operation::RemoveRegistry
+            | Operation::CopyVolume { .. }
+            | Operation::MoveVolumes(_)
+            | Operation::RemoveVolume(_)
+            | Operation::RemoveSnapshot { .. }
+            | Operation::AdoptHost(_)
+            | Operation::Assemble(_)
+            | Operation::Revive { .. }
+            | Operation::ConfigureEngine { .. }
+            | Operation::RunScript { .. }
+            | Operation::Resize { .. }
+            | Operation::Remount { .. }
+            | Operation::SetClock { .. }
+            | Operation::UpdateMachineNode { .. }
+            | Operation::RemoveStaleNodes { .. }
+            | Operation::LoadNamedImages { .. }
+            // These refuse nothing, or follow an operation that has changed something.
+            | Operation::AwaitTasks(_)
+            | Operation::AwaitLogin { .. }
+            | Operation::AwaitServices { .. }
+            | Operation::RenewStoreCertificates { .. }
+            | Operation::PrepareGuestSystem(_)
+            | Operation::DrainForUpgrade { .. }
+            | Operation::ReplaceSystem { .. }
+            | Operation::UpgradeNode(_)
+            | Operation::ReleaseServices { .. }
+            | Operation::SaveSwarmState { .. }
+            | Operation::BeginRecovery(_)
+            | Operation::ResetNode { .. }
+            | Operation::RestoreVolumes { .. }
+            | Operation::RestartSwarm(_)
+            | Operation::RejoinNode { .. }
+            | Operation::FinishRecovery(_)
+            | Operation::CopyImage { .. }
+            | Operation::BuildImages(_)
+            | Operation::SendImage(_)
+            | Operation::PinVolumes(_)
+            | Operation::CreateDirectory(_)
+            | Operation::ApplyStack(_)
+            | Operation::AwaitStack(_)
+            | Operation::PruneStack(_)
+            | Operation::RestartService(_)
+            | Operation::RemoveStack { .. }
+            | Operation::RemoveService { .. } => {}
         }
-        plan.cluster = Some(name);
         Ok(steps)
     }
-}
 
-fn with_consequence(described: &Steps, steps: Vec<String>) -> Steps {
-    let consequence = described.first().map_or("", |(_, consequence)| consequence);
-    steps.into_iter().map(|step| (step, consequence)).collect()
-}
-
-async fn preview_trust(
-    scope: Scope<'_>,
-    roots: &[CaCertificate],
-    registry: Option<&Registry>,
-) -> Result<Vec<String>, ClusterError> {
-    let record = scope.cluster.record();
-    let machines = scope.meant()?;
-    let listed = all(certificates::list(scope).await?.answers)?;
-    let step = |anchor: Anchor| {
-        let is_anchor = |found: &Listed| {
-            found.registry == anchor.registry
-                && found.certificate.as_ref() == Some(&anchor.certificate)
-        };
-        let installed = |name: &MachineName| listed.iter().find(|(own, _)| own == name);
-        let lacking = machines.iter().filter(|machine| match installed(&machine.name) {
-            Some((_, installed)) => !installed.iter().any(is_anchor),
-            // A machine that is off gets the recorded ones when it starts.
-            None => !record.anchors_of(machine).contains(&anchor),
-        });
-        let lacking: Vec<_> = lacking.map(|machine| machine.name.as_str()).collect();
-        (!lacking.is_empty())
-            .then(|| format!("+ trust {} on {}", anchor.certificate.subject(), lacking.join(", ")))
-    };
-    let mut steps: Vec<_> = Anchor::all_for(roots, registry).into_iter().filter_map(step).collect();
-    // An interrupted installation has copied the files, but not restarted all engines.
-    if steps.is_empty() && registry.is_none() {
-        let Scope { cluster, context, .. } = scope;
-        for (name, _) in &listed {
-            let guest = cluster.guest(cluster.machine(name.as_str())?, context.cancel).await?;
-            let is_due = restart_due(&guest, context.cancel).await?;
-            steps.extend(is_due.then(|| format!("~ restart the engine of {name}")));
-        }
+    /// Checks new settings, and that a manager would receive them.
+    async fn check_update(&self, update: &SwarmUpdate) -> Result<(), ClusterError> {
+        update.check()?;
+        Ok(self.find_swarm().await?.settings(self.context.cancel).await.map(drop)?)
     }
-    Ok(steps)
-}
-
-async fn preview_distrust(
-    scope: Scope<'_>,
-    selectors: &[String],
-    registry: Option<&Registry>,
-) -> Result<Vec<String>, ClusterError> {
-    let (found, silent) = certificates::find(scope, selectors, registry).await?;
-    if found.is_empty() {
-        // They may have the certificate.
-        all(silent)?;
-    }
-    let subjects = found
-        .iter()
-        .map(|(name, one)| one.as_ref().map_or(&*name.fingerprint, CaCertificate::subject));
-    Ok(subjects.map(|subject| format!("- stop trusting {subject}")).collect())
-}
-
-fn preview_registry(cluster: &Cluster, request: &RegistryRequest) -> Result<Steps, ClusterError> {
-    let chosen = choose(cluster.record(), request)?;
-    Ok(match &cluster.record().registry {
-        None => vec![(format!("+ {} on {}", Step::MakeRegistry, chosen.machine), "")],
-        Some(own) if own.upstream == chosen.upstream => Vec::new(),
-        Some(_) => vec![(format!("~ change what the registry on {} mirrors", chosen.machine), "")],
-    })
-}
-
-async fn preview_images(scope: Scope<'_>, sources: &[ImageSource]) -> Result<Steps, ClusterError> {
-    let mut lacking: BTreeMap<String, Vec<MachineName>> = BTreeMap::new();
-    for (machine, images) in all(images::check_load(scope, sources).await?)? {
-        for image in images {
-            lacking.entry(image).or_default().push(machine.clone());
-        }
-    }
-    Ok(lacking
-        .into_iter()
-        .map(|(image, machines)| Step::Image { image, machines }.to_line())
-        .collect())
 }
