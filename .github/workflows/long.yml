@@ -83,7 +83,7 @@ jobs:
       - uses: ./.github/actions/rust
       - run: cargo test --locked --package skep-cluster --test simulation new_histories
 
-  # Programs for the last release must still compile. Three crates are newer, and the library of `skep-cli` is internal.
+  # Programs for the last release must still compile. Nine crates are newer, and the library of `skep-cli` is internal.
   compatibility:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -97,4 +97,13 @@ jobs:
       - run: >-
           cargo semver-checks --baseline-rev 5d01b9b --release-type minor
           --workspace --exclude skep --exclude skep-environment --exclude skep-terminal
-          --exclude skep-cli --exclude skep-tests --exclude xtask
+          --exclude skep-access --exclude skep-data --exclude skep-deploy --exclude skep-spec
+          --exclude skep-lifecycle --exclude skep-recovery
+          --exclude skep-cluster --exclude skep-cli --exclude skep-tests --exclude xtask
+      # cargo-semver-checks does not see what `skep-cluster` re-exports from other crates. Its largest users are the
+      # released command lines.
+      - run: |
+          for release in 81998b12 aa8af321; do
+            git restore --source "$release" --staged --worktree crates/skep-cli
+            cargo check --package skep-cli
+          done
