@@ -69,6 +69,20 @@ jobs:
       - uses: ./.github/actions/rust
       - run: cargo clippy --locked -p skep-machine --no-default-features --features ${{ matrix.driver }} -- -D warnings
 
+  # In a build of the workspace, a crate also gets the features that only other crates enable.
+  single-crates:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    strategy:
+      matrix:
+        crate: [access, data, deploy, spec, lifecycle, recovery]
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - run: cargo test --locked --package skep-${{ matrix.crate }}
+
   # New random histories of simulated clusters.
   histories:
     runs-on: ubuntu-24.04
