@@ -121,12 +121,9 @@ impl Stage {
     fn new(lab: &Lab) -> Self {
         let directory = lab.files().to_owned();
         fs_err::create_dir_all(directory.join("empty")).expect("a directory can be made");
-        let systems = fs_err::read_dir(lab::guest_systems()).expect("there are guest systems");
-        let newest = systems
-            .filter_map(|entry| Some(entry.ok()?.path().join("rootfs.tar")))
-            .filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path)))
-            .max();
-        let (_, rootfs) = newest.expect("the containers' guest system was built");
+        // The system exists, so this only prints its digest.
+        let built = lab.bare(["os", "build"]).succeeds();
+        let rootfs = lab::guest_systems().join(built.text()).join("rootfs.tar");
         Self { docker: DockerCli::of_guest(&rootfs, &directory.join("guest")), directory }
     }
 
