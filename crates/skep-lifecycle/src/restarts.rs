@@ -29,6 +29,7 @@ use skep_data::volumes::warn_of_ending_tasks;
 use skep_guest::certificate::restart_engine;
 use skep_model::{MachineName, Reason};
 use skep_swarm::{Expected, LocalNodeState, Swarm, SwarmError};
+use tokio_util::sync::CancellationToken;
 
 #[doc(hidden)]
 #[expect(deprecated, reason = "programs for earlier versions use it")]
@@ -150,6 +151,21 @@ pub async fn in_order<'m, T, F: Future<Output = Result<T, ClusterError>>>(
     let place = |name: &MachineName| names.iter().position(|other| *other == name);
     answers.sort_by_key(|answer| place(&answer.machine));
     Ok(answers)
+}
+
+/// Returns the machines with which [`in_order`] would begin.
+///
+/// # Errors
+/// As [`engines`].
+pub async fn list_first_wave(
+    cluster: &Cluster,
+    machines: &[&MachineRecord],
+    how: RestartOptions,
+    cancel: &CancellationToken,
+) -> Result<Vec<MachineName>, ClusterError> {
+    let load = workload::observe_load(cluster, machines, cancel).await?;
+    let names: Vec<_> = machines.iter().map(|machine| &machine.name).collect();
+    Ok(next_wave(&load, &names, how, false).into_iter().cloned().collect())
 }
 
 /// The parameters of all restarts.

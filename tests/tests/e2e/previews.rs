@@ -51,6 +51,11 @@ pub(crate) fn refuse_what_their_commands_refuse(lab: &Lab) {
             skep(words).within(SETUP_TIMEOUT).succeeds();
             continue;
         }
+        if let Some(words) = line.strip_prefix("? ") {
+            let preview = skep(words).args(["--dry-run"]).succeeds();
+            assert!(preview.stderr.contains("worker1: its step would fail"), "{preview}");
+            continue;
+        }
         let preview = skep(line).args(["--dry-run"]).ends();
         let run = skep(line).ends();
         // The parser's own refusals prove nothing.

@@ -6,7 +6,7 @@ mod steps;
 use std::sync::atomic::Ordering;
 
 use skep_access::{
-    ClusterError,
+    ClusterError, MachineFailure,
     connect::{answers::Scope, engines::swarm_part},
 };
 use skep_data::volumes::check_archive;
@@ -14,6 +14,7 @@ use skep_deploy::images;
 use skep_lifecycle::{
     guard::{GuardApproval, Loss},
     machines::maintenance::check_machine,
+    restarts::list_first_wave,
     snapshots::{check_restore, check_save, clones::check_clone},
 };
 use skep_model::ClusterName;
@@ -21,7 +22,7 @@ use skep_service::drain::DrainPlan;
 use skep_swarm::{Cause, LocalNodeState, NodeState, SwarmError, SwarmUpdate};
 
 use self::{
-    refusals::{of_machine, refuse_host, require_running},
+    refusals::{of_machine, refuse_host, refuse_if_all_fail, require_running, warn_of_failures},
     steps::{
         Steps, is_initialized, preview_creation, preview_distrust, preview_images,
         preview_registry, preview_rollout, preview_trust, with_consequence,
@@ -30,7 +31,7 @@ use self::{
 use super::{Executor, clearance::Needs};
 use crate::{
     images::registry::choose,
-    operation::{Operation, Phase, Risk},
+    operation::{Operation, Order, Phase, Risk},
 };
 
 /// The steps of a [`Change`](crate::change::Change).
@@ -63,13 +64,47 @@ impl Executor<'_> {
             self.has_shown_effects.store(cleared.effects_are_known, Ordering::Relaxed);
         }
         self.note_shown([]);
-        for operation in [&copies].into_iter().chain(phases).flat_map(|phase| &phase.operations) {
-            self.note_shown(operation.list_goals());
-            let steps = self.preview_operation(operation, &cleared, &mut plan.cluster);
-            plan.steps.extend(Box::pin(steps).await?);
-            plan.operations.push(operation.clone());
+        for phase in [&copies].into_iter().chain(phases) {
+            let is_first_change = plan.steps.is_empty();
+            let mut failures = Vec::new();
+            for operation in &phase.operations {
+                self.note_shown(operation.list_goals());
+                let steps = self.preview_operation(operation, &cleared, &mut plan.cluster);
+                plan.steps.extend(match Box::pin(steps).await {
+                    Err(ClusterError::Partly { failures: own, .. })
+                        if !matches!(phase.order, Order::Sequence) =>
+                    {
+                        failures.extend(own);
+                        operation.steps()
+                    }
+                    steps => steps?,
+                });
+                plan.operations.push(operation.clone());
+            }
+            if is_first_change && self.fails_at_once(phase, &failures).await? {
+                return Err(ClusterError::Partly { of: failures.len(), failures });
+            }
+            warn_of_failures(&failures, self.context.events);
         }
         Ok(plan)
+    }
+
+    /// Returns whether all machines with which a phase begins are among those that would fail.
+    async fn fails_at_once(
+        &self,
+        phase: &Phase,
+        failures: &[MachineFailure],
+    ) -> Result<bool, ClusterError> {
+        if failures.is_empty() {
+            return Ok(false);
+        }
+        let mut first: Vec<_> = phase.operations.iter().flat_map(Operation::machines).collect();
+        if let Order::Rolling(how) = phase.order {
+            let cluster = self.open_cluster()?;
+            first = list_first_wave(&cluster, &cluster.machines(&first)?, how, self.context.cancel)
+                .await?;
+        }
+        Ok(first.iter().all(|name| failures.iter().any(|failure| failure.machine == *name)))
     }
 
     /// Returns the steps of an operation in the current state, or its refusal.
@@ -130,7 +165,8 @@ impl Executor<'_> {
             }
             Operation::RemoveImage { machines, image } => {
                 let scope = Scope { cluster: &self.open_cluster()?, machines, context };
-                if !images::check_removal(scope, image, self.force).await? {
+                let checked = images::check_removal(scope, image, self.force).await;
+if refuse_if_all_fail(checked, context.events)? == Some(false) {
                     steps.clear();
                 }
             }
@@ -176,11 +212,11 @@ impl Executor<'_> {
             }
             Operation::PullImage { machines, image, .. } => {
                 let scope = Scope { cluster: &self.open_cluster()?, machines, context };
-                images::check_name(scope, image).await?;
+                refuse_if_all_fail(images::check_name(scope, image).await, context.events)?;
             }
             Operation::PruneImages { machines, .. } => {
                 let scope = Scope { cluster: &self.open_cluster()?, machines, context };
-                images::check_prune(scope).await?;
+                refuse_if_all_fail(images::check_prune(scope).await, context.events)?;
             }
             Operation::ImportVolume { archive, .. } => check_archive(archive)?,
             Operation::SaveSnapshot { name, .. } => check_save(&self.open_cluster()?, name)?,

@@ -271,6 +271,12 @@ fn failed_histories_end_well() {
             Command::Trust { drain: false }.with(Fault::Kill(14)),
             Command::Trust { drain: false }.into(),
         ],
+        // A plan has the steps of the machines that change before a stopped one fails.
+        vec![
+            Up { managers: 1, workers: 2 }.into(),
+            Stop.into(),
+            Command::Roll(MachineAction::RenewCertificates { client: false }).into(),
+        ],
     ];
     check_histories(&histories);
 }

@@ -1,10 +1,11 @@
 //! What operations refuse before their first change, for previews. A run learns that from the operation itself.
 
 use skep_access::{
-    Cluster, ClusterError,
+    Cluster, ClusterError, MachineFailure,
     connect::answers::{Answer, all},
+    error::with_causes,
 };
-use skep_model::{MachineName, MachineState};
+use skep_model::{Events, MachineName, MachineState};
 
 /// Returns an error as a phase does for one of its machines.
 pub(super) fn of_machine(
@@ -32,5 +33,25 @@ pub(super) async fn require_running(
     match states.get(machine).copied().unwrap_or(MachineState::Absent) {
         MachineState::Running => Ok(()),
         state => of_machine(machine, Err(ClusterError::Off { state })),
+    }
+}
+
+/// Turns failures of only some machines into warnings and `None`, because the run changes the others.
+pub(super) fn refuse_if_all_fail<T>(
+    checked: Result<T, ClusterError>,
+    events: &Events,
+) -> Result<Option<T>, ClusterError> {
+    match checked {
+        Err(ClusterError::Partly { failures, of }) if failures.len() < of => {
+            warn_of_failures(&failures, events);
+            Ok(None)
+        }
+        checked => checked.map(Some),
+    }
+}
+
+pub(super) fn warn_of_failures(failures: &[MachineFailure], events: &Events) {
+    for MachineFailure { machine, error } in failures {
+        events.warn(machine, format!("its step would fail: {}", with_causes(error)));
     }
 }
