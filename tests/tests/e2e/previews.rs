@@ -1,4 +1,4 @@
-//! A preview refuses whatever its command would refuse, with the same exit code.
+//! A preview has the refusals and the exit codes of its command.
 
 use std::time::Duration;
 
@@ -29,6 +29,15 @@ fn list_previewed(command: &Command) -> Vec<String> {
     all
 }
 
+/// Replaces `$PING` in a case.
+fn insert_image_id(lab: &Lab, line: &str) -> String {
+    if !line.contains("$PING") {
+        return line.to_owned();
+    }
+    let id = lab.skep("ssh manager1 docker image inspect --format {{.Id}} ping:latest").succeeds();
+    line.replace("$PING", id.text())
+}
+
 /// Needs a cluster with one manager, and leaves it without a swarm.
 pub(crate) fn refuse_what_their_commands_refuse(lab: &Lab) {
     let lines = CASES.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -46,6 +55,7 @@ pub(crate) fn refuse_what_their_commands_refuse(lab: &Lab) {
     fs_err::copy(archive("ping-latest"), lab.files().join("archive.tar")).unwrap();
     let mut wrong = Vec::new();
     for line in lines {
+        let line = &insert_image_id(lab, line);
         let skep = |words: &str| lab.skep(words).directory(lab.files());
         if let Some(words) = line.strip_prefix("> ") {
             skep(words).within(SETUP_TIMEOUT).succeeds();

@@ -5,9 +5,10 @@ use skep_access::{
     connect::answers::{Answer, Scope, all},
 };
 use skep_context::Context;
-use skep_engine::{Engine, EngineError};
+use skep_engine::{Engine, EngineError, image::Image};
 use skep_model::{Events, MachineName};
 use skep_service::api::Container;
+use tokio_util::sync::CancellationToken;
 
 use super::prune::list_service_images;
 
@@ -42,7 +43,7 @@ pub async fn check_prune(scope: Scope<'_>) -> Result<(), ClusterError> {
 /// Returns whether any machine has an image that is about to be removed.
 ///
 /// # Errors
-/// [`ClusterError::Partly`], also if a container uses an image that would lose its last name, unless that is forced.
+/// [`ClusterError::Partly`], also if containers or other names of the image prevent its removal.
 pub async fn check_removal(
     scope: Scope<'_>,
     image: &str,
@@ -51,18 +52,35 @@ pub async fn check_removal(
     let cancel = scope.context.cancel;
     let find = |engine: Engine| async move {
         let Some(found) = engine.image(image, cancel).await? else { return Ok(None) };
-        if force || found.repo_tags.len() > 1 {
-            return Ok(Some(Ok(())));
-        }
-        let containers: Vec<Container> =
-            engine.get_json("/containers/json", &[("all", "1")], cancel).await?;
-        let user = containers.iter().find(|one| one.image_id == found.id);
-        let refuse = |one: &Container| {
-            ClusterError::request(format!("container {} uses {image}", one.name()))
-        };
-        Ok(Some(user.map(refuse).map_or(Ok(()), Err)))
+        Ok(Some(find_obstacle(&engine, image, &found, force, cancel).await?))
     };
-    let holders = ask_all(scope, find).await?.into_iter();
-    let answers = holders.filter_map(|(machine, found)| Some(Answer { machine, result: found? }));
+    let answers = ask_all(scope, find).await?.into_iter().filter_map(|(machine, found)| {
+        Some(Answer { machine, result: found?.map(ClusterError::request).map_or(Ok(()), Err) })
+    });
     Ok(!all(answers.collect())?.is_empty())
+}
+
+/// Returns why an engine would not remove `found`, of which `image` is a name or the ID.
+async fn find_obstacle(
+    engine: &Engine,
+    image: &str,
+    found: &Image,
+    force: bool,
+    cancel: &CancellationToken,
+) -> Result<Option<String>, EngineError> {
+    let is_id =
+        found.id.trim_start_matches("sha256:").starts_with(image.trim_start_matches("sha256:"));
+    let has_several_names = found.repo_tags.len() > 1;
+    // Only the name is removed.
+    if !is_id && (force || has_several_names) {
+        return Ok(None);
+    }
+    if has_several_names && !force {
+        return Ok(Some(format!("{image} has several names: {}", found.repo_tags.join(", "))));
+    }
+    // Force overrides only stopped containers.
+    let query: &[_] = if force { &[] } else { &[("all", "1")] };
+    let containers: Vec<Container> = engine.get_json("/containers/json", query, cancel).await?;
+    let user = containers.iter().find(|one| one.image_id == found.id);
+    Ok(user.map(|one| format!("container {} uses {image}", one.name())))
 }
