@@ -161,12 +161,13 @@ impl Executor<'_> {
                 .await?;
             }
             Operation::DeployStack { deployment, .. } => {
-                let rollout = self.preview_stack(deployment).await?; steps = preview_rollout(deployment, &rollout);
+                let rollout = self.preview_stack(deployment).await?;
+                steps = preview_rollout(deployment, &rollout);
             }
             Operation::RemoveImage { machines, image } => {
                 let scope = Scope { cluster: &self.open_cluster()?, machines, context };
                 let checked = images::check_removal(scope, image, self.force).await;
-if refuse_if_all_fail(checked, context.events)? == Some(false) {
+                if refuse_if_all_fail(checked, context.events)? == Some(false) {
                     steps.clear();
                 }
             }
@@ -185,7 +186,7 @@ if refuse_if_all_fail(checked, context.events)? == Some(false) {
                 let cluster = self.open_cluster()?;
                 let upgrades = matches!(operation, Operation::UpgradeEngine { .. });
                 of_machine(machine, check_machine(&cluster, machine, upgrades))?;
-                require_running(&cluster, machine).await?;
+                require_running(&cluster, machine, context).await?;
             }
             // Only the preview needs the record.
             Operation::RemoveCluster { .. } => drop(self.open_cluster()?),
@@ -207,8 +208,9 @@ if refuse_if_all_fail(checked, context.events)? == Some(false) {
             }
             Operation::CreateRegistry(request) => {
                 let cluster = self.open_cluster()?;
-                require_running(&cluster, &choose(cluster.record(), request)?.machine).await?;
-                steps = preview_registry(&cluster, request)?;
+                let chosen = choose(cluster.record(), request)?;
+                require_running(&cluster, &chosen.machine, context).await?;
+                steps = preview_registry(&cluster, &chosen);
             }
             Operation::PullImage { machines, image, .. } => {
                 let scope = Scope { cluster: &self.open_cluster()?, machines, context };
@@ -229,14 +231,14 @@ if refuse_if_all_fail(checked, context.events)? == Some(false) {
                 check_clone(home, of, snapshot.as_deref(), names)?;
             }
 
-            // The guard has decided.
             Operation::Power { .. }
             | Operation::RemoveMachines { .. }
             | Operation::DissolveSwarm
             | Operation::UpdateNode { .. }
-            | Operation::RemoveNode(_)
-            // Their planners have refused what they would.
-            | Operation::ImportMachine(_)
+            | Operation::RemoveNode(_) => {
+                // The guard has decided.
+            }
+            Operation::ImportMachine(_)
             | Operation::StartCluster { .. }
             | Operation::UnlockNodes { .. }
             | Operation::BackUpSwarm { .. }
@@ -257,9 +259,10 @@ if refuse_if_all_fail(checked, context.events)? == Some(false) {
             | Operation::SetClock { .. }
             | Operation::UpdateMachineNode { .. }
             | Operation::RemoveStaleNodes { .. }
-            | Operation::LoadNamedImages { .. }
-            // These refuse nothing, or follow an operation that has changed something.
-            | Operation::AwaitTasks(_)
+            | Operation::LoadNamedImages { .. } => {
+                // Their planners have refused what they would.
+            }
+            Operation::AwaitTasks(_)
             | Operation::AwaitLogin { .. }
             | Operation::AwaitServices { .. }
             | Operation::RenewStoreCertificates { .. }
@@ -285,7 +288,9 @@ if refuse_if_all_fail(checked, context.events)? == Some(false) {
             | Operation::PruneStack(_)
             | Operation::RestartService(_)
             | Operation::RemoveStack { .. }
-            | Operation::RemoveService { .. } => {}
+            | Operation::RemoveService { .. } => {
+                // These refuse nothing, or follow an operation that has changed something.
+            }
         }
         Ok(steps)
     }

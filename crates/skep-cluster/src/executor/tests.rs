@@ -35,7 +35,7 @@ async fn a_change_is_planned_under_its_locks_and_previewed_without() {
 }
 
 /// Returns the warnings of a run after another plan was shown.
-fn compare(shown: &Operation, run: Operation) -> Result<Vec<String>, ClusterError> {
+fn compare_plans(shown: &Operation, run: Operation) -> Result<Vec<String>, ClusterError> {
     let (sender, warnings) = mpsc::channel();
     let events = Events::new(move |event| {
         if let Event::Warning { text, .. } = event {
@@ -52,8 +52,8 @@ fn compare(shown: &Operation, run: Operation) -> Result<Vec<String>, ClusterErro
 #[test]
 fn another_object_of_the_same_name_is_not_confirmed() {
     let remove = |id| Operation::RemoveService { id: Id::new(id), name: "web".into() };
-    assert_eq!(compare(&remove("old"), remove("old")).unwrap(), [""; 0]);
-    let error = compare(&remove("old"), remove("new")).unwrap_err();
+    assert_eq!(compare_plans(&remove("old"), remove("old")).unwrap(), [""; 0]);
+    let error = compare_plans(&remove("old"), remove("new")).unwrap_err();
     assert!(matches!(error, ClusterError::PlanChanged { .. }), "{error}");
 }
 
@@ -65,7 +65,7 @@ fn a_part_of_a_shown_operation_is_not_announced() {
         to: to.iter().map(|name| name.parse().unwrap()).collect(),
         is_optional: false,
     };
-    assert_eq!(compare(&copy(&["b", "c"]), copy(&["c"])).unwrap(), [""; 0]);
-    let announced = compare(&copy(&["b"]), copy(&["b", "c"])).unwrap();
+    assert_eq!(compare_plans(&copy(&["b", "c"]), copy(&["c"])).unwrap(), [""; 0]);
+    let announced = compare_plans(&copy(&["b"]), copy(&["b", "c"])).unwrap();
     assert!(announced.concat().ends_with("+ copy app:1 to b, c"), "{announced:?}");
 }

@@ -152,7 +152,8 @@ proptest! {
         for (name, machine) in &to.machines {
             if !from.machines.contains_key(name) {
                 let new = state.machines.get_mut(name).unwrap();
-                new.size = machine.size; new.engine = machine.engine.clone();
+                new.size = machine.size;
+                new.engine = machine.engine.clone();
             }
         }
         prop_assert_eq!(&state, &to);

@@ -2,10 +2,11 @@
 
 use skep_access::{
     Cluster, ClusterError, MachineFailure,
-    connect::answers::{Answer, all},
+    connect::answers::{Answer, Scope, all},
     error::with_causes,
 };
-use skep_model::{Events, MachineName, MachineState};
+use skep_context::Context;
+use skep_model::{Events, MachineName};
 
 /// Returns an error as a phase does for one of its machines.
 pub(super) fn of_machine(
@@ -27,13 +28,10 @@ pub(super) fn refuse_host(cluster: &Cluster, machine: &MachineName) -> Result<()
 pub(super) async fn require_running(
     cluster: &Cluster,
     machine: &MachineName,
+    context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let record = cluster.record();
-    let states = cluster.home().provider(record.driver).states(&record.name).await?;
-    match states.get(machine).copied().unwrap_or(MachineState::Absent) {
-        MachineState::Running => Ok(()),
-        state => of_machine(machine, Err(ClusterError::Off { state })),
-    }
+    let (_, off) = Scope { cluster, machines: &[machine.to_string()], context }.running().await?;
+    off.into_iter().try_for_each(|(_, state)| of_machine(machine, Err(ClusterError::Off { state })))
 }
 
 /// Turns failures of only some machines into warnings and `None`, because the run changes the others.

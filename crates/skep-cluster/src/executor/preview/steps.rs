@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use skep_access::{
     Cluster, ClusterError, Home,
     connect::answers::{Scope, all},
+    store::record,
 };
 use skep_context::Context;
 use skep_deploy::{
@@ -21,10 +22,7 @@ use skep_model::{ClusterName, MachineName};
 use skep_pki::{Anchor, CaCertificate, Registry};
 use skep_swarm::{Cause, InitOptions, LocalState, SwarmError};
 
-use crate::{
-    images::registry::{RegistryRequest, choose},
-    operation::{Operation, Step},
-};
+use crate::operation::{Operation, Step};
 
 /// Lines of a plan, each with its consequence.
 pub(super) type Steps = Vec<(String, &'static str)>;
@@ -134,16 +132,12 @@ pub(super) async fn preview_distrust(
     Ok(subjects.map(|subject| format!("- stop trusting {subject}")).collect())
 }
 
-pub(super) fn preview_registry(
-    cluster: &Cluster,
-    request: &RegistryRequest,
-) -> Result<Steps, ClusterError> {
-    let chosen = choose(cluster.record(), request)?;
-    Ok(match &cluster.record().registry {
+pub(super) fn preview_registry(cluster: &Cluster, chosen: &record::Registry) -> Steps {
+    match &cluster.record().registry {
         None => vec![(format!("+ {} on {}", Step::MakeRegistry, chosen.machine), "")],
         Some(own) if own.upstream == chosen.upstream => Vec::new(),
         Some(_) => vec![(format!("~ change what the registry on {} mirrors", chosen.machine), "")],
-    })
+    }
 }
 
 pub(super) async fn preview_images(
