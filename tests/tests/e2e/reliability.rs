@@ -5,7 +5,7 @@ use std::path::Path;
 
 use skep_tests::{Lab, host, images::archive};
 
-use crate::seen::{all_ready, container, inside, until};
+use crate::seen::{all_ready, container, inside, until, until_says};
 
 const ALL: [&str; 3] = ["manager1", "manager2", "manager3"];
 const IMAGE: &str = "localhost/ping:latest";
@@ -87,13 +87,7 @@ fn damage_raft_log(lab: &Lab, machine: &str) {
     let script = "sudo sv -w 60 stop docker && sudo sh -c 'for log in /var/lib/docker/swarm/raft/wal-v3-encrypted/*.wal; \
                   do dd if=/dev/urandom of=$log bs=1 seek=3000 count=600 conv=notrunc status=none; done' && sudo sv start docker";
     inside(lab, machine, script).succeeds();
-    until("status shows the error", || {
-        lab.skep("status")
-            .ends()
-            .stderr
-            .contains(&format!("{machine}: its node cannot start"))
-            .then_some(())
-    });
+    until_says(lab, "status", &format!("{machine}: its node cannot start"));
 }
 
 fn a_frozen_manager_does_not_count(lab: &Lab) {
@@ -151,13 +145,7 @@ fn restarts_of_engines_end_no_server(lab: &Lab) {
 
     // A restart without skep is reported.
     inside(lab, "manager2", "sudo sv -w 60 restart docker").succeeds();
-    until("status shows the ended tasks", || {
-        lab.skep("status")
-            .ends()
-            .stderr
-            .contains("s_two: 1 out of 2 tasks; the others have ended")
-            .then_some(())
-    });
+    until_says(lab, "status", "s_two: 1 out of 2 tasks; the others have ended");
     lab.skep("plan --detailed-exitcode --file").args([&file]).exits(4);
     deploy().exits(4).says("--force s_");
     lab.skep("stack rm s").succeeds();
@@ -213,13 +201,7 @@ fn a_lost_quorum_is_not_up_to_date(lab: &Lab) {
     lab.skep("node promote manager2").succeeds();
     lab.skep("machine stop manager2").exits(3);
     inside(lab, "manager2", "docker swarm leave --force").succeeds();
-    until("status shows the way on", || {
-        lab.skep("status")
-            .ends()
-            .stderr
-            .contains("all services, with `skep swarm recover")
-            .then_some(())
-    });
+    until_says(lab, "status", "all services, with `skep swarm recover");
     lab.up("--dry-run").exits(3).says("quorum lost");
     lab.skep("swarm init --force-new-cluster manager1").succeeds();
     lab.skep("machine rm -y manager2").succeeds();

@@ -94,10 +94,12 @@ pub(crate) fn inside(lab: &Lab, machine: &str, script: &str) -> Run {
 /// The poll interval. Constant polling would keep the machine busy.
 const PAUSE: Duration = Duration::from_millis(250);
 
+const TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Polls until the result is available.
 #[track_caller]
 pub(crate) fn until<T>(what: &str, ask: impl FnMut() -> Option<T>) -> T {
-    until_within(Duration::from_secs(60), what, ask)
+    until_within(TIMEOUT, what, ask)
 }
 
 /// As [`until`], with a longer time limit.
@@ -107,12 +109,28 @@ pub(crate) fn until_within<T>(
     what: &str,
     mut ask: impl FnMut() -> Option<T>,
 ) -> T {
+    poll(patience, || ask().ok_or_else(|| what.to_owned()))
+}
+
+/// Repeats a command until its standard error has this text. A failure shows its last output.
+#[track_caller]
+pub(crate) fn until_says(lab: &Lab, words: &str, text: &str) {
+    poll(TIMEOUT, || {
+        let ran = lab.skep(words).ends();
+        if ran.stderr.contains(text) { Ok(()) } else { Err(format!("{text:?} in {ran}")) }
+    });
+}
+
+/// Polls until `ask` succeeds. Its error names what is missing.
+#[track_caller]
+fn poll<T>(patience: Duration, mut ask: impl FnMut() -> Result<T, String>) -> T {
     let begin = Instant::now();
     loop {
-        if let Some(answer) = ask() {
-            return answer;
-        }
-        assert!(begin.elapsed() < patience, "within {patience:?} it did not come: {what}");
+        let missing = match ask() {
+            Ok(answer) => return answer,
+            Err(missing) => missing,
+        };
+        assert!(begin.elapsed() < patience, "within {patience:?} it did not come: {missing}");
         std::thread::park_timeout(PAUSE);
     }
 }
