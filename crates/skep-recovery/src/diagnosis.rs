@@ -17,7 +17,10 @@ use skep_access::{
 use skep_context::{deadline_after, poll_until, scaled};
 use skep_data::manager_state::ManagerState;
 use skep_guest::Command;
-use skep_lifecycle::machines::gone::{clear_returned, list_gone};
+use skep_lifecycle::{
+    guard::membership::has_manager_files,
+    machines::gone::{clear_returned, list_gone},
+};
 use skep_model::{MachineName, MachineState, Role};
 use skep_swarm::{LocalNodeState, LocalState, Node, NodeState, quorum::needed};
 use tokio_util::sync::CancellationToken;
@@ -424,10 +427,7 @@ impl<'a> Examination<'a> {
         if !is_inactive && self.find_role(machine) == Role::Manager {
             return Ok(true);
         }
-        // An engine also reports no swarm after its node has failed to restart.
-        let engine = self.cluster.engine(machine, self.cancel).await?;
-        Ok(self.cluster.has_identity(machine, &engine, self.cancel).await?
-            && self.cluster.has_manager_certificate(machine, self.cancel).await?)
+        has_manager_files(self.cluster, machine, self.cancel).await
     }
 
     /// Returns the manager with the newest intact state; the first of equals.

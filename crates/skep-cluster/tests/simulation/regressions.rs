@@ -258,6 +258,12 @@ fn failed_histories_end_well() {
             Command::Create.with(Cut(0)),
             Command::Init { machine: 0, force_new_cluster: true }.into(),
         ],
+        // The same on a manager that has left the swarm without skep.
+        vec![
+            Up { managers: 2, workers: 1 }.into(),
+            Command::Docker { machine: 0, change: Change::Leave }.into(),
+            Command::Init { machine: 0, force_new_cluster: true }.with(Cut(1)),
+        ],
         // The machine that a plan removes has missed a CA certificate.
         vec![
             Up { managers: 1, workers: 1 }.into(),

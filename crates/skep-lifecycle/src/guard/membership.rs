@@ -10,6 +10,7 @@ use skep_context::Context;
 use skep_data::manager_state::ManagerState;
 use skep_model::{Advice, MachineName, Reason, Role};
 use skep_swarm::{LocalNodeState, LocalState};
+use tokio_util::sync::CancellationToken;
 
 use super::{decision::GuardDecision, guard_leaving_with, survey_after_role_changes};
 
@@ -32,10 +33,7 @@ pub async fn guard_initialization(
             local: Box::new(local.clone()),
         });
     }
-    // A machine without a swarm's state has nothing to continue with: it would initialize an empty swarm.
-    let is_empty = found.local(machine).is_some_and(|one| one.state == LocalNodeState::Inactive)
-        && cluster.machine(machine.as_str())?.role != Some(Role::Manager);
-    if !force_new_cluster || is_empty && !force {
+    if !force_new_cluster || !force && is_empty(cluster, machine, &found, context.cancel).await? {
         return found.may_found(machine, cluster.record()).map(|()| found);
     }
     if has_autolock(cluster, machine, &found, context).await? {
@@ -70,6 +68,38 @@ pub async fn guard_initialization(
         context.events.warn("", text);
     }
     Ok(found)
+}
+
+/// Whether a machine has no state to continue with, so that a forced new cluster would be an empty swarm.
+async fn is_empty(
+    cluster: &Cluster,
+    name: &MachineName,
+    found: &Survey,
+    cancel: &CancellationToken,
+) -> Result<bool, ClusterError> {
+    if found.local(name).is_none_or(|local| local.state != LocalNodeState::Inactive) {
+        return Ok(false);
+    }
+    let machine = cluster.machine(name.as_str())?;
+    match machine.system().has_login() {
+        true => Ok(!has_manager_files(cluster, machine, cancel).await?),
+        false => Ok(machine.role != Some(Role::Manager)),
+    }
+}
+
+/// Returns whether a machine's disk has the files of a manager. Its engine reports no swarm all the same if the node has
+/// failed to restart.
+///
+/// # Errors
+/// Those of the machine's engine and of its shell.
+pub async fn has_manager_files(
+    cluster: &Cluster,
+    machine: &MachineRecord,
+    cancel: &CancellationToken,
+) -> Result<bool, ClusterError> {
+    let engine = cluster.engine(machine, cancel).await?;
+    Ok(cluster.has_identity(machine, &engine, cancel).await?
+        && cluster.has_manager_certificate(machine, cancel).await?)
 }
 
 /// Whether a manager's key is encrypted. Its engine only reports the setting while it has a quorum.
