@@ -226,6 +226,13 @@ fn failed_histories_end_well() {
             Command::Data(DataCommand::Backup).into(),
             Command::Data(DataCommand::Restore).with(Fault::Silence(1)),
         ],
+        // The same while the restored swarm has no quorum.
+        vec![
+            Up { managers: 3, workers: 1 }.into(),
+            Command::Data(DataCommand::Backup).into(),
+            Command::Data(DataCommand::Restore).with(Fault::Silence(1)),
+            Command::Roll(MachineAction::Power(Power::Again)).with(Cut(2)),
+        ],
         // It starts again, and has the node ID with which another machine has restarted the swarm.
         vec![
             Up { managers: 1, workers: 2 }.into(),

@@ -94,9 +94,7 @@ pub async fn check_repair(
     for name in gone {
         let has_state = match survey.part(&name) {
             // One that only failed to respond still runs, with the old state.
-            Some(Part::Known(local)) => {
-                works && local.may_be_manager() && !has_ready_node(survey, &name)
-            }
+            Some(Part::Known(local)) => local.may_be_manager() && !has_ready_node(survey, &name),
             Some(Part::Off(MachineState::Absent)) => {
                 cluster.home().provider(*driver).disks(cluster_name).await?.contains(&name)
             }
