@@ -2,6 +2,7 @@
 //!
 //! - A plan changes nothing.
 //! - The operations that run are those of the plan, and a refusal is the plan's, too.
+//! - A machine that fails does not hide the steps of the others.
 //! - No further step is announced, unless the plan could not know it.
 //! - Every change of the world is named by a step that was shown or announced.
 
@@ -134,6 +135,11 @@ impl Runner<'_> {
         let is_guarded = |error| matches!(error, Some(&ClusterError::Guarded { .. }));
         if is_guarded(planned) != is_guarded(executed) {
             self.fail(format!("has the error {planned:?}, its execution {executed:?}"));
+        }
+        if let Some(ClusterError::Partly { failures, of }) = planned
+            && failures.len() < *of
+        {
+            self.fail(format!("is missing, although only some machines fail: {failures:?}"));
         }
     }
 

@@ -6,7 +6,7 @@ use skep_cluster::{machines::power::Power, plan::MachineAction};
 
 use crate::{
     check_histories,
-    history::{Change, Command, DataCommand, Edit, Fault},
+    history::{Change, Command, Damage, DataCommand, Edit, Fault, ImageCommand},
 };
 
 #[test]
@@ -292,4 +292,29 @@ fn failed_histories_end_well() {
         ],
     ];
     check_histories(&histories);
+}
+
+#[test]
+fn a_plan_has_the_machines_that_change_while_another_fails() {
+    let cluster = Command::Up { managers: 2, workers: 2 };
+    let without_engine = |command| {
+        let crash = Command::Damage { machine: 3, damage: Damage::CrashedEngine };
+        vec![cluster.clone().into(), crash.into(), Command::Image(command).into()]
+    };
+    let without_ssh = |command: Command| {
+        vec![
+            cluster.clone().into(),
+            Command::Deploy { replicas: 3 }.into(),
+            Command::Upgrade("new").with(Fault::Kill(210)),
+            command.into(),
+        ]
+    };
+    check_histories(&[
+        without_engine(ImageCommand::Load),
+        without_engine(ImageCommand::Pull),
+        without_engine(ImageCommand::Remove),
+        without_engine(ImageCommand::Prune),
+        without_ssh(Command::Trust { drain: false }),
+        without_ssh(Command::Distrust),
+    ]);
 }

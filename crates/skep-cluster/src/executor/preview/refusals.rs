@@ -2,7 +2,7 @@
 
 use skep_access::{
     Cluster, ClusterError, MachineFailure,
-    connect::answers::{Answer, Scope, all},
+    connect::answers::{Answer, Scope, all, sort},
     error::with_causes,
 };
 use skep_context::Context;
@@ -46,6 +46,15 @@ pub(super) fn refuse_if_all_fail<T>(
         }
         checked => checked.map(Some),
     }
+}
+
+/// Returns the answers of the machines that respond, and warns of the others, unless all fail.
+pub(super) fn keep_answers<T>(
+    answers: Vec<Answer<T>>,
+    events: &Events,
+) -> Result<Vec<(MachineName, T)>, ClusterError> {
+    let (given, failed) = sort(answers);
+    refuse_if_all_fail(failed, events).map(|_| given)
 }
 
 pub(super) fn warn_of_failures(failures: &[MachineFailure], events: &Events) {

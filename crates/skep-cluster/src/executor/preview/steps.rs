@@ -22,6 +22,7 @@ use skep_model::{ClusterName, MachineName};
 use skep_pki::{Anchor, CaCertificate, Registry};
 use skep_swarm::{Cause, InitOptions, LocalState, SwarmError};
 
+use super::refusals::{keep_answers, warn_of_failures};
 use crate::operation::{Operation, Step};
 
 /// Lines of a plan, each with its consequence.
@@ -87,7 +88,7 @@ pub(super) async fn preview_trust(
 ) -> Result<Vec<String>, ClusterError> {
     let record = scope.cluster.record();
     let machines = scope.meant()?;
-    let listed = all(certificates::list(scope).await?.answers)?;
+    let listed = keep_answers(certificates::list(scope).await?.answers, scope.context.events)?;
     let step = |anchor: Anchor| {
         let is_anchor = |found: &Listed| {
             found.registry == anchor.registry
@@ -96,7 +97,7 @@ pub(super) async fn preview_trust(
         let installed = |name: &MachineName| listed.iter().find(|(own, _)| own == name);
         let lacking = machines.iter().filter(|machine| match installed(&machine.name) {
             Some((_, installed)) => !installed.iter().any(is_anchor),
-            // A machine that is off gets the recorded ones when it starts.
+            // A machine that is off or silent gets the recorded ones later.
             None => !record.anchors_of(machine).contains(&anchor),
         });
         let lacking: Vec<_> = lacking.map(|machine| machine.name.as_str()).collect();
@@ -122,9 +123,13 @@ pub(super) async fn preview_distrust(
     registry: Option<&Registry>,
 ) -> Result<Vec<String>, ClusterError> {
     let (found, silent) = certificates::find(scope, selectors, registry).await?;
-    if found.is_empty() {
+    match all(silent) {
         // They may have the certificate.
-        all(silent)?;
+        Err(error) if found.is_empty() => return Err(error),
+        Err(ClusterError::Partly { failures, .. }) => {
+            warn_of_failures(&failures, scope.context.events);
+        }
+        _ => {}
     }
     let subjects = found
         .iter()
@@ -145,7 +150,8 @@ pub(super) async fn preview_images(
     sources: &[ImageSource],
 ) -> Result<Steps, ClusterError> {
     let mut lacking: BTreeMap<String, Vec<MachineName>> = BTreeMap::new();
-    for (machine, images) in all(images::check_load(scope, sources).await?)? {
+    let answers = images::check_load(scope, sources).await?;
+    for (machine, images) in keep_answers(answers, scope.context.events)? {
         for image in images {
             lacking.entry(image).or_default().push(machine.clone());
         }
