@@ -61,9 +61,10 @@ pub(crate) fn refuse_what_their_commands_refuse(lab: &Lab) {
             skep(words).within(SETUP_TIMEOUT).succeeds();
             continue;
         }
-        if let Some(words) = line.strip_prefix("? ") {
+        if let Some(case) = line.strip_prefix("? ") {
+            let (words, warning) = case.split_once(" => ").unwrap();
             let preview = skep(words).args(["--dry-run"]).succeeds();
-            assert!(preview.stderr.contains("worker1: its step would fail"), "{preview}");
+            assert!(preview.stderr.contains(warning), "{preview}");
             continue;
         }
         let preview = skep(line).args(["--dry-run"]).ends();

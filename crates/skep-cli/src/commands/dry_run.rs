@@ -3,6 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use skep_cluster::{
+    ClusterError,
     change::Change,
     plan::{ActionPlan, Operation},
 };
@@ -46,26 +47,44 @@ pub(super) async fn execute_and_print<T>(
     printed.map(|()| Some(result))
 }
 
-/// Shows the plans of several changes as one.
-pub(super) async fn show_all<T>(
+/// Returns the plans of changes that run one after the other, up to the first that would fail. That failure is only a
+/// warning if something changes before it. `describe` also receives the place of the change.
+pub(super) async fn plan_each<T>(
     context: &Context,
-
     changes: &[Change<'_, T>],
-) -> Result<(), Failure> {
-    show(context, &plan_all(changes).await?)
+    describe: impl Fn(usize, ClusterError) -> Failure,
+) -> Result<Vec<ActionPlan>, Failure> {
+    let mut plans = Vec::<ActionPlan>::new();
+    for (place, change) in changes.iter().enumerate() {
+        let has_steps = plans.iter().any(|plan| !plan.steps.is_empty());
+        match change.plan().await {
+            Ok(plan) => plans.push(plan),
+            Err(error) if has_steps && !error.is_cancelled() => {
+                warn_of_failure(context, &describe(place, error));
+                break;
+            }
+            Err(error) => return Err(describe(place, error)),
+        }
+    }
+    Ok(plans)
 }
 
-/// Returns the plans of several changes as one.
-pub(super) async fn plan_all<T>(changes: &[Change<'_, T>]) -> Result<ActionPlan, Failure> {
+pub(super) fn warn_of_failure(context: &Context, failure: &Failure) {
+    let cause = failure.causes.first().map(|cause| format!(": {}", cause.text)).unwrap_or_default();
+    let text = format!("the command would fail after its steps: {}{cause}", failure.message.text);
+    context.events.warn("", text);
+}
+
+/// Shows several plans as one.
+pub(super) fn show_all(context: &Context, plans: Vec<ActionPlan>) -> Result<(), Failure> {
     let mut all = ActionPlan::default();
-    for change in changes {
-        let mut plan = change.plan().await?;
+    for mut plan in plans {
         // The first change may prepare the others.
         plan.steps.retain(|step| !all.steps.contains(step));
         all.steps.extend(plan.steps);
         all.cluster = plan.cluster;
     }
-    Ok(all)
+    show(context, &all)
 }
 
 pub(super) fn show(context: &Context, plan: &ActionPlan) -> Result<(), Failure> {

@@ -98,7 +98,12 @@ pub(super) fn split_results<T>(
     what: &str,
 ) -> (Vec<(MachineName, T)>, Result<(), Failure>) {
     let (fine, failed) = answers::sort(answers);
-    let failure = |error: ClusterError| match &error {
+    (fine, failed.map_err(|error| describe_error(error, what)))
+}
+
+/// Says `what` has failed on which machines.
+fn describe_error(error: ClusterError, what: &str) -> Failure {
+    match &error {
         ClusterError::Partly { failures, of } if !error.is_cancelled() => {
             let exit = if failures.len() < *of { Exit::Partly } else { Exit::Failed };
             let names: Vec<_> = failures.iter().map(|failure| failure.machine.as_str()).collect();
@@ -108,8 +113,7 @@ pub(super) fn split_results<T>(
             failure
         }
         _ => error.into(),
-    };
-    (fine, failed.map_err(failure))
+    }
 }
 
 /// One line per image: the machines that it was copied to, and those that already had it.
@@ -146,7 +150,10 @@ async fn pull_images(
     let scope = machine_scope(context, &cluster, machines);
     if dry.dry_run {
         let pull = |image: &String| change::pull_image(scope, image, NO_CREDENTIALS.into());
-        return dry_run::show_all(context, &Vec::from_iter(images.iter().map(pull))).await;
+        let pulls = Vec::from_iter(images.iter().map(pull));
+        let describe =
+            |place: usize, error| describe_error(error, &format!("cannot pull {}", images[place]));
+        return dry_run::show_all(context, dry_run::plan_each(context, &pulls, describe).await?);
     }
     for (place, image) in images.iter().enumerate() {
         let auth =
@@ -188,11 +195,18 @@ async fn remove_images(
     let missing =
         |absent: &[&str]| Failure::failed(format!("no machine has {}", absent.join(", ")));
     if dry.dry_run {
-        let all = dry_run::plan_all(&removals).await?;
-        return match all.steps.is_empty() {
-            true => Err(missing(&Vec::from_iter(images.iter().map(String::as_str)))),
-            false => dry_run::show(context, &all),
+        let describe = |place: usize, error| {
+            describe_error(error, &format!("cannot remove {}", images[place]))
         };
+        let plans = dry_run::plan_each(context, &removals, describe).await?;
+        let absent = images.iter().zip(&plans).filter(|(_, plan)| plan.steps.is_empty());
+        let absent = Vec::from_iter(absent.map(|(image, _)| image.as_str()));
+        match absent.len() {
+            0 => {}
+            count if count == images.len() => return Err(missing(&absent)),
+            _ => dry_run::warn_of_failure(context, &missing(&absent)),
+        }
+        return dry_run::show_all(context, plans);
     }
     let (mut removed, mut absent) = (0, Vec::new());
     for (image, removal) in images.iter().zip(removals) {
@@ -222,7 +236,8 @@ async fn prune_images(
     let cluster = context.cluster_with(machines)?;
     let prune = change::prune_images(machine_scope(context, &cluster, machines), all);
     if dry.dry_run {
-        return dry_run::show(context, &prune.plan().await?);
+        let plan = prune.plan().await.map_err(|error| describe_error(error, "cannot prune images"));
+        return dry_run::show(context, &plan?);
     }
     let which = if all { "all images" } else { "all untagged images" };
     let question = format!("Remove {which} that no container or service uses? [y/N] ");

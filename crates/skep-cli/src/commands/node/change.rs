@@ -64,7 +64,8 @@ async fn execute_changes<T>(
     line: Line<T>,
 ) -> Result<(), Failure> {
     if dry.dry_run {
-        return dry_run::show_all(context, &changes).await;
+        let plans = dry_run::plan_each(context, &changes, |_, error| error.into()).await?;
+        return dry_run::show_all(context, plans);
     }
     for (place, ((name, node), change)) in selected.nodes().iter().zip(changes).enumerate() {
         let result = change.execute().await.map_err(|error| Failure::partly(error, place))?;
