@@ -7,16 +7,16 @@ use skep_machine::{MachineId, Provider, Work};
 use skep_model::{ClusterName, MachineName};
 use skep_store::Journal;
 
-use crate::{ClusterError, ClusterRecord, Home};
+use crate::{ClusterError, ClusterRecord, Home, MachineRecord};
 
-/// Returns the machines of a record that exist: those that the driver knows, and those that the
-/// journal lists as created, even if a user has removed them outside of skep.
+/// Returns the machines of a record that exist: those that the driver knows, those that the journal lists as created,
+/// even if a user has removed them outside of skep, and nodes of which only the disk is left.
 ///
-/// Excludes machines whose creation the journal is uncertain of. Callers that must know complete it
+/// Excludes other machines whose creation the journal is uncertain of. Callers that must know complete it
 /// first ([`journal::complete`](super::journal::complete)).
 ///
 /// # Errors
-/// [`ClusterError::Store`] if the journal cannot be read.
+/// [`ClusterError::Store`] if the journal cannot be read; [`ClusterError::Machine`] if the disks cannot be listed.
 pub async fn existing_machines(
     home: &Home,
     driver: &dyn Provider,
@@ -25,12 +25,20 @@ pub async fn existing_machines(
     let journal = home.layout().cluster(&record.name).journal();
     let journalled = Journal::made_in(&journal)?;
     // The preflight reports why a driver does not respond.
-    let states = driver.states(&record.name).await.unwrap_or_default();
-    let exists = |name: &&MachineName| {
-        let id = MachineId { cluster: record.name.clone(), machine: (*name).clone() };
-        states.contains_key(*name) || journalled.contains(&driver.resource(&id))
+    let states = driver.states(&record.name).await.ok();
+    let exists = |MachineRecord { name, .. }: &&MachineRecord| {
+        let id = MachineId { cluster: record.name.clone(), machine: name.clone() };
+        states.as_ref().is_some_and(|states| states.contains_key(name))
+            || journalled.contains(&driver.resource(&id))
     };
-    Ok(record.machines.iter().map(|machine| &machine.name).filter(exists).cloned().collect())
+    let (mut existing, mut others): (Vec<_>, Vec<_>) = record.machines.iter().partition(exists);
+    // After an interrupted recreation, the journal no longer says that a machine was ever created.
+    others.retain(|machine| machine.node.is_some());
+    if states.is_some() && !others.is_empty() {
+        let disks = driver.disks(&record.name).await?;
+        existing.extend(others.into_iter().filter(|machine| disks.contains(&machine.name)));
+    }
+    Ok(existing.into_iter().map(|machine| machine.name.clone()).collect())
 }
 
 /// Removes the remains of a request before its replacement is recorded: parts of machines that are

@@ -318,3 +318,24 @@ fn a_plan_has_the_machines_that_change_while_another_fails() {
         without_ssh(Command::Distrust),
     ]);
 }
+
+#[test]
+fn a_pruned_machine_keeps_its_disk_wherever_its_recreation_is_killed() {
+    let mut histories = Vec::new();
+    for point in 10..25 {
+        let smaller = [
+            Command::Swap { managers: 1, workers: 0 },
+            Command::Apply { managers: 1, workers: 1 },
+            Command::Up { managers: 1, workers: 1 },
+        ];
+        for (pruned, command) in [0, 2, 2].into_iter().zip(smaller) {
+            histories.push(vec![
+                Command::Up { managers: 1, workers: 2 }.into(),
+                Command::Leave { machine: 1, force: false }.with(Fault::Prune(pruned)),
+                Command::Edit(Edit::Labels).with(Fault::Kill(point)),
+                command.into(),
+            ]);
+        }
+    }
+    check_histories(&histories);
+}
