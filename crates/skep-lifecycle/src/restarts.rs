@@ -100,7 +100,11 @@ pub async fn in_order<'m, T, F: Future<Output = Result<T, ClusterError>>>(
         return Ok(Vec::new());
     }
     try_to_restore(cluster, context).await;
-    let first = workload::observe_load(cluster, machines, cancel).await?;
+    let mut first = workload::observe_load(cluster, machines, cancel).await?;
+    if matches!(first, SwarmLoad::Silent { .. }) {
+        // Without the load, no restart waits for tasks, which is too much to lose by one missed query.
+        first = workload::observe_load(cluster, machines, cancel).await?;
+    }
     let names: Vec<_> = machines.iter().map(|machine| &machine.name).collect();
     if let Some(text) = describe_restarts(&first, &names, how) {
         events.warn("", text);

@@ -339,3 +339,17 @@ fn a_pruned_machine_keeps_its_disk_wherever_its_recreation_is_killed() {
     }
     check_histories(&histories);
 }
+
+#[test]
+fn a_restart_keeps_services_whichever_query_is_missed() {
+    let history = |query| {
+        vec![
+            Command::Up { managers: 3, workers: 1 }.into(),
+            Command::Deploy { replicas: 2 }.into(),
+            Command::Recover.with(Fault::Cut(3)),
+            Command::Roll(MachineAction::RenewCertificates { client: false })
+                .with(Fault::Miss(query)),
+        ]
+    };
+    check_histories(&Vec::from_iter((10..30).map(history)));
+}
