@@ -353,3 +353,28 @@ fn a_restart_keeps_services_whichever_query_is_missed() {
     };
     check_histories(&Vec::from_iter((10..30).map(history)));
 }
+
+#[test]
+fn a_recovery_continues_without_the_machine_that_it_had_chosen() {
+    let restoration = |point| {
+        vec![
+            Command::Up { managers: 2, workers: 2 }.into(),
+            Command::Data(DataCommand::Deploy(0)).into(),
+            Command::Data(DataCommand::Backup).into(),
+            Command::Remove { machine: 0, force: true }.into(),
+            Command::Data(DataCommand::Restore).with(Fault::Kill(point)),
+            Command::Remove { machine: 0, force: false }.into(),
+        ]
+    };
+    let recovery = |point| {
+        vec![
+            Command::Up { managers: 2, workers: 2 }.into(),
+            Command::Deploy { replicas: 2 }.into(),
+            Command::Docker { machine: 1, change: Change::Leave }.into(),
+            Command::Recover.with(Fault::Kill(point)),
+            Command::Remove { machine: 0, force: true }.into(),
+        ]
+    };
+    let restorations = (50..80).step_by(3).map(restoration);
+    check_histories(&Vec::from_iter(restorations.chain((10..70).step_by(3).map(recovery))));
+}

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use skep_access::{
-    Cluster, ClusterError,
+    Cluster, ClusterError, MachineRecord,
     error::RecoveryError,
     store::marks::{self, Recovering, RecoveryStage, ReplacedVolume},
 };
@@ -98,6 +98,7 @@ impl<'a> Examination<'a> {
             };
         };
         let stored_node = state.node();
+        let mut displaced = None;
         let mut recovery = if newest.as_ref().is_some_and(|one| one.2.position() > state.position())
         {
             self.plan_without_quorum(newest, false, options, moved)?
@@ -105,15 +106,19 @@ impl<'a> Examination<'a> {
             if state.is_locked() {
                 state.unlock(options.unlock_key.as_ref().ok_or(RecoveryError::NeedsUnlockKey)?)?;
             }
-            let (manager, finding) = match &mark.replaced {
+            let (chosen, finding) = match &mark.replaced {
                 Some(replaced) => (
                     &replaced.manager,
                     "a restoration was interrupted; the swarm returns to its state before that",
                 ),
                 None => (&mark.manager, "an earlier recovery was interrupted"),
             };
+            let manager = self.choose_manager(chosen, mark)?;
+            if manager.name != *chosen {
+                displaced = manager.node.clone().filter(|node| *node != stored_node);
+            }
             let mut recovery =
-                self.plan_restart(manager, Source::Copy(state.into()), finding, |_| false);
+                self.plan_restart(&manager.name, Source::Copy(state.into()), finding, |_| false);
             for (name, role, former) in &mut recovery.joining {
                 let machine = self.cluster.machine(name.as_str())?;
                 *role = machine.role.unwrap_or(Role::Worker);
@@ -125,6 +130,7 @@ impl<'a> Examination<'a> {
         if mark.backup.is_none() && is_same {
             recovery.continue_from(mark);
         }
+        recovery.displaced = displaced.or(recovery.displaced);
         recovery.replaced.clone_from(&mark.replaced);
         let Some(replaced) = &mut recovery.replaced else { return Ok(recovery) };
         replaced
@@ -140,6 +146,20 @@ impl<'a> Examination<'a> {
             recovery.findings.push((text, "it gets its earlier data back"));
         }
         Ok(recovery)
+    }
+
+    /// Returns the machine that gets the stored state: the `chosen` one, unless the user has removed it since.
+    fn choose_manager(
+        &self,
+        chosen: &MachineName,
+        mark: &Recovering,
+    ) -> Result<&'a MachineRecord, ClusterError> {
+        let record = self.cluster.record();
+        let members = self.list_members().into_iter().map(|(machine, _)| machine);
+        let marked = record.machine(chosen.as_str()).or(record.machine(mark.manager.as_str()));
+        marked
+            .or_else(|| members.min_by_key(|machine| machine.role != Some(Role::Manager)))
+            .ok_or_else(|| RecoveryError::NoState { last_backup: None }.into())
     }
 
     fn read_stored_state(&self) -> Result<Option<ManagerState>, ClusterError> {
