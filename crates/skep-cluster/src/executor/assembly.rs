@@ -332,7 +332,13 @@ async fn assemble_swarm(
         let machine = answer.machine;
         failures.extend(answer.result.err().map(|error| MachineFailure { machine, error }));
     }
-    let ready = membership.until_ready(&failures, dropped, context.timeout);
+    // Without a leader, the plan could not list the stale nodes. Those of a template are none of the user's.
+    let announce = |machines: Vec<MachineName>| {
+        let found = machines.into_iter().map(|machine| Step::ForgetFormer { machine });
+        let new = found.filter(|step| !has_leader && template.is_none() && !steps.contains(step));
+        announce_steps(&Vec::from_iter(new.map(|step| step.to_line().0)), context);
+    };
+    let ready = membership.until_ready(&failures, dropped, announce, context.timeout);
     let (manager, engine) = membership.manager().unzip();
     match manager.and_then(|name| cluster.record().machine(name.as_str())) {
         None => ready.await?,

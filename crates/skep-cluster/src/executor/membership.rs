@@ -269,11 +269,12 @@ impl<'a> Membership<'a> {
     }
 
     /// Waits until every machine that did not fail is a ready node. Removes the stale nodes of machines with the same
-    /// name, and those of deleted machines.
+    /// name, and those of deleted machines. `on_stale` first receives the names of the latter.
     pub(super) async fn until_ready(
         &self,
         failed: &[MachineFailure],
         dropped: &[NodeId],
+        on_stale: impl FnOnce(Vec<MachineName>),
         timeout: Duration,
     ) -> Result<(), ClusterError> {
         let JoinState::Ready(entry) = self.standing.borrow().clone() else { return Ok(()) };
@@ -301,6 +302,7 @@ impl<'a> Membership<'a> {
         // Their nodes may not be marked as down yet.
         let gone = nodes.iter().filter(|node| dropped.contains(&node.id));
         stale.extend(gone.filter(|node| node.state != NodeState::Down));
+        on_stale(stale.iter().filter_map(|node| node.hostname.parse().ok()).collect());
         for node in stale {
             self.cluster.forget_node(&swarm, node, self.context).await;
         }

@@ -378,3 +378,13 @@ fn a_recovery_continues_without_the_machine_that_it_had_chosen() {
     let restorations = (50..80).step_by(3).map(restoration);
     check_histories(&Vec::from_iter(restorations.chain((10..70).step_by(3).map(recovery))));
 }
+
+#[test]
+fn a_stale_node_that_no_manager_could_list_is_announced() {
+    check_histories(&[vec![
+        Command::Up { managers: 3, workers: 0 }.into(),
+        Command::Stop.into(),
+        Command::Remove { machine: 1, force: true }.into(),
+        Command::Edit(Edit::Certificate(true)).into(),
+    ]]);
+}
