@@ -135,8 +135,9 @@ pub(crate) fn of_recovery(error: &RecoveryError) -> String {
         RecoveryError::Gone { machines } => {
             let names = Vec::from_iter(machines.iter().map(MachineName::as_str)).join(" ");
             return format!(
-                "`skep start` starts the other machines. Then `skep machine start {names}` resets the old nodes and \
-                 keeps the volumes, or `skep machine rm {names}` deletes the disks"
+                "`skep start` starts the other machines; if they have no quorum, run `skep swarm recover`. Then \
+                 `skep machine start {names}` resets the old nodes and keeps the volumes, or \
+                 `skep machine rm {names}` deletes the disks"
             );
         }
         RecoveryError::Autolock { .. } => {

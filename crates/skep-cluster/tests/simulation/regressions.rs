@@ -233,6 +233,13 @@ fn failed_histories_end_well() {
             Command::Data(DataCommand::Restore).with(Fault::Silence(1)),
             Command::Roll(MachineAction::Power(Power::Again)).with(Cut(2)),
         ],
+        // The same if only a recovery brings the quorum back.
+        vec![
+            Up { managers: 3, workers: 2 }.into(),
+            Command::Data(DataCommand::Backup).into(),
+            Command::Data(DataCommand::Restore).with(Fault::Silence(2)),
+            Command::Docker { machine: 0, change: Change::Leave }.into(),
+        ],
         // It starts again, and has the node ID with which another machine has restarted the swarm.
         vec![
             Up { managers: 1, workers: 2 }.into(),
@@ -253,6 +260,13 @@ fn failed_histories_end_well() {
             Command::Data(DataCommand::Restore).with(Fault::Miss(79)),
             Command::Docker { machine: 0, change: Change::Demote }.with(Lose(1)),
             Command::Data(DataCommand::Move(1)).with(Prune(0)),
+        ],
+        // It is off, and the restored swarm loses its quorum permanently.
+        vec![
+            Up { managers: 3, workers: 2 }.into(),
+            Command::Data(DataCommand::Backup).into(),
+            Command::Data(DataCommand::Restore).with(Cut(2)),
+            Command::Docker { machine: 0, change: Change::Leave }.into(),
         ],
         // A machine has initialized a swarm, which is not on record yet.
         vec![

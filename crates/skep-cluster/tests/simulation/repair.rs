@@ -129,7 +129,13 @@ impl Player {
                 // The other machines run afterwards, also if one of them is lost.
                 drop(change::start(&cluster, context).execute().await);
                 let start = MachineAction::Power(Power::On);
-                change::machines(&cluster, &names, start, false, context).execute().await
+                match change::machines(&cluster, &names, start, false, context).execute().await {
+                    // The others have no quorum.
+                    Err(ClusterError::Recovery(RecoveryError::Gone { .. })) => {
+                        self.recover(false, runner).await
+                    }
+                    started => started,
+                }
             }
             ClusterError::Recovery(RecoveryError::ManagersMayRun { managers }) => {
                 let cluster = cluster?;
