@@ -128,10 +128,9 @@ pub(crate) fn plan_steps(found: &ClusterState, wanted: &ClusterState) -> Vec<Ste
         steps.extend(there.is_due.then(|| Step::Renew { machine: name.clone() }));
         steps.extend(there.has_former.then_some(Step::ForgetFormer { machine: name }));
     }
-    // The quorum may need a manager that is removed afterwards.
+    // The quorum may need a machine that is removed afterwards: without a leader, its present role is unknown.
     let voters = found.machines.iter().filter(|(name, there)| {
-        let is_off = there.role == Role::Manager && there.health == Health::Off;
-        found.lacks_leader && is_off && !wanted.machines.contains_key(*name)
+        found.lacks_leader && there.health == Health::Off && !wanted.machines.contains_key(*name)
     });
     steps.extend(voters.map(|(name, _)| Step::Start { machine: name.clone() }));
     for port in wanted.publish.difference(&found.publish) {

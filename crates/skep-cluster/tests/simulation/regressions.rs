@@ -292,6 +292,13 @@ fn failed_histories_end_well() {
                 .with(Fault::Delay(4, Duration::from_millis(25_600))),
             Command::Swap { managers: 2, workers: 0 }.into(),
         ],
+        // Without a swarm, a machine that is off starts before its removal.
+        vec![
+            Up { managers: 3, workers: 2 }.with(Kill(4)),
+            Command::Power { machine: 4, power: Power::Cut, force: false }
+                .with(Fault::Beside(Command::Create, Duration::from_millis(256))),
+            Apply { managers: 1, workers: 1 }.into(),
+        ],
         // A plan names the restart that an interrupted installation has left.
         vec![
             Command::Swap { managers: 2, workers: 0 }.into(),
