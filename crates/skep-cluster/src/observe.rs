@@ -139,7 +139,9 @@ pub(crate) async fn observe_cluster(
     Box::pin(choose_engines(home, &before, &target, &spec.engine_versions, context)).await?;
     let grows = target.machines.len() > before.machines.len();
     let mut checks = if grows { checks } else { Vec::new() };
-    checks.extend(Box::pin(check_lost_machines(home, &target, &states)).await?);
+    let has_leader = survey.swarms.iter().any(|swarm| swarm.nodes.is_some());
+    let returns = |machine: &MachineRecord| !has_leader || !is_omitted(spec, machine);
+    checks.extend(Box::pin(check_lost_machines(home, &target, &states, returns)).await?);
     let Some(cluster) = cluster else {
         return Ok(Observed {
             cluster: None,
@@ -253,14 +255,16 @@ async fn run_preflight(
     Ok((kind, require_passed(kind, checks, context.cancel)?))
 }
 
-/// Returns a warning for each machine that was deleted outside of skep, for example by `docker system prune`.
+/// Returns a warning for each machine that was deleted outside of skep, for example by `docker system prune`, and
+/// that `returns`.
 async fn check_lost_machines(
     home: &Home,
     target: &ClusterRecord,
     states: &BTreeMap<MachineName, MachineState>,
+    returns: impl Fn(&MachineRecord) -> bool,
 ) -> Result<Vec<Check>, ClusterError> {
     let is_lost = |one: &&MachineRecord| one.node.is_some() && !states.contains_key(&one.name);
-    let lost: Vec<_> = target.machines.iter().filter(is_lost).collect();
+    let lost: Vec<_> = target.machines.iter().filter(is_lost).filter(|one| returns(one)).collect();
     // An existing host keeps its data without its record.
     if lost.is_empty() || target.driver == DriverKind::Ssh {
         return Ok(Vec::new());

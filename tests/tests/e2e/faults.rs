@@ -27,6 +27,10 @@ pub(crate) fn machines_removed_without_skep_are_recreated() {
     let makes =
         ["worker1", "worker2", "worker3"].map(|name| format!("  + create {name}, a worker"));
     assert_eq!(plan.lines()[1..], makes);
+    let alone = lab.file("alone.toml", "[[node]]\nname = \"manager1\"\nrole = \"manager\"\n");
+    let plan = lab.skep("plan --file").args([&alone]).succeeds();
+    assert!(plan.stdout.contains("- remove worker1"), "{plan}");
+    assert!(!plan.stderr.contains("it is recreated"), "{plan}");
     for options in ["--dry-run", ""] {
         let up = lab.up(options).succeeds().says("worker1: it is recreated with its images");
         up.says("worker2: its disk was deleted, so it is recreated empty");
