@@ -10,7 +10,8 @@ use skep_store::Journal;
 use crate::{ClusterError, ClusterRecord, Home, MachineRecord};
 
 /// Returns the machines of a record that exist: those that the driver knows, those that the journal lists as created,
-/// even if a user has removed them outside of skep, and nodes of which only the disk is left.
+/// even if a user has removed them outside of skep, and nodes of which only the disk is left. If the driver does not
+/// respond, every node counts, because the caller may delete the others.
 ///
 /// Excludes other machines whose creation the journal is uncertain of. Callers that must know complete it
 /// first ([`journal::complete`](super::journal::complete)).
@@ -25,20 +26,20 @@ pub async fn existing_machines(
     let journal = home.layout().cluster(&record.name).journal();
     let journalled = Journal::made_in(&journal)?;
     // The preflight reports why a driver does not respond.
-    let states = driver.states(&record.name).await.ok();
+    let states = driver.states(&record.name).await;
     let exists = |MachineRecord { name, .. }: &&MachineRecord| {
         let id = MachineId { cluster: record.name.clone(), machine: name.clone() };
-        states.as_ref().is_some_and(|states| states.contains_key(name))
+        states.as_ref().is_ok_and(|states| states.contains_key(name))
             || journalled.contains(&driver.resource(&id))
     };
-    let (mut existing, mut others): (Vec<_>, Vec<_>) = record.machines.iter().partition(exists);
+    let (existing, mut others): (Vec<_>, Vec<_>) = record.machines.iter().partition(exists);
     // After an interrupted recreation, the journal no longer says that a machine was ever created.
     others.retain(|machine| machine.node.is_some());
-    if states.is_some() && !others.is_empty() {
+    if states.is_ok() && !others.is_empty() {
         let disks = driver.disks(&record.name).await?;
-        existing.extend(others.into_iter().filter(|machine| disks.contains(&machine.name)));
+        others.retain(|machine| disks.contains(&machine.name));
     }
-    Ok(existing.into_iter().map(|machine| machine.name.clone()).collect())
+    Ok(existing.into_iter().chain(others).map(|machine| machine.name.clone()).collect())
 }
 
 /// Removes the remains of a request before its replacement is recorded: parts of machines that are
@@ -72,4 +73,36 @@ pub async fn remove_remains(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_machine::DriverKind;
+    use skep_model::Role;
+    use skep_swarm::NodeId;
+
+    use super::*;
+    use crate::Settings;
+
+    #[tokio::test]
+    async fn a_node_exists_while_its_driver_does_not_respond() {
+        let directory = tempfile::tempdir().unwrap();
+        let home = Home::open(Settings::of_test(directory.path())).unwrap();
+        let mut record = ClusterRecord::new("demo".parse().unwrap(), DriverKind::Container);
+        for (place, name) in ["joined", "requested"].into_iter().enumerate() {
+            let name = name.parse().unwrap();
+            record.machines.push(MachineRecord::new(
+                name,
+                Some(Role::Worker),
+                place,
+                record.driver,
+            ));
+        }
+        record.machines[0].node = Some(NodeId::new("n1"));
+        let driver = home.provider(record.driver);
+        driver.states(&record.name).await.unwrap_err();
+
+        let existing = existing_machines(&home, driver.as_ref(), &record).await.unwrap();
+        assert_eq!(existing, ["joined".parse().unwrap()].into());
+    }
 }
