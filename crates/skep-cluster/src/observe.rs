@@ -139,8 +139,7 @@ pub(crate) async fn observe_cluster(
     Box::pin(choose_engines(home, &before, &target, &spec.engine_versions, context)).await?;
     let grows = target.machines.len() > before.machines.len();
     let mut checks = if grows { checks } else { Vec::new() };
-    let has_leader = survey.swarms.iter().any(|swarm| swarm.nodes.is_some());
-    let returns = |machine: &MachineRecord| !has_leader || !is_omitted(spec, machine);
+    let returns = |machine: &MachineRecord| !survey.has_leader() || !is_omitted(spec, machine);
     checks.extend(Box::pin(check_lost_machines(home, &target, &states, returns)).await?);
     let Some(cluster) = cluster else {
         return Ok(Observed {

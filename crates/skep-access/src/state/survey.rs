@@ -227,6 +227,11 @@ impl Survey {
         role_in(self.local(machine)?)
     }
 
+    /// Returns whether a manager of any swarm has listed its nodes, which needs a leader.
+    pub fn has_leader(&self) -> bool {
+        self.swarms.iter().any(|swarm| swarm.nodes.is_some())
+    }
+
     /// Returns the machines whose engines need the swarm's unlock key.
     pub fn locked(&self) -> Vec<MachineName> {
         let is_locked =

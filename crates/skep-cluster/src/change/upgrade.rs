@@ -76,7 +76,7 @@ async fn plan_phases(
     }
     // The upgrade of any node ends by itself what one from another host, or of a removed machine, has left.
     let mut names = Vec::new();
-    if upgrades.is_empty() && survey.swarms.iter().any(|swarm| swarm.nodes.is_some()) {
+    if upgrades.is_empty() && survey.has_leader() {
         let services = Services::new(&cluster.manager(context.cancel).await?.0);
         let held =
             services.list(context.cancel).await?.into_iter().filter(|one| is_held(&one.spec));

@@ -160,7 +160,7 @@ async fn prepare_and_assemble(
     let cluster = Cluster::new(home, record);
     let driver = driver.as_ref();
     let template = SwarmTemplate::of(&cluster, spec, driver, work).await?;
-    let has_leader = found.swarms.iter().any(|swarm| swarm.nodes.is_some());
+    let has_leader = found.has_leader();
     let parts = Parts { spec, steps, has_leader, driver, dropped: &dropped, work };
     let report = match &template {
         None => assemble_swarm(&cluster, None, parts).await?,

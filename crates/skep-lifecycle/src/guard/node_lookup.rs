@@ -65,8 +65,7 @@ fn unlisted_membership(
         .iter()
         .filter(|swarm| swarm.nodes.is_none())
         .any(|swarm| address.as_ref().is_some_and(|own| swarm.manager_hosts.contains(own)));
-    let is_listed_nowhere = survey.swarms.iter().any(|swarm| swarm.nodes.is_some());
-    if is_heard_of || (machine.role == Some(Role::Manager) && !is_listed_nowhere) {
+    if is_heard_of || (machine.role == Some(Role::Manager) && !survey.has_leader()) {
         return MachineMembership::Unasked;
     }
     MachineMembership::Free
