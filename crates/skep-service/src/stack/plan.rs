@@ -3,6 +3,7 @@
 mod images;
 mod networks;
 mod ports;
+mod quick;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -340,7 +341,7 @@ fn service_step(
         );
         return Err(new_obstacle(problem, format!("use another `name`, such as {volume}_v2")));
     }
-    let mut changes = diff_specs(&old, &spec);
+    let mut changes = diff_specs(&quick::as_written(&old), &quick::as_written(&spec));
     if is_ignored_placement(&changes) {
         force_update(&mut spec);
     }

@@ -1,0 +1,110 @@
+//! Updates that start all new tasks at once, before the old ones stop. Swarm needs seconds to stop a task.
+//!
+//! The settings stay in the service, because restoring them would be another update, and the version that a rollback
+//! returns to. A label marks them, so that plans compare what the files say.
+
+use serde_json::{Value, json};
+
+use crate::{change::diff_specs, stack::StackService};
+
+const QUICK_LABEL: &str = "skep.quick-update";
+
+fn quick_settings() -> Value {
+    json!({"Parallelism": 0, "Order": "start-first"})
+}
+
+impl StackService {
+    /// Lets new tasks start before the old ones stop, unless the service has update settings of its own, or two versions
+    /// of it cannot run side by side. For a plan this is no change: it only applies if the service is updated anyway.
+    pub fn update_quickly(&mut self) {
+        if self.spec["UpdateConfig"].is_null() && can_overlap(&self.spec) {
+            self.spec["UpdateConfig"] = quick_settings();
+            self.spec["Labels"][QUICK_LABEL] = "true".into();
+        }
+    }
+}
+
+fn can_overlap(spec: &Value) -> bool {
+    let has = |path: &str, is_meant: fn(&Value) -> bool| {
+        spec.pointer(path).and_then(Value::as_array).is_some_and(|all| all.iter().any(is_meant))
+    };
+    let task = &spec["TaskTemplate"];
+    let is_job = ["ReplicatedJob", "GlobalJob"].iter().any(|job| !spec["Mode"][job].is_null());
+    let runs_once = is_job || task["RestartPolicy"]["Condition"] == "none";
+    let shares_data = has("/TaskTemplate/ContainerSpec/Mounts", |mount| {
+        let is_own = mount["Source"].as_str().is_none_or(str::is_empty);
+        !is_own && mount["ReadOnly"] != true
+    });
+    let has_host_ports = has("/EndpointSpec/Ports", |port| port["PublishMode"] == "host")
+        || has("/TaskTemplate/Networks", |network| network["Target"] == "host");
+    // No node may have room for a second task.
+    let needs_room = task["Placement"]["MaxReplicas"].as_u64().is_some_and(|limit| limit > 0)
+        || task["Resources"]["Reservations"].as_object().is_some_and(|all| !all.is_empty());
+    !(runs_once || shares_data || has_host_ports || needs_room)
+}
+
+/// Returns a specification without the effect of [`StackService::update_quickly`]. Settings that were changed since stay.
+pub(super) fn as_written(spec: &Value) -> Value {
+    let mut spec = spec.clone();
+    let labels = spec.get_mut("Labels").and_then(Value::as_object_mut);
+    if labels.and_then(|labels| labels.remove(QUICK_LABEL)).is_some() {
+        let wrap = |settings: &Value| json!({"UpdateConfig": settings});
+        if diff_specs(&wrap(&spec["UpdateConfig"]), &wrap(&quick_settings())).is_empty() {
+            spec["UpdateConfig"] = Value::Null;
+        }
+    }
+    spec
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::stack::{ComposeFile, Project};
+
+    /// Returns the specification of a service with these keys: as written, and for quick updates.
+    fn load(keys: &str) -> (Value, Value) {
+        let text = format!(
+            "services: {{a: {{image: a, {keys}}}}}\nvolumes: {{data: }}\n\
+             networks: {{node: {{external: true, name: host}}}}"
+        );
+        let files = [ComposeFile { name: "c.yaml".into(), text }];
+        let mut project = Project::load("s", &files, "/".as_ref(), &BTreeMap::new()).unwrap();
+        let written = project.services[0].spec.clone();
+        project.services[0].update_quickly();
+        (written, project.services.remove(0).spec)
+    }
+
+    #[test]
+    fn only_services_that_can_run_twice_start_first() {
+        for keys in ["", "ports: ['80:80']", "volumes: ['data:/a:ro', /b]", "tmpfs: /a"] {
+            let (written, quick) = load(keys);
+            assert_eq!(quick["UpdateConfig"]["Order"], "start-first", "{keys}");
+            assert_eq!(diff_specs(&as_written(&quick), &written), [], "{keys}");
+        }
+        for keys in [
+            "volumes: ['data:/a']",
+            "volumes: ['/srv:/a']",
+            "ports: [{target: 80, published: 80, mode: host}]",
+            "networks: [node]",
+            "restart: 'no'",
+            "deploy: {mode: replicated-job}",
+            "deploy: {update_config: {order: stop-first}}",
+            "deploy: {placement: {max_replicas_per_node: 1}}",
+            "deploy: {resources: {reservations: {memory: 1G}}}",
+        ] {
+            let (written, quick) = load(keys);
+            assert_eq!(quick, written, "{keys}");
+        }
+    }
+
+    #[test]
+    fn settings_that_were_changed_since_are_a_difference() {
+        let (written, mut running) = load("");
+        running["UpdateConfig"]["FailureAction"] = "pause".into();
+        assert_eq!(diff_specs(&as_written(&running), &written), []);
+        running["UpdateConfig"]["FailureAction"] = "rollback".into();
+        assert_ne!(diff_specs(&as_written(&running), &written), []);
+    }
+}
