@@ -27,6 +27,12 @@ const CHECKSUM: &str = "sha256";
 /// tar needs the size of an entry first, so volumes are cut into pieces. A shorter piece is the last.
 pub(super) const PIECE_BYTES: usize = 4 << 20;
 
+/// The limit for a manifest, which has about 150 bytes for each object of the swarm.
+const MANIFEST_BYTES: u64 = 32 << 20;
+
+/// The limit for the header of an entry, with its name.
+const HEADER_BYTES: u64 = 64 << 10;
+
 /// tar pads each entry to a multiple of it.
 const BLOCK_BYTES: u64 = 512;
 
@@ -132,11 +138,22 @@ struct Remainder {
 impl Remainder {
     fn read_entry(mut self) -> io::Result<NextEntry> {
         let truncated = || io::Error::other("it is truncated");
-        let mut archive = tar::Archive::new(&mut self.input);
-        let entry = archive.entries()?.next().ok_or_else(truncated)??;
-        let name = entry.path()?.to_string_lossy().into_owned();
-        let size = entry.size();
-        let bytes = skep_read::to_end(entry, MAX_BYTES)?;
+        let (name, size) = {
+            // tar reads a long name into memory, whatever its length.
+            let mut archive = tar::Archive::new(self.input.by_ref().take(HEADER_BYTES));
+            let entry = archive.entries()?.next().ok_or_else(truncated)??;
+            (entry.path()?.to_string_lossy().into_owned(), entry.size())
+        };
+        let limit = match name.as_str() {
+            MANIFEST => MANIFEST_BYTES,
+            STATE => MAX_BYTES,
+            _ => PIECE_BYTES as u64,
+        };
+        if size > limit {
+            let refusal = skep_read::Refusal::TooLong { size: Some(size), limit };
+            return Err(io::Error::other(format!("{name}: {refusal}")));
+        }
+        let bytes = skep_read::to_end(self.input.by_ref().take(size), limit)?;
         if bytes.len() as u64 != size {
             return Err(truncated());
         }

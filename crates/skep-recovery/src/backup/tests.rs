@@ -75,6 +75,26 @@ async fn a_truncated_or_changed_file_is_refused() {
 }
 
 #[tokio::test]
+async fn an_oversized_entry_is_refused_by_its_header() {
+    let header = |name: &str, size| {
+        let mut header = tar::Header::new_gnu();
+        header.set_path(name).unwrap();
+        header.set_size(size);
+        header.set_cksum();
+        header.as_bytes().to_vec()
+    };
+    let manifest = tar::Archive::new(FORMAT_1).entries().unwrap().next().unwrap().unwrap().size();
+    let manifest = &FORMAT_1[..512 + usize::try_from(manifest.next_multiple_of(512)).unwrap()];
+    for (before, name, size) in
+        [(&[][..], MANIFEST, 1 << 30), (manifest, STATE, 3 << 30), (manifest, "volumes/a", 5 << 20)]
+    {
+        let bytes = [before, &header(name, size)].concat();
+        let error = open_bytes(&bytes, BackupKey::None).await.unwrap_err();
+        assert!(error.contains(&format!("{name}: it has")) && error.contains("limit"), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn a_failed_backup_leaves_the_previous_file() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("backup");
