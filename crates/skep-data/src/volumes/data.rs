@@ -23,10 +23,14 @@ pub const BUFFER: usize = 256 << 10;
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
 
-/// Defines `archive`: tar with everything that a file has.
+/// Defines `archive`: tar with everything that a file has. Attributes outside of Linux's namespaces, such as macOS's
+/// `com.apple.provenance`, cannot be set.
 const TAR: &str = r#"
 tar --version 2>/dev/null | grep -q GNU || { echo 'this needs GNU tar on the node' >&2; exit 1; }
-archive() { tar --numeric-owner --xattrs --xattrs-include='*' --blocking-factor=128 --file=- "$@"; }
+archive() {
+    tar --numeric-owner --xattrs --xattrs-include='user.*' --xattrs-include='trusted.*' \
+        --xattrs-include='security.*' --xattrs-include='system.*' --blocking-factor=128 --file=- "$@"
+}
 "#;
 
 /// tar ends with 1 if a file has changed meanwhile.
@@ -191,6 +195,22 @@ impl VolumeFiles {
             .script("writing", &format!("{TAR}{UNPACK}"))
             .args([&self.staging_path(), compression]);
         Box::pin(self.guest.run_piped(&unpack, input, sink(), cancel)).await
+    }
+
+    /// Refuses a compression whose program the node lacks, where tar would blame the archive.
+    async fn require_unpacker(
+        &self,
+        program: &str,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        let find = self.script("checking", r#"command -v "$1" || true"#).arg(program);
+        if !self.guest.run(&find, cancel).await?.stdout.is_empty() {
+            return Ok(());
+        }
+        Err(ClusterError::refusal(
+            format!("the archive is compressed with {program}, which {} lacks", self.place.node),
+            format!("unpack it on this host, and import the output of `{program} -dc FILE`"),
+        ))
     }
 
     async fn digest(
@@ -374,8 +394,12 @@ pub async fn import_volume(
             [0x1f, 0x8b, ..] => "--gzip",
             [0xfd, b'7', b'z', ..] => "--xz",
             [0x28, 0xb5, 0x2f, 0xfd, ..] => "--zstd",
+            [b'B', b'Z', b'h', b'1'..=b'9', b'1', b'A', b'Y', ..] => "--bzip2",
             _ => "",
         };
+    if let Some(program) = compression.strip_prefix("--") {
+        files.require_unpacker(program, context.cancel).await?;
+    }
     let step = context.events.step(&place.node, format!("importing volume {}", place.name));
     step.end_with(files.stage(input, compression, context.cancel).await)?;
     files.commit(&Value::Null, context).await
