@@ -142,14 +142,7 @@ pub async fn make_context(
         record.contexts.push(name.clone());
         record.save(cluster.home())?;
     }
-    let file = |name: &str| access.certificates.join(name).display().to_string();
-    let endpoint = format!(
-        "host={},ca={},cert={},key={}",
-        access.host,
-        file(AUTHORITY),
-        file(CLIENT),
-        file(CLIENT_KEY)
-    );
+    let endpoint = format_endpoint(&access);
     let exists =
         docker_context_program().arg("inspect").arg(&name).run_any(cancel).await?.0.success();
     let verb = if exists { "update" } else { "create" };
@@ -157,6 +150,19 @@ pub async fn make_context(
     let arguments = [verb, "--description", &description, "--docker", &endpoint, &name];
     docker_context_program().args(arguments).run(cancel).await?;
     Ok(name)
+}
+
+/// Returns the value of `docker context create --docker`, which is a line of CSV.
+fn format_endpoint(access: &EngineAccess) -> String {
+    let files = [("ca", AUTHORITY), ("cert", CLIENT), ("key", CLIENT_KEY)].map(|(key, name)| {
+        let field = format!("{key}={}", access.certificates.join(name).display());
+        if field.contains([',', '"']) {
+            format!("\"{}\"", field.replace('"', "\"\""))
+        } else {
+            field
+        }
+    });
+    format!("host={},{}", access.host, files.join(","))
 }
 
 /// Removes a docker context, which may be missing.
@@ -167,4 +173,20 @@ pub async fn remove_context(name: &str, cancel: &CancellationToken) -> Result<()
 
 fn docker_context_program() -> Program {
     Program::new("docker").arg("context")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_comma_in_the_stores_path_does_not_end_a_field() {
+        let format = |path: &str| {
+            let (host, address) = ("tcp://a:1".into(), "a".into());
+            format_endpoint(&EngineAccess { host, address, certificates: path.into() })
+        };
+        assert_eq!(format("/s"), "host=tcp://a:1,ca=/s/ca.pem,cert=/s/cert.pem,key=/s/key.pem");
+        assert!(format("/a,b").starts_with(r#"host=tcp://a:1,"ca=/a,b/ca.pem","cert="#));
+        assert!(format(r#"/a"b"#).ends_with(r#","key=/a""b/key.pem""#));
+    }
 }
