@@ -84,6 +84,10 @@ impl Access {
         argv.push("-oControlMaster=no".into());
         let has_options =
             command.first().is_some_and(|word| word.as_encoded_bytes().starts_with(b"-"));
+        if terminal && !has_options {
+            // Otherwise each shell ends with "Shared connection to … closed."
+            argv.push("-oLogLevel=error".into());
+        }
         argv.push(match (has_options, terminal) {
             // The master would keep a forwarded port open after the login.
             (true, _) => "-Snone".into(),
@@ -370,7 +374,7 @@ pub(crate) mod tests {
             let last = argv.iter().position(|word| word == "-oControlMaster=no").unwrap();
             argv[last + 1..].join(" ")
         };
-        assert_eq!(words(true, ""), "-t 10.1.2.3");
+        assert_eq!(words(true, ""), "-oLogLevel=error -t 10.1.2.3");
         assert_eq!(words(false, "ls -l"), "-T 10.1.2.3 ls -l");
         assert_eq!(words(true, "-L 80:a:80"), "-Snone 10.1.2.3 -L 80:a:80");
         assert_eq!(words(false, "-- ls -l"), "-Snone 10.1.2.3 -- ls -l");
