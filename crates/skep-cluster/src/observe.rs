@@ -337,13 +337,20 @@ async fn observe_state(
     let directory = cluster.home().layout().cluster(&record.name).directory().to_owned();
     // An unfinished registry is completed if one is requested, and otherwise removed like a complete one.
     let is_unfinished = spec.registry == Some(true) && marks::registry(&directory).is_set();
+    let mut publish = BTreeSet::from_iter(record.publish.iter().copied());
+    let runs = |own: &&MachineRecord| states.get(&own.name) == Some(&MachineState::Running);
+    if let Some(machine) = record.machines.iter().filter(is_ours).find(runs) {
+        let driver = cluster.home().provider(record.driver);
+        let closed = driver.list_unpublished(&cluster.id(machine), &spec.publish).await?;
+        publish.retain(|port| !closed.contains(port));
+    }
     let state = ClusterState {
         is_given_up,
         lacks_leader: engine.is_none(),
         driver: Some(record.driver),
         machines: record.machines.iter().filter(is_ours).map(machine).collect(),
         leftovers: dropped.chain(listed).collect(),
-        publish: record.publish.iter().copied().collect(),
+        publish,
         certificates: Some(trust::system_certificates(cluster.home(), record)),
         settings,
         registry: Some(record.registry.is_some() && !is_unfinished),

@@ -432,6 +432,19 @@ impl Networking for ContainerDriver {
         .await
     }
 
+    async fn list_unpublished(
+        &self,
+        id: &MachineId,
+        ports: &[Port],
+    ) -> Result<Vec<Port>, MachineError> {
+        let missing = self.read_forwards(&id.cluster)?.list_missing(ports);
+        if missing.is_empty() || self.relays.is_none() {
+            return Ok(Vec::new());
+        }
+        let machine = self.must_look(id, "list the ports of").await?;
+        Ok(attach::labeled_address(&machine).map(|_| missing).unwrap_or_default())
+    }
+
     async fn forward_localhost(
         &self,
         id: &MachineId,

@@ -194,6 +194,16 @@ pub trait Networking: Send + Sync {
         Ok(())
     }
 
+    /// Returns those of a cluster's recorded `ports` that [`publish`](Self::publish) would still open, because a release
+    /// that did not open them has created the machine.
+    async fn list_unpublished(
+        &self,
+        _id: &MachineId,
+        _ports: &[Port],
+    ) -> Result<Vec<Port>, MachineError> {
+        Ok(Vec::new())
+    }
+
     /// Forwards a TCP port of this host's 127.0.0.1 to the same port of a machine, now and after
     /// each start. Replaces the previous forwarding; `None` only removes it.
     ///

@@ -61,6 +61,15 @@ impl Forwards {
         self.list.iter().find(leads).map(|one| one.port)
     }
 
+    /// Returns the published TCP ports that do not lead to the cluster.
+    pub(super) fn list_missing(&self, published: &[Port]) -> Vec<Port> {
+        let is_missing = |port: &&Port| {
+            let leads = |one: &Forward| one.purpose == Purpose::Cluster && one.port == port.host;
+            port.protocol == skep_model::Protocol::Tcp && !self.list.iter().any(leads)
+        };
+        published.iter().filter(is_missing).copied().collect()
+    }
+
     /// Adds the missing ports of a machine. `free` returns an unused port.
     pub(super) fn add_machine(
         &mut self,
@@ -124,9 +133,12 @@ mod tests {
     #[test]
     fn a_published_port_leads_to_the_first_machine_that_exists() {
         let mut forwards = Forwards::default();
+        let ports = ["9000:80", "53/udp"].map(|port| port.parse().unwrap());
+        assert_eq!(forwards.list_missing(&ports), ports[..1]);
         for address in [SECOND, FIRST, SECOND] {
-            forwards.add_machine(address, &["9000:80".parse().unwrap()], || None);
+            forwards.add_machine(address, &ports[..1], || None);
         }
+        assert_eq!(forwards.list_missing(&ports), []);
         assert_eq!(describe(&forwards), ["9000 192.168.99.100:80"]);
         assert_eq!(forwards.reach(FIRST), Reach::direct(FIRST));
         forwards.retain_machines(&[SECOND]);
