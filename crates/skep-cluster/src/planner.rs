@@ -50,6 +50,8 @@ pub struct Preview {
     pub additional: Vec<Operation>,
     /// The operations for the steps, in their order.
     pub operations: Vec<Operation>,
+    /// The objects of stacks that the plan updates, with their changed fields.
+    pub updates: Vec<skep_service::stack::Step>,
 }
 
 impl Preview {

@@ -22,7 +22,7 @@ use skep_service::{
     api::{Id, Service, UpdateState},
     make::Resolve,
     spec::ServiceUpdate,
-    stack::{Action, Change, PAUSED, Plan, StackError, Stacks, Step},
+    stack::{Action, Change, PAUSED, Plan, StackError, Stacks, Step, TaskEffect},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -132,7 +132,8 @@ impl Rollout {
         &self.needs
     }
 
-    /// Describes the changes: `create service shop_web`, `update service shop_web: Env: "N=1" → "N=2"`.
+    /// Describes the changes: `create service shop_web`, `update service shop_web: Env: "N=1" → "N=2"`. An update that
+    /// does not replace all tasks ends with its [`TaskEffect`].
     pub fn list_changes(&self) -> Vec<String> {
         let mut changes: Vec<_> = self.plan.steps.iter().filter_map(describe_change).collect();
         if !changes.is_empty() {
@@ -288,7 +289,9 @@ fn describe_change(step: &Step) -> Option<String> {
         Action::Update(changes) if changes.iter().all(|one| one.field == PAUSED) => return None,
         Action::Update(changes) => {
             let entries = changes.iter().flat_map(Change::entries);
-            let entries: Vec<_> = entries.map(|entry| entry.to_string()).collect();
+            let mut entries: Vec<_> = entries.map(|entry| entry.to_string()).collect();
+            let effect = Some(step.effect()).filter(|effect| *effect != TaskEffect::Replaces);
+            entries.extend(effect.map(|effect| effect.as_str().to_owned()));
             return Some(format!("update {} {}: {}", step.kind, step.name, entries.join("; ")));
         }
         Action::Prune => "remove",

@@ -45,7 +45,7 @@ pub use fault::{Fault, Obstacle, Place, StackError};
 pub use loader::ComposeFile;
 pub use normalize::Unsupported;
 pub use objects::{Data, Network, Object, Volume};
-pub use plan::{Action, LocalImage, Plan, ResolveImage, Step};
+pub use plan::{Action, LocalImage, Plan, ResolveImage, Step, TaskEffect};
 pub use project::{Project, check_name};
 pub use service::StackService;
 pub use workflow::{

@@ -3,6 +3,7 @@
 //! Sources: the formatters under `cli/command` of docker/cli 26.1 and the durations and sizes of
 //! github.com/docker/go-units. `tests/tests/conformance` compares the output of both programs.
 
+pub mod change_words;
 mod docker_json;
 mod fields;
 pub mod go_types;

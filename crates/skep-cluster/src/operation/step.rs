@@ -9,6 +9,7 @@ use serde::Serialize;
 use skep_access::swarms::format_names;
 use skep_machine::DriverKind;
 use skep_model::{MachineName, Port, Role, Size};
+use skep_service::stack::TaskEffect;
 use skep_spec::file::Availability;
 
 // Consequences that single changes share with steps.
@@ -151,17 +152,10 @@ impl Step {
             }
             Self::Resize { driver: Some(DriverKind::Container), .. } => Cost::Nothing,
             Self::Availability { .. } | Self::NewSwarm => Cost::Tasks,
-            Self::Stack { changes, .. } => {
-                if changes.iter().any(|change| {
-                    ["update ", "remove service ", "compare "]
-                        .iter()
-                        .any(|verb| change.starts_with(verb))
-                }) {
-                    Cost::Tasks
-                } else {
-                    Cost::Nothing
-                }
-            }
+            Self::Stack { changes, .. } => match find_effect(changes) {
+                TaskEffect::Keeps => Cost::Nothing,
+                _ => Cost::Tasks,
+            },
             Self::Trust { .. }
             | Self::Distrust { .. }
             | Self::Renew { .. }
@@ -217,8 +211,8 @@ impl Step {
             }
             Self::Availability { to: Availability::Drain, .. } => MOVES_TASKS,
             Self::Labels { .. } => MOVES_CONSTRAINED,
-            Self::Stack { .. } if self.cost() == Cost::Tasks => {
-                "replaces tasks with a rolling update"
+            Self::Stack { changes, .. } if self.cost() == Cost::Tasks => {
+                find_effect(changes).as_str()
             }
             Self::NewSwarm => "all tasks of the old swarm stop",
             Self::RemoveRegistry => "its images are deleted",
@@ -284,6 +278,16 @@ impl fmt::Display for Step {
             Self::Remove { machine, .. } => write!(f, "remove {machine}"),
         }
     }
+}
+
+/// Returns the most that the changes of a stack do to running tasks.
+fn find_effect(changes: &[String]) -> TaskEffect {
+    let effect = |change: &String| match change.split(' ').next() {
+        Some("update" | "compare") => TaskEffect::named_in(change).unwrap_or(TaskEffect::Replaces),
+        _ if change.starts_with("remove service ") => TaskEffect::Stops,
+        _ => TaskEffect::Keeps,
+    };
+    changes.iter().map(effect).max().unwrap_or(TaskEffect::Keeps)
 }
 
 /// `2G of memory (1G now), 2 processors`

@@ -18,7 +18,11 @@ use skep_deploy::{
 use skep_engine::Engine;
 use skep_lifecycle::{guard::keep_registry, machines::unfinished::is_unfinished};
 use skep_model::{ClusterName, MachineName, Role};
-use skep_service::{Services, api::Service, stack::NAMESPACE_LABEL};
+use skep_service::{
+    Services,
+    api::Service,
+    stack::{self, Action, NAMESPACE_LABEL},
+};
 use skep_spec::{ClusterSpec, file::Availability};
 use tokio_util::sync::CancellationToken;
 
@@ -111,6 +115,7 @@ pub(crate) async fn preview_of(
     let lacking = image_steps(cluster.as_ref(), &sources, &meant, context).await?;
     let mut services = Vec::new();
     let mut additional = Vec::new();
+    let mut updates = Vec::new();
     let is_new = found.machines.is_empty();
     let stacks = spec.stacks.as_deref().unwrap_or_default();
     for project in stacks {
@@ -118,8 +123,9 @@ pub(crate) async fn preview_of(
         deployment.outlook.runs_scripts = steps.iter().any(|step| matches!(step, Step::Run { .. }));
         deployment.outlook.changes_labels =
             steps.iter().any(|step| matches!(step, Step::Labels { .. }));
-        let (mut changes, needs) =
+        let StackChanges { mut changes, needs, updated } =
             Box::pin(stack_changes(home, &deployment, observed, &sources, context)).await?;
+        updates.extend(updated);
         let needs = Operation::of_preparations(&needs);
         changes
             .extend((changes.is_empty() && !needs.is_empty()).then(|| "prepare the nodes".into()));
@@ -163,7 +169,7 @@ pub(crate) async fn preview_of(
         .into_iter()
         .chain(phases.for_swarm(target, &[]));
     let operations = phases.flat_map(|phase| phase.operations).collect();
-    Ok(Preview { plan, unhealthy, warnings, additional, operations })
+    Ok(Preview { plan, unhealthy, warnings, additional, operations, updates })
 }
 
 /// Returns the operations of a plan that have no [`Step`]. Copies that cannot be planned yet are announced when they run.
@@ -270,6 +276,14 @@ async fn unhealthy_services(
     try_join_all(steps).await
 }
 
+#[derive(Default)]
+struct StackChanges {
+    /// As [`Step::Stack`] has them.
+    changes: Vec<String>,
+    needs: Preparations,
+    updated: Vec<stack::Step>,
+}
+
 /// Returns the changes of a stack's objects. If no manager responds, they are only known when the plan is executed.
 async fn stack_changes(
     home: &Home,
@@ -277,10 +291,11 @@ async fn stack_changes(
     observed: &Observed,
     loaded: &[images::ImageSource],
     context: Context<'_>,
-) -> Result<(Vec<String>, Preparations), ClusterError> {
+) -> Result<StackChanges, ClusterError> {
     let Some(engine) = &observed.manager else {
         if !observed.state.machines.is_empty() {
-            return Ok((vec!["compare its services".into()], Preparations::default()));
+            let changes = vec!["compare its services".into()];
+            return Ok(StackChanges { changes, ..StackChanges::default() });
         }
         let changes = deployment
             .project
@@ -288,14 +303,15 @@ async fn stack_changes(
             .iter()
             .map(|service| format!("create service {}", service.name))
             .collect();
-        return Ok((
-            changes,
-            deployment.plan_for_new_cluster(&observed.target, home.engine(), context).await?,
-        ));
+        let needs =
+            deployment.plan_for_new_cluster(&observed.target, home.engine(), context).await?;
+        return Ok(StackChanges { changes, needs, updated: Vec::new() });
     };
     let access = SwarmAccess::connect(engine, observed.cluster.as_ref(), context.cancel).await?;
     let stacks = deployment.connect(&access);
     let rollout =
         Rollout::observe(deployment, &stacks, &access, home.engine(), loaded, context).await?;
-    Ok((rollout.list_changes(), rollout.needs().clone()))
+    let mut updated = rollout.plan().steps.clone();
+    updated.retain(|step| matches!(step.action, Action::Update(_)));
+    Ok(StackChanges { changes: rollout.list_changes(), needs: rollout.needs().clone(), updated })
 }

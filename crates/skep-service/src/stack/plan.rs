@@ -1,5 +1,6 @@
 //! The steps to bring a stack to the desired state, and the obstacles.
 
+mod effect;
 mod images;
 mod networks;
 mod ports;
@@ -14,7 +15,7 @@ use skep_engine::ApiVersion;
 use skep_model::Advice;
 use tokio_util::sync::CancellationToken;
 
-pub use self::images::LocalImage;
+pub use self::{effect::TaskEffect, images::LocalImage};
 use super::{
     NAMESPACE_LABEL, Stacks,
     fault::{Obstacle, StackError},

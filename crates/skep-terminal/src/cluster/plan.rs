@@ -2,14 +2,39 @@
 
 use serde_json::json;
 use skep_cluster::plan::{Cost, Operation, Plan, Preview, Step, UnhealthyService};
-use skep_service::drain::DrainPlan;
+use skep_service::{
+    drain::DrainPlan,
+    stack::{self, Action, TaskEffect},
+};
 use skep_swarm::quorum::needed;
 
-/// A plan as text. `by` names its source: ` with skep.toml`.
+use crate::screens::change_words::{MAX_WIDTH, describe_changes, wrap_line};
+
+/// The columns before a step, and between it and its consequence.
+const INDENT: usize = 2;
+const GAP: usize = 3;
+
+/// A preview as text, with the changes of services in words. `by` names its source: ` with skep.toml`.
+pub fn render_preview(preview: &Preview, by: &str) -> String {
+    let Preview { plan, additional, unhealthy, updates, .. } = preview;
+    render_with_updates(plan, additional, unhealthy, updates, by)
+}
+
+/// As [`render_preview`], but with the names and values of changed fields.
 pub fn render_plan(
     plan: &Plan,
     additional: &[Operation],
     unhealthy: &[UnhealthyService],
+    by: &str,
+) -> String {
+    render_with_updates(plan, additional, unhealthy, &[], by)
+}
+
+fn render_with_updates(
+    plan: &Plan,
+    additional: &[Operation],
+    unhealthy: &[UnhealthyService],
+    updates: &[stack::Step],
     by: &str,
 ) -> String {
     let name = &plan.cluster;
@@ -18,11 +43,12 @@ pub fn render_plan(
     let (before, after) = plan.steps.split_at(place.unwrap_or(plan.steps.len()));
     let lines =
         before.iter().map(Step::to_line).chain(additional.iter().flat_map(Operation::steps));
-    let lines: Vec<_> = lines.chain(after.iter().flat_map(split_step)).collect();
+    let lines: Vec<_> =
+        lines.chain(after.iter().flat_map(|step| split_step(step, updates))).collect();
     if lines.is_empty() && unhealthy.is_empty() {
         return format!("Cluster {name} is up to date{by}.\n");
     }
-    let mut text = format!("Cluster {name}:\n{}", render_steps(&lines));
+    let mut text = format!("Cluster {name}:\n{}", render_steps(&fit_steps(lines)));
     for one in unhealthy {
         text.push_str(&format!("  ! {}\n", describe_wait(one)));
     }
@@ -50,21 +76,48 @@ pub fn render_plan(
     text
 }
 
-/// The line of a step. A stack with several changes that do not fit gets one for each.
-fn split_step(step: &Step) -> Vec<(String, &'static str)> {
+/// The line of a step. A stack gets one for each change, unless they fit into one and none is an update.
+fn split_step(step: &Step, updates: &[stack::Step]) -> Vec<(String, &'static str)> {
+    let Step::Stack { stack, changes } = step else { return vec![step.to_line()] };
+    let describe = |change: &String| {
+        let in_words = updates.iter().find_map(|update| {
+            let start = format!("update {} {}: ", update.kind, update.name);
+            let Action::Update(fields) = &update.action else { return None };
+            change.starts_with(&start).then(|| start + &describe_changes(fields).join(", "))
+        });
+        let alone = Step::Stack { stack: stack.clone(), changes: vec![change.clone()] };
+        let consequence = match TaskEffect::named_in(change) {
+            Some(effect) if in_words.is_some() => effect.as_str(),
+            _ => alone.consequence(),
+        };
+        (in_words.unwrap_or_else(|| change.clone()), consequence)
+    };
     let (line, consequence) = step.to_line();
-    let Step::Stack { stack, changes } = step else { return vec![(line, consequence)] };
-    let breaks = [": ~ ", ": + ", ": - ", "; ~ ", "; + ", "; - "];
-    let text = breaks
-        .iter()
-        .fold(changes.join("\n"), |text, one| text.replace(one, &format!("\n  {}", &one[2..])));
-    if line.len() <= 120 || text.lines().count() <= 2 {
+    if fits(&line, consequence) && !changes.iter().any(|change| change.starts_with("update ")) {
         return vec![(line, consequence)];
     }
-    [(format!("~ stack {stack}:"), consequence)]
-        .into_iter()
-        .chain(text.lines().map(|line| (format!("    {line}"), "")))
-        .collect()
+    let own = changes.iter().map(describe).map(|(line, effect)| (format!("    {line}"), effect));
+    [(format!("~ stack {stack}:"), "")].into_iter().chain(own).collect()
+}
+
+/// Returns whether [`render_steps`] needs at most [`MAX_WIDTH`] columns for a step alone.
+fn fits(line: &str, consequence: &str) -> bool {
+    let gap = if consequence.is_empty() { 0 } else { GAP };
+    INDENT + line.chars().count() + gap + consequence.chars().count() <= MAX_WIDTH
+}
+
+/// Continues long steps on further lines.
+fn fit_steps(steps: Vec<(String, &'static str)>) -> Vec<(String, &'static str)> {
+    let fit = |(line, consequence): (String, &'static str)| {
+        if fits(&line, consequence) {
+            return vec![(line, consequence)];
+        }
+        let mut lines = wrap_line(&line, MAX_WIDTH - INDENT);
+        let depth = line.len() - line.trim_start().len() + 4;
+        lines.extend((!consequence.is_empty()).then(|| format!("{:depth$}({consequence})", "")));
+        lines.into_iter().map(|line| (line, "")).collect()
+    };
+    steps.into_iter().flat_map(fit).collect()
 }
 
 /// Steps with their consequences, one per line.
@@ -74,7 +127,11 @@ pub fn render_steps(lines: &[(String, &str)]) -> String {
     let width = width.unwrap_or_default();
     let line = |(line, consequence): &(String, &str)| match consequence.is_empty() {
         true => format!("  {line}\n"),
-        false => format!("  {line:<width$}   {consequence}\n"),
+        false => {
+            // Alignment must not make a line too long.
+            let room = MAX_WIDTH.saturating_sub(INDENT + GAP + consequence.chars().count());
+            format!("  {line:<0$}   {consequence}\n", width.min(room))
+        }
     };
     lines.iter().map(line).collect()
 }
@@ -169,5 +226,40 @@ mod tests {
         };
         let text = render_plan(&plan, &[], &[], " with skep.toml");
         assert_eq!(text, "Cluster lab is up to date with skep.toml.\n");
+    }
+
+    #[test]
+    fn updates_are_words_within_100_columns_each_with_its_own_effect() {
+        let update = |name: &str, field: &str, old, new| {
+            let change = stack::Change { field: field.into(), old: Some(old), new: Some(new) };
+            stack::Step::new(skep_service::Kind::Service, name, Action::Update(vec![change]))
+        };
+        let variables = Vec::from_iter((1..=6).map(|number| format!("SETTING_{number}=1")));
+        let updates = [
+            update("shop_web", "TaskTemplate.ContainerSpec.Image", json!("a@1"), json!("a@2")),
+            update("shop_db", "Mode.Replicated.Replicas", json!(1), json!(2)),
+            update("shop_api", "TaskTemplate.ContainerSpec.Env", json!([]), json!(variables)),
+        ];
+        let changes = [
+            "create service shop_new",
+            "update service shop_web: ~ fields",
+            "update service shop_db: ~ fields; its tasks keep running",
+            "update service shop_api: ~ fields",
+            "remove service shop_old",
+        ];
+        let stack = |stack: &str, changes: &[&str]| Step::Stack {
+            stack: stack.into(),
+            changes: changes.iter().map(|&change| change.into()).collect(),
+        };
+        let plan = Plan {
+            cluster: "lab".parse().unwrap(),
+            steps: vec![stack("shop", &changes), stack("blog", &["create service blog_web"])],
+            managers: (1, 1),
+            stops_services: false,
+        };
+        let text = render_with_updates(&plan, &[], &[], &updates, "");
+        assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
+        insta::assert_snapshot!(text);
+        assert_eq!(stack("shop", &changes[2..3]).cost(), Cost::Nothing);
     }
 }

@@ -6,6 +6,8 @@ use std::fmt::Write as _;
 use serde_json::{Value, json};
 use skep_service::stack::{Action, Change, Plan, Step};
 
+use super::change_words::{MAX_WIDTH, describe_changes, wrap_line};
+
 /// The plan with a line per object and field; without `all`, unchanged objects are omitted.
 /// `prune`: obsolete objects are removed.
 pub fn format_plan(plan: &Plan, all: bool, prune: bool) -> String {
@@ -15,6 +17,38 @@ pub fn format_plan(plan: &Plan, all: bool, prune: bool) -> String {
         let _ = write_step(&mut text, step, all, prune);
     }
     text
+}
+
+/// As [`format_plan`], with the changes of an object in words on its line.
+pub fn format_in_words(plan: &Plan, all: bool, prune: bool) -> String {
+    let mut text = String::new();
+    for step in &plan.steps {
+        // Writing to a string cannot fail.
+        let _ = match step.action {
+            Action::Update(_) => writeln!(text, "{}", describe_in_words("~", step)),
+            _ => write_step(&mut text, step, all, prune),
+        };
+    }
+    text
+}
+
+/// Describes a step that changes something as it begins: `Updating service shop_web: new image`.
+pub fn announce_step(step: &Step) -> Option<String> {
+    let verb = match step.action {
+        Action::Create => "Creating",
+        Action::Update(_) => "Updating",
+        Action::Prune => "Removing",
+        Action::Keep => return None,
+    };
+    Some(describe_in_words(verb, step))
+}
+
+fn describe_in_words(verb: &str, Step { kind, name, action, .. }: &Step) -> String {
+    let mut line = format!("{verb} {kind} {name}");
+    if let Action::Update(changes) = action {
+        line = format!("{line}: {}", describe_changes(changes).join(", "));
+    }
+    wrap_line(&line, MAX_WIDTH).join("\n")
 }
 
 /// The plan as JSON: each object's action and changed fields, without secrets.
@@ -121,6 +155,22 @@ mod tests {
             - User: "0"
         - service s_old
         "#);
+    }
+
+    #[test]
+    fn in_words_each_object_has_one_line() {
+        insta::assert_snapshot!(format_in_words(&plan(), false, true).replace(&"x".repeat(200), "X"), @r"
+        + secret s_pw
+        ~ service s_web: new image a:2, variable A added, variable
+            X
+            added, user changed
+        - service s_old
+        ");
+        let announced: Vec<_> = plan().steps.iter().filter_map(announce_step).collect();
+        assert_eq!(
+            [&announced[0], &announced[2]],
+            ["Creating secret s_pw", "Removing service s_old"]
+        );
     }
 
     #[test]

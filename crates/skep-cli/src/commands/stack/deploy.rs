@@ -161,11 +161,15 @@ impl Screen<'_> {
                 return print_json_with(json!({"steps": steps, "preparations": preparations}));
             }
             print_lines(preparations)?;
-            return print_text(&stack_plan::format_plan(plan, true, args.prune));
+            // Scripts get the names and values of fields.
+            return print_text(&match io::stdout().is_terminal() {
+                true => stack_plan::format_in_words(plan, true, args.prune),
+                false => stack_plan::format_plan(plan, true, args.prune),
+            });
         }
         // Programs that read JSON lines get the plan with --dry-run.
         if !args.wait.quiet && matches!(context.global.progress, Progress::Auto | Progress::Plain) {
-            let plan = truncate_plan(&stack_plan::format_plan(plan, false, args.prune));
+            let plan = truncate_plan(&stack_plan::format_in_words(plan, false, args.prune));
             // A closed standard error must not stop the deployment.
             let _ = io::stderr().lock().write_all(visible::text(&plan).as_bytes());
         }
