@@ -184,10 +184,26 @@ impl<W: Write> Display<W> {
 
     /// Updates the durations in the live view. Does nothing if the last frame is too recent.
     pub fn tick(&mut self, now: Instant) {
-        if let Kind::Live(live) = &mut self.kind {
-            let text = live.tick(now);
-            self.write(&text);
+        self.print("", now);
+    }
+
+    /// See [`DisplayControl::set_brief`].
+    fn set_brief(&mut self, is_brief: bool) {
+        match &mut self.kind {
+            Kind::Live(live) => live.board.is_brief = is_brief,
+            Kind::Plain(plain) => plain.board.is_brief = is_brief,
+            Kind::Json(_) | Kind::None => {}
         }
+    }
+
+    /// Prints whole lines between the steps.
+    fn print(&mut self, lines: &str, now: Instant) {
+        let text = match &mut self.kind {
+            Kind::Live(live) => live.print(lines, now),
+            Kind::Plain(plain) => plain.print(lines, now),
+            Kind::Json(_) | Kind::None => return,
+        };
+        self.write(&text);
     }
 
     /// Ends the display: replaces the live view with a summary. Later output starts on a new line.
@@ -215,8 +231,33 @@ pub struct DisplayThread {
     thread: Option<JoinHandle<()>>,
 }
 
+/// Changes what a [`DisplayThread`] shows, in order with its events. JSON lines are not affected. The default belongs to no
+/// display.
+#[derive(Debug, Clone, Default)]
+pub struct DisplayControl(Option<mpsc::Sender<Message>>);
+
+impl DisplayControl {
+    /// Sets whether steps that start from now on only leave a line if they fail, because the caller prints the results.
+    /// The live view still shows them while they run, and plain output names one after 15 s of silence.
+    pub fn set_brief(&self, is_brief: bool) {
+        self.send(Message::Brief(is_brief));
+    }
+
+    /// Prints a line that stays, with control characters escaped.
+    pub fn print_line(&self, line: &str) {
+        self.send(Message::Print(format!("{}\n", visible::text(line))));
+    }
+
+    fn send(&self, message: Message) {
+        // After `finish` the display no longer exists.
+        let _ = self.0.as_ref().map(|display| display.send(message));
+    }
+}
+
 enum Message {
     Event(Event, Instant),
+    Brief(bool),
+    Print(String),
     Finish,
 }
 
@@ -230,6 +271,8 @@ pub fn show<W: Write + Send + 'static>(mut display: Display<W>) -> io::Result<Di
         loop {
             match receive.recv_timeout(FRAME_INTERVAL) {
                 Ok(Message::Event(event, at)) => display.event(&event, at),
+                Ok(Message::Brief(is_brief)) => display.set_brief(is_brief),
+                Ok(Message::Print(lines)) => display.print(&lines, Instant::now()),
                 Err(RecvTimeoutError::Timeout) => display.tick(Instant::now()),
                 Ok(Message::Finish) | Err(RecvTimeoutError::Disconnected) => break,
             }
@@ -248,6 +291,11 @@ impl DisplayThread {
     /// The event receiver for this display.
     pub fn events(&self) -> Events {
         self.events.clone()
+    }
+
+    /// The control of this display.
+    pub fn control(&self) -> DisplayControl {
+        DisplayControl(Some(self.stop.clone()))
     }
 
     /// Shows pending events, ends the display, and waits until the live view is cleared.

@@ -9,6 +9,9 @@ use skep_model::{Event, StepId, event::Outcome};
 
 use super::escape_first_line;
 
+/// More steps of one subject do not fit into its line.
+const MAX_NAMED_STEPS: usize = 8;
+
 #[derive(Debug, Clone)]
 pub(super) struct Step {
     id: StepId,
@@ -18,6 +21,8 @@ pub(super) struct Step {
     pub(super) detail: String,
     /// The progress in percent.
     pub(super) percent: Option<u64>,
+    /// Whether it leaves no line unless it fails.
+    pub(super) is_transient: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +40,8 @@ pub(super) struct Subject {
     pub(super) steps: Vec<Step>,
     /// The last completed step, with its outcome and duration.
     pub(super) last: Option<(String, Ending, Duration)>,
+    /// The names of the first outermost steps that have ended, each once, except transient ones.
+    pub(super) done: Vec<String>,
     first: Instant,
     latest: Instant,
 }
@@ -67,6 +74,8 @@ pub(super) struct Board {
     subjects: Vec<Subject>,
     owners: HashMap<StepId, usize>,
     pub(super) milestones: Vec<Milestone>,
+    /// Whether the steps that start now are transient.
+    pub(super) is_brief: bool,
 }
 
 impl Board {
@@ -81,6 +90,11 @@ impl Board {
     /// The steps of the cluster and the host, if there were any.
     pub(super) fn whole(&self) -> Option<&Subject> {
         self.subjects.iter().find(|subject| subject.name.is_empty())
+    }
+
+    /// The running step that has started last, with its subject's name.
+    pub(super) fn newest(&self) -> Option<(&str, &Step)> {
+        self.find(*self.owners.keys().max()?)
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -123,7 +137,14 @@ impl Board {
         let index = self.subjects.iter().position(|known| known.name == name);
         let index = index.unwrap_or_else(|| {
             let (steps, last) = (Vec::new(), None);
-            self.subjects.push(Subject { name, steps, last, first: at, latest: at });
+            self.subjects.push(Subject {
+                name,
+                steps,
+                last,
+                done: Vec::new(),
+                first: at,
+                latest: at,
+            });
             self.subjects.len() - 1
         });
         self.owners.insert(id, index);
@@ -133,6 +154,7 @@ impl Board {
             started: at,
             detail: String::new(),
             percent: None,
+            is_transient: self.is_brief,
         });
     }
 
@@ -148,9 +170,14 @@ impl Board {
         };
         subject.latest = at;
         let skipped = matches!(outcome, Outcome::Skipped { .. });
-        if subject.name.is_empty() && subject.steps.is_empty() && !skipped {
-            let (name, ending) = (step.name.clone(), ending.clone());
-            self.milestones.push(Milestone { name, ending, took });
+        let is_kept = !skipped && (!step.is_transient || ending != Ending::Done);
+        if is_kept && subject.steps.is_empty() {
+            if subject.name.is_empty() {
+                let (name, ending) = (step.name.clone(), ending.clone());
+                self.milestones.push(Milestone { name, ending, took });
+            } else if subject.done.len() < MAX_NAMED_STEPS && !subject.done.contains(&step.name) {
+                subject.done.push(step.name.clone());
+            }
         }
         subject.last = Some((step.name.clone(), ending, took));
         Some((subject.name.clone(), step))

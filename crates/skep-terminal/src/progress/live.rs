@@ -40,7 +40,7 @@ pub(super) struct Live {
     look: Look,
     palette: Palette,
     start: Instant,
-    board: Board,
+    pub(super) board: Board,
     pub(super) estimates: Estimates,
     /// Lines to print above the view.
     above: String,
@@ -70,6 +70,12 @@ impl Live {
         }
         self.above += &plain::render_warning(event, self.palette);
         self.tick(at)
+    }
+
+    /// The output for lines that stay above the view.
+    pub(super) fn print(&mut self, lines: &str, now: Instant) -> String {
+        self.above += lines;
+        self.tick(now)
     }
 
     /// The output at `now`: a frame if one is due.
@@ -217,24 +223,20 @@ impl Live {
             self.reason(&mut line, &milestone.ending);
             lines.push(line.build());
         }
-        let machines = self.board.machines();
-        let width = name_width(&machines);
-        for machine in machines {
-            let (step, ending) = match (machine.current(), &machine.last) {
-                (Some(step), _) => (step.name.as_str(), &Ending::Abandoned),
-                (None, Some((step, ending, _))) => (step.as_str(), ending),
-                (None, None) => continue,
+        for machine in self.board.machines() {
+            let (steps, ending) = match (machine.current(), &machine.last) {
+                (Some(step), _) => (step.name.clone(), &Ending::Abandoned),
+                (None, Some((step, ending, _))) if *ending != Ending::Done => {
+                    (step.clone(), ending)
+                }
+                (None, _) if machine.done.is_empty() => continue,
+                (None, _) => (machine.done.join(", "), &Ending::Done),
             };
-            let name = truncate(&machine.name, width);
             let mut line = LineBuilder::new(columns);
             self.mark(&mut line, ending);
             let total = format_elapsed(machine.total(now));
-            let text = format!(" {name}{:1$}  {total:>7}", "", width.saturating_sub(name.width()));
-            line.push(&text, str::to_owned);
-            if *ending != Ending::Done {
-                line.push(&format!("  {step}"), str::to_owned);
-                self.reason(&mut line, ending);
-            }
+            line.push(&format!(" {total:>7}  {}: {steps}", machine.name), str::to_owned);
+            self.reason(&mut line, ending);
             lines.push(line.build());
         }
         lines.iter().map(|line| format!("{}\n", line.text)).collect()

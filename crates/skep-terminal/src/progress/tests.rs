@@ -173,6 +173,46 @@ fn plain_lines() {
     insta::assert_snapshot!(written(Mode::Plain));
 }
 
+/// A deployment in which a task fails.
+fn deploy_briefly<W: Write>(stage: &mut Stage<W>) {
+    let start = stage.step("worker1", "starting");
+    stage.display.set_brief(true);
+    stage.at(1000).end(start, Outcome::Done);
+    let load = stage.step("worker2", "loading");
+    stage.at(2000).end(load, Outcome::Done);
+    stage.display.print("Updating service web\n", stage.start + stage.now);
+    let wait = stage.step("", "waiting for service web");
+    stage.at(9000).detail(wait, "0 out of 2 tasks", None);
+    stage.at(18_000).at(19_000);
+    let task = stage.step("web.1", "starting");
+    stage.at(20_000).end(task, failed("exit code 1"));
+    stage.end(wait, Outcome::Done);
+    stage.finish(21_000);
+}
+
+#[test]
+fn brief_steps_only_leave_failures_and_signs_of_life() {
+    let mut stage = Stage::new(Mode::Plain, PLAIN, Vec::new());
+    deploy_briefly(&mut stage);
+    assert_eq!(
+        String::from_utf8(stage.display.out).unwrap(),
+        "worker1: starting\nworker1: starting: done (1.0 s)\nUpdating service web\nwaiting for \
+         service web: 0 out of 2 tasks\nweb.1: starting: failed after 1.0 s: exit code 1\n"
+    );
+
+    let terminal = Terminal::new((80, 24));
+    deploy_briefly(&mut Stage::new(Mode::Live, PLAIN, terminal.clone()));
+    assert_eq!(
+        terminal.screen(),
+        "Updating service web\n✗   1.0 s  web.1: starting: exit code 1\n✓   1.0 s  worker1: \
+         starting\n[cursor 3,0]"
+    );
+
+    let mut stage = Stage::new(Mode::Json, PLAIN, Vec::new());
+    deploy_briefly(&mut stage);
+    assert_eq!(stage.display.out.iter().filter(|byte| **byte == b'\n').count(), 9);
+}
+
 #[test]
 fn json_lines() {
     let text = written(Mode::Json);
