@@ -162,11 +162,12 @@ pub(in crate::commands) async fn describe_cause(
     cause.to_string()
 }
 
-/// The commands that continue a paused update, or roll it back if that changes the tasks.
+/// The commands that roll a paused update back if that changes the tasks, or continue it. The rollback comes first, because
+/// the service may be down, and the same version would fail again.
 async fn ways_on(context: &Context, services: &Services, name: &str) -> String {
     let option = selecting_options(context);
     let again = format!(
-        "`skep service update{option} {name}` continues the update; add flags to change it"
+        "once the cause is corrected, deploy again, or continue with `skep service update{option} {name}`"
     );
     let previous = async {
         let service = services.service(name, &context.cancel).await?;
@@ -174,7 +175,7 @@ async fn ways_on(context: &Context, services: &Services, name: &str) -> String {
     };
     match previous.await {
         Ok(previous) if previous.changes_tasks() => {
-            format!("{again}; `skep service rollback{option} {name}` restores the previous version")
+            format!("`skep service rollback{option} {name}` restores the previous version; {again}")
         }
         _ => again,
     }
