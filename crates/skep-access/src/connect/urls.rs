@@ -27,6 +27,28 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Limits the requests for a range of ports.
 const MAX_PORTS: usize = 40;
 
+/// The usual ports of SSH, SMTP, DNS, SQL Server, MQTT, MySQL, PostgreSQL, AMQP, Redis, Kafka, Memcached and MongoDB, which
+/// may ignore an HTTP request.
+const OTHER_PROTOCOLS: [u16; 12] =
+    [22, 25, 53, 1433, 1883, 3306, 5432, 5672, 6379, 9092, 11211, 27017];
+
+/// Where this host reaches a published port.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ServiceUrl {
+    pub service: String,
+    /// Without an answer, its scheme is the usual one of the task's port.
+    pub url: String,
+    pub has_answered: bool,
+}
+
+impl ServiceUrl {
+    /// Returns whether it should have answered an HTTP request, and has not.
+    pub fn is_late(&self) -> bool {
+        !self.has_answered && self.url.starts_with("http")
+    }
+}
+
 impl Cluster {
     /// Returns a URL for each published TCP port of `stacks` that answers, with the name of its service. Sends one
     /// HTTP request to each.
@@ -38,6 +60,20 @@ impl Cluster {
         stacks: &[&str],
         cancel: &CancellationToken,
     ) -> Result<Vec<(String, String)>, ClusterError> {
+        let all = self.list_urls(stacks, cancel).await?.into_iter();
+        Ok(all.filter(|one| one.has_answered).map(|one| (one.service, one.url)).collect())
+    }
+
+    /// As [`Cluster::find_urls`], also with the ports that do not answer: a server may listen long after its task has
+    /// started.
+    ///
+    /// # Errors
+    /// As [`Cluster::find_urls`].
+    pub async fn list_urls(
+        &self,
+        stacks: &[&str],
+        cancel: &CancellationToken,
+    ) -> Result<Vec<ServiceUrl>, ClusterError> {
         let client = Services::new(&self.manager(cancel).await?.0);
         let (mut services, tasks) = tokio::try_join!(
             client.list(cancel),
@@ -54,12 +90,8 @@ impl Cluster {
             .filter(|(_, port)| port.protocol == PortProtocol::Tcp)
             .take(MAX_PORTS)
             .map(async |(service, port)| {
-                for address in self.list_addresses(service, &port, &tasks)? {
-                    if let Some(scheme) = detect_scheme(address, port.target_port).await {
-                        return Some((service.spec.name.clone(), format!("{scheme}://{address}")));
-                    }
-                }
-                None
+                let addresses = self.list_addresses(service, &port, &tasks)?;
+                choose_url(&service.spec.name, &addresses, port.target_port).await
             });
         Ok(join_all(each).await.into_iter().flatten().collect())
     }
@@ -100,9 +132,32 @@ pub fn find_port_on(
     Some(if port.is_mesh() { port } else { of_tasks.find(is_meant)? }.published_port)
 }
 
+/// Returns the URL of the first address that answers, else of the first one.
+async fn choose_url(
+    service: &str,
+    addresses: &[SocketAddr],
+    target_port: u16,
+) -> Option<ServiceUrl> {
+    let to_url = |scheme, address, has_answered| ServiceUrl {
+        service: service.into(),
+        url: format!("{scheme}://{address}"),
+        has_answered,
+    };
+    for address in addresses {
+        if let Some(scheme) = detect_scheme(*address, target_port).await {
+            return Some(to_url(scheme, address, true));
+        }
+    }
+    let scheme = match target_port {
+        443 | 8443 => "https",
+        port if OTHER_PROTOCOLS.contains(&port) => "tcp",
+        _ => "http",
+    };
+    Some(to_url(scheme, addresses.first()?, false))
+}
+
 /// Returns the protocol at an address. A forwarded port accepts every connection, so only a response counts.
 async fn detect_scheme(address: SocketAddr, target_port: u16) -> Option<&'static str> {
-    // A port that does not answer has no URL to show.
     let ask = async {
         let mut stream = TcpStream::connect(address).await.ok()?;
         stream.write_all(b"HEAD / HTTP/1.0\r\n\r\n").await.ok()?;
@@ -115,4 +170,38 @@ async fn detect_scheme(address: SocketAddr, target_port: u16) -> Option<&'static
         })
     };
     timeout(scaled(ANSWER_TIMEOUT), ask).await.ok()?
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Returns the address of a server that sends `answer` and closes, as a forwarded port without a server does.
+    async fn serve(answer: &'static [u8]) -> SocketAddr {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let _ = stream.read(&mut [0; 64]).await;
+                let _ = stream.write_all(answer).await;
+            }
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn a_port_without_an_answer_has_a_url_too() {
+        let (silent, web) = (serve(b"").await, serve(b"HTTP/1.0 200 OK").await);
+        for (addresses, port, url, is_late) in [
+            (vec![silent, web], 80, format!("http://{web}"), false),
+            (vec![silent], 80, format!("http://{silent}"), true),
+            (vec![silent], 443, format!("https://{silent}"), true),
+            (vec![silent], 5432, format!("tcp://{silent}"), false),
+        ] {
+            let found = choose_url("web", &addresses, port).await.unwrap();
+            assert_eq!((found.is_late(), found.url), (is_late, url));
+        }
+    }
 }

@@ -37,15 +37,15 @@ pub enum Stack {
     Ls(TemplateListing),
     /// List the tasks of a stack
     Ps {
-        /// Stack
-        stack: String,
+        /// Stack [default: that of skep.toml]
+        stack: Option<String>,
         #[command(flatten)]
         tasks: TaskListing,
     },
     /// List the services of a stack
     Services {
-        /// Stack
-        stack: String,
+        /// Stack [default: that of skep.toml]
+        stack: Option<String>,
         /// Filter by id, name, label or mode
         #[arg(long, short, value_name = "FILTER")]
         filter: Vec<String>,
@@ -54,15 +54,15 @@ pub enum Stack {
     },
     /// Print the logs of a stack's services
     Logs {
-        /// Stack
-        stack: String,
+        /// Stack [default: that of skep.toml]
+        stack: Option<String>,
         #[command(flatten)]
         options: LogOptions,
     },
     /// Roll back the last deployment of a stack
     Rollback {
-        /// Stack
-        stack: String,
+        /// Stack [default: that of skep.toml]
+        stack: Option<String>,
         #[command(flatten)]
         dry: DryRun,
         #[command(flatten)]

@@ -5,13 +5,15 @@ pub(super) mod exec;
 pub(super) mod logs;
 pub(super) mod probe;
 mod rebalance;
+pub(super) mod short_names;
 mod task;
 pub(super) mod view;
 pub(super) mod watch;
 
 use crate::{args::service::Service, context::Context, failure::Failure};
 
-pub(super) async fn run(context: &Context, command: Service) -> Result<(), Failure> {
+pub(super) async fn run(context: &Context, mut command: Service) -> Result<(), Failure> {
+    short_names::expand_names(context, &mut command).await?;
     match command {
         Service::Create(args) => Box::pin(change::create_service(context, *args)).await,
         Service::Update(args) => Box::pin(change::update_service(context, *args)).await,

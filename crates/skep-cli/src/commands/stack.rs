@@ -20,7 +20,11 @@ use super::{
     hand_on,
     interruptions::{is_of_stacks, warn_of_new_tasks, warn_of_removed_services},
     print_lines, print_list, print_text,
-    service::{logs, view, watch},
+    service::{
+        logs,
+        short_names::{choose_stack, choose_stacks},
+        view, watch,
+    },
 };
 use crate::{
     args::{
@@ -50,12 +54,16 @@ pub(super) async fn run(context: &Context, command: Stack) -> Result<(), Failure
             .await
         }
         Stack::Ls(how) => list_stacks(context, &how).await,
-        Stack::Ps { stack, tasks } => list_tasks(context, &stack, &tasks).await,
+        Stack::Ps { stack, tasks } => {
+            list_tasks(context, &choose_stack(context, stack)?, &tasks).await
+        }
         Stack::Services { stack, filter, listing } => {
-            list_services(context, &stack, &filter, &listing).await
+            list_services(context, &choose_stack(context, stack)?, &filter, &listing).await
         }
         Stack::Logs { stack, options } => print_logs(context, stack, &options).await,
-        Stack::Rollback { stack, dry, wait } => roll_back(context, &stack, dry, &wait).await,
+        Stack::Rollback { stack, dry, wait } => {
+            roll_back(context, &choose_stack(context, stack)?, dry, &wait).await
+        }
         Stack::Rm { stacks, wait } => remove_stacks(context, &stacks, &wait).await,
     }
 }
@@ -111,23 +119,27 @@ async fn print_config(
     hand_on(&text)
 }
 
-/// Ends the command with the URLs of stacks that answer. It has succeeded, also if they are unknown.
+/// Ends the command with the URLs of stacks. It has succeeded, also if they are unknown.
 pub(super) async fn say_urls(context: &Context, cluster: &Cluster, stacks: &[&str]) {
     if stacks.is_empty() {
         return;
     }
     // `skep stack services` shows the ports later.
-    for (service, url) in
-        Box::pin(cluster.find_urls(stacks, &context.cancel)).await.unwrap_or_default()
-    {
-        context.say(&format!("{:19} {url}", format!("{service}:")));
+    for one in Box::pin(cluster.list_urls(stacks, &context.cancel)).await.unwrap_or_default() {
+        let note = if one.is_late() { " (no answer yet)" } else { "" };
+        context.say(&format!("{:19} {}{note}", format!("{}:", one.service), one.url));
     }
 }
 
-async fn print_logs(context: &Context, stack: String, options: &LogOptions) -> Result<(), Failure> {
+async fn print_logs(
+    context: &Context,
+    stack: Option<String>,
+    options: &LogOptions,
+) -> Result<(), Failure> {
+    let stacks = choose_stacks(context, stack)?;
     let services = Services::new(&context.manager().await?);
-    match &logs::list_of_stacks(context, &services, std::slice::from_ref(&stack)).await?[..] {
-        [] => Err(Failure::failed(format!("nothing found in stack: {stack}"))),
+    match &logs::list_of_stacks(context, &services, &stacks).await?[..] {
+        [] => Err(Failure::failed(format!("nothing found in stack: {}", stacks.join(", ")))),
         sources => logs::print_sources(context, &services, sources, options).await,
     }
 }

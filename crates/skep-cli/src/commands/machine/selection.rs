@@ -7,7 +7,12 @@ use skep_model::Role;
 use skep_service::Services;
 use tokio::time::timeout;
 
-use crate::{context::Context, failure::Failure, persona::Persona};
+use crate::{
+    commands::service::short_names::{find_in_stacks, list_project_stacks},
+    context::Context,
+    failure::Failure,
+    persona::Persona,
+};
 
 /// The default machine.
 const DEFAULT_MACHINE: &str = "default";
@@ -78,15 +83,18 @@ pub(in crate::commands) async fn or_service(
         return ended;
     }
     // Without an answer, the original error stays.
-    let service = async {
+    let is_service = async {
         let services = Services::new(&context.manager().await.ok()?);
-        services.service(name, &context.cancel).await.ok()
+        let all = services.list(&context.cancel).await.ok()?;
+        let stacks = list_project_stacks(context);
+        Some(
+            all.iter().any(|service| service.spec.name == name)
+                || !find_in_stacks(&all, &stacks, name).is_empty(),
+        )
     };
-    match timeout(QUERY_TIMEOUT, service).await {
-        Ok(Some(service)) if service.spec.name == name => {
-            Err(Failure::failed(format!("{name} is a service, not a machine"))
-                .with_fix(format!("use `skep service {verb} {name}`")))
-        }
+    match timeout(QUERY_TIMEOUT, is_service).await {
+        Ok(Some(true)) => Err(Failure::failed(format!("{name} is a service, not a machine"))
+            .with_fix(format!("use `skep service {verb} {name}`"))),
         _ => ended,
     }
 }

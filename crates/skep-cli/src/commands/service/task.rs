@@ -54,7 +54,7 @@ fn write_output(mut output: impl io::Write + io::IsTerminal, bytes: &[u8]) -> io
 }
 
 /// Splits `SERVICE:PATH`. As with docker, a local path with a colon needs a slash before it.
-fn split_task(text: &str) -> Option<(&str, &str)> {
+pub(super) fn split_task(text: &str) -> Option<(&str, &str)> {
     text.split_once(':').filter(|(task, _)| !task.is_empty() && !task.contains('/'))
 }
 
