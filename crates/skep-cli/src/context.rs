@@ -31,7 +31,7 @@ use crate::{
     cluster_name::remember_chosen,
     failure::Failure,
     persona::Persona,
-    progress::{Progress, summary_line},
+    progress::{DisplayControl, Progress, summary_line},
     visible,
 };
 
@@ -46,6 +46,8 @@ pub struct Context {
     pub global: Global,
     /// Receives the steps.
     pub events: Events,
+    /// Shortens the display of steps, and prints lines between them.
+    pub display: DisplayControl,
     pub cancel: CancellationToken,
     /// The command line as typed.
     pub command_line: String,
@@ -153,6 +155,7 @@ impl Context {
             persona,
             global,
             events,
+            display: DisplayControl::default(),
             cancel,
             command_line,
             closing: Mutex::default(),

@@ -257,8 +257,9 @@ fn run_command(
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let cancel = CancellationToken::new();
-    let context = Context::new(persona, cli.global, events, cancel.clone(), command_line)
+    let mut context = Context::new(persona, cli.global, events, cancel.clone(), command_line)
         .of_command(&cli.command);
+    context.display = shown.control();
     if let Some(text) = deprecated {
         context.events.warn("", text);
     }
