@@ -292,7 +292,7 @@ fn thousands_of_events_paint_twelve_times_a_second() {
     assert!((20..=25).contains(&terminal.writes()), "{}", terminal.writes());
     stage.end(id, Outcome::Done);
     stage.finish(2_400);
-    assert_eq!(terminal.screen(), "✓ worker1    2.3 s\n[cursor 1,0]");
+    assert_eq!(terminal.screen(), "✓   2.3 s  worker1: copying\n[cursor 1,0]");
 }
 
 #[test]
