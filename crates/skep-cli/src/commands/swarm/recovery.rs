@@ -19,6 +19,7 @@ use skep_cluster::{
     plan::{ActionPlan, Operation, preview},
     recovery::RecoveryOptions,
 };
+use skep_machine::subnet::MAX_MACHINES;
 use skep_read::limit;
 use skep_terminal::cluster::plan::render_plan;
 
@@ -71,8 +72,13 @@ pub(super) async fn restore_swarm(context: &Context, args: &RestoreArgs) -> Resu
     let home = context.home()?;
     let name = context.cluster_name(&home)?;
     let backup = open_backup(context, &args.file, &args.key).await?;
-    let spec = describe_machines(context, &backup, &args.machines)?;
     let is_new = !home.layout().cluster(&name).record().exists();
+    let nodes = backup.manifest().nodes.len();
+    if is_new && nodes > MAX_MACHINES {
+        let text = format!("the backup has {nodes} nodes; a cluster has up to {MAX_MACHINES}");
+        return Err(Failure::usage(text));
+    }
+    let spec = describe_machines(context, &backup, &args.machines)?;
     if is_new && args.dry.dry_run {
         let plan = preview(&home, &name, &spec, context.operation()).await?.plan;
         return print_text(&format!(
