@@ -1,13 +1,18 @@
 //! The containers of running tasks: their files and their ports.
 
+mod exec;
 mod files;
 mod forward;
+mod owner;
 
 use skep_access::{
     ClusterError,
     connect::nodes::{NodeEngine, SwarmAccess},
 };
-use skep_service::{ServiceError, api::TaskState};
+use skep_service::{
+    ServiceError,
+    api::{Id, TaskState},
+};
 use tokio_util::sync::CancellationToken;
 
 pub use self::forward::forward_port;
@@ -28,28 +33,34 @@ pub async fn find_containers(
     text: &str,
     cancel: &CancellationToken,
 ) -> Result<Vec<TaskContainer>, ClusterError> {
-    let services = access.services();
-    let found: Vec<_> = match services.service(text, cancel).await {
-        Err(ServiceError::Unknown { .. }) => services
-            .running(text, cancel)
-            .await?
-            .map(|one| (one.node, one.container))
-            .into_iter()
-            .collect(),
-        service => {
-            let mut tasks = services
-                .tasks(&[("service", service?.id.as_str()), ("desired-state", "running")], cancel)
-                .await?;
-            tasks.retain(|task| task.status.state == TaskState::Running);
-            tasks.sort_by_key(|task| task.slot);
-            tasks
-                .into_iter()
-                .filter_map(|task| Some((task.node_id, task.status.container_status?.container_id)))
-                .collect()
+    let found = match list_containers(access, text, &[TaskState::Running], cancel).await {
+        Err(ClusterError::Service(ServiceError::Unknown { .. })) => {
+            let task = access.services().running(text, cancel).await?;
+            Vec::from_iter(task.map(|one| (one.node, one.container)))
         }
+        found => found?,
     };
     found
         .into_iter()
         .map(|(node, id)| Ok(TaskContainer { node: access.find_node(node.as_str())?.clone(), id }))
         .collect()
+}
+
+/// Returns the nodes and the containers of a service's current tasks that have one of `states`.
+pub(crate) async fn list_containers(
+    access: &SwarmAccess,
+    service: &str,
+    states: &[TaskState],
+    cancel: &CancellationToken,
+) -> Result<Vec<(Id, String)>, ClusterError> {
+    let services = access.services();
+    let service = services.service(service, cancel).await?;
+    let filters = [("service", service.id.as_str()), ("desired-state", "running")];
+    let mut tasks = services.tasks(&filters, cancel).await?;
+    tasks.retain(|task| states.contains(&task.status.state));
+    tasks.sort_by_key(|task| task.slot);
+    let containers = tasks
+        .into_iter()
+        .filter_map(|task| Some((task.node_id, task.status.container_status?.container_id)));
+    Ok(containers.filter(|(_, id)| !id.is_empty()).collect())
 }

@@ -17,6 +17,9 @@ use skep_service::stack::Build;
 use tokio_util::io::{ReaderStream, SyncIoBridge};
 use walkdir::{DirEntry, WalkDir};
 
+/// Limits the globs for one pattern, which double with each `**` within a name.
+const MAX_GLOBS: usize = 256;
+
 /// Patterns in the syntax of `.dockerignore`: each also matches all below a directory, and the last match counts.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Patterns {
@@ -36,19 +39,15 @@ impl Patterns {
             let exception = line.strip_prefix('!').map(str::trim);
             let parts =
                 exception.unwrap_or(line).split('/').filter(|part| !matches!(*part, "" | "."));
-            // For docker, `**` spans directories also within a name, and braces are ordinary characters.
-            let parts = parts.map(|part| {
-                if part.len() > 2 && part.starts_with("**") {
-                    format!("**/{}", &part[1..])
-                } else {
-                    part.into()
-                }
-            });
+            // For docker, braces are ordinary characters.
             let text = parts.collect::<Vec<_>>().join("/").replace('{', "[{]").replace('}', "[}]");
-            if !text.is_empty() {
-                globs
-                    .add(GlobBuilder::new(&text).literal_separator(true).build().map_err(invalid)?);
-                exceptions.push(exception.map(|_| text));
+            if text.is_empty() {
+                continue;
+            }
+            for glob in expand_double_stars(&text)? {
+                let glob = GlobBuilder::new(&glob).literal_separator(true).build();
+                globs.add(glob.map_err(invalid)?);
+                exceptions.push(exception.map(|_| text.clone()));
             }
         }
         Ok(Self { globs: globs.build().map_err(invalid)?, exceptions })
@@ -56,11 +55,7 @@ impl Patterns {
 
     /// Reads the ignore file of a build: that of its Dockerfile, else that of its context.
     pub(crate) fn of_build(build: &Build) -> Result<Self, ClusterError> {
-        let Some(path) = list_ignore_files(build).into_iter().find(|path| path.is_file()) else {
-            return Ok(Self::default());
-        };
-        let bytes = skep_read::bytes(&path, limit::COMPOSE_FILE)
-            .map_err(ClusterError::of_file("read", &path))?;
+        let Some((_, bytes)) = read_ignore_file(build)? else { return Ok(Self::default()) };
         Self::parse(String::from_utf8_lossy(&skep_read::plain(bytes)).lines())
     }
 
@@ -73,7 +68,7 @@ impl Patterns {
     }
 
     /// Whether a path matches, with everything below it.
-    fn matches_all_below(&self, relative: &Path) -> bool {
+    pub(crate) fn matches_all_below(&self, relative: &Path) -> bool {
         let directory = format!("{}/", relative.display());
         let mut beginnings = self
             .exceptions
@@ -83,6 +78,59 @@ impl Patterns {
         self.matches(relative)
             && !beginnings.any(|text| text.starts_with(&directory) || directory.starts_with(text))
     }
+}
+
+/// Returns the globs that match what a pattern does for docker, whose `**` spans directories also within a name. Source:
+/// moby/patternmatcher.
+fn expand_double_stars(pattern: &str) -> Result<Vec<String>, ClusterError> {
+    let is_suffix = |rest: &&str| !rest.starts_with('/') && !rest.contains(['*', '?', '[', '\\']);
+    if let Some(suffix) = pattern.strip_prefix("**").filter(is_suffix) {
+        return Ok(vec![format!("**/*{suffix}")]);
+    }
+    let mut parts = pattern.split("**");
+    let mut globs = vec![parts.next().unwrap_or_default().to_owned()];
+    for part in parts {
+        let rest = part.strip_prefix('/').unwrap_or(part);
+        let expand = |glob: &String| match glob.is_empty() || glob.ends_with('/') {
+            // All below a matching directory matches as well.
+            _ if part.is_empty() => vec![format!("{glob}*")],
+            true => vec![format!("{glob}**/{rest}")],
+            false => vec![format!("{glob}{rest}"), format!("{glob}*/**/{rest}")],
+        };
+        globs = globs.iter().flat_map(expand).collect();
+        if globs.len() > MAX_GLOBS {
+            return Err(ClusterError::request(format!("pattern `{pattern}` has too many `**`")));
+        }
+    }
+    Ok(globs)
+}
+
+fn read_ignore_file(build: &Build) -> Result<Option<(PathBuf, Vec<u8>)>, ClusterError> {
+    let Some(path) = list_ignore_files(build).into_iter().find(|path| path.is_file()) else {
+        return Ok(None);
+    };
+    let bytes = skep_read::bytes(&path, limit::COMPOSE_FILE);
+    Ok(Some((path.clone(), bytes.map_err(ClusterError::of_file("read", &path))?)))
+}
+
+/// Checks that the docker CLI can read the ignore file of a build. Otherwise it would send the listed files, which are
+/// often secret, without a word.
+///
+/// # Errors
+/// [`ClusterError::Guarded`] for a file in UTF-16, or with only carriage returns; [`ClusterError::Local`].
+pub fn check_ignore_file(build: &Build) -> Result<(), ClusterError> {
+    let Some((path, bytes)) = read_ignore_file(build)? else { return Ok(()) };
+    let list_lines = |bytes: &[u8]| {
+        let text = String::from_utf8_lossy(bytes);
+        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+        Vec::from_iter(lines.filter(|line| !line.is_empty()).map(str::to_owned))
+    };
+    let meant = list_lines(&skep_read::plain(bytes.clone()));
+    if meant.is_empty() || meant == list_lines(&bytes) {
+        return Ok(());
+    }
+    let text = format!("docker cannot read {}, and would not exclude its files", path.display());
+    Err(ClusterError::refusal(text, "save it as UTF-8, with LF or CRLF line endings"))
 }
 
 pub(crate) fn list_ignore_files(build: &Build) -> Vec<PathBuf> {
@@ -117,12 +165,31 @@ pub fn resolve_links(path: &Path) -> PathBuf {
 
 pub(crate) type Archive = tar::Builder<Box<dyn Write>>;
 
+/// The owner of files in a container; root by default.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Owner {
+    pub(crate) uid: u64,
+    pub(crate) gid: u64,
+}
+
 /// Adds a file, a link, or a directory without its content. As with `docker cp`, it belongs to root.
 pub(crate) fn append_entry(archive: &mut Archive, path: &Path, name: &Path) -> io::Result<()> {
+    append_owned_entry(archive, path, name, Owner::default())
+}
+
+/// As [`append_entry`], with another owner.
+pub(crate) fn append_owned_entry(
+    archive: &mut Archive,
+    path: &Path,
+    name: &Path,
+    owner: Owner,
+) -> io::Result<()> {
     let found = fs::symlink_metadata(path)?;
     let mut header = tar::Header::new_gnu();
     header.set_metadata_in_mode(&found, tar::HeaderMode::Deterministic);
     header.set_mode(found.permissions().mode() & 0o7777);
+    header.set_uid(owner.uid);
+    header.set_gid(owner.gid);
     header.set_mtime(found.mtime().try_into().unwrap_or_default());
     let name = name.strip_prefix("/").unwrap_or(name);
     match found.file_type() {
@@ -192,5 +259,48 @@ mod tests {
         );
         assert!(patterns.matches_all_below("modules/big".as_ref()));
         assert!(Patterns::parse(["[a"]).is_err());
+    }
+
+    #[test]
+    fn a_double_star_spans_directories_wherever_it_is() {
+        let cases: [(&str, &[&str], &[&str]); 8] = [
+            ("a**/*.txt", &["a.txt", "a/b.txt", "ab/c/d.txt", "a/b/c.txt"], &["b/a.txt", "a/b"]),
+            ("a**b", &["ab", "a/b", "ax/y/b"], &["axb", "a/xb"]),
+            ("a**", &["a", "ab/c"], &["b/a"]),
+            ("a/**", &["a/b", "a/b/c"], &["a", "ab"]),
+            ("a/**/b", &["a/b", "a/x/y/b"], &["a/xb"]),
+            ("**/b", &["b", "a/b"], &["ab"]),
+            ("**.txt", &["a.txt", "a/b.txt"], &["txt"]),
+            ("**", &["a", "a/b"], &[]),
+        ];
+        for (pattern, matched, others) in cases {
+            let patterns = Patterns::parse([pattern]).unwrap();
+            for path in matched.iter().chain(others) {
+                assert_eq!(
+                    patterns.matches(path.as_ref()),
+                    matched.contains(path),
+                    "{pattern} {path}"
+                );
+            }
+        }
+        assert!(Patterns::parse(["a**".repeat(40)]).is_err());
+    }
+
+    #[test]
+    fn an_ignore_file_that_docker_would_misread_is_refused() {
+        let root = tempfile::tempdir().unwrap();
+        let mut build = Build::default();
+        build.context = root.path().display().to_string();
+        build.dockerfile = "Dockerfile".into();
+        let check = |bytes: &[u8]| {
+            fs::write(root.path().join(".dockerignore"), bytes).unwrap();
+            check_ignore_file(&build).map_err(|error| error.to_string())
+        };
+        for readable in [&b"a\nb"[..], b"\xef\xbb\xbfa\r\nb\r\n", b"caf\xe9\n", b"\xff\xfe"] {
+            assert_eq!(check(readable), Ok(()));
+        }
+        for misread in [&b"\xff\xfea\0\n\0"[..], b"\xfe\xff\0a", b"a\rb\r"] {
+            assert!(check(misread).unwrap_err().contains(".dockerignore"));
+        }
     }
 }

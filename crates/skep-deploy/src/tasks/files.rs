@@ -4,19 +4,44 @@ use std::{
     fs,
     io::{self, Read},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use futures_util::stream;
-use serde_json::{Value, json};
+use serde_json::json;
 use skep_access::ClusterError;
+use skep_context::scaled;
 use skep_engine::EngineError;
+use tokio::time::timeout;
 use tokio_util::{
     io::{StreamReader, SyncIoBridge},
     sync::CancellationToken,
 };
 
-use super::TaskContainer;
-use crate::tree::{Patterns, append_entry, join_path, stream_archive, walk_tree};
+use super::{TaskContainer, exec::Exited};
+use crate::tree::{Owner, Patterns, append_owned_entry, join_path, stream_archive, walk_tree};
+
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Limits the length of a command line.
+const MAX_ARGUMENTS: usize = 500;
+
+/// Returns the commands that remove absolute paths, each with its first path.
+fn list_removals(paths: &[PathBuf]) -> Vec<(&Path, Vec<String>)> {
+    let texts = Vec::from_iter(paths.iter().filter_map(|path| path.to_str()));
+    let plain = texts.chunks(MAX_ARGUMENTS).map(|texts| {
+        let words = ["rm", "-rf"].iter().chain(texts);
+        (Path::new(texts[0]), words.map(ToString::to_string).collect())
+    });
+    // The API takes only UTF-8, so a shell decodes other names. The `x` keeps final line breaks.
+    let escaped = paths.iter().filter(|path| path.to_str().is_none()).map(|path| {
+        let bytes = path.as_os_str().as_encoded_bytes().iter();
+        let octal = String::from_iter(bytes.map(|byte| format!("\\{byte:03o}")));
+        let script = format!(r#"path=$(printf '{octal}x') && rm -rf "${{path%x}}""#);
+        (path.as_path(), vec!["sh".into(), "-c".into(), script])
+    });
+    plain.chain(escaped).collect()
+}
 
 /// Returns the name that a source gets in an existing directory. For `DIRECTORY/.` it is empty: only the content is copied.
 fn name_in_directory(source: &Path) -> &Path {
@@ -42,8 +67,9 @@ impl TaskContainer {
         let real = source.canonicalize().map_err(ClusterError::of_file("read", source))?;
         let none = Patterns::default();
         let absolute = Path::new("/").join(target);
+        let root = Owner::default();
         // Only a directory accepts an archive.
-        let (directory, name) = match self.write_files(&absolute, Vec::new(), cancel).await {
+        let (directory, name) = match self.write_files(&absolute, Vec::new(), root, cancel).await {
             Ok(()) => (&*absolute, name_in_directory(source)),
             Err(error) if error.api().is_none() || target.ends_with('/') && !real.is_dir() => {
                 return Err(error.into());
@@ -58,7 +84,7 @@ impl TaskContainer {
         });
         let files =
             files.collect::<Result<_, _>>().map_err(ClusterError::of_file("read", source))?;
-        Ok(self.write_files(directory, files, cancel).await?)
+        Ok(self.write_files(directory, files, root, cancel).await?)
     }
 
     /// Copies single entries of this host, each to its name below `directory`.
@@ -66,13 +92,16 @@ impl TaskContainer {
         &self,
         directory: &Path,
         files: Vec<(PathBuf, PathBuf)>,
+        owner: Owner,
         cancel: &CancellationToken,
     ) -> Result<(), EngineError> {
         let archive = stream_archive(move |archive| {
-            files.iter().try_for_each(|(path, name)| match append_entry(archive, path, name) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                appended => appended
-                    .map_err(|error| io::Error::other(format!("{}: {error}", path.display()))),
+            files.iter().try_for_each(|(path, name)| {
+                match append_owned_entry(archive, path, name, owner) {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                    appended => appended
+                        .map_err(|error| io::Error::other(format!("{}: {error}", path.display()))),
+                }
             })
         });
         self.node
@@ -87,28 +116,17 @@ impl TaskContainer {
         paths: &[PathBuf],
         cancel: &CancellationToken,
     ) -> Result<(), ClusterError> {
-        let engine = &self.node.engine;
-        for paths in paths.chunks(500) {
-            let command: Vec<_> = ["rm".into(), "-rf".into()]
-                .into_iter()
-                .chain(paths.iter().map(|path| path.to_string_lossy()))
-                .collect();
-            // The response ends with the command only if a stream is attached.
-            let request = json!({"Cmd": command, "User": "0", "AttachStdout": true});
-            let exec = engine
-                .post_json(&format!("/containers/{}/exec", self.id), &[], &request, cancel)
-                .await?;
-            let exec = format!("/exec/{}", exec["Id"].as_str().unwrap_or_default());
-            let started = engine.post_json(&format!("{exec}/start"), &[], &json!({}), cancel).await;
-            if engine.get_json::<Value>(&format!("{exec}/json"), &[], cancel).await?["ExitCode"]
-                != 0
-                || started.is_err()
-            {
-                return Err(ClusterError::request(format!(
-                    "`rm` cannot remove {} in the container",
-                    paths[0].display()
-                )));
-            }
+        for (first, command) in list_removals(paths) {
+            let removal = self.run_command(json!({"Cmd": command, "User": "0"}), cancel);
+            let reason = match timeout(scaled(REMOVE_TIMEOUT), removal).await {
+                Err(_) => "it has not ended".into(),
+                Ok(exited) => match exited? {
+                    Exited { code: 0, .. } => continue,
+                    Exited { output, .. } => output,
+                },
+            };
+            let text = format!("`rm` cannot remove {} in the container: {reason}", first.display());
+            return Err(ClusterError::request(text));
         }
         Ok(())
     }

@@ -52,6 +52,29 @@ fn mistakes_only_count_in_what_is_built_or_watched() {
 }
 
 #[test]
+fn a_rule_has_every_key_of_the_specification() {
+    let text = r#"services: {a: {image: a, develop: {watch: [
+      {action: sync+exec, path: app, target: ./x/../conf/, x-initialSync: true, exec: {
+        command: "reload 'a b'", user: "7", privileged: true, working_dir: /w, environment: {A: 1, UNSET: }}},
+      {action: sync, path: app, target: /conf, exec: {command: null}}]}}}"#;
+    let rules = &load(&[text], false, true).unwrap().1.watches["s_a"];
+    let exec = serde_json::json!({
+        "Cmd": ["reload", "a b"], "User": "7", "Privileged": true, "WorkingDir": "/w", "Env": ["A=1"],
+    });
+    assert_eq!([&rules[0].exec, &rules[1].exec], [&Some(exec), &None]);
+    assert!(rules[0].initial_sync && rules[0].target == rules[1].target);
+    for (rest, problem) in [
+        ("", "missing `exec`"),
+        ("exec: {user: a}", "missing `command`"),
+        ("exec: {command: a, usr: a}", "`usr`"),
+    ] {
+        let rule = format!("{{action: sync+exec, path: app, target: /a, {rest}}}");
+        let text = format!("services: {{a: {{image: a, develop: {{watch: [{rule}]}}}}}}");
+        assert!(format!("{:?}", load(&[&text], false, true).unwrap_err()).contains(problem));
+    }
+}
+
+#[test]
 fn circles_and_unknown_dependencies_are_left_out_with_a_warning() {
     let text = "services:
       a: {image: a, depends_on: [b, gone]}
