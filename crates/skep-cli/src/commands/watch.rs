@@ -1,36 +1,94 @@
 //! `skep up --watch`
+//!
+//! It begins with a complete `skep up`. As long as the [`Outline`] stays, a change only applies the stacks, and the wait for
+//! their services runs beside the logs and the next change.
+
+mod brief;
 
 use std::{
+    collections::BTreeMap,
+    convert::Infallible,
     future::pending,
     io::{self, IsTerminal as _, Write as _},
-    time::{SystemTime, UNIX_EPOCH},
+    path::{Path, PathBuf},
+    pin::pin,
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use skep_cluster::{Cluster, watch::Watcher};
-use skep_service::Services;
+use serde_json::Value;
+use skep_cluster::{
+    Cluster, ClusterError, ClusterSpec,
+    connect::nodes::SwarmAccess,
+    file::{ClusterFile, NAME, UserEnvironment, find_other_origin},
+    rollout::RolloutEvent,
+    watch::{AppliedStacks, Watcher},
+};
+use skep_model::{ClusterName, Events};
+use skep_service::{Kind, Services, stack::Action};
 
+use self::brief::{SeenWarnings, one_line_for_each_step};
 use super::{
     file::{Watched, up_and_follow},
+    rollouts::Rollouts,
     service::logs::{list_of_stacks, print_sources},
 };
 use crate::{
     args::{Up, service::LogOptions},
-    context::{Context, use_colors},
+    cluster_name::{default_cluster, find_file},
+    context::{Context, use_colors, variable_path, variables},
     failure::{Exit, Failure},
     progress::Progress,
 };
 
+/// A deployment that takes longer also has a line at its beginning.
+const SILENCE: Duration = Duration::from_secs(3);
+
+/// What only a complete `skep up` may change, because it asks before removals, and prints URLs.
+#[derive(PartialEq)]
+struct Outline {
+    cluster_file: Vec<u8>,
+    /// The ports by service.
+    services: BTreeMap<String, Value>,
+}
+
+/// The files, as they were read.
+struct Loaded {
+    file: ClusterFile,
+    spec: ClusterSpec,
+    outline: Outline,
+}
+
+/// The command with its streams of events.
+struct Session<'a> {
+    context: &'a Context,
+    args: &'a Up,
+    of_deployments: Events,
+    of_syncs: Events,
+}
+
 pub(super) async fn run(context: &Context, args: &Up) -> Result<(), Failure> {
+    let seen = SeenWarnings::default();
+    let events = &context.events;
+    let (of_deployments, of_syncs) = match context.global.progress {
+        Progress::Auto => (seen.filter(events), one_line_for_each_step(events)),
+        _ => (events.clone(), events.clone()),
+    };
+    let session = Session { context, args, of_deployments, of_syncs };
     let mut watched = Watched { files: Watcher::new()?, cluster: None };
     loop {
         let since = context.now();
-        match Box::pin(up_and_follow(context, args, &mut watched)).await {
+        // `up` reads the files again, and reports their warnings and errors.
+        let before = session.load(watched.cluster.as_ref(), &seen.filter(&Events::none())).await;
+        let is_complete = match Box::pin(up_and_follow(context, args, &mut watched)).await {
             Err(failure) if failure.exit == Exit::Interrupted || watched.cluster.is_none() => {
                 return Err(failure);
             }
-            Err(failure) => print_failure(context, &failure),
-            Ok(()) => {}
-        }
+            Err(failure) => {
+                print_failure(context, &failure);
+                failure.exit == Exit::NotConverged
+            }
+            Ok(()) => true,
+        };
         say_now(context, "Watching for changes. Ctrl-C ends this, and leaves the cluster running.");
         let home = context.home()?;
         let cluster = watched.cluster.as_ref().and_then(|name| Cluster::open(&home, name).ok());
@@ -42,11 +100,161 @@ pub(super) async fn run(context: &Context, args: &Up) -> Result<(), Failure> {
             }
             pending().await
         };
-        let changed = watched.files.wait_for_deployment(cluster.as_ref(), context.operation());
+        let outline = before.ok().filter(|_| is_complete).map(|loaded| loaded.outline);
+        let changed = Box::pin(session.follow(&mut watched.files, cluster.as_ref(), outline));
         let changed = tokio::select! { biased; path = changed => path, never = logs => never };
         let Some(path) = changed else { return Ok(()) };
-        say_now(context, &format!("{} has changed.", path.display()));
+        say_now(context, &format!("{} has changed.", shorten_path(&path).display()));
     }
+}
+
+impl Session<'_> {
+    /// Applies changes until one needs a complete `skep up`, as each does without an `outline`. Returns its file, or `None`
+    /// after Ctrl-C.
+    async fn follow(
+        &self,
+        watcher: &mut Watcher,
+        cluster: Option<&Cluster>,
+        outline: Option<Outline>,
+    ) -> Option<PathBuf> {
+        let context = self.context;
+        let mut applied = None;
+        loop {
+            let operation = skep_context::Context::new(&self.of_syncs, &context.cancel);
+            let changed = watcher.wait_for_deployment(cluster, operation.within(self.args.timeout));
+            let settled = self.settle(cluster, applied.take());
+            let path = tokio::select! { biased; path = changed => path?, never = settled => match never {} };
+            let (Some(cluster), Some(outline)) = (cluster, &outline) else { return Some(path) };
+            match Box::pin(self.deploy(watcher, &cluster.record().name, outline, &path)).await {
+                Ok(None) => return Some(path),
+                Ok(new) => applied = new,
+                Err(_) if context.cancel.is_cancelled() => return None,
+                Err(failure) => print_failure(context, &failure),
+            }
+        }
+    }
+
+    /// Applies the stacks after a change of `cause`. Returns `None` if that is not enough.
+    async fn deploy(
+        &self,
+        watcher: &mut Watcher,
+        name: &ClusterName,
+        outline: &Outline,
+        cause: &Path,
+    ) -> Result<Option<(AppliedStacks, Rollouts)>, Failure> {
+        let context = self.context;
+        let started = Instant::now();
+        let loaded = self.load(Some(name), &self.of_deployments).await?;
+        let Some(cluster) = self.open_if_ready(name, &loaded).await else { return Ok(None) };
+        if loaded.outline != *outline {
+            return Ok(None);
+        }
+        watcher.follow(&loaded.spec.deployments, &loaded.file.list_files())?;
+
+        let changed = format!("{} has changed", shorten_path(cause).display());
+        let rollouts = Rollouts::default();
+        let ended = {
+            let note = |event: RolloutEvent<'_>| rollouts.note(event);
+            let mut applying =
+                pin!(watcher.apply_stacks(&cluster, &loaded.spec, &note, self.operation()));
+            match tokio::time::timeout(SILENCE, &mut applying).await {
+                Ok(ended) => ended,
+                Err(_) => {
+                    say_now(context, &format!("{changed}: deploying…"));
+                    applying.await
+                }
+            }
+        };
+        let applied = match ended {
+            Ok(applied) => applied,
+            Err(error) => return Err(self.explain(&cluster, &rollouts, error).await),
+        };
+        let seconds = started.elapsed().as_secs_f64();
+        say_now(context, &format!("{changed}: {} ({seconds:.1} s)", describe_updates(&rollouts)));
+        Ok(Some((applied, rollouts)))
+    }
+
+    /// Returns the cluster if it belongs to the file, has its stacks, and all its nodes answer.
+    async fn open_if_ready(&self, name: &ClusterName, loaded: &Loaded) -> Option<Cluster> {
+        // A complete `up` meets each of these errors again, and repairs or reports it.
+        let home = self.context.home().ok()?;
+        let cluster = Cluster::open(&home, name).ok()?;
+        let access = SwarmAccess::of_cluster(&cluster, &self.context.cancel).await.ok()?;
+        let mut stacks = loaded.spec.stacks.iter().flatten();
+        let is_ready = find_other_origin(&home, name, loaded.file.path()).ok()?.is_none()
+            && stacks.all(|project| cluster.record().stacks.contains(&project.stack))
+            && access.list_unreached().iter().all(|node| cluster.machine_of(node).is_none());
+        is_ready.then_some(cluster)
+    }
+
+    /// Waits for the services of a deployment, and reports those that fail.
+    async fn settle(
+        &self,
+        cluster: Option<&Cluster>,
+        applied: Option<(AppliedStacks, Rollouts)>,
+    ) -> Infallible {
+        if let Some((cluster, (stacks, rollouts))) = cluster.zip(applied)
+            && let Err(error) = stacks.settle(self.operation()).await
+            && !error.is_cancelled()
+        {
+            print_failure(self.context, &self.explain(cluster, &rollouts, error).await);
+        }
+        pending().await
+    }
+
+    async fn explain(
+        &self,
+        cluster: &Cluster,
+        rollouts: &Rollouts,
+        error: ClusterError,
+    ) -> Failure {
+        let services = async { Ok(Services::new(&cluster.manager(&self.context.cancel).await?.0)) };
+        Box::pin(rollouts.explain(self.context, services, error))
+            .await
+            .unwrap_or_else(Failure::from)
+    }
+
+    /// Reads the files. `name` is unknown before the first `up`, and does not affect the outline.
+    async fn load(&self, name: Option<&ClusterName>, events: &Events) -> Result<Loaded, Failure> {
+        let context = self.context;
+        let path = self.args.which.file.clone().or_else(find_file).unwrap_or_else(|| NAME.into());
+        let file =
+            ClusterFile::read(&path)?.with_all_builds(self.args.build).with_watch_rules(true);
+        let cluster_file = skep_read::bytes(&path, skep_read::limit::RECORD)?;
+        let name = name.or(context.global.name.as_ref()).or(file.content().name.as_ref());
+        let name = name.cloned().unwrap_or_else(default_cluster);
+        let variables = variables();
+        let home_directory = variable_path("HOME");
+        let environment =
+            UserEnvironment { variables: &variables, home_directory: home_directory.as_deref() };
+        let operation = skep_context::Context::new(events, &context.cancel);
+        let spec = Box::pin(file.to_spec(&context.home()?, &name, environment, operation)).await?;
+        let services = spec.stacks.iter().flatten().flat_map(|project| &project.services);
+        let services = services.map(|one| (one.name.clone(), one.spec["EndpointSpec"].clone()));
+        let outline = Outline { cluster_file, services: services.collect() };
+        Ok(Loaded { file, spec, outline })
+    }
+
+    fn operation(&self) -> skep_context::Context<'_> {
+        skep_context::Context::new(&self.of_deployments, &self.context.cancel)
+            .within(self.args.timeout)
+    }
+}
+
+fn describe_updates(rollouts: &Rollouts) -> String {
+    let rollouts = rollouts.list();
+    let steps = rollouts.iter().flat_map(|rollout| &rollout.plan().steps);
+    let updated = steps.filter(|step| step.kind == Kind::Service && step.action != Action::Keep);
+    match Vec::from_iter(updated.map(|step| step.name.as_str())).join(", ") {
+        names if names.is_empty() => "the services are up to date".into(),
+        names => format!("updating {names}"),
+    }
+}
+
+/// Returns a path from the current directory, if it is below that.
+fn shorten_path(path: &Path) -> &Path {
+    let here = std::env::current_dir().ok();
+    here.and_then(|here| path.strip_prefix(here).ok()).unwrap_or(path)
 }
 
 async fn follow_logs(

@@ -287,7 +287,7 @@ pub(crate) async fn plan_builds<'d>(
 }
 
 /// Returns the deployment of a stack, for a cluster whose desired record is `target`.
-pub(super) fn describe_deployment(
+pub(crate) fn describe_deployment(
     project: &Project,
     spec: &ClusterSpec,
     target: &ClusterRecord,
