@@ -6,6 +6,7 @@ shift
 
 IMAGE=localhost/skep-bench-web
 MACHINES='manager1 worker1 worker2 worker3'
+SITE_PORT=18080
 VOLUMES=/var/lib/docker/volumes
 
 skep() { "$SKEP" "$@"; }
@@ -48,6 +49,7 @@ END
 
 remove_application() {
     stop_watch
+    remove_compose_site
     skep down
     docker image prune --all --force --filter label=skep-bench=develop
 }
@@ -83,13 +85,16 @@ change_by_hand() {
 }
 
 start_watch() {
+    rm -f watch.log
     setsid "$SKEP" up --watch >watch.log 2>&1 &
     echo $! >watch.pid
     await grep Watching watch.log
 }
 
+has_ended() { ! ps -o stat= -p "$1" | grep -qv Z; }
+
 stop_watch() {
-    [ ! -e watch.pid ] || kill "$(cat watch.pid)"
+    if [ -e watch.pid ] && kill "$(cat watch.pid)"; then await has_ended "$(cat watch.pid)"; fi
     rm -f watch.pid
 }
 
@@ -97,6 +102,62 @@ sync_file() {
     date +%s%N >web/site/version
     await is_served
 }
+
+# One Compose file for both programs: a service that is rebuilt, behind a proxy. The kernel needs no IPVS for it.
+create_site() {
+    mkdir -p proxy
+    cat >proxy/nginx.conf <<'END'
+daemon off; user root; events {}
+http { server { resolver 127.0.0.11 valid=1s; set $web web; location / { proxy_pass http://$web; proxy_connect_timeout 100ms; } } }
+END
+    cp web/Dockerfile proxy
+    cat >compose.yaml <<END
+services:
+  web:
+    build: web
+    deploy: {endpoint_mode: dnsrr}
+    develop: {watch: [{action: rebuild, path: web}]}
+  proxy:
+    build: proxy
+    ports: [{target: 80, published: $SITE_PORT, mode: host}]
+    deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.role == manager]}}
+END
+    skep up
+}
+
+compose() { docker compose --project-name skep-bench "$@"; }
+
+watch_site_with_skep() {
+    start_watch
+    head -n 1 addresses >site
+}
+
+watch_site_with_compose() {
+    compose up --build --detach
+    setsid docker compose --project-name skep-bench watch --no-up >watch.log 2>&1 &
+    echo $! >watch.pid
+    await grep 'Watch enabled' watch.log
+    echo 127.0.0.1 >site
+}
+
+remove_compose_site() { [ ! -e proxy ] || compose down --rmi local; }
+
+is_site_served() {
+    curl --silent --noproxy '*' --max-time 1 "$(cat site):$SITE_PORT/version" | cmp - web/site/version
+}
+
+change_site() {
+    date +%s%N >web/site/version
+    await is_site_served
+}
+
+# A person edits again after seconds, when the old task has ended. The monitor window is still open then.
+await_site_of_skep() { await has_one_version; }
+
+# Compose has stopped the old container before the new one answers.
+await_site_of_compose() { await is_site_served; }
+
+has_one_version() { [ "$(skep service ps --format '{{.CurrentState}}' app_web | grep -c Running)" = 1 ]; }
 
 create_volume() {
     skep ssh worker1 "docker volume create data && sudo dd if=/dev/urandom of=$VOLUMES/data/_data/file bs=1M count=1000"
