@@ -11,6 +11,9 @@ use crate::seen::{
 /// Time limit for a restarted manager to become reachable: 15 s on an idle host.
 const ENTERED: Duration = Duration::from_secs(240);
 
+/// Time limit for restarting three managers in sequence: 20 s each on a busy host.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(4 * 60);
+
 const THREE: [&str; 3] = ["manager1", "manager2", "manager3"];
 
 pub(crate) fn three_managers_survive_one() {
@@ -54,7 +57,7 @@ pub(crate) fn three_managers_survive_one() {
             .then_some(())
     });
     // Managers restart in sequence, which keeps the quorum. An engine that was promoted just now may need over a minute.
-    lab.skep("machine restart").args(THREE).succeeds();
+    lab.skep("machine restart").args(THREE).within(RESTART_TIMEOUT).succeeds();
     assert_eq!(ids(&ready_soon(&lab, &THREE)), ids(&before));
     a_locked_swarm_stays_alive(&lab);
     managers_are_removed_one_by_one(&lab);
