@@ -11,6 +11,7 @@
 //! **Start reading** at [`Project::load`], then [`Stacks::plan`].
 
 mod apply;
+mod compose_rules;
 mod config;
 mod container_keys;
 mod deploy;
@@ -24,11 +25,14 @@ mod merge;
 mod mounts;
 mod normalize;
 mod objects;
+mod options;
 mod order;
 mod plan;
 mod profiles;
 mod project;
 mod reader;
+mod resets;
+mod schema;
 mod service;
 mod unsupported;
 mod workflow;
@@ -39,17 +43,17 @@ pub use crate::{
     mask::mask_secrets,
 };
 pub use apply::Deployed;
-pub use config::{Variables, config, config_with};
+pub use config::{Variables, config, config_with, config_with_options};
 pub use dotenv::collect_variables;
 pub use fault::{Fault, Obstacle, Place, StackError};
 pub use loader::ComposeFile;
-pub use normalize::Unsupported;
 pub use objects::{Data, Network, Object, Volume};
+pub use options::{LoadOptions, Rules, Unsupported};
 pub use plan::{Action, LocalImage, Plan, ResolveImage, Step, TaskEffect};
 pub use project::{Project, check_name};
 pub use service::StackService;
 pub use workflow::{
-    Build, Condition, LoadOptions, NO_REGISTRY, WatchAction, WatchRule, Workflow, local_repository,
+    Build, Condition, NO_REGISTRY, ServiceImage, WatchAction, WatchRule, Workflow, local_repository,
 };
 
 use std::collections::BTreeMap;

@@ -1,14 +1,18 @@
-//! Merges Compose files, and writes the result as YAML that deploys the same stack.
+//! Merges Compose files, and writes the result as YAML that deploys the same stack, also with docker.
 
 use std::{collections::BTreeMap, path::Path};
 
 use super::{
+    compose_rules::name_project,
     fault::StackError,
     loader::{ComposeFile, Loader},
-    normalize::{LoadContext, Unsupported},
-    reader::Faults,
-    yaml::{Content, Node},
+    normalize::{LoadContext, scalar_text},
+    options::{LoadOptions, Unsupported},
+    reader::{Faults, parse_bool},
+    schema::{ValueType, find_type},
+    yaml::{Content, Entry, MergeTag, Node},
 };
+use crate::spec::Memory;
 
 /// How variables in a file are handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +27,7 @@ pub enum Variables {
 /// [`Project::load`](super::Project::load).
 ///
 /// # Errors
-/// [`StackError::Files`] with the mistakes of single files.
+/// [`StackError::Files`] with the mistakes of single files, and unknown keys.
 pub fn config(
     sources: &[ComposeFile],
     directory: &Path,
@@ -44,27 +48,74 @@ pub fn config_with(
     variables: Variables,
     unsupported: Unsupported,
 ) -> Result<(String, Vec<String>), StackError> {
+    config_with_options(None, sources, directory, environment, variables, unsupported.into())
+}
+
+/// As [`config`], with the name and the options of a stack.
+///
+/// # Errors
+/// As [`config`].
+pub fn config_with_options(
+    stack: Option<&str>,
+    sources: &[ComposeFile],
+    directory: &Path,
+    environment: &BTreeMap<String, String>,
+    variables: Variables,
+    options: LoadOptions,
+) -> Result<(String, Vec<String>), StackError> {
     let faults = Faults::default();
-    let mut context = LoadContext::new(directory, environment, &faults, unsupported);
+    let environment = name_project(stack, environment, options.rules);
+    let mut context = LoadContext::new(directory, &environment, &faults, options);
     context.keeps_variables = variables == Variables::Kept;
     let mut loader = Loader::default();
-    let whole = loader.merge_files(None, sources, &context);
+    let whole = loader.merge_files(stack, sources, &context);
     let (faults, notes) = faults.into_parts();
     loader.warnings.extend(notes);
-    let Some(whole) = whole.filter(|_| faults.is_empty()) else {
+    let Some(mut whole) = whole.filter(|_| faults.is_empty() && loader.unknown_keys.is_empty())
+    else {
         return Err(loader.into_error(faults, sources));
     };
+    for service in whole.members_mut("services") {
+        service.value.get_mut("depends_on").into_iter().for_each(complete_dependencies);
+    }
     let mut text = String::new();
-    write_node(&mut text, &whole, 0, variables);
+    write_node(&mut text, &whole, &mut Vec::new(), variables);
     Ok((text.trim_start().to_owned(), loader.warnings))
 }
 
-/// Writes a value after its key or dash.
-fn write_node(out: &mut String, node: &Node, depth: usize, variables: Variables) {
+/// `docker stack` only accepts a list of names, and `docker compose` no mapping without a `condition`.
+fn complete_dependencies(node: &mut Node) {
+    let Content::Map(entries) = &mut node.content else { return };
+    for Entry { place, value, .. } in entries.iter_mut() {
+        if let Some(condition) = value.slot("condition", place).filter(|one| one.is_null()) {
+            *condition = Node::text(place, "service_started");
+        }
+    }
+    let is_default = |option: &Entry| {
+        let pair = (option.key.as_str(), scalar_text(&option.value).unwrap_or_default());
+        matches!(
+            pair,
+            ("condition", "service_started") | ("required", "true") | ("restart", "false")
+        )
+    };
+    if entries.iter_mut().all(|entry| entry.value.entries_mut().iter().all(is_default)) {
+        let names = entries.iter().map(|entry| Node::text(&entry.place, &entry.key));
+        node.content = Content::List(names.collect());
+    }
+}
+
+/// Writes a value after its key or dash. `path` has its keys, and `[]` for lists.
+fn write_node<'n>(out: &mut String, node: &'n Node, path: &mut Vec<&'n str>, variables: Variables) {
+    let depth = path.len();
     let begin = |out: &mut String| {
         out.push('\n');
         out.extend(std::iter::repeat_n("  ", depth));
     };
+    out.push_str(match node.tag {
+        Some(MergeTag::Reset) => " !reset",
+        Some(MergeTag::Override) => " !override",
+        None => "",
+    });
     match &node.content {
         _ if node.is_null() => out.push_str(" null"),
         Content::Scalar { text, plain } => {
@@ -73,7 +124,10 @@ fn write_node(out: &mut String, node: &Node, depth: usize, variables: Variables)
                 Variables::Kept => text.clone(),
             };
             out.push(' ');
-            out.push_str(&format_scalar(text, *plain));
+            out.push_str(
+                &format_typed(&text, find_type(path))
+                    .unwrap_or_else(|| format_scalar(text, *plain)),
+            );
         }
         Content::List(items) if items.is_empty() => out.push_str(" []"),
         Content::Map(entries) if entries.is_empty() => out.push_str(" {}"),
@@ -81,7 +135,9 @@ fn write_node(out: &mut String, node: &Node, depth: usize, variables: Variables)
             for item in items {
                 begin(out);
                 out.push('-');
-                write_node(out, item, depth + 1, variables);
+                path.push("[]");
+                write_node(out, item, path, variables);
+                path.pop();
             }
         }
         Content::Map(entries) => {
@@ -89,12 +145,27 @@ fn write_node(out: &mut String, node: &Node, depth: usize, variables: Variables)
                 begin(out);
                 out.push_str(&format_scalar(entry.key.clone(), false));
                 out.push(':');
-                write_node(out, &entry.value, depth + 1, variables);
+                path.push(&entry.key);
+                write_node(out, &entry.value, path, variables);
+                path.pop();
             }
         }
     }
     if depth == 0 {
         out.push('\n');
+    }
+}
+
+/// Returns a value in the notation of its type, unless it has none, or is not of that type.
+fn format_typed(text: &str, wanted: Option<ValueType>) -> Option<String> {
+    match wanted? {
+        ValueType::Boolean => parse_bool(text).map(|value| value.to_string()),
+        ValueType::Number => {
+            let is_number = text.replacen("0o", "0", 1).parse::<f64>().is_ok_and(f64::is_finite);
+            is_number.then(|| text.to_owned())
+        }
+        ValueType::Bytes => text.parse::<Memory>().ok().map(|size| size.bytes().to_string()),
+        ValueType::Text => Some(format_scalar(text.to_owned(), false)),
     }
 }
 

@@ -3,9 +3,12 @@
 
 use super::{
     fault::{Fault, Place},
-    normalize::{LoadContext, Unsupported},
-    yaml::{Content, Node},
+    normalize::LoadContext,
+    options::Unsupported,
+    reader::{Cursor, no_explanation},
+    yaml::{Content, Entry, Node},
 };
+use crate::spec::Ulimit;
 
 /// Keys with the path of the key that replaces them.
 const MOVED: [(&str, &[&str]); 5] = [
@@ -17,7 +20,7 @@ const MOVED: [(&str, &[&str]); 5] = [
 ];
 
 /// Predefined networks that services can be attached to.
-const OF_NODES: [&str; 2] = ["host", "bridge"];
+pub(super) const OF_NODES: [&str; 2] = ["host", "bridge"];
 
 /// Converts one service of one file.
 pub(super) fn convert_service(node: &mut Node, path: &str, context: &LoadContext<'_>) {
@@ -88,7 +91,7 @@ fn parse_tmpfs(node: &Node, path: &str, context: &LoadContext<'_>) -> Option<Nod
             // The engine's defaults.
             None if matches!(option, "" | "rw" | "noexec" | "nosuid" | "nodev") => {}
             None if option == "ro" => fields.push(("read_only", Node::text(place, "true"))),
-            _ if context.unsupported == Unsupported::Ignored => {
+            _ if context.options.unsupported == Unsupported::Ignored => {
                 let problem = format!("ignored: unsupported tmpfs option `{option}`");
                 context.faults.note(Fault::at(place, problem).of(path));
             }
@@ -131,4 +134,25 @@ pub(super) fn networks_of_nodes(whole: &mut Node) {
             *network = Node::map(&place, vec![("external", Node::text(&place, "true"))]);
         }
     }
+}
+
+/// Parses a member of `ulimits`.
+pub(super) fn parse_ulimit((entry, cursor): (&Entry, Cursor<'_>)) -> Option<Ulimit> {
+    let (soft, hard) = match cursor.node.content {
+        Content::Map(_) => {
+            let mut fields = cursor.fields()?;
+            let soft = fields.take("soft").and_then(|cursor| cursor.integer::<i64>());
+            let hard = fields.take("hard").and_then(|cursor| cursor.integer::<i64>());
+            fields.end(no_explanation);
+            if soft.is_none() || hard.is_none() {
+                return cursor.report(
+                    "a limit needs `soft` and `hard`",
+                    "set both, or use one number for both",
+                );
+            }
+            (soft?, hard?)
+        }
+        _ => cursor.integer::<i64>().map(|limit| (limit, limit))?,
+    };
+    Some(Ulimit { name: entry.key.clone(), hard, soft })
 }

@@ -1,5 +1,5 @@
-//! Files with variables for Compose files, such as `.env`. Unlike a service's `env_file`, they have quotes, comments and
-//! references to other variables. Source: "Env_file format" in the Compose specification.
+//! Files with variables for Compose files, such as `.env`. They have quotes, comments and references to other
+//! variables. Source: "Env_file format" in the Compose specification.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,11 +11,13 @@ use skep_read::limit;
 use super::{
     fault::{Fault, Place, StackError},
     interpolate::{Environment, Unset, VariableError, substitute_text},
-    profiles::PROFILES_VARIABLE,
 };
 
 /// The name of the file that `docker compose` reads by default.
 pub(super) const DEFAULT_NAME: &str = ".env";
+
+/// The variable with the active profiles, separated by commas. `*` stands for all.
+pub(super) const PROFILES_VARIABLE: &str = "COMPOSE_PROFILES";
 
 /// Returns the variables for [`Project::load`](super::Project::load), and warnings. `environment` takes precedence
 /// over `env_files`, and a later file over an earlier one. Unless `profiles` is empty, it replaces `COMPOSE_PROFILES`.
@@ -45,34 +47,55 @@ pub(super) fn read_variables(
 ) -> Result<BTreeMap<String, String>, Fault> {
     let mut variables = outer.values.clone();
     for file in files {
-        for Assignment { name, template, place } in read_assignments(file)? {
-            if outer.values.contains_key(&name) {
+        for assignment in read_assignments(file)? {
+            let Assignment { name, place, .. } = &assignment;
+            if outer.values.contains_key(name) {
                 continue;
             }
             let mut missing = BTreeSet::new();
-            let value = substitute_text(&template, &outer.with_values(&variables), &mut missing);
-            let describe = |error| match error {
-                VariableError::Form(_) => "invalid expression after `${`".to_owned(),
-                error => error.to_string(),
-            };
-            let value = value.map_err(|error| Fault::at(&place, describe(error)).of(&name))?;
+            let value = assignment.evaluate(&outer.with_values(&variables), &mut missing)?;
             if !missing.is_empty() {
                 warnings.push(format!(
                     "{place}: {name} refers to a variable that is not set; single quotes keep a `$`"
                 ));
             }
-            variables.insert(name, value);
+            variables.extend(value.map(|value| (assignment.name, value)));
         }
     }
     Ok(variables)
+}
+
+/// Returns the values of a service's `env_file`. References mean the variables of `outer`, else those of earlier lines.
+pub(super) fn parse_values(
+    text: &str,
+    path: &Path,
+    outer: &Environment<'_>,
+) -> Result<Vec<(String, String)>, Fault> {
+    let start = Place { file: path.to_string_lossy().into(), line: 1 };
+    let mut known = outer.values.clone();
+    let mut values = Vec::new();
+    for assignment in parse_assignments(text, start)? {
+        if let Some(value) =
+            assignment.evaluate(&outer.with_values(&known), &mut BTreeSet::new())?
+        {
+            if !outer.values.contains_key(&assignment.name) {
+                known.insert(assignment.name.clone(), value.clone());
+            }
+            values.push((assignment.name, value));
+        }
+    }
+    Ok(values)
 }
 
 /// Returns a hint if the default file in `directory` has one of the unset variables.
 pub(super) fn suggest_default_file(directory: &Path, unset: &Unset) -> Option<String> {
     unset.first()?;
     let path = directory.join(DEFAULT_NAME);
-    let names: BTreeSet<_> =
-        read_assignments(&path).ok()?.into_iter().map(|one| one.name).collect();
+    let names: BTreeSet<_> = read_assignments(&path)
+        .ok()?
+        .into_iter()
+        .filter_map(|one| one.template.and(Some(one.name)))
+        .collect();
     let (name, _) = unset.iter().find(|(name, _)| names.contains(name))?;
     Some(format!(
         "{} sets {name}: to read this file, name it with the option `env-file`",
@@ -83,9 +106,28 @@ pub(super) fn suggest_default_file(directory: &Path, unset: &Unset) -> Option<St
 #[derive(Debug)]
 struct Assignment {
     name: String,
-    /// The value as a Compose file would have it: with references, and with `$$` for a dollar sign.
-    template: String,
+    /// The value as a Compose file would have it: with references, and with `$$` for a dollar sign. A name alone
+    /// has none, and keeps the value of the environment.
+    template: Option<String>,
     place: Place,
+}
+
+impl Assignment {
+    fn evaluate(
+        &self,
+        variables: &Environment<'_>,
+        missing: &mut BTreeSet<String>,
+    ) -> Result<Option<String>, Fault> {
+        let value = match &self.template {
+            Some(template) => substitute_text(template, variables, missing).map(Some),
+            None => variables.use_value(&self.name).map(|value| value.map(str::to_owned)),
+        };
+        let describe = |error| match error {
+            VariableError::Form(_) => "invalid expression after `${`".to_owned(),
+            error => error.to_string(),
+        };
+        value.map_err(|error| Fault::at(&self.place, describe(error)).of(&self.name))
+    }
 }
 
 fn read_assignments(path: &Path) -> Result<Vec<Assignment>, Fault> {
@@ -114,8 +156,10 @@ fn parse_assignments(text: &str, start: Place) -> Result<Vec<Assignment>, Fault>
         {
             return Err(Fault::at(&place, "invalid variable name").with_fix("write NAME=VALUE"));
         }
-        // A name alone keeps the value of the environment.
-        let Some(value) = value else { continue };
+        let Some(value) = value else {
+            assignments.push(Assignment { name: name.to_owned(), template: None, place });
+            continue;
+        };
         let template = match value.trim_start().chars().next() {
             Some(quote @ ('"' | '\'')) => {
                 let following = lines.by_ref().map(|(line, _)| line);
@@ -124,7 +168,7 @@ fn parse_assignments(text: &str, start: Place) -> Result<Vec<Assignment>, Fault>
             }
             _ => value.split_once(" #").map_or(value, |(value, _)| value).trim().to_owned(),
         };
-        let template = escape_lone_dollars(&template);
+        let template = Some(escape_lone_dollars(&template));
         assignments.push(Assignment { name: name.to_owned(), template, place });
     }
     Ok(assignments)
@@ -144,12 +188,22 @@ fn parse_quoted<'t>(
                 let is_last = rest.trim_start().chars().next().is_none_or(|next| next == '#');
                 return if is_last { Ok(template) } else { Err("text follows the closing quote") };
             }
+            if let Some((code, rest)) = split_octal(rest).filter(|_| quote == '"' && letter == '\\')
+            {
+                template.push(code);
+                letters = rest.chars();
+                continue;
+            }
             let escaped = match (quote, rest.chars().next().filter(|_| letter == '\\')) {
                 ('\'', Some('\'')) => "'",
                 ('\'', Some('\\')) => r"\\",
                 ('"', Some('"')) => "\"",
                 ('"', Some('\\')) => r"\",
                 ('"', Some('$')) => "$$",
+                ('"', Some('a')) => "\x07",
+                ('"', Some('b')) => "\x08",
+                ('"', Some('f')) => "\x0c",
+                ('"', Some('v')) => "\x0b",
                 ('"', Some('n')) => "\n",
                 ('"', Some('r')) => "\r",
                 ('"', Some('t')) => "\t",
@@ -165,6 +219,13 @@ fn parse_quoted<'t>(
         template.push('\n');
     }
     Err("the quote is not closed")
+}
+
+/// Splits off the `0101` of `\0101`, which is `A`.
+fn split_octal(text: &str) -> Option<(char, &str)> {
+    let (digits, rest) = text.strip_prefix('0')?.split_at_checked(3)?;
+    let code = u8::from_str_radix(digits, 8).ok().filter(|_| !digits.starts_with('+'))?;
+    Some((code.into(), rest))
 }
 
 /// Doubles each `$` that begins no reference, as in a password.
@@ -189,9 +250,10 @@ mod tests {
 
     fn parse_value(text: &str) -> Result<String, String> {
         let parsed = parse_assignments(text, Place { file: ".env".into(), line: 1 });
-        let last = parsed.map_err(|fault| fault.to_string())?.pop().ok_or("nothing")?;
+        let templates = parsed.map_err(|fault| fault.to_string())?.into_iter();
+        let last = templates.filter_map(|one| one.template).next_back().ok_or("nothing")?;
         let variables = BTreeMap::from([("B".to_owned(), "b".to_owned())]);
-        substitute_text(&last.template, &Environment::new(&variables), &mut BTreeSet::new())
+        substitute_text(&last, &Environment::new(&variables), &mut BTreeSet::new())
             .map_err(|error| error.to_string())
     }
 
@@ -203,6 +265,7 @@ mod tests {
             ("exported=$B-${NO:-c}\nB", "b-c"),
             ("A=1$2$$B$", "1$2$B$"),
             (r#"A="$B\$B\t\"\\ # text" # note"#, "b$B\t\"\\ # text"),
+            (r#"A="\a\b\f\v\0101\0344\x41""#, "\x07\x08\x0c\x0bAä\\x41"),
             (r"A='$B\t\''", r"$B\t'"),
             ("A=\"one\n# two\"", "one\n# two"),
         ] {

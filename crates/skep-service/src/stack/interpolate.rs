@@ -80,6 +80,11 @@ pub(super) fn interpolate_node(
                 Err(error @ VariableError::TooMuch) => {
                     faults.push(Fault::at(&node.place, error.to_string()).of(path));
                 }
+                Err(error @ VariableError::Unset { .. }) => {
+                    let fix =
+                        "set it in the environment, or in a file that the option `env-file` names";
+                    faults.push(Fault::at(&node.place, error.to_string()).of(path).with_fix(fix));
+                }
                 Err(unknown) => {
                     faults.push(Fault::at(&node.place, unknown.to_string()).of(path).with_fix(
                         "write ${NAME}, ${NAME:-default} or ${NAME:?why}; `$$` is a dollar sign",

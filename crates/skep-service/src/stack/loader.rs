@@ -12,17 +12,20 @@ use std::{
 
 use skep_read::limit;
 
-pub(super) use self::paths::is_url;
+pub(super) use self::paths::{is_url, named_service};
 use super::{
-    container_keys,
+    compose_rules, container_keys,
     dotenv::suggest_default_file,
     fault::{Fault, StackError},
     hints::add_hint,
     interpolate::{Unset, describe_unset, interpolate_node},
     merge::{MergeRules, merge_nodes},
-    normalize::{self, LoadContext, Unsupported},
+    normalize::{self, LoadContext},
+    options::{Rules, Unsupported},
     profiles::select_services,
     reader::Cursor,
+    resets::Resets,
+    schema::find_unknown_keys,
     unsupported::leave_out,
     yaml::{self, Content, Entry, Node},
 };
@@ -48,12 +51,15 @@ pub struct ComposeFile {
 #[derive(Debug, Default)]
 pub(super) struct Loader {
     pub(super) warnings: Vec<String>,
+    /// Keys that the Compose specification does not have.
+    pub(super) unknown_keys: Vec<Fault>,
     unset: Unset,
     env_file_hint: Option<String>,
     /// The files that others name, as they are written, by their canonical paths.
     files: HashMap<PathBuf, Rc<Node>>,
     /// The files that include the current one.
     including: Vec<Rc<Node>>,
+    included: Vec<include::Included>,
     /// Bytes.
     copied: usize,
 }
@@ -66,21 +72,31 @@ impl Loader {
         sources: &[ComposeFile],
         context: &LoadContext<'_>,
     ) -> Option<Node> {
-        let load = |source: &ComposeFile| {
+        let parse = |source: &ComposeFile| {
             let file = yaml::parse(&source.name, &source.text);
-            self.load_file(
-                stack,
-                &Rc::new(file.map_err(|fault| context.faults.add(fault)).ok()?),
-                context,
-            )
+            file.map(Rc::new).map_err(|fault| context.faults.add(fault)).ok()
         };
-        let mut whole = merge_in_order(sources.iter().filter_map(load));
+        let files: Vec<_> = sources.iter().filter_map(parse).collect();
+        let (later, all) = list_later_resets(&files, &Resets::default());
+        let loaded = files.iter().zip(&later);
+        let loaded = loaded.filter_map(|(file, later)| self.load_file(stack, file, later, context));
+        let mut whole = merge_in_order(loaded, context);
         if let Some(whole) = &mut whole {
+            for service in whole.members_mut("services") {
+                normalize::fold_files(&mut service.value);
+            }
+            self.unknown_keys = find_unknown_keys(whole);
             container_keys::networks_of_nodes(whole);
-            if !context.keeps_variables || context.unsupported == Unsupported::Ignored {
+            if !context.keeps_variables || context.options.unsupported == Unsupported::Ignored {
                 select_services(whole, context);
             }
+            if context.options.rules == Rules::Compose {
+                compose_rules::convert_project(whole, context);
+            }
             leave_out(whole, context);
+            if context.keeps_variables {
+                all.restore_in(whole);
+            }
         }
         self.env_file_hint = suggest_default_file(context.directory, &self.unset);
         self.warnings.extend(describe_unset(&self.unset).chain(self.env_file_hint.clone()));
@@ -88,7 +104,8 @@ impl Loader {
     }
 
     /// Sorts errors by line. Keeps only the first one of each value, because others are consequences.
-    pub(super) fn into_error(self, mut faults: Vec<Fault>, sources: &[ComposeFile]) -> StackError {
+    pub(super) fn into_error(self, faults: Vec<Fault>, sources: &[ComposeFile]) -> StackError {
+        let mut faults = [self.unknown_keys, faults].concat();
         let mut seen = BTreeSet::new();
         faults.retain(|fault| {
             let subject = if fault.path.is_empty() { &fault.problem } else { &fault.path };
@@ -114,14 +131,17 @@ impl Loader {
         StackError::Files { faults }
     }
 
-    /// With its variables, a file keeps `extends` and `include`, because their paths may depend on them.
+    /// `later` are the tags of the files that override it. With its variables, a file keeps `extends` and `include`, because their paths may depend on them.
     fn load_file(
         &mut self,
         stack: Option<&str>,
         file: &Rc<Node>,
+        later: &Resets,
         context: &LoadContext<'_>,
     ) -> Option<Node> {
         let mut node = Node::clone(file);
+        let resets = Resets::take_from(&mut node).and(later);
+        later.apply_to(&mut node);
         let Content::Map(entries) = &mut node.content else {
             let problem = format!("a Compose file must be a mapping, not {}", file.kind());
             return context.cursor(file, "").report(problem, "start with `services:`");
@@ -136,12 +156,12 @@ impl Loader {
                 } else if context.keeps_variables || member.value.get("extends").is_none() {
                     expand_service(&mut member.value, &member.key, context);
                 } else {
-                    self.extend_service(member, file, context);
+                    self.extend_service(member, file, &resets, context);
                 }
             }
         }
         if !context.keeps_variables {
-            self.include_projects(&mut node, context);
+            self.include_projects(&mut node, &resets, context);
         }
         Some(node)
     }
@@ -158,13 +178,15 @@ impl Loader {
             key if key == "include" || SECTIONS.contains(&key) => return !value.is_null(),
             "version" => self.warnings.push(format!("{place}: `version` is obsolete; remove it")),
             "name" => {
-                if let Some(stack) = stack
+                if let Some(stack) = stack.filter(|_| context.options.rules == Rules::Stack)
                     && !matches!(&value.content, Content::Scalar { text, .. } if text == stack)
                 {
                     self.warnings
                         .push(format!("{place}: `name` has no effect: the stack is {stack}"));
                 }
             }
+            // Only the key `models` of a service has an effect, which is reported there.
+            "models" => {}
             key if key.starts_with("x-") => {}
             key => {
                 let fault = Fault::at(place, format!("unknown section `{key}`")).of(key);
@@ -227,9 +249,21 @@ impl Loader {
     }
 }
 
-fn merge_in_order(files: impl Iterator<Item = Node>) -> Option<Node> {
+/// Returns for each file the tags of those after it and `outer`; and the tags of all.
+fn list_later_resets(files: &[Rc<Node>], outer: &Resets) -> (Vec<Resets>, Resets) {
+    let mut all = outer.clone();
+    let mut later = Vec::new();
+    for file in files.iter().rev() {
+        later.insert(0, all.clone());
+        all = all.and(&Resets::take_from(&mut Node::clone(file)));
+    }
+    (later, all)
+}
+
+fn merge_in_order(files: impl Iterator<Item = Node>, context: &LoadContext<'_>) -> Option<Node> {
+    let rules = MergeRules::Files.under(context.options.rules);
     files.reduce(|mut whole, file| {
-        merge_nodes(&mut whole, file, &mut Vec::new(), MergeRules::Files);
+        merge_nodes(&mut whole, file, &mut Vec::new(), rules);
         whole
     })
 }

@@ -11,12 +11,13 @@
 //!
 //! So does docker's `cli/compose/loader/merge.go`, but that it joins health check tests, knows ports
 //! apart by their number only, forgets all but one target of a secret, and lets a later `false` not
-//! win over an earlier `true`.
+//! win over an earlier `true`. [`MergeRules`] has the differences of `extends` and of `docker compose`.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use super::{
     normalize::{expand_names, expand_pairs},
+    options::Rules,
     yaml::{Content, Entry, Node},
 };
 
@@ -26,17 +27,38 @@ pub(super) enum MergeRules {
     Files,
     /// A service and its base, as the Compose specification has it: empty values count, and lists have no duplicates.
     Extends,
+    /// Files and services as `docker compose` merges them: as `Extends`, but objects are merged by key, aliases joined,
+    /// ports known by their target too, and secrets only by their target.
+    Compose,
+}
+
+impl MergeRules {
+    /// Returns these rules, or those that replace them for `docker compose`.
+    pub(super) fn under(self, rules: Rules) -> Self {
+        if rules == Rules::Compose { Self::Compose } else { self }
+    }
 }
 
 /// Converts the short form of a key that keeps its form, unless another file has the long one.
-fn expand_short_form(node: &mut Node, path: &[&str]) {
+fn expand_short_form(node: &mut Node, path: &[&str], rules: MergeRules) {
     match (path, &node.content) {
         ([_, _, "build"], Content::Scalar { .. }) => {
             let entry =
                 Entry { key: "context".into(), place: node.place.clone(), value: node.clone() };
             node.content = Content::Map(vec![entry]);
         }
-        ([_, _, "build", "args" | "labels"], _) => expand_pairs(node, true),
+        ([_, _, "build", "args" | "labels" | "additional_contexts" | "ssh"], _) => {
+            expand_pairs(node, true);
+        }
+        ([_, _, "depends_on"], Content::List(_)) if rules == MergeRules::Compose => {
+            expand_names(node);
+            for Entry { place, value, .. } in node.entries_mut() {
+                let text = |text| Node::text(place, text);
+                let defaults =
+                    vec![("condition", text("service_started")), ("required", text("true"))];
+                *value = Node::map(place, defaults);
+            }
+        }
         ([_, _, "depends_on"], _) => expand_names(node),
         _ => {}
     }
@@ -51,27 +73,32 @@ pub(super) fn merge_nodes(
     rules: MergeRules,
 ) {
     let here: Vec<&str> = path.iter().map(String::as_str).collect();
-    if matches!(here.as_slice(), [section, _] if *section != "services") {
+    let is_compose = rules == MergeRules::Compose;
+    if !is_compose && matches!(here.as_slice(), [section, _] if *section != "services") {
         *base = over;
         return;
     }
     let is_omitted = match rules {
         MergeRules::Files => is_empty(&over),
-        MergeRules::Extends => {
+        MergeRules::Extends | MergeRules::Compose => {
             over.is_null()
                 && !matches!(here[..], [_, _, "environment", _] | [_, _, "command" | "entrypoint"])
+                && !(is_compose && matches!(here[..], [_, _, "build", "args", _]))
         }
     };
     if is_omitted && !keeps_empty(&here) {
         return;
     }
-    if is_replaced(&here) || is_another_log_driver(&here, base, &over) {
+    if is_replaced(&here, rules) || is_another_log_driver(&here, base, &over) {
         *base = over;
         return;
     }
-    if matches!(base.content, Content::Map(_)) != matches!(over.content, Content::Map(_)) {
-        expand_short_form(base, &here);
-        expand_short_form(&mut over, &here);
+    let is_map = |node: &Node| matches!(node.content, Content::Map(_));
+    if is_map(base) != is_map(&over)
+        || is_compose && here.get(2..4).is_some_and(|keys| keys[0] == "build")
+    {
+        expand_short_form(base, &here, rules);
+        expand_short_form(&mut over, &here, rules);
     }
     let key = list_key(&here);
     match (&mut base.content, over.content) {
@@ -89,6 +116,16 @@ pub(super) fn merge_nodes(
             }
         }
         (Content::List(base), Content::List(over)) => match key {
+            Some(key) if is_compose => {
+                let identify = |item: &Node| identify_as_compose(item, key).map(str::to_owned);
+                let mut places: HashMap<_, _> = base.iter().map(identify).zip(0..).collect();
+                for item in over {
+                    match *places.entry(identify(&item)).or_insert(base.len()) {
+                        place if place == base.len() => base.push(item),
+                        place => base[place] = item,
+                    }
+                }
+            }
             Some(key) => {
                 let several = repeated_sources(base, key);
                 let owned = |item: &Node| {
@@ -103,25 +140,25 @@ pub(super) fn merge_nodes(
                 base.extend(new);
                 base.sort_by_key(|item| sort_key(item, key));
             }
-            None if rules == MergeRules::Extends => {
+            None if rules != MergeRules::Files => {
                 let is_new = |item: &Node| !base.iter().any(|known| known.is_equivalent(item));
                 let new: Vec<_> = over.into_iter().filter(is_new).collect();
                 base.extend(new);
             }
             None => base.extend(over),
         },
-        (_, content) => *base = Node { place: over.place, content },
+        (_, content) => *base = Node::new(&over.place, content),
     }
 }
 
-fn is_replaced(path: &[&str]) -> bool {
-    matches!(
-        path,
+fn is_replaced(path: &[&str], rules: MergeRules) -> bool {
+    match path {
+        ["services", _, "networks", _, "aliases"] => rules != MergeRules::Compose,
         ["services", _, "command" | "entrypoint"]
-            | ["services", _, "healthcheck", "test"]
-            | ["services", _, "networks", _, "aliases"]
-            | ["services", _, "ulimits", _]
-    )
+        | ["services", _, "healthcheck", "test"]
+        | ["services", _, "ulimits", _] => true,
+        _ => false,
+    }
 }
 
 /// The key that identifies the members of a list.
@@ -192,6 +229,21 @@ fn member_identity<'n>(
     let own = own.filter(|port| !matches!(*port, "" | "0"));
     let target = if own.is_none() { text_of(node, "target") } else { None };
     [own, target, Some(text_of(node, "protocol").unwrap_or("tcp"))]
+}
+
+/// As [`member_identity`], for `docker compose`. A secret's file is in `/run/secrets`, and named after its source.
+fn identify_as_compose<'n>(node: &'n Node, key: &str) -> [&'n str; 3] {
+    if let Content::Scalar { text, .. } = &node.content {
+        return [text, "", ""];
+    }
+    let target = text_of(node, "target");
+    if key == "published" {
+        let published = text_of(node, key).filter(|port| *port != "0");
+        return [target, published, text_of(node, "protocol").or(Some("tcp"))]
+            .map(Option::unwrap_or_default);
+    }
+    let target = target.or(text_of(node, "source")).unwrap_or_default();
+    [target.strip_prefix("/run/secrets/").unwrap_or(target), "", ""]
 }
 
 /// Sorts ports by number, and others alphabetically.

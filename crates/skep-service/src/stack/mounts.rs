@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    normalize::{LoadContext, volume::NO_SELINUX},
+    normalize::{LoadContext, scalar_text, volume::NO_SELINUX},
     objects::Volume,
     reader::{Cursor, no_explanation},
 };
@@ -32,6 +32,8 @@ pub(super) fn parse_mount(
         fields.take("volume").and_then(|cursor| Some((parse_volume_options(&cursor)?, cursor)));
     let tmpfs =
         fields.take("tmpfs").and_then(|cursor| Some((parse_tmpfs_options(&cursor)?, cursor)));
+    // Options of a type that has been reported.
+    fields.take("image");
     fields.end(no_explanation);
     let kind = kind?;
     for (key, cursor) in [
@@ -95,7 +97,10 @@ fn parse_bind_options(cursor: &Cursor<'_>) -> Option<BindOptions> {
     // `docker compose config` always adds this default.
     fields.take("create_host_path");
     fields.ignore(&["selinux"], NO_SELINUX);
-    fields.end(no_explanation);
+    fields.ignore_if("recursive", "it is the default", |cursor| {
+        scalar_text(cursor.node) == Some("enabled")
+    });
+    fields.end(|_| Some(("the binds of a stack include the mounts below them", "remove it")));
     Some(BindOptions { propagation, ..BindOptions::default() })
 }
 
@@ -104,7 +109,9 @@ fn parse_volume_options(cursor: &Cursor<'_>) -> Option<VolumeOptions> {
     let mut fields = cursor.fields()?;
     let no_copy = fields.take("nocopy").and_then(|cursor| cursor.boolean()).filter(|no| *no);
     let subpath = fields.take_word("subpath").and_then(|cursor| cursor.text());
-    fields.end(no_explanation);
+    fields.end(|_| {
+        Some(("labels belong to the volume", "move them to its declaration at the top level"))
+    });
     Some(VolumeOptions { no_copy, subpath, ..VolumeOptions::default() })
 }
 

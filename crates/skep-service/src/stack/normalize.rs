@@ -1,25 +1,30 @@
 //! Converts short forms to long ones before files are merged, and keeps line numbers: a port
 //! `8080:80` and a list of `KEY=VALUE` become mappings, env files become variables.
 
+mod variables;
 pub(super) mod volume;
 
 use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet, HashSet},
-    io::ErrorKind,
+    net::IpAddr,
     path::{Path, PathBuf},
     rc::Rc,
 };
 
 use skep_model::Advice;
-use skep_read::limit;
 
-use self::volume::{expand_volume, is_of_windows};
+pub(super) use self::variables::fold_files;
+use self::{
+    variables::read_files,
+    volume::{expand_volume, is_of_windows},
+};
 use super::{
     fault::{Fault, Place},
     interpolate::{Environment, VariableError},
     last_wins::LastOfEach,
-    reader::{Cursor, Faults, no_explanation},
+    options::{LoadOptions, Rules},
+    reader::{Cursor, Faults},
     yaml::{Content, Entry, Node},
 };
 use crate::spec::{Ports, Words, port::MAX_PORTS};
@@ -31,16 +36,6 @@ const MAX_FILES: usize = 256 << 20;
 /// Maximum number of lines in the env files of all services. A shared file counts for each service.
 const MAX_ENV_LINES: usize = 1_000_000;
 
-/// How to treat keys that swarm services do not support, for example `privileged`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Unsupported {
-    /// They are errors.
-    #[default]
-    Refused,
-    /// They are ignored, each with a warning.
-    Ignored,
-}
-
 /// The context for normalizing.
 #[derive(Debug)]
 pub(super) struct LoadContext<'w> {
@@ -48,7 +43,7 @@ pub(super) struct LoadContext<'w> {
     pub(super) environment: &'w BTreeMap<String, String>,
     pub(super) variables: Environment<'w>,
     pub(super) faults: &'w Faults,
-    pub(super) unsupported: Unsupported,
+    pub(super) options: LoadOptions,
     /// Whether values keep their variables, and so cannot be taken apart.
     pub(super) keeps_variables: bool,
     /// As [`Workflow::paths`](super::Workflow::paths).
@@ -76,6 +71,8 @@ pub(super) enum FileProblem {
     Variable(#[from] VariableError),
     #[error("cannot read {}: {source}", .path.display())]
     Unreadable { path: PathBuf, source: std::io::Error },
+    #[error("{0}")]
+    Syntax(Fault),
     #[error("{}:{line}: invalid variable name `{key}`", .path.display())]
     Name { path: PathBuf, line: usize, key: String },
 }
@@ -85,7 +82,7 @@ impl<'w> LoadContext<'w> {
         directory: &'w Path,
         environment: &'w BTreeMap<String, String>,
         faults: &'w Faults,
-        unsupported: Unsupported,
+        options: LoadOptions,
     ) -> Self {
         let left = Rc::new(Budgets {
             bytes: MAX_FILES.into(),
@@ -98,7 +95,7 @@ impl<'w> LoadContext<'w> {
             environment,
             variables,
             faults,
-            unsupported,
+            options,
             keeps_variables: false,
             paths: Rc::default(),
             left,
@@ -145,6 +142,7 @@ impl<'w> LoadContext<'w> {
     /// unchanged, because a change would replace the service's tasks.
     pub(super) fn absolute(&self, path: &str) -> String {
         let home = self.environment.get("HOME");
+        let is_at_home = path.starts_with('~') && self.options.rules == Rules::Compose;
         let path = match (path.strip_prefix('~'), home) {
             (Some(rest), Some(home)) => format!("{home}{rest}"),
             _ => path.to_owned(),
@@ -156,6 +154,7 @@ impl<'w> LoadContext<'w> {
             path
         };
         if is_relative
+            || is_at_home
             || self.directory.parent().is_some() && Path::new(&path).starts_with(self.directory)
         {
             self.paths.borrow_mut().insert(path.clone().into());
@@ -181,9 +180,8 @@ fn clean_path(path: &str) -> String {
 
 /// Normalizes a service of a file.
 pub(super) fn normalize_service(node: &mut Node, path: &str, context: &LoadContext<'_>) {
-    let Content::Map(entries) = &mut node.content else { return };
-    merge_env_files(entries, path, context);
-    for entry in entries {
+    read_files(node, path, context);
+    for entry in node.entries_mut() {
         let path = format!("{path}.{}", entry.key);
         let value = &mut entry.value;
         match entry.key.as_str() {
@@ -306,7 +304,8 @@ fn expand_ports(node: &mut Node, path: &str, context: &LoadContext<'_>) {
         };
         let place = &item.place;
         let left = context.left.ports.get();
-        match every_address(text).parse::<Ports>() {
+        let (address, ports) = split_address(text);
+        match ports.parse::<Ports>() {
             Ok(ports) if ports.count() > left => {
                 let problem = format!("`{text}` exceeds the limit of {MAX_PORTS} published ports");
                 context.report_error(place, &format!("{path}[{index}]"), problem, "publish fewer");
@@ -314,15 +313,14 @@ fn expand_ports(node: &mut Node, path: &str, context: &LoadContext<'_>) {
             Ok(ports) => long.extend(ports.iter().map(|port| {
                 context.left.ports.set(context.left.ports.get().saturating_sub(1));
                 let text = |text: String| Node::text(place, text);
-                Node::map(
-                    place,
-                    vec![
-                        ("target", text(port.target_port.to_string())),
-                        ("published", text(port.published_port.to_string())),
-                        ("protocol", text(port.protocol.to_string())),
-                        ("mode", text(port.publish_mode.to_string())),
-                    ],
-                )
+                let mut long = vec![
+                    ("target", text(port.target_port.to_string())),
+                    ("published", text(port.published_port.to_string())),
+                    ("protocol", text(port.protocol.to_string())),
+                    ("mode", text(port.publish_mode.to_string())),
+                ];
+                long.extend(address.map(|address| ("host_ip", text(address.to_string()))));
+                Node::map(place, long)
             })),
             Err(error) => {
                 context.report_error(place, &format!("{path}[{index}]"), error.to_string(), "");
@@ -332,10 +330,13 @@ fn expand_ports(node: &mut Node, path: &str, context: &LoadContext<'_>) {
     *items = long;
 }
 
-/// Removes the address `0.0.0.0` from a port, because services always listen on all addresses.
-fn every_address(port: &str) -> &str {
-    let all = ["0.0.0.0:", "[::]:"].iter().find_map(|all| port.strip_prefix(all));
-    all.filter(|port| port.contains(':')).unwrap_or(port)
+/// Splits `ADDRESS:PUBLISHED:TARGET`. The address `0.0.0.0` is none, because services listen on all addresses.
+fn split_address(port: &str) -> (Option<IpAddr>, &str) {
+    let Some((at, _)) = port.rmatch_indices(':').nth(1) else { return (None, port) };
+    match strip_brackets(&port[..at]).parse::<IpAddr>() {
+        Ok(address) => (Some(address).filter(|one| !one.is_unspecified()), &port[at + 1..]),
+        Err(_) => (None, port),
+    }
 }
 
 /// Converts `host: address`, or a list of `host=address`, to a list of `host:address`.
@@ -371,120 +372,4 @@ fn normalize_hosts(node: &mut Node) {
 fn strip_brackets(address: &str) -> &str {
     let inner = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     inner.filter(|inner| !inner.is_empty()).unwrap_or(address)
-}
-
-/// Merges `env_file` and `environment` into `environment`; variables without a value take it from
-/// the environment, as docker's `resolveEnvironment` does.
-fn merge_env_files(entries: &mut Vec<Entry>, path: &str, context: &LoadContext<'_>) {
-    let mut all = LastOfEach::default();
-    if let Some(index) = entries.iter().position(|entry| entry.key == "env_file") {
-        let mut file = entries.remove(index).value;
-        one_is_a_list(&mut file);
-        let cursor = context.cursor(&file, format!("{path}.env_file"));
-        let files = if file.is_null() { None } else { cursor.items() };
-        for cursor in files.into_iter().flatten() {
-            let Some((name, required)) = env_file_name(&cursor) else { continue };
-            match env_file(Path::new(&context.absolute(&name)), required, context) {
-                Ok(found) => found.into_iter().for_each(|(key, value)| {
-                    let place = cursor.place().clone();
-                    all.add(Entry { key, value: Node::text(&place, value), place });
-                }),
-                Err(problem) => {
-                    context.report_error(cursor.place(), &cursor.path, problem.to_string(), "");
-                }
-            }
-        }
-    }
-    let place = match entries.iter().position(|entry| entry.key == "environment") {
-        Some(index) => {
-            let mut own = entries[index].value.clone();
-            expand_pairs(&mut own, true);
-            let Content::Map(own_entries) = own.content else {
-                // The reader rejects other values.
-                let all = all.into_vec();
-                if own.is_null() && !all.is_empty() {
-                    entries[index].value.content = Content::Map(all);
-                }
-                return;
-            };
-            own_entries.into_iter().for_each(|entry| all.add(entry));
-            Some(entries.remove(index).place)
-        }
-        None => None,
-    };
-    let mut all = all.into_vec();
-    let Some(place) = place.or_else(|| Some(all.first()?.place.clone())) else { return };
-    for entry in &mut all {
-        let empty = matches!(&entry.value.content, Content::Scalar { text, .. } if text.is_empty());
-        if empty || entry.value.is_null() {
-            match context.variables.use_value(&entry.key) {
-                Ok(Some(value)) => entry.value = Node::text(&entry.place, value),
-                Ok(None) => {}
-                Err(error) => context.report_error(&entry.place, path, error.to_string(), ""),
-            }
-        }
-    }
-    let value = Node { place: place.clone(), content: Content::Map(all) };
-    entries.push(Entry { key: "environment".into(), place, value });
-}
-
-/// An env file and whether it is required: its name, or a mapping of the Compose specification. All
-/// files are read as with `format: raw`.
-fn env_file_name(cursor: &Cursor<'_>) -> Option<(String, bool)> {
-    if !matches!(cursor.node.content, Content::Map(_)) {
-        return Some((cursor.text()?, true));
-    }
-    let mut fields = cursor.fields()?;
-    let path = fields.take("path");
-    let required = fields.take("required").map(|cursor| cursor.boolean());
-    if let Some(format) = fields.take("format") {
-        format.word(&["raw"]);
-    }
-    fields.end(no_explanation);
-    match path {
-        Some(path) => Some((path.text()?, required.unwrap_or(Some(true))?)),
-        None => cursor.report("missing `path`, the file", ""),
-    }
-}
-
-/// Parses an env file: `NAME=VALUE` is verbatim, including quotes; `NAME` alone gets its value from
-/// the environment if set. Source: docker's `opts/file.go`.
-fn env_file(
-    path: &Path,
-    required: bool,
-    context: &LoadContext<'_>,
-) -> Result<Vec<(String, String)>, FileProblem> {
-    // The limit is reported once.
-    if context.left.env_lines.get() == 0 {
-        return Ok(Vec::new());
-    }
-    let text = match skep_read::lines(path, limit::ENV_FILE, limit::ENV_LINE) {
-        Err(error) if error.kind() == ErrorKind::NotFound && !required => return Ok(Vec::new()),
-        Err(source) => return Err(FileProblem::Unreadable { path: path.to_owned(), source }),
-        Ok(text) => text,
-    };
-    context.spend(text.len())?;
-    context.left.env_lines.set(context.left.env_lines.get().saturating_sub(text.lines().count()));
-    if context.left.env_lines.get() == 0 {
-        return Err(FileProblem::TooManyLines);
-    }
-    let mut found = Vec::new();
-    for (number, line) in text.lines().enumerate() {
-        let line = line.trim_start();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let (key, value) = match line.split_once('=') {
-            Some((key, value)) => (key, Some(value.to_owned())),
-            None => {
-                (line.trim_end(), context.variables.use_value(line.trim_end())?.map(str::to_owned))
-            }
-        };
-        if key.is_empty() || key.contains(char::is_whitespace) {
-            let (path, line) = (path.to_owned(), number + 1);
-            return Err(FileProblem::Name { path, line, key: key.to_owned() });
-        }
-        found.extend(value.map(|value| (key.to_owned(), value)));
-    }
-    Ok(found)
 }

@@ -21,6 +21,10 @@ const OVERLAY: &str = "overlay";
 /// Why a key beside `external` has no effect.
 const EXTERNAL: &str = "external objects cannot be configured here";
 
+/// The fix for settings that a stack's network cannot have.
+const CREATE_NETWORK: &str =
+    "create the network with `docker network create` and declare it external";
+
 /// Content of a secret or config. It is never printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Data(Vec<u8>);
@@ -169,7 +173,10 @@ pub(super) fn parse_network(stack: &str, key: &str, cursor: Option<&Cursor<'_>>)
     if let Some(ipam) = fields.take("ipam").and_then(|cursor| parse_ipam(&cursor)) {
         create["IPAM"] = ipam;
     }
+    fields.ignore_if("enable_ipv4", "it is the default", |cursor| cursor.boolean() == Some(true));
+    fields.ignore_if("enable_ipv6", "it is the default", |cursor| cursor.boolean() == Some(false));
     fields.end(|key| match key {
+        "enable_ipv4" => Some(("the networks of a swarm always have IPv4", "remove it")),
         "enable_ipv6" => Some((
             "docker does not support it for stack networks",
             "create the network with `docker network create --ipv6` and declare it external",
@@ -194,18 +201,13 @@ fn parse_ipam(cursor: &Cursor<'_>) -> Option<Value> {
         let pool = |cursor: &Cursor<'_>| {
             let mut fields = cursor.fields()?;
             let subnet = fields.take("subnet").and_then(|cursor| parse_subnet(&cursor));
-            fields.end(|_| {
-                Some((
-                    "stack networks only support `subnet`",
-                    "create the network with `docker network create` and declare it external",
-                ))
-            });
+            fields.end(|_| Some(("stack networks only support `subnet`", CREATE_NETWORK)));
             Some(json!({"Subnet": subnet?}))
         };
         Some(cursor.items()?.iter().filter_map(pool).collect::<Vec<_>>())
     });
     insert_if_some(&mut map, "Config", pools);
-    fields.end(no_explanation);
+    fields.end(|_| Some(("stack networks only support `driver` and `config`", CREATE_NETWORK)));
     Some(map).filter(|map| !map.is_empty()).map(Value::Object)
 }
 
@@ -253,6 +255,13 @@ pub(super) fn parse_volume(stack: &str, key: &str, cursor: &Cursor<'_>) -> Volum
     }
     let driver = fields.take_word("driver").and_then(|cursor| cursor.text());
     let options = fields.take("driver_opts").and_then(|cursor| cursor.pairs());
+    let option = |key| options.as_ref().and_then(|all| all.get(key)).map_or("", String::as_str);
+    // `docker compose` resolves such a path. An engine would look for it in its own directory.
+    if option("o") == "bind" && option("device").starts_with(['.', '~']) {
+        let fix =
+            format!("bind it in the service instead: `volumes: [\"{}:TARGET\"]`", option("device"));
+        cursor.below("driver_opts.device").report::<()>("nodes need an absolute path", fix);
+    }
     let labels = fields.take("labels").and_then(|cursor| cursor.pairs()).unwrap_or_default();
     let why = "stacks cannot create cluster volumes (CSI): declare an existing one as external";
     fields.ignore(&["x-cluster-spec"], why);
@@ -287,7 +296,7 @@ pub(super) fn parse_object(
     let driver_options = if secret { fields.take("driver_opts") } else { None };
     let sources = [
         fields.take("file"),
-        if secret { fields.take("environment") } else { None },
+        fields.take("environment"),
         if secret { None } else { fields.take("content") },
         driver,
     ];
@@ -295,7 +304,7 @@ pub(super) fn parse_object(
     if sources.iter().flatten().count() != 1 {
         let (what, ways) = match secret {
             true => ("secret", "file, environment, driver and external"),
-            false => ("config", "file, content and external"),
+            false => ("config", "file, content, environment and external"),
         };
         return cursor.report(
             format!(

@@ -16,13 +16,13 @@ use super::{
     Stacks,
     apply::Deployed,
     fault::StackError,
-    plan::{Action, Plan, Step},
+    plan::{Action, Desired, Plan, Step},
     workflow::{Condition, Workflow, sort_into_waves},
 };
 use crate::{
     Kind, ServiceError,
     api::{Id, Task, TaskState, UpdateState},
-    change::force_update,
+    change::{Change, force_update},
     converge::{Convergence, PRESENT, Reason, Shortfall, judge, may_pass},
 };
 
@@ -38,9 +38,46 @@ struct Readiness {
     is_over: bool,
 }
 
+impl Plan {
+    /// Replaces the tasks of unchanged services that have `restart: true` for a dependency whose tasks are replaced.
+    pub fn restart_dependents(&mut self, workflow: &Workflow) {
+        let replaces_tasks = |step: &&Step| matches!(&step.action, Action::Update(changes) if changes.iter().any(|one| one.field.starts_with("TaskTemplate.")));
+        let services = self.steps.iter().filter(|step| step.kind == Kind::Service);
+        let replaced: BTreeSet<_> =
+            services.filter(replaces_tasks).map(|step| step.name.clone()).collect();
+        let pairs = workflow.dependency_options.restarting.iter();
+        let due: BTreeSet<_> =
+            pairs.filter(|(_, other)| replaced.contains(other)).map(|(name, _)| name).collect();
+        for step in self
+            .steps
+            .iter_mut()
+            .filter(|step| due.contains(&step.name) && !replaced.contains(&step.name))
+        {
+            let (Desired::Service(spec), Action::Keep | Action::Update(_)) =
+                (&mut step.desired, &step.action)
+            else {
+                continue;
+            };
+            let before = spec.clone();
+            force_update(spec);
+            let count = |spec: &Value| {
+                Some(spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or_default().into())
+            };
+            let mut changes =
+                if let Action::Update(known) = &step.action { known.clone() } else { Vec::new() };
+            changes.push(Change {
+                field: "TaskTemplate.ForceUpdate".into(),
+                old: count(&before),
+                new: count(spec),
+            });
+            step.action = Action::Update(changes);
+        }
+    }
+}
+
 impl Stacks {
     /// As [`Stacks::apply`], but a service only changes once its dependencies meet their conditions. An unchanged
-    /// dependency that should have completed, and has failed, runs again.
+    /// dependency that should have completed, and has failed, runs again. One that is not required only delays the others.
     ///
     /// # Errors
     /// As [`Stacks::apply`]; [`StackError::Dependency`], which leaves the remaining services unchanged.
@@ -61,28 +98,37 @@ impl Stacks {
         );
         let mut deployed: Vec<Deployed> = Vec::new();
         for (number, wave) in waves.iter().enumerate() {
+            // For each dependency the strongest condition, once of those that require it and once of the others.
             let mut awaited = BTreeMap::new();
             for name in wave.intersection(&changing) {
                 for (other, condition) in workflow.dependencies.get(*name).into_iter().flatten() {
-                    let strongest = awaited.entry(other).or_insert(*condition);
+                    let pair = ((*name).to_owned(), other.clone());
+                    let is_optional = workflow.dependency_options.optional.contains(&pair);
+                    let strongest = awaited.entry((is_optional, other)).or_insert(*condition);
                     *strongest = *condition.max(strongest);
                 }
             }
-            let waits = deployed.iter().filter_map(|one| {
-                Some(self.await_condition(
-                    one,
-                    *awaited.get(&one.name)?,
-                    changing.contains(one.name.as_str()),
-                    context,
-                ))
-            });
-            let waits: Vec<_> = waits.collect();
-            if let Some(short) = try_join_all(waits).await?.into_iter().flatten().next() {
-                let waiting = waves[number..].iter().flat_map(|wave| wave.intersection(&changing));
-                return Err(StackError::Dependency {
-                    short,
-                    waiting: waiting.map(ToString::to_string).collect(),
+            for is_optional in [false, true] {
+                let waits = deployed.iter().filter_map(|one| {
+                    let condition = *awaited.get(&(is_optional, &one.name))?;
+                    Some(self.await_condition(
+                        one,
+                        condition,
+                        changing.contains(one.name.as_str()),
+                        context,
+                    ))
                 });
+                for short in try_join_all(Vec::from_iter(waits)).await?.into_iter().flatten() {
+                    if !is_optional {
+                        let waiting =
+                            waves[number..].iter().flat_map(|wave| wave.intersection(&changing));
+                        let waiting = waiting.map(ToString::to_string).collect();
+                        return Err(StackError::Dependency { short, waiting });
+                    }
+                    let text =
+                        format!("continuing without {}, which is not required", short.service);
+                    context.events.warn("", text);
+                }
             }
             let is_due = |step: &&Step| {
                 if is_service(step) { wave.contains(step.name.as_str()) } else { number == 0 }

@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{
+    dotenv::PROFILES_VARIABLE,
     normalize::LoadContext,
     yaml::{Content, Node},
 };
-
-/// The variable with the active profiles, separated by commas. `*` stands for all.
-pub(super) const PROFILES_VARIABLE: &str = "COMPOSE_PROFILES";
 
 /// Keeps the services without profiles and those with an active one, and removes their key `profiles`.
 pub(super) fn select_services(whole: &mut Node, context: &LoadContext<'_>) {

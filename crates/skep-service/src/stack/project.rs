@@ -9,13 +9,15 @@ use std::{
 
 use super::{
     DEFAULT_NETWORK,
+    compose_rules::name_project,
     fault::{Fault, StackError},
     loader::{ComposeFile, Loader},
-    normalize::{LoadContext, Unsupported},
+    normalize::LoadContext,
     objects::{self, Network, Object},
+    options::{LoadOptions, Rules, Unsupported},
     reader::{Cursor, Faults},
     service::{self, Declared, StackService},
-    workflow::{LoadOptions, Workflow, WorkflowReader, resolve_dependencies},
+    workflow::{Workflow, WorkflowReader, resolve_bases, resolve_dependencies},
     yaml::{Content, Entry, Node},
 };
 
@@ -60,7 +62,7 @@ impl Project {
         environment: &BTreeMap<String, String>,
         unsupported: Unsupported,
     ) -> Result<Self, StackError> {
-        Self::read(stack, sources, directory, environment, unsupported, None)
+        Self::read(stack, sources, directory, environment, unsupported.into(), None)
     }
 
     /// As [`Project::load`], for a caller that builds images and orders the deployment. A service without an `image` has
@@ -75,15 +77,9 @@ impl Project {
         environment: &BTreeMap<String, String>,
         options: LoadOptions,
     ) -> Result<(Self, Workflow), StackError> {
-        let mut reader = WorkflowReader { workflow: Workflow::default(), options };
-        let project = Self::read(
-            stack,
-            sources,
-            directory,
-            environment,
-            options.unsupported,
-            Some(&mut reader),
-        )?;
+        let mut reader = WorkflowReader::default();
+        let project =
+            Self::read(stack, sources, directory, environment, options, Some(&mut reader))?;
         Ok((project, reader.workflow))
     }
 
@@ -92,19 +88,25 @@ impl Project {
         sources: &[ComposeFile],
         directory: &Path,
         environment: &BTreeMap<String, String>,
-        unsupported: Unsupported,
+        options: LoadOptions,
         reader: Option<&mut WorkflowReader>,
     ) -> Result<Self, StackError> {
         check_name(stack)?;
         let faults = Faults::default();
-        let context = LoadContext::new(directory, environment, &faults, unsupported);
+        let environment = name_project(Some(stack), environment, options.rules);
+        let context = LoadContext::new(directory, &environment, &faults, options);
         let mut loader = Loader::default();
         let whole = loader.merge_files(Some(stack), sources, &context);
         let project = whole.map(|whole| parse_project(stack, &whole, &context, reader));
         let (faults, notes) = faults.into_parts();
         loader.warnings.extend(notes);
+        // As `docker stack`, accept unknown keys in what is not used, such as the `build` of an image that is pulled.
+        let is_harmless =
+            |key: &Fault| options.rules == Rules::Stack && !key.path.contains(".depends_on.");
+        let is_accepted = loader.unknown_keys.iter().all(is_harmless);
         match project {
-            Some(project) if faults.is_empty() => {
+            Some(project) if faults.is_empty() && is_accepted => {
+                loader.warnings.extend(loader.unknown_keys.iter().map(Fault::to_string));
                 Ok(Project { warnings: loader.warnings, ..project })
             }
             _ => Err(loader.into_error(faults, sources)),
@@ -173,10 +175,13 @@ fn parse_project(
         );
         parsed.extend(service.map(|service| (entry.key.as_str(), cursor, service)));
     }
-    if let Some(WorkflowReader { workflow, .. }) = reader {
+    if let Some(WorkflowReader { workflow }) = reader {
+        let images = parsed.iter().map(|(key, cursor, one)| (*key, cursor, one.image.as_str()));
+        resolve_bases(stack, &images.collect::<Vec<_>>(), &mut workflow.builds);
         let specs =
             parsed.iter_mut().map(|(key, cursor, service)| (*key, &*cursor, &mut service.spec));
-        workflow.dependencies = resolve_dependencies(stack, specs.collect());
+        (workflow.dependencies, workflow.dependency_options) =
+            resolve_dependencies(stack, specs.collect(), context.options.rules);
         (workflow.directory, workflow.paths) = (context.absolute(".").into(), context.paths.take());
     }
     let mut services: Vec<_> = parsed.into_iter().map(|(.., service)| service).collect();

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::{
     IMAGE_LABEL, NAMESPACE_LABEL,
+    container_keys::parse_ulimit,
     deploy::{key_values, parse_deploy, parse_labels, parse_restart, parse_span},
     mounts::parse_mount,
     normalize::LoadContext,
@@ -22,7 +23,7 @@ use crate::{
     api::PublishedPort,
     spec::{
         CredentialSpec, FileReference, Health, Host, KeyValue, Label, Memory, Options,
-        PositiveSpan, ServiceCreate, Swap, Swapping, Ulimit, Words,
+        PositiveSpan, ServiceCreate, Swap, Swapping, Words,
         container::name_server,
         limits::{Refusal, find_refusals},
     },
@@ -62,7 +63,7 @@ pub(super) fn parse_service(
     let mut image = image_cursor.as_ref().and_then(Cursor::text).unwrap_or_default();
     let name = scoped_name(stack, key);
     if let Some(reader) = reader {
-        reader.read_service(&name, &mut image, &mut fields, &declared.secrets, context);
+        reader.read_service(&name, &mut image, cursor, &mut fields, &declared.secrets, context);
         // Read once all services are known.
         fields.take("depends_on");
     }
@@ -102,7 +103,7 @@ pub(super) fn parse_service(
             "a swarm does not order service starts; services must wait for their dependencies",
         );
     }
-    pass_over(&mut fields, !image.is_empty());
+    pass_over(&mut fields, !image.is_empty(), context.options.rules);
     fields.end(service_key);
     if image.is_empty() {
         return cursor.report("the service has no image", "use `image: NAME:TAG`");
@@ -361,26 +362,6 @@ fn parse_references(
     let mut all: Vec<_> = items.into_iter().filter_map(reference).collect();
     all.sort_by(|one, other| one.source.cmp(&other.source));
     all
-}
-
-fn parse_ulimit((entry, cursor): (&super::yaml::Entry, Cursor<'_>)) -> Option<Ulimit> {
-    let (soft, hard) = match cursor.node.content {
-        super::yaml::Content::Map(_) => {
-            let mut fields = cursor.fields()?;
-            let soft = fields.take("soft").and_then(|cursor| cursor.integer::<i64>());
-            let hard = fields.take("hard").and_then(|cursor| cursor.integer::<i64>());
-            fields.end(no_explanation);
-            if soft.is_none() || hard.is_none() {
-                return cursor.report(
-                    "a limit needs `soft` and `hard`",
-                    "set both, or use one number for both",
-                );
-            }
-            (soft?, hard?)
-        }
-        _ => cursor.integer::<i64>().map(|limit| (limit, limit))?,
-    };
-    Some(Ulimit { name: entry.key.clone(), hard, soft })
 }
 
 fn parse_logging(cursor: &Cursor<'_>, options: &mut Options) {

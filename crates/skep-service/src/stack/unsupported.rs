@@ -1,26 +1,35 @@
 //! Handles unsupported keys of Compose files. Keys without an effect cause a warning. Others are
 //! errors with a fix, or ignored on request.
 
+use std::net::IpAddr;
+
 use skep_model::Advice;
 
 use super::{
     fault::Fault,
-    normalize::{LoadContext, Unsupported},
+    normalize::{LoadContext, scalar_text},
+    options::{Rules, Unsupported},
     reader::{Fields, parse_bool},
     yaml::{Content, Entry, Node},
 };
 
 /// Removes a service's keys without an effect, with a warning for each.
-pub(super) fn pass_over(fields: &mut Fields<'_>, has_image: bool) {
-    fields.ignore(&["container_name"], "a swarm names the tasks itself");
+pub(super) fn pass_over(fields: &mut Fields<'_>, has_image: bool, rules: Rules) {
+    fields.ignore(
+        &["container_name"],
+        "other services will not find this name, unless it is one of the `aliases` of a network",
+    );
     fields.ignore(&["expose"], "services of a network reach each other on every port");
     fields.ignore(&["attach", "develop"], "it only affects `docker compose`");
     if has_image {
         fields.ignore(&["build"], "a swarm does not build images, it runs `image`");
     }
-    fields.ignore_if("pull_policy", "nodes pull images that they do not have", |cursor| {
+    const PULLS: &str = "nodes pull images that they do not have";
+    fields.ignore(&["pull_refresh_after"], PULLS);
+    fields.ignore_if("pull_policy", PULLS, |cursor| {
         let usual = ["always", "missing", "if_not_present"];
-        matches!(&cursor.node.content, Content::Scalar { text, .. } if usual.contains(&text.as_str()))
+        rules == Rules::Compose
+            || scalar_text(cursor.node).is_some_and(|text| usual.contains(&text))
     });
     let is_own_name = |link: &str| link.split_once(':').is_none_or(|(name, alias)| name == alias);
     fields.ignore_if("links", "services of a network find each other by name", |cursor| {
@@ -31,12 +40,10 @@ pub(super) fn pass_over(fields: &mut Fields<'_>, has_image: bool) {
 
 /// Service keys that a swarm does not support, with their replacements.
 pub(super) fn service_key(key: &str) -> Option<(&'static str, Advice)> {
-    let (problem, fix) = match key {
-        "build" => return Some(("a swarm does not build images", Advice::LoadImage)),
-        "secret" | "config" => ("the key is plural", "use `secrets` or `configs`"),
-        key => explain_key(key)?,
-    };
-    Some((problem, fix.into()))
+    if key == "build" {
+        return Some(("a swarm does not build images", Advice::LoadImage));
+    }
+    explain_key(key).map(|(problem, fix)| (problem, fix.into()))
 }
 
 /// Keys that services do not support, with fixes.
@@ -71,6 +78,13 @@ fn explain_key(key: &str) -> Option<(&'static str, &'static str)> {
             "reserve generic resources: `deploy.resources.reservations.generic_resources`",
         ),
         "pull_policy" => ("nodes pull images that they do not have", "remove it"),
+        "pre_start" => (
+            "swarm services have no hooks",
+            "run the command in another service, and wait for it with `condition: service_completed_successfully`",
+        ),
+        "post_start" | "pre_stop" => {
+            ("swarm services have no hooks", "run the command in the image's entrypoint")
+        }
         "userns_mode"
         | "pid"
         | "ipc"
@@ -88,8 +102,6 @@ fn explain_key(key: &str) -> Option<(&'static str, &'static str)> {
         | "logging_driver"
         | "device_cgroup_rules"
         | "models"
-        | "post_start"
-        | "pre_stop"
         | "provider"
         | "use_api_socket" => ("swarm services do not support it", "remove it"),
         _ => return None,
@@ -99,9 +111,10 @@ fn explain_key(key: &str) -> Option<(&'static str, &'static str)> {
 /// Unsupported keys of a service's networks.
 pub(super) fn attachment_key(key: &str) -> Option<(&'static str, &'static str)> {
     Some(match key {
-        "ipv4_address" | "ipv6_address" | "link_local_ips" | "mac_address" => {
-            ("a swarm assigns the addresses of tasks itself", "remove it")
-        }
+        "ipv4_address" | "ipv6_address" | "link_local_ips" | "mac_address" => (
+            "a swarm assigns the addresses of tasks itself",
+            "remove it, and use the service's name wherever the files have this address",
+        ),
         "priority" | "gw_priority" | "interface_name" => {
             ("the swarm chooses the order and the interface names of networks", "remove it")
         }
@@ -134,8 +147,11 @@ pub(super) fn leave_out(whole: &mut Node, context: &LoadContext<'_>) {
     for Entry { key, value, .. } in services {
         let path = format!("services.{key}");
         remove_keys(value, &path, explain_key, context);
-        if context.unsupported == Unsupported::Ignored {
+        if context.options.unsupported == Unsupported::Ignored {
             remove_keys(value, &path, too_new, context);
+        }
+        if context.options.unsupported == Unsupported::Ignored {
+            remove_bound_ports(value, &path, context);
         }
         if let Some(Content::Map(networks)) = value.get_mut("networks").map(|all| &mut all.content)
         {
@@ -151,12 +167,37 @@ pub(super) fn leave_out(whole: &mut Node, context: &LoadContext<'_>) {
     }
 }
 
+/// Why a port cannot have an address.
+pub(super) const ALL_ADDRESSES: &str = "a service listens on every address of its nodes";
+
+/// Returns the only address at which a port should be published.
+pub(super) fn find_bound_address(port: &Node) -> Option<&str> {
+    port.get("host_ip").and_then(scalar_text).filter(|text| !matches!(*text, "" | "0.0.0.0" | "::"))
+}
+
+pub(super) fn is_loopback_port(port: &Node) -> bool {
+    find_bound_address(port)
+        .and_then(|text| text.parse::<IpAddr>().ok())
+        .is_some_and(|one| one.is_loopback())
+}
+
+/// Removes the ports that have an address. Without it, they would be open to everyone.
+fn remove_bound_ports(service: &mut Node, path: &str, context: &LoadContext<'_>) {
+    let Some(Content::List(ports)) = service.get_mut("ports").map(|node| &mut node.content) else {
+        return;
+    };
+    for port in ports.extract_if(.., |port| find_bound_address(port).is_some()) {
+        let note = Fault::at(&port.place, format!("not published: {ALL_ADDRESSES}"));
+        context.faults.note(note.of(format!("{path}.ports")));
+    }
+}
+
 /// Removes the unsupported keys of a mapping.
 fn remove_keys(node: &mut Node, path: &str, why: KeyExplainer, context: &LoadContext<'_>) {
     let Content::Map(entries) = &mut node.content else { return };
     entries.retain(|entry| match why(&entry.key) {
         Some(_) if is_nothing(&entry.value) => false,
-        Some((problem, _)) if context.unsupported == Unsupported::Ignored => {
+        Some((problem, _)) if context.options.unsupported == Unsupported::Ignored => {
             warn_about_key(entry, path, &format!("ignored: {problem}"), context);
             false
         }

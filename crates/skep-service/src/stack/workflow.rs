@@ -1,7 +1,9 @@
 //! The keys of Compose files that no object of a swarm stores: `build`, `depends_on` and `develop`.
 
+mod bases;
 mod build;
 mod dependencies;
+mod dockerfile;
 mod watch;
 
 use std::{
@@ -9,15 +11,18 @@ use std::{
     path::PathBuf,
 };
 
-pub(super) use self::dependencies::{resolve_dependencies, sort_into_waves};
+pub(super) use self::{
+    bases::resolve_bases,
+    dependencies::{resolve_dependencies, sort_into_waves},
+};
 pub use self::{
-    build::Build,
+    build::{Build, ServiceImage},
     dependencies::Condition,
     watch::{WatchAction, WatchRule},
 };
 use super::{
-    normalize::{LoadContext, Unsupported},
-    reader::Fields,
+    normalize::{LoadContext, scalar_text},
+    reader::{Cursor, Fields},
 };
 
 /// The registry in the names of images that skep sends to nodes. Nodes ask an image's registry before each task, and
@@ -36,24 +41,13 @@ pub struct Workflow {
     pub directory: PathBuf,
     /// The paths in the files that are relative or below `directory`, and so belong to this host. All are absolute.
     pub paths: BTreeSet<PathBuf>,
-}
-
-/// Options of [`Project::load_with_workflow`](super::Project::load_with_workflow).
-#[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
-pub struct LoadOptions {
-    pub unsupported: Unsupported,
-    /// Whether services that have an `image` are built, too.
-    pub builds_all: bool,
-    /// Whether `develop.watch` is read.
-    pub watches: bool,
+    pub(super) dependency_options: dependencies::DependencyOptions,
 }
 
 /// Collects a workflow while the services are parsed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct WorkflowReader {
     pub(super) workflow: Workflow,
-    pub(super) options: LoadOptions,
 }
 
 impl WorkflowReader {
@@ -62,23 +56,31 @@ impl WorkflowReader {
         &mut self,
         name: &str,
         image: &mut String,
+        service: &Cursor<'_>,
         fields: &mut Fields<'_>,
         secrets: &BTreeMap<String, super::Object>,
         context: &LoadContext<'_>,
     ) {
         let (build, develop) = (fields.take("build"), fields.take("develop"));
-        let rules = develop.filter(|_| self.options.watches);
+        let rules = develop.filter(|_| context.options.watches);
         let rules = rules.and_then(|cursor| watch::parse_rules(&cursor, build.is_some(), context));
         let rules = rules.unwrap_or_default();
+        let written = |key| service.node.get(key).and_then(scalar_text);
+        let is_demanded = build.is_some() && written("pull_policy") == Some("build");
+        if is_demanded {
+            fields.take("pull_policy");
+        }
         let is_built = image.is_empty()
-            || self.options.builds_all
+            || is_demanded
+            || context.options.builds_all
             || rules.iter().any(|rule| rule.action == WatchAction::Rebuild);
         self.workflow.watches.extend((!rules.is_empty()).then(|| (name.to_owned(), rules)));
         let Some(cursor) = build else { return };
         if !is_built {
             return cursor.note("a service with an `image` is only built on request");
         }
-        let build = build::parse_build(&cursor, image, secrets, context);
+        let platform = written("platform").filter(|text| !text.is_empty());
+        let build = build::parse_build(&cursor, image, platform, secrets, context);
         self.workflow.builds.extend(build.map(|build| (name.to_owned(), build)));
         if image.is_empty() {
             *image = local_repository(name);

@@ -26,6 +26,16 @@ const MAX_DEPTH: usize = 64;
 pub(super) struct Node {
     pub(super) place: Place,
     pub(super) content: Content,
+    pub(super) tag: Option<MergeTag>,
+}
+
+/// What a value does to the one of earlier files, instead of being merged with it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum MergeTag {
+    /// `!reset`: removes it.
+    Reset,
+    /// `!override`: replaces it.
+    Override,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,15 +56,19 @@ pub(super) struct Entry {
 }
 
 impl Node {
+    pub(super) fn new(place: &Place, content: Content) -> Self {
+        Self { place: place.clone(), content, tag: None }
+    }
+
     pub(super) fn text(place: &Place, text: impl Into<String>) -> Self {
         let content = Content::Scalar { text: text.into(), plain: false };
-        Self { place: place.clone(), content }
+        Self::new(place, content)
     }
 
     /// Nothing.
     pub(super) fn null(place: &Place) -> Self {
         let content = Content::Scalar { text: String::new(), plain: true };
-        Self { place: place.clone(), content }
+        Self::new(place, content)
     }
 
     /// Creates a mapping whose members all have the same place.
@@ -62,7 +76,7 @@ impl Node {
         let entry =
             |(key, value): (&str, Node)| Entry { key: key.to_owned(), place: place.clone(), value };
         let content = Content::Map(entries.into_iter().map(entry).collect());
-        Self { place: place.clone(), content }
+        Self::new(place, content)
     }
 
     /// Whether it is `null`, `~` or empty.
@@ -103,6 +117,16 @@ impl Node {
             entries.len() - 1
         });
         Some(&mut entries[index].value)
+    }
+
+    /// The entries of a mapping; none for other values.
+    pub(super) fn entries_mut(&mut self) -> &mut [Entry] {
+        if let Content::Map(entries) = &mut self.content { entries } else { &mut [] }
+    }
+
+    /// The entries of the mapping under a key.
+    pub(super) fn members_mut(&mut self, key: &str) -> &mut [Entry] {
+        self.get_mut(key).map(Node::entries_mut).unwrap_or_default()
     }
 
     /// Removes a key.
@@ -157,7 +181,7 @@ pub(super) fn is_null_word(text: &str) -> bool {
 /// Parses a file with a single document.
 ///
 /// # Errors
-/// A [`Fault`] with the line: invalid YAML, a duplicate key, a tag, a second document, or recursive
+/// A [`Fault`] with the line: invalid YAML, a duplicate key, an unknown tag, a second document, or recursive
 /// aliases.
 pub(super) fn parse(file: &str, text: &str) -> Result<Node, Fault> {
     let mut builder = Builder {
@@ -221,7 +245,7 @@ impl<'text> Builder<'text> {
                 format!("values are nested deeper than {MAX_DEPTH} levels"),
             ));
         }
-        let (content, anchor) = match event {
+        let (content, anchor, tag) = match event {
             Event::Alias(anchor) => {
                 let Some(node) = self.anchors.get(&anchor).cloned() else {
                     return Err(Fault::at(&place, "an alias refers to itself"));
@@ -230,21 +254,17 @@ impl<'text> Builder<'text> {
                 return Ok(node);
             }
             Event::Scalar(text, style, anchor, tag) => {
-                let string = known_tag(tag.as_deref(), &place)? == Some("str");
-                let plain = style == ScalarStyle::Plain && !string;
-                (Content::Scalar { text: text.into_owned(), plain }, anchor)
+                let is_string = tag.as_deref().and_then(Tag::core_suffix) == Some("str");
+                let plain = style == ScalarStyle::Plain && !is_string;
+                (Content::Scalar { text: text.into_owned(), plain }, anchor, tag)
             }
-            Event::SequenceStart(_, anchor, tag) => {
-                known_tag(tag.as_deref(), &place)?;
-                (Content::List(self.list(depth)?), anchor)
-            }
+            Event::SequenceStart(_, anchor, tag) => (Content::List(self.list(depth)?), anchor, tag),
             Event::MappingStart(_, anchor, tag) => {
-                known_tag(tag.as_deref(), &place)?;
-                (Content::Map(self.entries(depth)?), anchor)
+                (Content::Map(self.entries(depth)?), anchor, tag)
             }
             _ => return Err(Fault::at(&place, "missing value")),
         };
-        let node = Node { place, content };
+        let node = Node { tag: parse_tag(tag.as_deref(), &place)?, place, content };
         if anchor != 0 {
             self.anchors.insert(anchor, node.clone());
         }
@@ -340,15 +360,14 @@ fn count_text_bytes(node: &Node) -> usize {
     }
 }
 
-/// Of the core tags, only `!!str` has an effect. Other tags are not supported.
-fn known_tag<'tag>(tag: Option<&'tag Tag>, place: &Place) -> Result<Option<&'tag str>, Fault> {
-    match tag {
-        None => Ok(None),
-        Some(tag) => match tag.core_suffix() {
-            Some(core) => Ok(Some(core)),
-            None => Err(Fault::at(place, format!("the tag `{}` is not supported", tag.original()))
-                .with_fix("remove it; docs/stacks.md describes how files are merged")),
-        },
+/// Of the core tags, only `!!str` has an effect.
+fn parse_tag(tag: Option<&Tag>, place: &Place) -> Result<Option<MergeTag>, Fault> {
+    let Some(tag) = tag.filter(|tag| tag.core_suffix().is_none()) else { return Ok(None) };
+    match &*tag.original() {
+        "!reset" => Ok(Some(MergeTag::Reset)),
+        "!override" => Ok(Some(MergeTag::Override)),
+        other => Err(Fault::at(place, format!("the tag `{other}` is not supported"))
+            .with_fix("use !reset or !override, or quote a value that begins with `!`")),
     }
 }
 
@@ -399,7 +418,7 @@ mod tests {
             wrong("a: 1\n---\nb: 2\n"),
             "a.yaml:2: a Compose file can only have one document"
         );
-        assert_eq!(wrong("a: !reset []\n"), "a.yaml:1: the tag `!reset` is not supported");
+        assert_eq!(wrong("a: !rest []\n"), "a.yaml:1: the tag `!rest` is not supported");
         assert_eq!(wrong("a:\n  <<: 3\n"), "a.yaml:2: `<<` only supports mappings");
         assert_eq!(wrong(""), "a.yaml:1: the file is empty");
         assert_eq!(wrong("a: &x [*x]\n"), "a.yaml:1: an alias refers to itself");

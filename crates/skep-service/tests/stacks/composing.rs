@@ -90,6 +90,7 @@ fn broken_references_are_reported_at_their_line() {
     let files = [
         ("loop.yaml", "include: [./loop.yaml]"),
         ("db.yaml", "services:\n  db: {image: a, port: 1}"),
+        ("other.yaml", "services: {db: {image: b}}"),
         ("self.yaml", "services: {a: {extends: {file: self.yaml, service: a}}}"),
     ];
     for (text, expected) in [
@@ -103,7 +104,7 @@ fn broken_references_are_reported_at_their_line() {
         ("include: db.yaml", "expected a list"),
         ("include: ['oci://localhost/app']", "only local files"),
         ("include: [db.yaml]", "db.yaml:2: services.db.port: unknown key"),
-        ("include: [db.yaml]\nservices: {db: {image: b}}", "db.yaml:2 defines it differently"),
+        ("include: [other.yaml, db.yaml]", "db.yaml:2 defines it differently"),
     ] {
         let faults = list_faults(text, &files);
         assert!(faults.contains(expected), "{text}: {faults}");
@@ -115,11 +116,28 @@ fn references_have_limits() {
     let chain: String = (0..40).map(|n| format!("\n  s{n}: {{extends: s{}}}", n + 1)).collect();
     assert!(list_faults(&format!("services:{chain}"), &[]).contains("more than 32 levels"));
     for (levels, expected) in [(30, "exceed the limit of 128 MiB"), (40, "more than 32 levels")] {
-        let doubling = |n| (format!("f{n}"), format!("include: [f{0}, f{0}]", n + 1));
-        let files: Vec<_> = (0..levels).map(doubling).collect();
+        // No two inclusions are the same, because their variables differ.
+        let doubling = |n| {
+            let next = n + 1;
+            let text = format!("include: [f{next}, {{path: f{next}, env_file: e{n}}}]");
+            [(format!("f{n}"), text), (format!("e{n}"), format!("V{n}=1"))]
+        };
+        let last = (format!("f{levels}"), "{}".to_owned());
+        let files: Vec<_> = (0..levels).flat_map(doubling).chain([last]).collect();
         let files: Vec<_> = files.iter().map(|(name, text)| (&**name, &**text)).collect();
         assert!(list_faults("include: [f0]", &files).contains(expected), "{levels}");
     }
+}
+
+#[test]
+fn projects_that_include_each_other_are_read_once() {
+    let project = |n| {
+        let later = Vec::from_iter((n + 1..20).map(|other| format!("f{other}"))).join(", ");
+        (format!("f{n}"), format!("include: [{later}]\nservices: {{s{n}: {{image: a}}}}"))
+    };
+    let files: Vec<_> = (0..20).map(project).collect();
+    let files: Vec<_> = files.iter().map(|(name, text)| (&**name, &**text)).collect();
+    assert_eq!(load_with(&["include: [f0]"], &files, &[]).unwrap().services.len(), 20);
 }
 
 #[test]

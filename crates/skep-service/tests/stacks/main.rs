@@ -1,5 +1,7 @@
 //! Stacks: reading Compose files and deploying them to a scripted engine.
 
+mod bases;
+mod compose_rules;
 mod composing;
 mod deploying;
 mod fake;
@@ -7,13 +9,17 @@ mod files;
 mod input;
 mod merging;
 mod redeploying;
+mod resets;
 mod single;
+mod spelling;
 mod unchanged;
 mod workflows;
 
 use std::{collections::BTreeMap, path::Path};
 
-use skep_service::stack::{ComposeFile, Project, StackError, Variables, config};
+use skep_service::stack::{
+    ComposeFile, LoadOptions, Project, StackError, Variables, Workflow, config,
+};
 use tempfile::TempDir;
 
 /// The stack `s` of these texts, which is the same once they are one. Files are `a.yaml`, `b.yaml`, … in a directory that has `files`.
@@ -66,4 +72,23 @@ fn load_at(texts: &[&str], variables: &[(&str, &str)]) -> Result<Project, StackE
         .map(|text| ComposeFile { name: "a.yaml".into(), text: (*text).into() })
         .collect();
     Project::load("s", &sources, Path::new("/nowhere"), &variables)
+}
+
+/// The stack `s` of `files`, of which those that end in `.yaml` and are in no directory are merged.
+fn load_workflow(
+    files: &[(&str, &str)],
+    options: LoadOptions,
+) -> Result<(Project, Workflow), StackError> {
+    let directory = TempDir::new().unwrap();
+    let mut sources = Vec::new();
+    for (name, text) in files {
+        let path = directory.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
+        if name.ends_with(".yaml") && !name.contains('/') {
+            sources.push(ComposeFile { name: (*name).into(), text: (*text).into() });
+        }
+    }
+    let variables = BTreeMap::from([("HOME".into(), "/home/ann".into())]);
+    Project::load_with_workflow("s", &sources, directory.path(), &variables, options)
 }

@@ -143,7 +143,7 @@ fn short_forms_with_variables_are_merged_by_their_text() {
     for short in ["$A:80", "$B:81", "$F:83", "$C:/c", "$D:/d", "$G:/g"] {
         assert_eq!(text.matches(short).count(), 1, "{short}\n{text}");
     }
-    assert!(text.contains("target: \"82\"") && text.contains("target: /e"), "{text}");
+    assert!(text.contains("target: 82") && text.contains("target: /e"), "{text}");
 }
 
 #[test]

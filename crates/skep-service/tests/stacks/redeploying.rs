@@ -1,10 +1,12 @@
 //! Deploying a stack again, after something else has changed.
 
 use serde_json::{Value, json};
-use skep_service::stack::{Action, NAMESPACE_LABEL, Plan, Project, ResolveImage, StackError};
+use skep_service::stack::{
+    Action, LoadOptions, NAMESPACE_LABEL, Plan, Project, ResolveImage, Rules, StackError,
+};
 use tokio_util::sync::CancellationToken;
 
-use super::{fake::Fake, load};
+use super::{fake::Fake, load, load_workflow};
 
 fn cancel() -> CancellationToken {
     CancellationToken::new()
@@ -222,4 +224,40 @@ async fn changes_of_volumes_and_networks_that_would_have_no_effect_are_refused()
         refused.to_string().contains("network s_default differs in `driver_opts`"),
         "{refused}"
     );
+}
+
+#[tokio::test]
+async fn a_service_restarts_with_a_dependency_whose_tasks_are_replaced() {
+    let write = |api: &str| {
+        format!(
+            "services:
+              api: {{image: 'a:1', {api}}}
+              job: {{image: 'a:1', depends_on: [api]}}
+              proxy: {{image: 'a:1', depends_on: {{api: {{restart: true}}}}}}"
+        )
+    };
+    let old = load(&[&write("user: old")]).unwrap();
+    for (api, rules, expected) in [
+        ("user: new", Rules::Compose, "s_api s_proxy"),
+        ("user: new", Rules::Stack, "s_api"),
+        ("user: old, scale: 2", Rules::Compose, "s_api"),
+        ("user: old", Rules::Compose, ""),
+    ] {
+        let fake = Fake::start(&[
+            ("GET /services", &[(200, json!(listed(&old)))]),
+            ("GET /networks", &[(200, networks())]),
+        ])
+        .await;
+        let mut options = LoadOptions::default();
+        options.rules = rules;
+        let (project, workflow) = load_workflow(&[("a.yaml", &write(api))], options).unwrap();
+        let mut plan = fake.stacks.plan(&project, ResolveImage::Never, &cancel()).await.unwrap();
+        plan.restart_dependents(&workflow);
+        let updated = plan.steps.iter().filter(|step| step.action != Action::Keep);
+        assert_eq!(Vec::from_iter(updated.map(|step| &*step.name)).join(" "), expected, "{api}");
+        assert_eq!(
+            project.warnings.concat().contains("`restart` has no effect"),
+            rules == Rules::Stack
+        );
+    }
 }

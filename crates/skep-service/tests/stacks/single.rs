@@ -56,7 +56,7 @@ fn short_forms_with_variables_stay_as_they_are() {
     let kept = config(Variables::Kept);
     assert!(kept.contains("${DATA:-./data}:/data") && kept.contains("${PORT:-80}:80"), "{kept}");
     // What is written then deploys the same as the file itself.
-    assert!(kept.contains("source: /srv") && kept.contains("published: \"90\""), "{kept}");
+    assert!(kept.contains("source: /srv") && kept.contains("published: 90"), "{kept}");
     // A relative path begins in another directory each time.
     let load =
         |text: &str| load(&[&text.replace("./data", "/data")]).unwrap().services[0].spec.clone();
@@ -134,7 +134,7 @@ fn mistakes_are_none_that_can_be_ignored() {
         let ignored = Unsupported::Ignored;
         Project::load_with("s", &sources, Path::new("/nowhere"), &nothing, ignored).is_err()
     };
-    for service in ["privileges: true", "extends: {service: b}", "ports: ['127.0.0.1:80:80']"] {
+    for service in ["privileges: true", "extends: {service: b}", "ports: ['localhost:80:80']"] {
         assert!(wrong(service), "{service}");
     }
     assert!(!wrong("privileged: true"));

@@ -7,6 +7,7 @@ use crate::stack::{
     merge::{MergeRules, merge_nodes},
     normalize::LoadContext,
     reader::no_explanation,
+    resets::Resets,
     yaml::{Content, Entry, Node},
 };
 
@@ -21,11 +22,12 @@ struct Layer {
 }
 
 impl Loader {
-    /// Merges a service of `file` into its bases.
+    /// Merges a service of `file` into its bases. `resets` are the tags of that file and of later ones.
     pub(super) fn extend_service(
         &mut self,
         own: &mut Entry,
         file: &Rc<Node>,
+        resets: &Resets,
         context: &LoadContext<'_>,
     ) {
         let empty = Node::map(&own.value.place, Vec::new());
@@ -35,7 +37,11 @@ impl Loader {
             file: file.clone(),
             directory: context.directory.to_owned(),
         }];
-        while let Some(base) = self.find_base(&mut chain, context) {
+        let mut resets = resets.of_service(&own.key);
+        while let Some(mut base) = self.find_base(&mut chain, context) {
+            let own = Resets::take_from(&mut base.service);
+            resets.apply_to(&mut base.service);
+            resets = resets.and(&own);
             chain.push(base);
         }
         // The `environment` of any layer takes precedence over the env files of all.
@@ -54,8 +60,9 @@ impl Loader {
             others.push(service);
         }
         let mut path = vec!["services".to_owned(), "*".to_owned()];
+        let rules = MergeRules::Extends.under(context.options.rules);
         for layer in env_files.into_iter().chain(others) {
-            merge_nodes(&mut own.value, layer, &mut path, MergeRules::Extends);
+            merge_nodes(&mut own.value, layer, &mut path, rules);
         }
     }
 

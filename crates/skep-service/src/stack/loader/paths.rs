@@ -2,18 +2,26 @@
 
 use crate::stack::{
     normalize::{LoadContext, edit_entry, edit_items, scalar_text},
-    yaml::{Content, Entry, Node},
+    yaml::{Content, Node},
 };
 
 pub(super) fn anchor_project(project: &mut Node, context: &LoadContext<'_>) {
-    let Content::Map(sections) = &mut project.content else { return };
-    for section in sections {
-        let Content::Map(members) = &mut section.value.content else { continue };
-        for member in members.iter_mut().map(|member| &mut member.value) {
-            match section.key.as_str() {
-                "services" => anchor_service(member, context),
-                _ => edit_entry(member, "file", |file| anchor_path(file, context)),
+    for section in project.entries_mut() {
+        for member in section.value.entries_mut().iter_mut().map(|member| &mut member.value) {
+            if section.key != "services" {
+                edit_entry(member, "file", |file| anchor_path(file, context));
+                continue;
             }
+            // Only now is it known that no file of the project names a context.
+            edit_entry(member, "build", |build| {
+                let place = build.place.clone();
+                if matches!(build.content, Content::Map(_))
+                    && let Some(path) = build.slot("context", &place).filter(|path| path.is_null())
+                {
+                    *path = Node::text(&place, ".");
+                }
+            });
+            anchor_service(member, context);
         }
     }
 }
@@ -22,13 +30,10 @@ pub(super) fn anchor_project(project: &mut Node, context: &LoadContext<'_>) {
 pub(super) fn anchor_service(service: &mut Node, context: &LoadContext<'_>) {
     edit_entry(service, "build", |build| {
         anchor_path(build, context);
-        if let Content::Map(entries) = &mut build.content
-            && entries.iter().all(|entry| entry.key != "context")
-        {
-            let (place, value) = (build.place.clone(), Node::text(&build.place, "."));
-            entries.push(Entry { key: "context".into(), place, value });
-        }
         edit_entry(build, "context", |path| anchor_path(path, context));
+        for key in ["additional_contexts", "ssh"] {
+            edit_entry(build, key, |named| anchor_named_paths(named, context));
+        }
     });
     let anchor_rule =
         |_, rule: &mut Node| edit_entry(rule, "path", |path| anchor_path(path, context));
@@ -53,11 +58,32 @@ pub(super) fn anchor_service(service: &mut Node, context: &LoadContext<'_>) {
 }
 
 pub(in crate::stack) fn is_url(path: &str) -> bool {
-    path.contains("://") || path.starts_with("git@")
+    path.contains("://") || path.starts_with("git@") || path.starts_with("github.com/")
+}
+
+/// Returns the service whose image is a context of a build: `service:base`.
+pub(in crate::stack) fn named_service(context: &str) -> Option<&str> {
+    context.strip_prefix("service:")
+}
+
+/// Anchors a mapping of names and paths, or a list of `NAME=PATH`.
+fn anchor_named_paths(named: &mut Node, context: &LoadContext<'_>) {
+    named.entries_mut().iter_mut().for_each(|entry| anchor_path(&mut entry.value, context));
+    edit_items(named, |_, item| {
+        if let Some((name, path)) = scalar_text(item).and_then(|text| text.split_once('='))
+            && is_path(path)
+        {
+            *item = Node::text(&item.place, format!("{name}={}", context.absolute(path)));
+        }
+    });
 }
 
 fn anchor_path(node: &mut Node, context: &LoadContext<'_>) {
-    if let Some(path) = scalar_text(node).filter(|path| !path.is_empty() && !is_url(path)) {
+    if let Some(path) = scalar_text(node).filter(|path| is_path(path)) {
         *node = Node::text(&node.place, context.absolute(path));
     }
+}
+
+fn is_path(text: &str) -> bool {
+    !text.is_empty() && !is_url(text) && named_service(text).is_none()
 }

@@ -13,7 +13,7 @@ use crate::{
         fault::Fault,
         reader::{Cursor, no_explanation},
         scoped_name,
-        unsupported::attachment_key,
+        unsupported::{ALL_ADDRESSES, attachment_key, find_bound_address, is_loopback_port},
     },
 };
 
@@ -98,14 +98,20 @@ fn parse_port(cursor: &Cursor<'_>) -> Option<PublishedPort> {
     let protocol =
         fields.take_word("protocol").map(|cursor| cursor.api_in_any_case(PortProtocol::WORDS));
     let mode = fields.take_word("mode").map(|cursor| cursor.api_in_any_case(PublishMode::WORDS));
-    if let Some(cursor) = fields.take_word("host_ip")
-        && !cursor.text().is_some_and(|address| matches!(address.as_str(), "0.0.0.0" | "::"))
+    if let Some(address) =
+        fields.take("host_ip").filter(|_| find_bound_address(cursor.node).is_some())
     {
-        cursor.report::<()>(
-            "a service listens on every address of its nodes",
-            "remove it, and restrict access with a firewall",
-        );
+        let fix = match is_loopback_port(cursor.node) {
+            true => {
+                "remove the port, and reach it with `skep service forward`; a local cluster with `rules = \"compose\"` accepts it"
+            }
+            false => "remove the address, and restrict access with a firewall",
+        };
+        address.report::<()>(ALL_ADDRESSES, fix);
     }
+    // Documentation for people.
+    fields.take("name");
+    fields.take("app_protocol");
     fields.end(no_explanation);
     match (target, &target_cursor) {
         (Some(1..), _) => {}

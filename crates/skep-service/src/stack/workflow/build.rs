@@ -1,21 +1,27 @@
 //! Parses `build`. Source: <https://compose-spec.github.io/compose-spec/build.html>.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     path::{Path, PathBuf},
 };
 
-use crate::stack::{
-    loader::is_url,
-    normalize::{LoadContext, Unsupported, scalar_text},
-    objects::{Data, Object},
-    reader::{Cursor, Fields},
-    yaml::Content,
+use super::dockerfile::find_images;
+use crate::{
+    spec::image::with_tag,
+    stack::{
+        container_keys::parse_ulimit,
+        loader::{is_url, named_service},
+        normalize::{LoadContext, scalar_text},
+        objects::{Data, Object},
+        options::Unsupported,
+        reader::{Cursor, Fields},
+        yaml::Content,
+    },
 };
 
 /// Keys whose values are those of an option of `docker build`, with its name.
-const OPTIONS: [(&str, &str); 13] = [
+const OPTIONS: [(&str, &str); 14] = [
     ("target", "target"),
     ("network", "network"),
     ("shm_size", "shm-size"),
@@ -29,6 +35,7 @@ const OPTIONS: [(&str, &str); 13] = [
     ("extra_hosts", "add-host"),
     ("ssh", "ssh"),
     ("additional_contexts", "build-context"),
+    ("no_cache_filter", "no-cache-filter"),
 ];
 
 /// How the image of a service is built.
@@ -48,12 +55,44 @@ pub struct Build {
     pub secrets: BTreeMap<String, Data>,
     /// Other options of `docker build`, without dashes.
     pub options: Vec<(&'static str, String)>,
+    /// The service's `platform`, such as `linux/arm64`.
+    pub platform: Option<String>,
+    /// The services that must be built first, because this build uses their images. They form no cycle.
+    pub bases: BTreeSet<String>,
+    /// The contexts that are images of services (`service:NAME`), by their names in the Dockerfile.
+    pub service_contexts: BTreeMap<String, ServiceImage>,
+}
+
+/// The image of another service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ServiceImage {
+    pub service: String,
+    /// Its name, which counts unless the service is one of the [bases](Build::bases).
+    pub image: String,
 }
 
 impl Build {
     /// Returns the context, unless it is a URL.
     pub fn directory(&self) -> Option<&Path> {
         (!is_url(&self.context)).then(|| Path::new(&self.context))
+    }
+
+    /// Returns the text of its Dockerfile with images in place of the [service contexts](Self::service_contexts). Any
+    /// builder can run that, also one without named contexts.
+    pub fn insert_images(
+        &self,
+        dockerfile: &str,
+        mut name_image: impl FnMut(&ServiceImage) -> String,
+    ) -> String {
+        let mut text = dockerfile.to_owned();
+        for (span, name) in find_images(dockerfile, &self.arguments).into_iter().rev() {
+            let mut contexts = self.service_contexts.iter();
+            if let Some((_, image)) = contexts.find(|(own, _)| with_tag(own) == with_tag(&name)) {
+                text.replace_range(span, &name_image(image));
+            }
+        }
+        text
     }
 }
 
@@ -67,10 +106,12 @@ impl fmt::Debug for Build {
 pub(super) fn parse_build(
     cursor: &Cursor<'_>,
     image: &str,
+    platform: Option<&str>,
     secrets: &BTreeMap<String, Object>,
     context: &LoadContext<'_>,
 ) -> Option<Build> {
     let mut build = Build { dockerfile: "Dockerfile".into(), ..Build::default() };
+    build.platform = platform.map(str::to_owned);
     build.tags.extend((!image.is_empty()).then(|| image.to_owned()));
     let written = match scalar_text(cursor.node) {
         Some(directory) => Some(directory.to_owned()),
@@ -124,6 +165,14 @@ fn parse_keys(
     for (key, option) in OPTIONS {
         for value in list_values(fields.take_word(key)) {
             let value = match (key, value.split_once('=')) {
+                ("additional_contexts", Some((name, path))) if named_service(path).is_some() => {
+                    // Completed once all services are known.
+                    let service = named_service(path).unwrap_or_default().to_owned();
+                    build
+                        .service_contexts
+                        .insert(name.into(), ServiceImage { service, image: String::new() });
+                    continue;
+                }
                 ("extra_hosts", Some((name, address))) => format!("{name}:{address}"),
                 ("ssh" | "additional_contexts", Some((name, path))) => {
                     format!("{name}={}", anchor_context(path, context))
@@ -140,12 +189,20 @@ fn parse_keys(
     }
     let references = fields.take("secrets").and_then(|cursor| cursor.items()).unwrap_or_default();
     build.secrets = references.iter().filter_map(|cursor| parse_secret(cursor, secrets)).collect();
-    fields.ignore(&["platforms"], "images are built for the platform of the nodes");
-    const UNSUPPORTED: &str = "skep does not support it in builds";
-    if context.unsupported == Unsupported::Ignored {
-        fields.ignore(&["privileged", "ulimits"], UNSUPPORTED);
+    for limit in fields.take("ulimits").and_then(|cursor| cursor.members()).unwrap_or_default() {
+        let limit =
+            parse_ulimit(limit).map(|one| format!("{}={}:{}", one.name, one.soft, one.hard));
+        build.options.extend(limit.map(|limit| ("ulimit", limit)));
     }
-    fields.end(|key| matches!(key, "privileged" | "ulimits").then_some((UNSUPPORTED, "remove it")));
+    fields.ignore(
+        &["platforms"],
+        "images are built for the service's `platform`, or that of the nodes",
+    );
+    const UNSUPPORTED: &str = "skep does not support it in builds";
+    fields.ignore_if("privileged", UNSUPPORTED, |cursor| {
+        context.options.unsupported == Unsupported::Ignored || cursor.boolean() == Some(false)
+    });
+    fields.end(|_| Some((UNSUPPORTED, "use `entitlements: [security.insecure]`")));
 }
 
 fn parse_secret(

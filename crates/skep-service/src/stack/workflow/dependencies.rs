@@ -1,4 +1,4 @@
-//! Parses `depends_on`. Mistakes are only warnings, because `docker stack deploy` accepts such files.
+//! Parses `depends_on`. Wrong names and conditions are only warnings, because `docker stack deploy` accepts such files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use crate::stack::{
     normalize::scalar_text,
-    reader::Cursor,
+    options::Rules,
+    reader::{Cursor, parse_bool},
     scoped_name,
     yaml::{Content, Node},
 };
@@ -25,11 +26,22 @@ pub enum Condition {
 
 type Dependencies = BTreeMap<String, BTreeMap<String, Condition>>;
 
+/// Pairs of a service and one that it depends on.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(in crate::stack) struct DependencyOptions {
+    /// Those with `required: false`.
+    pub(in crate::stack) optional: BTreeSet<(String, String)>,
+    /// Those with `restart: true`.
+    pub(in crate::stack) restarting: BTreeSet<(String, String)>,
+}
+
 /// Returns the dependencies among `services`, which are given with their keys in the file and their specs.
 pub(in crate::stack) fn resolve_dependencies(
     stack: &str,
     services: Vec<(&str, &Cursor<'_>, &mut Value)>,
-) -> Dependencies {
+    rules: Rules,
+) -> (Dependencies, DependencyOptions) {
+    let mut flags = DependencyOptions::default();
     let keys: BTreeSet<_> = services.iter().map(|(key, ..)| *key).collect();
     let mut all = Dependencies::new();
     for (key, service, _) in
@@ -48,13 +60,23 @@ pub(in crate::stack) fn resolve_dependencies(
                 }
             };
             let dependency = scoped_name(stack, other);
+            let is_optional = option("required").and_then(parse_bool) == Some(false);
             if !keys.contains(other) {
-                if option("required") != Some("false") {
+                if !is_optional {
                     cursor.note(format!("service {other} not found: not waiting for it"));
                 }
             } else if depends_on(&all, &dependency, &name) {
                 cursor.note(format!("circular dependency: {key} does not wait for {other}"));
             } else {
+                let pair = (name.clone(), dependency.clone());
+                flags.optional.extend(is_optional.then(|| pair.clone()));
+                match option("restart").and_then(parse_bool) {
+                    Some(true) if rules == Rules::Compose => drop(flags.restarting.insert(pair)),
+                    Some(true) => {
+                        cursor.note("`restart` has no effect without `rules = \"compose\"`")
+                    }
+                    _ => {}
+                }
                 all.entry(name.clone()).or_default().insert(dependency, condition);
             }
         }
@@ -66,7 +88,7 @@ pub(in crate::stack) fn resolve_dependencies(
             allow_completion(spec);
         }
     }
-    all
+    (all, flags)
 }
 
 /// Returns the names of either form, each with its options.

@@ -1,0 +1,79 @@
+//! Finds the builds that need the image of another service: with `service:NAME`, or by that image's name.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skep_read::limit;
+
+use super::{build::Build, dockerfile::find_images};
+use crate::{
+    spec::image::with_tag,
+    stack::{reader::Cursor, scoped_name},
+};
+
+/// Sets the bases of all builds. `services` are given with their keys in the file and their images.
+pub(in crate::stack) fn resolve_bases(
+    stack: &str,
+    services: &[(&str, &Cursor<'_>, &str)],
+    builds: &mut BTreeMap<String, Build>,
+) {
+    let tags = builds
+        .iter()
+        .flat_map(|(name, build)| build.tags.iter().map(move |tag| (with_tag(tag), name.clone())));
+    let builders: BTreeMap<_, _> = tags.collect();
+    for (key, cursor, _) in services {
+        let name = scoped_name(stack, key);
+        let Some(mut build) = builds.get(&name).cloned() else { continue };
+        let cursor = cursor.below("build.additional_contexts");
+        for context in build.service_contexts.values_mut() {
+            let other = std::mem::take(&mut context.service);
+            let Some((.., image)) = services.iter().find(|(key, ..)| *key == other) else {
+                let fix = "define it, or activate its profile; with `deploy: {replicas: 0}` it is only built";
+                cursor.report::<()>(format!("service {other} not found"), fix);
+                continue;
+            };
+            context.service = scoped_name(stack, &other);
+            context.image = (*image).to_owned();
+            if is_based_on(builds, &context.service, &name) {
+                cursor.report::<()>(
+                    format!("circular reference: the build of {other} needs that of {key}"),
+                    "",
+                );
+            } else if builds.contains_key(&context.service) {
+                build.bases.insert(context.service.clone());
+            }
+        }
+        // An image that needs itself starts from its earlier version.
+        let named = list_named_images(&build).into_iter().filter_map(|image| builders.get(&image));
+        build.bases.extend(named.filter(|other| !is_based_on(builds, other, &name)).cloned());
+        builds.insert(name, build);
+    }
+}
+
+/// Returns the names of the images that a build takes from its engine or a registry.
+fn list_named_images(build: &Build) -> BTreeSet<String> {
+    // The builder reports a Dockerfile that cannot be read.
+    let read =
+        || skep_read::text(build.directory()?.join(&build.dockerfile), limit::COMPOSE_FILE).ok();
+    let text = build.inline.clone().or_else(read).unwrap_or_default();
+    let contexts = build.options.iter().filter(|(option, _)| *option == "build-context");
+    let contexts =
+        contexts.filter_map(|(_, value)| Some(value.split_once("=docker-image://")?.1.to_owned()));
+    let used = find_images(&text, &build.arguments).into_iter().map(|(_, name)| name);
+    let mut names: BTreeSet<_> = used.chain(contexts).map(|name| with_tag(&name)).collect();
+    names.retain(|name| build.service_contexts.keys().all(|own| with_tag(own) != *name));
+    names
+}
+
+/// Whether a service is `other`, or its build needs that of `other` through any others.
+fn is_based_on(builds: &BTreeMap<String, Build>, service: &str, other: &str) -> bool {
+    let mut open = vec![service];
+    let mut seen = BTreeSet::new();
+    while let Some(name) = open.pop() {
+        if seen.insert(name) {
+            open.extend(
+                builds.get(name).into_iter().flat_map(|build| &build.bases).map(String::as_str),
+            );
+        }
+    }
+    seen.contains(other)
+}

@@ -1,0 +1,126 @@
+//! Finds the images that a Dockerfile uses. Source: <https://docs.docker.com/reference/dockerfile/>.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use crate::stack::interpolate::{Environment, substitute_text};
+
+/// A word with its position in the file.
+type Word<'t> = (usize, &'t str);
+
+/// Returns the images and stages of `FROM`, `COPY --from` and `RUN --mount`, each with its position in the text.
+/// `arguments` are those of the build.
+pub(super) fn find_images(
+    text: &str,
+    arguments: &BTreeMap<String, String>,
+) -> Vec<(Range<usize>, String)> {
+    let none = BTreeMap::new();
+    let budget = Environment::new(&none);
+    let expand = |word: &str, variables: &BTreeMap<String, String>| {
+        let word = word.trim_matches(['"', '\'']);
+        substitute_text(word, &budget.with_values(variables), &mut BTreeSet::new()).ok()
+    };
+    // Only those before the first stage count in the name of an image.
+    let mut variables = BTreeMap::new();
+    let mut has_stage = false;
+    let mut images = Vec::new();
+    for words in split_instructions(text) {
+        let Some(((_, verb), words)) = words.split_first() else { continue };
+        let (flags, operands) =
+            words.split_at(words.iter().take_while(|(_, word)| word.starts_with("--")).count());
+        let mut found = Vec::new();
+        match verb.to_ascii_uppercase().as_str() {
+            "ARG" if !has_stage => {
+                for (_, word) in words {
+                    let (name, default) = word.split_once('=').unwrap_or((word, ""));
+                    let value =
+                        arguments.get(name).cloned().or_else(|| expand(default, &variables));
+                    variables.insert(name.to_owned(), value.unwrap_or_default());
+                }
+            }
+            "FROM" => {
+                has_stage = true;
+                found.extend(operands.first().copied());
+            }
+            _ => found.extend(flags.iter().filter_map(find_source)),
+        }
+        let place = |(at, word): Word<'_>| Some((at..at + word.len(), expand(word, &variables)?));
+        images.extend(found.into_iter().filter_map(place));
+    }
+    images
+}
+
+/// Returns the value of `from` in a flag.
+fn find_source<'t>(&(at, flag): &Word<'t>) -> Option<Word<'t>> {
+    let starts = ["--from=", "--mount=from=", ",from="];
+    let start = starts.iter().find_map(|start| Some(flag.find(start)? + start.len()))?;
+    Some((at + start, flag[start..].split(',').next()?))
+}
+
+/// Returns the words of each instruction, without comments and the contents of here-documents.
+fn split_instructions(text: &str) -> Vec<Vec<Word<'_>>> {
+    let place = |word: &str| word.as_ptr().addr() - text.as_ptr().addr();
+    let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let mut instructions = Vec::new();
+    let mut words = Vec::new();
+    while let Some(line) = lines.next() {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let continued = line.strip_suffix('\\');
+        words.extend(continued.unwrap_or(line).split_whitespace().map(|word| (place(word), word)));
+        if continued.is_none() {
+            for end in words.iter().filter_map(|(_, word)| find_document_end(word)) {
+                lines.find(|line| *line == end);
+            }
+            instructions.push(std::mem::take(&mut words));
+        }
+    }
+    instructions
+}
+
+/// Returns the `EOF` of `<<EOF`, `<<-EOF` and `<<"EOF"`.
+fn find_document_end(word: &str) -> Option<&str> {
+    let end = word.strip_prefix("<<")?.trim_start_matches('-').trim_matches(['"', '\'']);
+    Some(end).filter(|end| end.starts_with(|first: char| first.is_alphabetic() || first == '_'))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn images_are_found_in_every_instruction_that_names_one() {
+        let text = "\u{feff}ARG OWNER=shop TAG\r\nARG BASE=\"$OWNER/base\"\r\n# FROM comment\r\n\
+            from --platform=$BUILDPLATFORM \\\r\n # note\r\n ${BASE}:${TAG:-1} AS first\r\n\
+            ARG OWNER=other\nRUN <<-'SQL' psql --from=no\nFROM users\nSQL\n\
+            COPY --link --from=tools /a /b\nRUN --mount=type=bind,from=cache:2,target=/c true\nFROM $OWNER";
+        let found = find_images(text, &BTreeMap::from([("TAG".into(), "3".into())]));
+        let found: Vec<_> =
+            found.iter().map(|(span, name)| (&text[span.clone()], name.as_str())).collect();
+        let wanted = [
+            ("${BASE}:${TAG:-1}", "shop/base:3"),
+            ("tools", "tools"),
+            ("cache:2", "cache:2"),
+            ("$OWNER", "shop"),
+        ];
+        assert_eq!(found, wanted);
+    }
+
+    proptest! {
+        #[test]
+        fn positions_are_in_order_and_within_any_text(
+            text in r"(FROM |ARG |COPY --from=|RUN --mount=|,from=|<<E|[aü= \n\\$#E]){0,30}",
+        ) {
+            let mut end = 0;
+            for (span, _) in find_images(&text, &BTreeMap::new()) {
+                prop_assert!(span.start >= end && text.get(span.clone()).is_some());
+                end = span.end;
+            }
+        }
+    }
+}

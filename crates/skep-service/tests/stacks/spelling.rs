@@ -1,0 +1,50 @@
+//! Keys that the Compose specification does not have.
+
+use std::{collections::BTreeMap, path::Path};
+
+use skep_service::stack::{ComposeFile, LoadOptions, Rules, StackError, Variables, config};
+
+use crate::load_workflow;
+
+fn describe(error: StackError) -> String {
+    let StackError::Files { faults } = error else { panic!("{error}") };
+    faults.iter().map(|fault| format!("{fault} {:?}", fault.fix)).collect()
+}
+
+#[test]
+fn a_misspelled_key_is_named_with_the_right_one() {
+    for (keys, path, right, is_used) in [
+        ("entrypoynt: a", "entrypoynt", "entrypoint", true),
+        ("secret: [a]", "secret", "secrets", true),
+        ("deploy: {resources: {limit: {}}}", "deploy.resources.limit", "limits", true),
+        ("ports: [{target: 1, publish: 2}]", "ports[0].publish", "published", true),
+        ("depends_on: {b: {Required: false}}", "depends_on.b.Required", "required", true),
+        ("build: {contexts: .}", "build.contexts", "context", false),
+        ("develop: {watch: [{paths: .}]}", "develop.watch[0].paths", "path", false),
+        ("profiles: [debug], users: ann", "users", "user", false),
+    ] {
+        let text =
+            format!("services: {{a: {{image: a, x-own: {{any: 1}}, {keys}}}, b: {{image: a}}}}");
+        let place = format!("a.yaml:1: services.a.{path}: unknown key");
+        let check = |error: String| {
+            assert!(error.starts_with(&place) && error.contains(&format!("`{right}`?")), "{error}")
+        };
+        let files = [ComposeFile { name: "a.yaml".into(), text: text.clone() }];
+        for variables in [Variables::Kept, Variables::Replaced] {
+            check(describe(
+                config(&files, Path::new("/nowhere"), &BTreeMap::new(), variables).unwrap_err(),
+            ));
+        }
+        let mut options = LoadOptions::default();
+        match load_workflow(&[("a.yaml", &text)], options) {
+            Ok((project, _)) => assert!(
+                !is_used && project.warnings.iter().any(|one| one.starts_with(&place)),
+                "{keys}"
+            ),
+            Err(error) if is_used => check(describe(error)),
+            Err(error) => panic!("{error}"),
+        }
+        options.rules = Rules::Compose;
+        check(describe(load_workflow(&[("a.yaml", &text)], options).unwrap_err()));
+    }
+}
