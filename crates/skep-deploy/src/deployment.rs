@@ -126,11 +126,7 @@ impl Current<'_> {
 impl Deployment {
     /// Returns a deployment that pins no volumes, and only looks up changed images.
     pub fn new(project: Project, workflow: Workflow) -> Self {
-        let builds = workflow
-            .builds
-            .iter()
-            .map(|(service, build)| build::ImageBuild::new(service, build))
-            .collect();
+        let builds = build::ImageBuild::list(&workflow.builds);
         Self {
             project,
             resolve: ResolveImage::Changed,
@@ -207,6 +203,7 @@ impl Deployment {
             .clone()
             .with_local_images(choices.iter().map(images::ImageChoice::to_entry).collect());
         let mut plan = Box::pin(stacks.plan(&project, self.resolve, cancel)).await?;
+        plan.restart_dependents(&self.workflow);
         needs.transfers =
             Box::pin(images::plan_transfers(&choices, &plan, access, &mut warnings, cancel))
                 .await?;

@@ -1,15 +1,15 @@
 //! Builds images, with the user's docker CLI if there is one.
 //!
 //! A build's result has a tag with a digest of its files' names, sizes and times. So a preview knows whether the last build
-//! is current, without building.
+//! is current, without building. The digest covers those of the builds that it is based on.
+
+mod run;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
-    io,
+    collections::BTreeMap,
     os::unix::fs::MetadataExt as _,
     path::Path,
     sync::{Arc, OnceLock},
-    time::Duration,
 };
 
 use futures_util::future::try_join_all;
@@ -19,30 +19,23 @@ use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_machine::HostEngine;
-use skep_model::Span;
-use skep_process::{ProcessError, Program};
+use skep_process::Program;
 use skep_read::limit;
 use skep_service::stack::{Build, local_repository};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     images::{FoundImage, connect_to_host, is_same_architecture, short_digest},
-    tree::{Patterns, append_entry, stream_archive, walk_tree},
+    tree::{Patterns, walk_tree},
 };
-
-const BUILD_TIMEOUT: Duration = Duration::from_secs(6 * 60 * 60);
-
-/// The number of lines of a failed build that its error has.
-const SHOWN: usize = 25;
-
-/// The name of the Dockerfile in a context that skep packs.
-const PACKED_DOCKERFILE: &str = ".dockerfile";
 
 /// The build of one service.
 #[derive(Debug, Clone)]
 pub(super) struct ImageBuild {
     service: String,
     build: Build,
+    /// The builds whose results it uses.
+    bases: Vec<Arc<ImageBuild>>,
     /// The name of its result, for the files as they were when it was first needed.
     name: Arc<OnceLock<String>>,
 }
@@ -61,6 +54,8 @@ pub(crate) struct Builder {
     engine: Engine,
     /// The options with which the docker CLI reaches it.
     options: Option<Vec<String>>,
+    /// Its processor, if that is known.
+    architecture: Option<String>,
 }
 
 impl Builder {
@@ -79,21 +74,44 @@ impl Builder {
                 })
             })
         {
-            return Some(Self { engine, options: host.docker_options().ok() });
+            return Some(Self {
+                engine,
+                options: host.docker_options().ok(),
+                architecture: Some(info.architecture),
+            });
         }
         let engine = access?.manager.clone();
         let options = engine
             .socket()
             .exists()
             .then(|| vec![format!("--host=unix://{}", engine.socket().display())]);
-        Some(Self { engine, options })
+        Some(Self { engine, options, architecture: None })
     }
 
     fn docker(&self) -> Option<Program> {
         // These may select another engine.
         let docker =
             Program::new("docker").env_remove("DOCKER_TLS_VERIFY").env_remove("DOCKER_CONTEXT");
-        Some(docker.args(self.options.as_ref()?))
+        Some(docker.env_remove("DOCKER_DEFAULT_PLATFORM").args(self.options.as_ref()?))
+    }
+
+    /// Whether `docker build` runs buildx, which also depends on variables and on the engine.
+    async fn has_buildx(&self, cancel: &CancellationToken) -> bool {
+        let Some(docker) = self.docker() else { return false };
+        let mut is_listed = false;
+        let help = docker.args(["build", "--help"]);
+        help.run_with(cancel, |line| is_listed |= line.contains("--load")).await.is_ok()
+            && is_listed
+    }
+
+    /// Returns the platform to build for: the service's, else its own, which a node has. That is also an engine's default.
+    fn choose_platform<'a>(&self, build: &'a Build) -> Option<&'a str> {
+        let is_own =
+            |name| self.architecture.as_ref().is_some_and(|own| is_same_architecture(own, name));
+        let own = [("amd64", "linux/amd64"), ("arm64", "linux/arm64")]
+            .into_iter()
+            .find(|(name, _)| is_own(name));
+        build.platform.as_deref().or(own.map(|(_, platform)| platform))
     }
 }
 
@@ -131,25 +149,45 @@ impl ImageBuilds {
         self.builds.iter().map(|build| build.service.as_str()).collect()
     }
 
-    /// Runs the builds: in parallel with BuildKit, else one after the other.
+    /// Runs the builds, each after its bases: in parallel with BuildKit, else one after the other.
     pub async fn run(&self, context: Context<'_>) -> Result<(), ClusterError> {
         let builder =
             self.builder.as_ref().ok_or_else(|| ClusterError::request("no engine can build"))?;
-        // In parallel, the classic builder runs common steps twice, and its next build picks either result.
-        let has_buildkit = match builder.docker().filter(|_| self.builds.len() > 1) {
-            Some(docker) => docker.args(["buildx", "version"]).run(context.cancel).await.is_ok(),
-            None => false,
-        };
-        for builds in self.builds.chunks(if has_buildkit { self.builds.len() } else { 1 }) {
-            try_join_all(builds.iter().map(|build| build.run(builder, context))).await?;
+        let has_buildx = builder.has_buildx(context.cancel).await;
+        let mut left = Vec::from_iter(&self.builds);
+        while !left.is_empty() {
+            let is_due = |one: &&ImageBuild| {
+                left.iter().all(|other| !one.build.bases.contains(&other.service))
+            };
+            let (due, later): (Vec<_>, Vec<_>) = left.iter().copied().partition(is_due);
+            // In parallel, the classic builder runs common steps twice, and its next build picks either result.
+            for builds in due.chunks(if has_buildx { due.len() } else { 1 }) {
+                try_join_all(builds.iter().map(|build| build.run(builder, has_buildx, context)))
+                    .await?;
+            }
+            left = later;
         }
         Ok(())
     }
 }
 
 impl ImageBuild {
-    pub(super) fn new(service: &str, build: &Build) -> Self {
-        Self { service: service.into(), build: build.clone(), name: Arc::default() }
+    /// Returns the builds of a stack, by the names of their services. Builds in a circle, which no file has, are omitted.
+    pub(super) fn list(builds: &BTreeMap<String, Build>) -> Vec<Self> {
+        let mut known: BTreeMap<&String, Arc<Self>> = BTreeMap::new();
+        while let Some((service, build)) = builds.iter().find(|(service, build)| {
+            !known.contains_key(service) && build.bases.iter().all(|base| known.contains_key(base))
+        }) {
+            let bases = build.bases.iter().map(|base| known[base].clone()).collect();
+            let own = Self {
+                service: service.clone(),
+                build: build.clone(),
+                bases,
+                name: Arc::default(),
+            };
+            known.insert(service, Arc::new(own));
+        }
+        known.into_values().map(Arc::unwrap_or_clone).collect()
     }
 
     /// Returns the beginning of the names of all its results. Other directories may have a service of the same name.
@@ -167,9 +205,20 @@ impl ImageBuild {
         }
         let build = self.build.clone();
         let ignored = Patterns::of_build(&self.build)?;
-        let digest = tokio::task::spawn_blocking(move || digest_inputs(&build, &ignored)).await;
+        let bases = Vec::from_iter(self.name_bases().await?.into_values());
+        let digest =
+            tokio::task::spawn_blocking(move || digest_inputs(&build, &bases, &ignored)).await;
         let digest = digest.map_err(|panic| self.to_error([panic.to_string()]))?;
         Ok(self.name.get_or_init(|| self.name_prefix() + &digest).clone())
+    }
+
+    /// Returns the names of the results of its bases, by service.
+    async fn name_bases(&self) -> Result<BTreeMap<&str, String>, ClusterError> {
+        let mut names = BTreeMap::new();
+        for base in &self.bases {
+            names.insert(base.service.as_str(), Box::pin(base.name_result()).await?);
+        }
+        Ok(names)
     }
 
     fn to_error(&self, output: impl IntoIterator<Item = String>) -> ClusterError {
@@ -179,14 +228,15 @@ impl ImageBuild {
     async fn run(
         &self,
         builder: &Builder,
+        has_buildx: bool,
         Context { events, cancel, .. }: Context<'_>,
     ) -> Result<(), ClusterError> {
         let step = events.step(&self.service, "building");
         let name = self.name_result().await?;
         let tags: Vec<_> =
             [&name].into_iter().chain(&self.build.tags).map(String::as_str).collect();
-        let built = match self.run_with_cli(builder, &tags, &step, cancel).await {
-            Ok(false) => self.run_with_api(&builder.engine, &tags, cancel).await,
+        let built = match self.run_with_cli(builder, has_buildx, &tags, &step, cancel).await {
+            Ok(false) => self.run_with_api(builder, &tags, cancel).await,
             built => built.map(drop),
         };
         if let Err(ClusterError::Build { .. }) = built {
@@ -215,131 +265,40 @@ impl ImageBuild {
         Ok(())
     }
 
-    /// Returns `false` without a docker CLI.
-    async fn run_with_cli(
-        &self,
-        builder: &Builder,
-        tags: &[&str],
-        step: &Span,
-        cancel: &CancellationToken,
-    ) -> Result<bool, ClusterError> {
-        let Some(docker) = builder.docker() else { return Ok(false) };
+    /// Returns the text of the Dockerfile if the builder cannot read it from its file.
+    async fn compose_dockerfile(&self) -> Result<Option<String>, ClusterError> {
         let build = &self.build;
-        let mut docker = docker
-            .args(["build", "--force-rm"])
-            .env("BUILDX_DEFAULT_LOAD", "1")
-            .deadline(BUILD_TIMEOUT);
-        let options = tags
-            .iter()
-            .map(|tag| ("tag", *tag))
-            .chain(build.options.iter().map(|(name, value)| (*name, value.as_str())));
-        docker = docker.args(options.map(|(name, value)| format!("--{name}={value}")));
-        docker = match &build.inline {
-            Some(text) => docker.arg("--file=-").stdin(text.as_str()),
-            None => docker
-                .arg("--file")
-                .arg(build.directory().unwrap_or(Path::new("")).join(&build.dockerfile)),
-        };
-        for (name, value) in &build.arguments {
-            // Values may be secret, so they are in the environment, unless they would affect docker itself.
-            docker = match name.as_str() {
-                "PATH" | "HOME" | "TMPDIR" | "LD_LIBRARY_PATH" | "DOCKER_HOST"
-                | "DOCKER_CONFIG" => docker.arg(format!("--build-arg={name}={value}")),
-                _ => docker.arg(format!("--build-arg={name}")).env(name, value),
-            };
+        if build.service_contexts.is_empty() {
+            return Ok(build.inline.clone());
         }
-        let mut files = Vec::new();
-        for (id, data) in &build.secrets {
-            let file = tempfile::NamedTempFile::new()
-                .and_then(|mut file| io::Write::write_all(&mut file, data.expose()).map(|()| file));
-            let file = file.map_err(|source| ClusterError::Local {
-                action: format!("pass on secret {id}"),
-                source,
-            })?;
-            docker = docker.arg(format!("--secret=id={id},src={}", file.path().display()));
-            files.push(file);
-        }
-        let mut last = VecDeque::new();
-        let ran = docker.args(["--", &build.context]).run_with(cancel, |line| {
-            if !line.trim().is_empty() {
-                step.progress(line);
-                last.push_back(line.to_owned());
-                last.drain(..last.len().saturating_sub(SHOWN));
+        let text = match (&build.inline, build.directory()) {
+            (Some(text), _) => text.clone(),
+            (None, Some(directory)) => {
+                let path = directory.join(&build.dockerfile);
+                skep_read::text(&path, limit::COMPOSE_FILE)
+                    .map_err(ClusterError::of_file("read", &path))?
             }
-        });
-        match ran.await {
-            Ok(_) => Ok(true),
-            Err(ProcessError::NotFound { .. }) => Ok(false),
-            Err(ProcessError::Cancelled { .. }) => Err(ClusterError::Cancelled),
-            Err(ProcessError::Failed { .. }) => Err(self.to_error(last)),
-            Err(error) => Err(self.to_error([error.to_string()])),
-        }
+            (None, None) => {
+                return Err(self.to_error(["`service:` needs a local Dockerfile".into()]));
+            }
+        };
+        let results = self.name_bases().await?;
+        Ok(Some(
+            build.insert_images(&text, |one| {
+                results.get(&*one.service).unwrap_or(&one.image).clone()
+            }),
+        ))
     }
 
-    async fn run_with_api(
-        &self,
-        engine: &Engine,
-        tags: &[&str],
-        cancel: &CancellationToken,
-    ) -> Result<(), ClusterError> {
-        let build = &self.build;
-        let needs_cli =
-            |what: &str| self.to_error([format!("{what} needs the docker CLI on this host")]);
-        let directory = build.directory().ok_or_else(|| needs_cli("a URL as context"))?.to_owned();
-        if !build.secrets.is_empty() {
-            return Err(needs_cli("a secret"));
-        }
-        let mut query: Vec<_> = tags.iter().map(|tag| ("t", *tag)).collect();
-        let mut labels = BTreeMap::new();
-        for (option, value) in &build.options {
-            match *option {
-                "target" | "pull" => query.push((option, value)),
-                "no-cache" => query.push(("nocache", value)),
-                "network" => query.push(("networkmode", value)),
-                "add-host" => query.push(("extrahosts", value)),
-                "label" => labels.extend([value.split_once('=').unwrap_or((value, ""))]),
-                "cache-from" | "cache-to" => {}
-                other => return Err(needs_cli(&format!("`{other}`"))),
-            }
-        }
-        let arguments = json!(build.arguments).to_string();
-        let labels = json!(labels).to_string();
-        query.extend([
-            ("buildargs", &*arguments),
-            ("labels", &labels),
-            ("dockerfile", PACKED_DOCKERFILE),
-            ("forcerm", "1"),
-        ]);
-        let path = directory.join(&build.dockerfile);
-        let ignored = Patterns::of_build(build)?;
-        let dockerfile = match &build.inline {
-            Some(text) => text.clone().into_bytes(),
-            None => skep_read::bytes(&path, limit::COMPOSE_FILE)
-                .map_err(ClusterError::of_file("read", &path))?,
-        };
-        let context = stream_archive(move |archive| {
-            for entry in walk_tree(&directory, &ignored) {
-                let (name, entry) = entry?;
-                append_entry(archive, entry.path(), &name)?;
-            }
-            // The builder removes these two from the context if they are ignored.
-            let own = format!("{PACKED_DOCKERFILE}\n.dockerignore\n").into_bytes();
-            for (name, content) in [(PACKED_DOCKERFILE, dockerfile), (".dockerignore", own)] {
-                let mut header = tar::Header::new_gnu();
-                header.set_size(content.len() as u64);
-                archive.append_data(&mut header, name, content.as_slice())?;
-            }
-            Ok(())
-        });
-        engine.build_image(context, &query, cancel).await.map_err(|error| match error.api() {
-            Some((_, message)) => self.to_error(message.lines().map(Into::into)),
-            None => error.into(),
-        })
+    /// Returns the options of `docker build`. The image of another service is in no registry, so it cannot be pulled.
+    fn list_options(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let options = self.build.options.iter().map(|(name, value)| (*name, value.as_str()));
+        options.filter(|(name, _)| *name != "pull" || self.bases.is_empty())
     }
 }
 
 /// Returns a digest of a build's settings and files. It skips what it cannot read, which the builder may not need.
-fn digest_inputs(build: &Build, ignored: &Patterns) -> String {
+fn digest_inputs(build: &Build, bases: &[String], ignored: &Patterns) -> String {
     let mut digest = Sha256::new();
     digest.update(
         json!([
@@ -351,6 +310,17 @@ fn digest_inputs(build: &Build, ignored: &Patterns) -> String {
         ])
         .to_string(),
     );
+    // This host's own platform adds nothing, so that the results of earlier releases stay current.
+    let is_foreign = |platform: &&String| {
+        platform
+            .split('/')
+            .nth(1)
+            .is_none_or(|name| !is_same_architecture(name, std::env::consts::ARCH))
+    };
+    let contexts = build.service_contexts.iter().flat_map(|(name, one)| [name, &one.image]);
+    for text in bases.iter().chain(contexts).chain(build.platform.as_ref().filter(is_foreign)) {
+        digest.update(format!("{text}\0"));
+    }
     let Some(directory) = build.directory() else { return short_digest(digest.finalize()) };
     let none = Patterns::default();
     let dockerfile = directory.join(&build.dockerfile);
