@@ -94,25 +94,40 @@ impl Deployment {
                 "use `configs` or a named volume, or copy the files into the image",
             );
         }
-        let common = self
-            .workflow
-            .directory
-            .ancestors()
-            .find(|one| paths.iter().all(|path| path.starts_with(one)));
-        let mount = toml::Value::from(format!(
-            "{}:/mnt/{stack}",
-            common.unwrap_or(Path::new("/")).display()
-        ));
+        let mounts = suggest_mounts(stack, &self.workflow.directory, paths);
         ClusterError::refusal(
             text,
             match self.outlook.mounts {
                 Some(_) => {
-                    format!("add `mounts = [{mount}]` to [machine] in the cluster file").into()
+                    let mounts = toml::Value::from(mounts);
+                    format!("add `mounts = {mounts}` to [machine] in the cluster file").into()
                 }
-                None => Advice::UpWith(format!("add --mount {mount}")),
+                None => {
+                    let flags =
+                        mounts.into_iter().map(|one| format!("--mount {}", toml::Value::from(one)));
+                    Advice::UpWith(format!("add {}", Vec::from_iter(flags).join(" ")))
+                }
             },
         )
     }
+}
+
+/// Returns mounts for `paths`: the stack's directory for those in it, and no more than needed for others. A mount needs
+/// a directory, so a file gets its parent.
+fn suggest_mounts(stack: &str, directory: &Path, paths: &[PathBuf]) -> Vec<String> {
+    let mut chosen: Vec<&Path> = Vec::new();
+    for path in paths {
+        let own = if path.is_file() { path.parent().unwrap_or(path) } else { path };
+        let own = if path.starts_with(directory) { directory } else { own };
+        if !chosen.iter().any(|known| own.starts_with(known)) {
+            chosen.push(own);
+        }
+    }
+    let name = |(path, number): (&Path, usize)| match path == directory {
+        true => format!("{}:/mnt/{stack}", path.display()),
+        false => format!("{}:/mnt/{stack}-{number}", path.display()),
+    };
+    chosen.into_iter().zip(1..).map(name).collect()
 }
 
 async fn may_exist_on_a_node(
@@ -132,6 +147,16 @@ async fn may_exist_on_a_node(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_advice_mounts_no_common_parent() {
+        let paths =
+            ["/home/ann/.aws", "/home/ann/.aws/keys", "/home/ann/shop/a", "/home/ann/shop/b"];
+        assert_eq!(
+            suggest_mounts("shop", Path::new("/home/ann/shop"), &paths.map(PathBuf::from)),
+            ["/home/ann/.aws:/mnt/shop-1", "/home/ann/shop:/mnt/shop"]
+        );
+    }
 
     #[test]
     fn a_path_is_found_through_the_nearest_mount_also_behind_a_link() {
