@@ -95,8 +95,8 @@ pub mod file {
     #[doc(hidden)]
     pub use crate::compat::file::*;
     pub use skep_spec::{
-        ClusterFile, UserEnvironment, describe_directory, file::*, find_nearest, find_other_origin,
-        record_origin,
+        ClusterFile, Description, UserEnvironment, describe_directory, file::*, find_nearest,
+        find_other_origin, inspect_directory, record_origin,
     };
 }
 

@@ -1,21 +1,27 @@
 //! Finds the files of a project.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
+use skep_access::ClusterError;
 use skep_deploy::{deployment::list_host_binds, images::short_digest};
 use skep_model::ClusterName;
-use skep_service::stack::{LoadOptions, Project, Unsupported, collect_variables};
+use skep_service::stack::{
+    ComposeFile, LoadOptions, Project, Rules, Unsupported, collect_variables,
+};
 
 use super::load::read_compose_file;
 use crate::file::{NAME, STARTER};
 
 /// The names that `docker compose` looks for, in its order, and those of stacks.
 const COMPOSE_NAMES: [&str; 4] = ["compose", "docker-compose", "docker-stack", "stack"];
+
+/// Limits the ports in a new file, because a range can have thousands.
+const MAX_PORTS: usize = 40;
 
 /// Returns the cluster file in `directory` or the nearest one above, relative to it. Like git, it stops at a file of another user.
 pub fn find_nearest(directory: &Path) -> Option<PathBuf> {
@@ -42,11 +48,32 @@ fn name_after(directory: &Path) -> String {
     if name.parse::<ClusterName>().is_ok() { name } else { format!("app-{digest}") }
 }
 
-/// Returns a cluster file for the Compose files in an absolute directory, and their names; `None` without any.
+/// A cluster file for the Compose files of a directory.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Description {
+    pub text: String,
+    /// The names of the Compose files.
+    pub files: Vec<String>,
+    /// Why they cannot be deployed as they are.
+    pub error: Option<ClusterError>,
+    /// Whether their ports are known, and so in the text.
+    pub has_ports: bool,
+}
+
+/// Returns the text and the files of [`inspect_directory`].
 pub fn describe_directory(
     directory: &Path,
     variables: &BTreeMap<String, String>,
 ) -> Option<(String, Vec<String>)> {
+    inspect_directory(directory, variables).map(|found| (found.text, found.files))
+}
+
+/// Describes the Compose files in an absolute directory; `None` without any.
+pub fn inspect_directory(
+    directory: &Path,
+    variables: &BTreeMap<String, String>,
+) -> Option<Description> {
     let find = |stem: &str| {
         ["yaml", "yml"]
             .map(|end| format!("{stem}.{end}"))
@@ -57,32 +84,57 @@ pub fn describe_directory(
     let files: Vec<_> = [first].into_iter().chain(find(&format!("{stem}.override"))).collect();
     let name = name_after(directory);
     let env_files = Vec::from_iter(Some(directory.join(".env")).filter(|path| path.is_file()));
-    // Mistakes in the files are reported when they are deployed.
-    let has_binds = || {
-        let sources = files
-            .iter()
-            .map(|name| read_compose_file(&directory.join(name)).ok())
-            .collect::<Option<Vec<_>>>()?;
-        let variables = collect_variables(variables, &env_files, &[]).ok()?.0;
-        let mut options = LoadOptions::default();
-        options.unsupported = Unsupported::Ignored;
-        let (project, workflow) =
-            Project::load_with_workflow(&name, &sources, directory, &variables, options).ok()?;
-        list_host_binds(&project, &workflow).into_iter().find(|path| path.starts_with(directory))
+    let rules = if stem.ends_with("compose") { Rules::Compose } else { Rules::Stack };
+    let load = |unsupported: Unsupported| {
+        let read = |name: &String| {
+            Ok(ComposeFile { name: name.clone(), ..read_compose_file(&directory.join(name))? })
+        };
+        let sources = files.iter().map(read).collect::<Result<Vec<_>, ClusterError>>()?;
+        let variables = collect_variables(variables, &env_files, &[])?.0;
+        let mut options = LoadOptions::from(unsupported);
+        options.rules = rules;
+        options.has_private_nodes = true;
+        options.builds_all = unsupported == Unsupported::Refused;
+        Ok::<_, ClusterError>(Project::load_with_workflow(
+            &name, &sources, directory, &variables, options,
+        )?)
     };
+    let loaded = load(Unsupported::Ignored).ok();
     let mut text = STARTER.split_once("# [stack.")?.0.replace("\"lab\"", &format!("\"{name}\""));
-    if has_binds().is_some() {
+    // Files that do not load may bind anything.
+    if loaded.as_ref().is_none_or(|(project, workflow)| {
+        list_host_binds(project, workflow).iter().any(|path| path.starts_with(directory))
+    }) {
+        let mounts = toml::Value::from(vec![format!(".:/mnt/{name}")]);
         text = text
             .replace("# [machine]", "[machine]")
-            .replace("# mounts = [\"src:/srv/src\"]", &format!("mounts = [\".:/mnt/{name}\"]"));
+            .replace("# mounts = [\"src:/srv/src\"]", &format!("mounts = {mounts}"));
     }
-    let _ = writeln!(
-        text,
-        "[stack.{name}]\ncompose = {}\nbuild = true",
-        toml::Value::from(files.clone())
-    );
+    let ports = loaded.as_ref().map(|(project, _)| list_ports(project)).unwrap_or_default();
+    if !ports.is_empty() {
+        text = text
+            .replace("# publish = [\"8080\"]", &format!("publish = {}", toml::Value::from(ports)));
+    }
+    let _ = writeln!(text, "[stack.{name}]\ncompose = {}", toml::Value::from(files.clone()));
+    text.extend((rules == Rules::Compose).then_some("rules = \"compose\"\n"));
+    text.push_str("build = true\n");
     text.extend(env_files.first().map(|_| "env-file = [\".env\"]\n"));
-    Some((text, files))
+    let error = load(Unsupported::Refused).err();
+    Some(Description { text, files, error, has_ports: loaded.is_some() })
+}
+
+/// Returns the TCP ports that services publish under a fixed number. Not every driver forwards others.
+fn list_ports(project: &Project) -> Vec<String> {
+    let ports = project
+        .services
+        .iter()
+        .filter_map(|one| one.spec["EndpointSpec"]["Ports"].as_array())
+        .flatten();
+    let numbers = ports
+        .filter(|port| port["Protocol"] == "tcp")
+        .filter_map(|port| port["PublishedPort"].as_u64());
+    let numbers: BTreeSet<_> = numbers.filter(|number| *number > 0).collect();
+    numbers.iter().take(MAX_PORTS).map(u64::to_string).collect()
 }
 
 #[cfg(test)]
@@ -104,6 +156,26 @@ mod tests {
     }
 
     #[test]
+    fn files_that_cannot_be_deployed_get_a_mount_and_their_error() {
+        let directory = tempfile::tempdir().unwrap();
+        for (key, has_ports) in [("privileged: true", true), ("tty: 3", false)] {
+            let text = format!(
+                "services: {{web: {{image: a, ports: ['80:80'], volumes: [.:/a], {key}}}}}"
+            );
+            fs::write(directory.path().join("stack.yaml"), text).unwrap();
+            let found = inspect_directory(directory.path(), &BTreeMap::new()).unwrap();
+            let file = File::parse(&found.text).unwrap();
+            assert!(
+                file.machine.mounts.is_some() && !found.text.contains("rules"),
+                "{}",
+                found.text
+            );
+            assert_eq!((found.has_ports, file.publish.len()), (has_ports, usize::from(has_ports)));
+            assert!(found.error.unwrap().to_string().contains("stack.yaml:1: services.web."));
+        }
+    }
+
+    #[test]
     fn a_directory_is_described_with_its_files_and_found_from_below() {
         let root = tempfile::tempdir().unwrap();
         let directory = root.path().join("My Shop_2");
@@ -113,7 +185,7 @@ mod tests {
             .unwrap();
         fs::write(
             directory.join("docker-compose.override.yml"),
-            "services: {web: {volumes: ['./src:/src']}}",
+            "services: {web: {volumes: ['./src:/src'], ports: ['127.0.0.1:5432:5432', '80:8000', '53:53/udp', '99']}}",
         )
         .unwrap();
         fs::write(directory.join(".env"), "IMAGE=localhost/web").unwrap();
@@ -121,7 +193,11 @@ mod tests {
         let file = File::parse(&text).unwrap();
         assert_eq!(file.stack["my-shop-2"].compose.len(), 2);
         assert_eq!(file.machine.mounts.unwrap()[0].to_string(), ".:/mnt/my-shop-2");
-        assert!(text.ends_with("build = true\nenv-file = [\".env\"]\n"), "{text}");
+        assert_eq!(Vec::from_iter(file.publish.iter().map(|port| port.host)), [80, 5432]);
+        assert!(
+            text.ends_with("rules = \"compose\"\nbuild = true\nenv-file = [\".env\"]\n"),
+            "{text}"
+        );
         fs::write(directory.join(NAME), text).unwrap();
         assert_eq!(
             find_nearest(&directory.join("src/deep")).unwrap(),

@@ -102,6 +102,10 @@ pub struct Stack {
 pub(crate) struct WrittenStack {
     /// Its Compose files. Later files override earlier ones.
     pub(crate) compose: Vec<PathBuf>,
+    /// Whether the files mean what they do for `docker stack deploy`, or for `docker compose`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(extend("default" = "stack"))]
+    pub(crate) rules: WrittenRules,
     /// Whether to ignore keys that swarms do not support.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(extend("default" = false))]
@@ -120,6 +124,16 @@ pub(crate) struct WrittenStack {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(extend("default" = true))]
     pub(crate) pin_volumes: Option<bool>,
+}
+
+/// The program whose reading of Compose files counts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[schemars(rename = "Rules")]
+pub(crate) enum WrittenRules {
+    #[default]
+    Stack,
+    Compose,
 }
 
 /// Returns the stacks in a file's text, with all their settings.

@@ -24,7 +24,7 @@ mod origin;
 
 pub use self::{
     cluster::{Certificates, ClusterSpec, Nodes, resolve_mounts},
-    discover::{describe_directory, find_nearest},
+    discover::{Description, describe_directory, find_nearest, inspect_directory},
     load::{ClusterFile, UserEnvironment},
     origin::{find_other_origin, record_origin},
 };

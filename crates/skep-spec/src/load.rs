@@ -9,14 +9,20 @@ use std::{
 use skep_access::{ClusterError, ClusterRecord, Home, engine_versions::EngineVersions};
 use skep_context::Context;
 use skep_deploy::deployment::Deployment;
+use skep_machine::DriverKind;
 use skep_model::ClusterName;
 use skep_pki::{CaCertificate, CaCertificates, MAX_FILE, Purpose};
 use skep_read::limit;
-use skep_service::stack::{ComposeFile, LoadOptions, Project, Unsupported, collect_variables};
+use skep_service::stack::{
+    ComposeFile, LoadOptions, Project, Rules, Unsupported, Variables, collect_variables,
+    config_with_options,
+};
 
 use crate::{
     Certificates, ClusterSpec, cluster,
-    file::{Address, File, FileError, Machine, Node, Nodes, WrittenStack, parse_stacks},
+    file::{
+        Address, File, FileError, Machine, Node, Nodes, WrittenRules, WrittenStack, parse_stacks,
+    },
     resolve_mounts,
 };
 
@@ -104,6 +110,27 @@ impl ClusterFile {
         expanded.to_text_with(&self.stacks, &self.engine_versions)
     }
 
+    /// Returns the Compose files of a stack as one, with its variables, profiles and rules.
+    ///
+    /// # Errors
+    /// [`ClusterError::Request`] for an unknown stack or an unreadable file; [`ClusterError::Stack`] for invalid content.
+    pub fn merge_stack(
+        &self,
+        name: &str,
+        environment: &BTreeMap<String, String>,
+        treatment: Variables,
+        context: Context<'_>,
+    ) -> Result<String, ClusterError> {
+        let unknown = || refuse(format!("{} has no stack {name}", self.path.display()));
+        let stack = self.stacks.get(name).ok_or_else(unknown)?;
+        let StackInputs { files, directory, variables, options } =
+            self.read_inputs(stack, environment, context)?;
+        let (text, warnings) =
+            config_with_options(Some(name), &files, &directory, &variables, treatment, options)?;
+        warnings.iter().for_each(|warning| context.events.warn("", warning.as_str()));
+        Ok(text)
+    }
+
     /// Returns the desired state of the cluster `name`, with the certificates, Compose files and scripts that the
     /// file names. Changes nothing.
     ///
@@ -129,7 +156,8 @@ impl ClusterFile {
             None => Certificates::default(),
             Some(paths) => Certificates::Exactly(self.read_certificates(paths, home, context)?),
         };
-        let deployments = self.read_stacks(environment.variables, context)?;
+        let drivers = [file.driver, record.as_ref().map(|record| record.driver)];
+        let deployments = self.read_stacks(drivers, environment.variables, context)?;
         let mut nodes =
             file.nodes_for(record.as_ref()).map_err(|error| refuse(error.to_string()))?;
         let mut scripts = BTreeMap::new();
@@ -193,41 +221,65 @@ impl ClusterFile {
         Ok(read.certificates)
     }
 
+    /// `drivers` are those of the file and of the existing cluster.
     fn read_stacks(
         &self,
+        drivers: [Option<DriverKind>; 2],
         variables: &BTreeMap<String, String>,
         context: Context<'_>,
     ) -> Result<Vec<Deployment>, ClusterError> {
         let mut deployments = Vec::new();
         for (name, stack) in &self.stacks {
-            let paths: Vec<_> =
-                stack.compose.iter().map(|one| self.directory().join(one)).collect();
-            let files = paths.iter().map(|path| read_compose_file(path));
-            let files = files.collect::<Result<Vec<_>, _>>()?;
-            // Relative paths of all Compose files start at the first one.
-            let directory = paths.first().map_or(Path::new("."), |first| parent_directory(first));
-            let directory = std::path::absolute(directory).map_err(|error| {
-                refuse(format!("cannot determine the current directory: {error}"))
-            })?;
-            let mut options = self.options;
-            options.builds_all |= stack.build;
-            options.unsupported = match stack.ignore_unsupported {
-                true => Unsupported::Ignored,
-                false => Unsupported::Refused,
-            };
-            let env_files: Vec<_> =
-                stack.env_file.iter().map(|one| self.directory().join(one)).collect();
-            let (variables, warnings) = collect_variables(variables, &env_files, &stack.profiles)?;
+            let StackInputs { files, directory, variables, mut options } =
+                self.read_inputs(stack, variables, context)?;
+            options.has_private_nodes &= !drivers.contains(&Some(DriverKind::Ssh));
             let (project, workflow) =
                 Project::load_with_workflow(name, &files, &directory, &variables, options)?;
-            let warnings = warnings.iter().chain(&project.warnings);
-            warnings.for_each(|warning| context.events.warn("", warning.as_str()));
+            project.warnings.iter().for_each(|warning| context.events.warn("", warning.as_str()));
             let mut deployment = Deployment::new(project, workflow);
             deployment.pins_volumes = stack.pin_volumes.unwrap_or(true);
             deployments.push(deployment);
         }
         Ok(deployments)
     }
+
+    fn read_inputs(
+        &self,
+        stack: &WrittenStack,
+        variables: &BTreeMap<String, String>,
+        context: Context<'_>,
+    ) -> Result<StackInputs, ClusterError> {
+        let paths: Vec<_> = stack.compose.iter().map(|one| self.directory().join(one)).collect();
+        let files = paths.iter().map(|path| read_compose_file(path)).collect::<Result<_, _>>()?;
+        // Relative paths of all Compose files start at the first one.
+        let directory = paths.first().map_or(Path::new("."), |first| parent_directory(first));
+        let directory = std::path::absolute(directory)
+            .map_err(|error| refuse(format!("cannot determine the current directory: {error}")))?;
+        let mut options = self.options;
+        options.builds_all |= stack.build;
+        options.has_private_nodes = self.content.driver != Some(DriverKind::Ssh);
+        options.unsupported = match stack.ignore_unsupported {
+            true => Unsupported::Ignored,
+            false => Unsupported::Refused,
+        };
+        options.rules = match stack.rules {
+            WrittenRules::Stack => Rules::Stack,
+            WrittenRules::Compose => Rules::Compose,
+        };
+        let env_files: Vec<_> =
+            stack.env_file.iter().map(|one| self.directory().join(one)).collect();
+        let (variables, warnings) = collect_variables(variables, &env_files, &stack.profiles)?;
+        warnings.iter().for_each(|warning| context.events.warn("", warning.as_str()));
+        Ok(StackInputs { files, directory, variables, options })
+    }
+}
+
+/// What a stack is loaded from.
+struct StackInputs {
+    files: Vec<ComposeFile>,
+    directory: PathBuf,
+    variables: BTreeMap<String, String>,
+    options: LoadOptions,
 }
 
 fn parent_directory(file: &Path) -> &Path {

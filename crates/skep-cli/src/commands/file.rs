@@ -9,7 +9,7 @@ use skep_cluster::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home,
     execute::{apply_with, build_and_preview, check_hosts},
     file::{
-        ClusterFile, File, NAME, STARTER, UserEnvironment, describe_directory, find_other_origin,
+        ClusterFile, File, NAME, STARTER, UserEnvironment, find_other_origin, inspect_directory,
         record_origin,
     },
     images,
@@ -187,14 +187,7 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
                 let text = File::describe_as_text(&cluster, &context.cancel).await?;
                 (text, cluster.record().stacks.clone())
             } else {
-                let absolute = std::path::absolute(&path)?;
-                let described = absolute
-                    .parent()
-                    .and_then(|directory| describe_directory(directory, &variables()));
-                described
-                    .iter()
-                    .for_each(|(_, files)| context.say(&format!("Found {}.", files.join(" and "))));
-                let text = described.map_or(STARTER.to_owned(), |(text, _)| text);
+                let text = describe_project(context, &path)?;
                 (avoid_taken_name(context, &path, text)?, Vec::new())
             };
             write_new(&path, &text)?;
@@ -226,11 +219,31 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
             let spec = found.load_spec(context, &home, &name).await?;
             images::open(&home, &spec.images, context.operation()).await?;
             check_hosts(&home, &name, &spec, context.operation()).await?;
+            // Scripts may create any path.
+            if spec.has_unmounted_binds() && spec.scripts.is_empty() {
+                plan::preview(&home, &name, &spec, context.operation()).await?;
+            }
             context.say(&format!("{} is valid.", found.file.path().display()));
             Ok(())
         }
         args::file::File::Schema => hand_on(&format!("{:#}\n", File::schema())),
     }
+}
+
+/// Returns the text of a new file, for the Compose files beside it.
+fn describe_project(context: &Context, path: &Path) -> Result<String, Failure> {
+    let absolute = std::path::absolute(path)?;
+    let found = absolute.parent().and_then(|directory| inspect_directory(directory, &variables()));
+    let Some(found) = found else { return Ok(STARTER.to_owned()) };
+    context.say(&format!("Found {}.", found.files.join(" and ")));
+    if let Some(error) = found.error {
+        let ports =
+            if found.has_ports { "" } else { "; then add the project's ports to `publish`" };
+        context
+            .events
+            .warn("", format!("{error}\n`skep file validate` says how to correct that{ports}"));
+    }
+    Ok(found.text)
 }
 
 /// Changes the name in the text of a new file, if that cluster belongs to another directory.

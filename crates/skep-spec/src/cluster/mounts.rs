@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use skep_access::{ClusterError, ClusterRecord, MachineRecord};
+use skep_deploy::{deployment::list_host_binds, tree::resolve_links};
 use skep_model::Mount;
 
 use crate::ClusterSpec;
@@ -16,6 +17,20 @@ impl ClusterSpec {
             .find(|node| node.name == machine.name)
             .and_then(|node| node.mounts.clone());
         own.unwrap_or_else(|| add_mounts(record.mounts_of(machine), &self.mounts))
+    }
+
+    /// Whether a stack binds a path of this host that no mount of the spec has. Only a plan knows whether the nodes do.
+    pub fn has_unmounted_binds(&self) -> bool {
+        let own = self.named().iter().flat_map(|node| node.mounts.iter().flatten());
+        let mounts: Vec<_> = own.chain(&self.mounts).collect();
+        let mut binds =
+            self.deployments.iter().flat_map(|one| list_host_binds(&one.project, one.workflow()));
+        binds.any(|path| {
+            let real = resolve_links(&path);
+            mounts
+                .iter()
+                .all(|mount| !real.starts_with(&mount.host) && !path.starts_with(&mount.machine))
+        })
     }
 }
 
