@@ -7,6 +7,7 @@
 mod advice;
 mod by_hand;
 mod certificates;
+mod compose;
 mod conflicts;
 mod conformance;
 mod convergence;
@@ -73,10 +74,15 @@ macro_rules! tests {
 }
 
 fn main() -> ExitCode {
-    use Need::{Browser, Debootstrap, DockerCli, Engine, Pc, Qemu, Release, Time, VirtualBox};
+    use Need::{
+        Browser, Compose, Debootstrap, DockerCli, Engine, Pc, Qemu, Release, Time, VirtualBox,
+    };
     let arguments = Arguments::from_args();
     let mut tests = Vec::new();
     tests.extend(tests!(&[Engine], walkthrough::{four_nodes_from_nothing_to_nothing}));
+    tests.extend(tests!(&[DockerCli, Compose], compose::{
+        the_merged_files_mean_what_they_do_for_compose,
+    }));
     tests.extend(tests!(&[Engine], services_made::{
         the_same_words_make_the_same_service,
         an_update_loses_nothing_that_it_does_not_name,

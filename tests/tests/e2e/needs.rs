@@ -14,6 +14,8 @@ pub(crate) enum Need {
     Engine,
     /// The docker CLI.
     DockerCli,
+    /// Docker Compose.
+    Compose,
     /// QEMU for this host's architecture.
     Qemu,
     /// An x86-64 host, which boots from a disk through a BIOS.
@@ -40,6 +42,8 @@ impl Need {
             Need::DockerCli => {
                 (!is_installed("docker")).then_some("the docker CLI is not installed")
             }
+            Need::Compose => (!crate::compose::program().is_file())
+                .then_some("Compose is missing: `cargo xtask setup` installs it with micromamba"),
             Need::Qemu => (!is_installed(&format!("qemu-system-{}", std::env::consts::ARCH)))
                 .then_some("QEMU is not installed"),
             Need::VirtualBox => crate::virtualbox::root()
@@ -85,6 +89,7 @@ pub(crate) fn trials(tests: Vec<Test>) -> Vec<Trial> {
     let met: Vec<_> = [
         Need::Engine,
         Need::DockerCli,
+        Need::Compose,
         Need::Qemu,
         Need::Pc,
         Need::Debootstrap,

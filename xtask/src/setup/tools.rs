@@ -1,6 +1,6 @@
 //! Developer tools that are not Debian packages.
 //!
-//! typos comes as a wheel from PyPI, and cargo-deny from conda-forge if this host has micromamba.
+//! typos comes as a wheel from PyPI, cargo-deny and Compose from conda-forge if this host has micromamba.
 //! Others are built from crates.io, without optimization: that halves the build, and they only run
 //! for a second at a time.
 
@@ -23,6 +23,9 @@ const TYPOS: &str = "1.52.0";
 
 /// The wheel that has axe-core 4.
 const AXE: &str = "axe-playwright-python==0.1.8";
+
+/// The release of Compose whose reading of files the tests compare with skep's.
+const COMPOSE: &str = "docker-compose=5.5";
 
 /// A developer tool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -121,23 +124,38 @@ async fn install_typos(work: &Work) -> Result<&'static str> {
 
 async fn install_deny(work: &Work) -> Result<&'static str> {
     let name = Tool::Deny.program();
-    if let Some(micromamba) = find_program("micromamba") {
-        let create = Program::new(micromamba)
-            .args([
-                "create",
-                "--yes",
-                "--quiet",
-                "--override-channels",
-                "--channel=conda-forge",
-                "--prefix",
-            ])
-            .arg(conda_dir(work))
-            .arg(name);
-        if work.shown(create, INSTALL_TIMEOUT, |_| {}).await.is_ok() {
-            return Ok("from conda-forge");
-        }
+    if install_from_conda(work, name, &conda_dir(work)).await.is_ok() {
+        return Ok("from conda-forge");
     }
     build(work, name).await
+}
+
+/// Installs Docker Compose, if it is missing, and returns a message about it. Without it, its comparison is skipped.
+pub(super) async fn install_compose(work: &Work) -> Result<Option<String>> {
+    let folder = wheels_dir(work).join("compose");
+    if folder.join("bin/docker-compose").is_file() || find_program("micromamba").is_none() {
+        return Ok(None);
+    }
+    let installed = install_from_conda(work, COMPOSE, &folder).await;
+    if work.cancel.is_cancelled() {
+        bail!("interrupted");
+    }
+    Ok(Some(match installed {
+        Ok(()) => "installed Docker Compose, from conda-forge".to_owned(),
+        Err(error) => {
+            format!("cannot install Docker Compose, so its comparison is skipped: {error}")
+        }
+    }))
+}
+
+async fn install_from_conda(work: &Work, package: &str, folder: &Path) -> Result<()> {
+    let micromamba = find_program("micromamba").context("micromamba not found")?;
+    let create = Program::new(micromamba)
+        .args(["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"])
+        .arg("--prefix")
+        .arg(folder)
+        .arg(package);
+    work.shown(create, INSTALL_TIMEOUT, |_| {}).await.map(drop)
 }
 
 /// Builds a crate's program in Cargo's home.
