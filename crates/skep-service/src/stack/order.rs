@@ -16,7 +16,7 @@ use super::{
     Stacks,
     apply::Deployed,
     fault::StackError,
-    plan::{Action, Desired, Plan, Step},
+    plan::{Action, Desired, Plan, Step, TaskEffect},
     workflow::{Condition, Workflow, sort_into_waves},
 };
 use crate::{
@@ -41,10 +41,8 @@ struct Readiness {
 impl Plan {
     /// Replaces the tasks of unchanged services that have `restart: true` for a dependency whose tasks are replaced.
     pub fn restart_dependents(&mut self, workflow: &Workflow) {
-        let replaces_tasks = |step: &&Step| matches!(&step.action, Action::Update(changes) if changes.iter().any(|one| one.field.starts_with("TaskTemplate.")));
-        let services = self.steps.iter().filter(|step| step.kind == Kind::Service);
-        let replaced: BTreeSet<_> =
-            services.filter(replaces_tasks).map(|step| step.name.clone()).collect();
+        let replaced = self.steps.iter().filter(|step| step.effect() == TaskEffect::Replaces);
+        let replaced: BTreeSet<_> = replaced.map(|step| step.name.clone()).collect();
         let pairs = workflow.dependency_options.restarting.iter();
         let due: BTreeSet<_> =
             pairs.filter(|(_, other)| replaced.contains(other)).map(|(name, _)| name).collect();

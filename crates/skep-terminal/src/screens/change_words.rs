@@ -72,6 +72,7 @@ fn list_things(change: &Change, all: &[Change]) -> Vec<(String, &'static str)> {
         ("Mode.Replicated.Replicas", Some(old), Some(new)) => {
             (format!("replicas {old} → {new}"), "")
         }
+        ("ForceUpdate", ..) => ("restart with a dependency".into(), ""),
         (PAUSED, ..) => ("paused update".into(), "resumed"),
         _ if change.is_pin() => ("pinned to the node of its data".into(), ""),
         _ => name_field(short, verb),
