@@ -27,7 +27,7 @@ fn a_misspelled_key_is_named_with_the_right_one() {
             format!("services: {{a: {{image: a, x-own: {{any: 1}}, {keys}}}, b: {{image: a}}}}");
         let place = format!("a.yaml:1: services.a.{path}: unknown key");
         let check = |error: String| {
-            assert!(error.starts_with(&place) && error.contains(&format!("`{right}`?")), "{error}")
+            assert!(error.starts_with(&place) && error.contains(&format!("`{right}`?")), "{error}");
         };
         let files = [ComposeFile { name: "a.yaml".into(), text: text.clone() }];
         for variables in [Variables::Kept, Variables::Replaced] {

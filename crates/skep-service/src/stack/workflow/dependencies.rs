@@ -73,7 +73,7 @@ pub(in crate::stack) fn resolve_dependencies(
                 match option("restart").and_then(parse_bool) {
                     Some(true) if rules == Rules::Compose => drop(flags.restarting.insert(pair)),
                     Some(true) => {
-                        cursor.note("`restart` has no effect without `rules = \"compose\"`")
+                        cursor.note("`restart` has no effect without `rules = \"compose\"`");
                     }
                     _ => {}
                 }
