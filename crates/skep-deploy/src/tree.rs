@@ -118,7 +118,7 @@ fn read_ignore_file(build: &Build) -> Result<Option<(PathBuf, Vec<u8>)>, Cluster
 ///
 /// # Errors
 /// [`ClusterError::Guarded`] for a file in UTF-16, or with only carriage returns; [`ClusterError::Local`].
-pub fn check_ignore_file(build: &Build) -> Result<(), ClusterError> {
+pub(crate) fn check_ignore_file(build: &Build) -> Result<(), ClusterError> {
     let Some((path, bytes)) = read_ignore_file(build)? else { return Ok(()) };
     let list_lines = |bytes: &[u8]| {
         let text = String::from_utf8_lossy(bytes);

@@ -19,7 +19,7 @@ use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_machine::HostEngine;
-use skep_process::Program;
+use skep_process::{ProcessError, Program};
 use skep_read::limit;
 use skep_service::stack::{Build, local_repository};
 use tokio_util::sync::CancellationToken;
@@ -56,6 +56,12 @@ pub(crate) struct Builder {
     options: Option<Vec<String>>,
     /// Its processor, if that is known.
     architecture: Option<String>,
+}
+
+/// The docker CLI, directed at a builder.
+struct DockerCli {
+    docker: Program,
+    has_buildx: bool,
 }
 
 impl Builder {
@@ -95,13 +101,16 @@ impl Builder {
         Some(docker.env_remove("DOCKER_DEFAULT_PLATFORM").args(self.options.as_ref()?))
     }
 
-    /// Whether `docker build` runs buildx, which also depends on variables and on the engine.
-    async fn has_buildx(&self, cancel: &CancellationToken) -> bool {
-        let Some(docker) = self.docker() else { return false };
-        let mut is_listed = false;
-        let help = docker.args(["build", "--help"]);
-        help.run_with(cancel, |line| is_listed |= line.contains("--load")).await.is_ok()
-            && is_listed
+    /// Asks `docker build` itself, because its builder also depends on variables and on the engine.
+    async fn find_cli(&self, cancel: &CancellationToken) -> Option<DockerCli> {
+        let docker = self.docker()?;
+        let mut has_buildx = false;
+        let help = docker.clone().args(["build", "--help"]);
+        match help.run_with(cancel, |line| has_buildx |= line.contains("--load")).await {
+            Err(ProcessError::NotFound { .. }) => None,
+            // The build reports other errors.
+            _ => Some(DockerCli { docker, has_buildx }),
+        }
     }
 
     /// Returns the platform to build for: the service's, else its own, which a node has. That is also an engine's default.
@@ -153,7 +162,8 @@ impl ImageBuilds {
     pub async fn run(&self, context: Context<'_>) -> Result<(), ClusterError> {
         let builder =
             self.builder.as_ref().ok_or_else(|| ClusterError::request("no engine can build"))?;
-        let has_buildx = builder.has_buildx(context.cancel).await;
+        let cli = builder.find_cli(context.cancel).await;
+        let has_buildx = cli.as_ref().is_some_and(|cli| cli.has_buildx);
         let mut left = Vec::from_iter(&self.builds);
         while !left.is_empty() {
             let is_due = |one: &&ImageBuild| {
@@ -162,7 +172,7 @@ impl ImageBuilds {
             let (due, later): (Vec<_>, Vec<_>) = left.iter().copied().partition(is_due);
             // In parallel, the classic builder runs common steps twice, and its next build picks either result.
             for builds in due.chunks(if has_buildx { due.len() } else { 1 }) {
-                try_join_all(builds.iter().map(|build| build.run(builder, has_buildx, context)))
+                try_join_all(builds.iter().map(|build| build.run(builder, cli.as_ref(), context)))
                     .await?;
             }
             left = later;
@@ -228,16 +238,16 @@ impl ImageBuild {
     async fn run(
         &self,
         builder: &Builder,
-        has_buildx: bool,
+        cli: Option<&DockerCli>,
         Context { events, cancel, .. }: Context<'_>,
     ) -> Result<(), ClusterError> {
         let step = events.step(&self.service, "building");
         let name = self.name_result().await?;
         let tags: Vec<_> =
             [&name].into_iter().chain(&self.build.tags).map(String::as_str).collect();
-        let built = match self.run_with_cli(builder, has_buildx, &tags, &step, cancel).await {
-            Ok(false) => self.run_with_api(builder, &tags, cancel).await,
-            built => built.map(drop),
+        let built = match cli {
+            Some(cli) => self.run_with_cli(builder, cli, &tags, &step, cancel).await,
+            None => self.run_with_api(builder, &tags, cancel).await,
         };
         if let Err(ClusterError::Build { .. }) = built {
             step.failed("the builder has failed");

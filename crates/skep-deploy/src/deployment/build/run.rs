@@ -16,8 +16,10 @@ use skep_service::stack::Build;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use super::{Builder, ImageBuild};
-use crate::tree::{Patterns, append_entry, list_ignore_files, stream_archive, walk_tree};
+use super::{Builder, DockerCli, ImageBuild};
+use crate::tree::{
+    Patterns, append_entry, check_ignore_file, list_ignore_files, stream_archive, walk_tree,
+};
 
 const BUILD_TIMEOUT: Duration = Duration::from_secs(6 * 60 * 60);
 
@@ -28,21 +30,22 @@ const SHOWN: usize = 25;
 const PACKED_DOCKERFILE: &str = ".dockerfile";
 
 impl ImageBuild {
-    /// Returns `false` without a docker CLI.
     pub(super) async fn run_with_cli(
         &self,
         builder: &Builder,
-        has_buildx: bool,
+        cli: &DockerCli,
         tags: &[&str],
         step: &Span,
         cancel: &CancellationToken,
-    ) -> Result<bool, ClusterError> {
-        let Some(docker) = builder.docker() else { return Ok(false) };
+    ) -> Result<(), ClusterError> {
         let build = &self.build;
+        check_ignore_file(build)?;
         // A builder in a container keeps its results to itself.
-        let mut docker = docker
+        let mut docker = cli
+            .docker
+            .clone()
             .args(["build", "--force-rm"])
-            .args(has_buildx.then_some("--load"))
+            .args(cli.has_buildx.then_some("--load"))
             .deadline(BUILD_TIMEOUT);
         let options = tags.iter().map(|tag| ("tag", *tag)).chain(self.list_options());
         let options =
@@ -88,8 +91,7 @@ impl ImageBuild {
             }
         });
         match ran.await {
-            Ok(_) => Ok(true),
-            Err(ProcessError::NotFound { .. }) => Ok(false),
+            Ok(_) => Ok(()),
             Err(ProcessError::Cancelled { .. }) => Err(ClusterError::Cancelled),
             Err(ProcessError::Failed { .. }) => Err(self.to_error(last)),
             Err(error) => Err(self.to_error([error.to_string()])),
