@@ -11,11 +11,21 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 pub use crate::pieces::Pieces;
-use crate::{Engine, EngineError, EngineStream};
+use crate::{Engine, EngineError, EngineStream, info::EngineInfo};
 
 /// Default deadline of requests that read or delete the files of images. The engine responds when it has finished,
 /// which takes minutes with many layers or a slow disk.
 const IMAGES_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// Where an engine keeps its images. It does not see those in the other store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ImageStore {
+    /// The engine's own, with a storage driver such as `overlay2`.
+    Classic,
+    /// The default of new installations since Engine 29.
+    Containerd,
+}
 
 /// An image in an engine's list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -128,6 +138,27 @@ fn or_empty<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<String>, D:
 }
 
 impl Engine {
+    /// As [`Engine::info`], with the engine's image store.
+    ///
+    /// # Errors
+    /// As [`Engine::get_json`].
+    pub async fn info_with_store(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<(EngineInfo, ImageStore), EngineError> {
+        #[derive(Deserialize)]
+        struct InfoResponse {
+            #[serde(flatten)]
+            info: EngineInfo,
+            #[serde(rename = "DriverStatus", default)]
+            status: Option<Vec<Vec<String>>>,
+        }
+        let InfoResponse { info, status } = self.get_json("/info", &[], cancel).await?;
+        let is_containerd =
+            status.iter().flatten().flatten().any(|value| value == "io.containerd.snapshotter.v1");
+        Ok((info, if is_containerd { ImageStore::Containerd } else { ImageStore::Classic }))
+    }
+
     /// All images, without intermediate layers.
     ///
     /// # Errors
@@ -197,7 +228,7 @@ impl Engine {
         let answer = self
             .send_stream(Method::POST, PATH, &query, "application/x-tar", archive, cancel)
             .await?;
-        check_response(&format!("POST {PATH}"), &answer)
+        check_response(&format!("POST {PATH}"), find_error(&answer).or(find_unpack_error(&answer)))
     }
 
     /// Builds an image with the engine's classic builder, from a tar archive of its context. `options` are the query of
@@ -214,7 +245,7 @@ impl Engine {
         let answer = self
             .send_stream(Method::POST, "/build", options, "application/x-tar", context, cancel)
             .await?;
-        check_response("POST /build", &answer).map_err(|mut error| {
+        check_response("POST /build", find_error(&answer)).map_err(|mut error| {
             // The error only names the step that failed.
             if let EngineError::Api { message, .. } = &mut error {
                 let events = serde_json::Deserializer::from_slice(&answer)
@@ -295,7 +326,7 @@ impl Engine {
         let answer = self
             .send_stream(Method::POST, path, query, "application/json", nothing, cancel)
             .await?;
-        check_response(&format!("POST {path}"), &answer)
+        check_response(&format!("POST {path}"), find_error(&answer))
     }
 
     /// Removes a name from an image, and the image with its last name, unless a container uses it.
@@ -370,9 +401,9 @@ fn split_tag(name: &str) -> (&str, &str) {
     }
 }
 
-/// A response of several lines, which may end with an error.
-fn check_response(request: &str, answer: &[u8]) -> Result<(), EngineError> {
-    match find_error(answer) {
+/// Converts the error within a response of several lines.
+fn check_response(request: &str, error: Option<String>) -> Result<(), EngineError> {
+    match error {
         None => Ok(()),
         Some(message) => {
             Err(EngineError::Api { request: request.to_owned(), status: 500, message })
@@ -399,6 +430,16 @@ fn find_error(answer: &[u8]) -> Option<String> {
         message.filter(|message| !message.is_empty()).or(line.error)
     };
     lines.map_while(Result::ok).find_map(error)
+}
+
+/// containerd's store reports a failure to unpack a loaded image as ordinary output (moby, `LoadImage`).
+fn find_unpack_error(answer: &[u8]) -> Option<String> {
+    let lines = serde_json::Deserializer::from_slice(answer).into_iter::<Value>();
+    lines.map_while(Result::ok).find_map(|line| {
+        let (_, reason) =
+            line["stream"].as_str()?.strip_prefix("Error unpacking ")?.split_once(": ")?;
+        Some(format!("cannot unpack the image: {}", reason.trim_end()))
+    })
 }
 
 #[cfg(test)]
