@@ -5,20 +5,26 @@
 //! data for a minute, is skipped, and the others continue.
 
 pub mod archive;
+mod delivery;
 mod distribute;
+mod format;
+mod found;
 mod input;
 mod layers;
+mod listing;
 mod names;
+mod oci_index;
 mod program;
 mod prune;
 pub mod push;
+mod reading;
 mod refusals;
 mod services;
 mod source;
 mod tar_filter;
 mod transfer;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use futures_util::future::join_all;
 use secrecy::SecretString;
@@ -29,20 +35,22 @@ use skep_access::{
     error::with_causes,
     store::locks,
 };
-use skep_engine::{Engine, EngineError, image::ImageSummary};
+use skep_engine::{
+    Engine, EngineError,
+    image::{ImageStore, ImageSummary},
+};
 use skep_model::MachineName;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
-    names::is_same as is_same_architecture,
+    found::FoundImage,
+    names::{can_run, is_same as is_same_architecture},
     prune::list_needed_images,
-    transfer::{FoundImage, connect_to_host},
-};
-use self::{
-    names::is_same,
-    source::{DesiredImage, find_host_image},
+    transfer::connect_to_host,
 };
 pub use self::{
+    found::short_digest,
+    listing::{list, list_with_keys},
     program::of_program,
     prune::prune,
     refusals::{check_name, check_prune, check_removal},
@@ -50,7 +58,11 @@ pub use self::{
         ImageCopy, copy_for_services, copy_image, plan_copies_for_drain, plan_copies_for_services,
     },
     source::{HostImage, ImageSource, open},
-    transfer::{ImageTransfer, prefer_later_builds, short_digest},
+    transfer::{ImageTransfer, prefer_later_builds},
+};
+use self::{
+    names::is_same,
+    source::{DesiredImage, find_host_image},
 };
 
 /// The result for an image on a machine.
@@ -94,8 +106,7 @@ struct Node {
     engine: Engine,
     images: Vec<ImageSummary>,
     architecture: String,
-    /// Whether it accepts an archive without the layers that it has.
-    spares_layers: bool,
+    store: ImageStore,
     /// The IDs of the source images that it has, with their IDs here.
     ids: HashMap<String, String>,
 }
@@ -106,11 +117,11 @@ impl Node {
         sources: &[ImageSource],
         cancel: &CancellationToken,
     ) -> Result<Self, ClusterError> {
-        let (images, info) = tokio::try_join!(engine.images(cancel), engine.info(cancel))?;
-        let spares_layers = info.storage_driver == "overlay2";
+        let (images, (info, store)) =
+            tokio::try_join!(engine.images(cancel), engine.info_with_store(cancel))?;
         let architecture = info.architecture;
         let ids = HashMap::new();
-        let mut node = Node { engine, images, architecture, spares_layers, ids };
+        let mut node = Node { engine, images, architecture, store, ids };
         node.recognize(sources, cancel).await?;
         Ok(node)
     }
@@ -123,7 +134,14 @@ impl Node {
         cancel: &CancellationToken,
     ) -> Result<(), EngineError> {
         for wanted in sources.iter().flat_map(ImageSource::wanted) {
-            let id = match self.images.iter().find(|image| image.id == wanted.id) {
+            // In containerd's store, an image without a name may be what an interrupted load has left.
+            let is_usable = |image: &&ImageSummary| {
+                self.store == ImageStore::Classic
+                    || wanted.names.is_empty()
+                    || image.repo_tags.iter().any(|name| name != "<none>:<none>")
+            };
+            let id = match self.images.iter().filter(is_usable).find(|image| image.id == wanted.id)
+            {
                 Some(image) => Some(image.id.clone()),
                 None => self.same_content(&wanted, cancel).await?,
             };
@@ -275,14 +293,11 @@ async fn send_images(
             lacks.then_some((name, node))
         });
         let lacking: Vec<_> = lacking.collect();
-        let without = unneeded_files(source, &lacking, scope.context.cancel).await;
-        let engine = |(name, node): (&MachineName, &Node)| (name.clone(), node.engine.clone());
-        let lacking: Vec<_> = lacking.into_iter().map(engine).collect();
-        let mut brought =
-            distribute::send_to_engines(source, without, &lacking, scope.context).await.into_iter();
+        let mut brought = delivery::deliver(source, &lacking, scope.context).await.into_iter();
+        let lacking: Vec<_> = lacking.into_iter().map(|(name, _)| name.clone()).collect();
         for (name, node, puts) in &mut machines {
             let Ok(there) = node else { continue };
-            let loaded = lacking.iter().any(|(lacking, _)| lacking == name);
+            let loaded = lacking.contains(name);
             let done = match loaded {
                 true => brought.next().unwrap_or(Err(ClusterError::Cancelled)),
                 false => Ok(()),
@@ -329,25 +344,6 @@ async fn explain_full_disk(
         free: vitals.await.map(|vitals| vitals.free),
         loaded: puts.iter().map(|put| put.image.clone()).collect(),
     }
-}
-
-/// Returns the files of a source that no machine needs. A machine whose layers are unknown needs all.
-async fn unneeded_files(
-    source: &ImageSource,
-    machines: &[(impl Sync, &Node)],
-    cancel: &CancellationToken,
-) -> HashSet<String> {
-    let each = machines.iter().map(|(_, node)| async {
-        if !node.spares_layers {
-            return Vec::new();
-        }
-        // Unknown layers are sent.
-        layers::of_engine(&node.engine, &node.images, cancel).await.unwrap_or_default()
-    });
-    let there = join_all(each).await;
-    let spared = layers::unneeded_layers(&source.images(), &there);
-    let layers = source.layers().into_iter().filter(|layer| spared.contains(&layer.id));
-    layers.map(|layer| layer.path).collect()
 }
 
 /// Adds missing names to existing images, and returns the result for each image.
@@ -410,18 +406,6 @@ async fn inspect_engines(
         (machine.name.clone(), node.await)
     });
     Ok(join_all(each).await)
-}
-
-/// Lists the images of each selected machine.
-///
-/// # Errors
-/// [`ClusterError::NoMachine`]. The errors of single machines are in their answers.
-pub async fn list(scope: Scope<'_>) -> Result<Vec<Answer<Vec<ImageSummary>>>, ClusterError> {
-    let answer = |(machine, node): (MachineName, Result<Node, ClusterError>)| Answer {
-        machine,
-        result: node.map(|node| node.images),
-    };
-    Ok(inspect_engines(scope, &[]).await?.into_iter().map(answer).collect())
 }
 
 /// Earlier name of [`LoadedImage`].

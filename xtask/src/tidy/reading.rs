@@ -33,7 +33,7 @@ const EXCEPTIONS: [(&str, &str, &str); 8] = [
         "a greeting, with a limit and a deadline",
     ),
     (
-        "crates/skep-deploy/src/images/distribute.rs",
+        "crates/skep-deploy/src/images/reading.rs",
         "part.read_to_end(",
         "`part` takes one piece of an archive",
     ),

@@ -1,7 +1,10 @@
 //! Decides which image a name means now: a build's, that of the cluster's registry, or the newest that this host or a node
 //! has. Images that nodes have pulled are left to their registry.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures_util::future::{join_all, try_join_all};
 use serde_json::Value;
@@ -9,21 +12,25 @@ use skep_access::{
     ClusterError,
     connect::nodes::{NodeAnswers, NodeEngine, SilentNode, SwarmAccess},
 };
-use skep_engine::Engine;
+use skep_context::scaled;
+use skep_engine::{Engine, EngineError};
 use skep_machine::HostEngine;
 use skep_service::{
     api::{Container, Service, Task, TaskState},
     spec::image::{registry, with_tag},
     stack::{LocalImage, NO_REGISTRY, Plan, ResolveImage, StackService, local_repository},
 };
-use skep_swarm::NodeState;
+use skep_swarm::{Node, NodeState};
 use tokio_util::sync::CancellationToken;
 
 use super::{Current, Deployment};
 use crate::images::{
-    FoundImage, ImageSource, ImageTransfer, connect_to_host, is_same_architecture,
+    FoundImage, ImageSource, ImageTransfer, can_run, connect_to_host, is_same_architecture,
     list_needed_images,
 };
+
+/// A registry that takes longer counts as one without the image.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the name of an image means.
 #[derive(Clone)]
@@ -154,12 +161,11 @@ impl Deployment {
         )
         .await?;
         let mut found: Vec<_> = found.into_iter().flatten().collect();
-        // In containerd's store, every image counts as published.
-        if found.iter().any(|one| one.is_published) && registry(name) != "localhost" {
+        if registry(name) != "localhost" && self.is_published(name, &found, access, cancel).await? {
             return Ok(Meaning::Elsewhere);
         }
         if let Some(host) = host.filter(|_| found.is_empty() || !self.outlook.loads_archives) {
-            found.extend(FoundImage::find(host, name, cancel).await?);
+            found.extend(FoundImage::find_on_host(host, name, cancel).await?);
         }
         // With several processors, a name means several images.
         found.retain(|one| {
@@ -172,6 +178,32 @@ impl Deployment {
             Some(image) => Meaning::Local { digest: image.digest.clone(), image: Some(image) },
             None => Meaning::Elsewhere,
         })
+    }
+
+    /// Returns whether the nodes' `copies` of an image are from a registry. That is only asked if an engine does not tell.
+    async fn is_published(
+        &self,
+        name: &str,
+        copies: &[FoundImage],
+        access: &SwarmAccess,
+        cancel: &CancellationToken,
+    ) -> Result<bool, ClusterError> {
+        if copies.iter().any(|one| one.is_published == Some(true)) {
+            return Ok(true);
+        }
+        if copies.iter().all(|one| one.is_published.is_some()) {
+            return Ok(false);
+        }
+        let mut manager = access.manager.with_deadline(scaled(REGISTRY_TIMEOUT));
+        if let Some(credentials) = self.options.credentials.get(registry(name)) {
+            manager = manager.with_registry_auth(credentials);
+        }
+        match manager.get_json::<Value>(&format!("/distribution/{name}/json"), &[], cancel).await {
+            Ok(_) => Ok(true),
+            // The nodes cannot pull it either, so they depend on the copies.
+            Err(EngineError::Api { .. } | EngineError::Deadline { .. }) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
     }
 }
 
@@ -242,6 +274,7 @@ async fn choose_image(
         _ => return Ok(ImageChoices::default()),
     };
     let mut stale = None;
+    let mut is_stale = false;
     if let Some(known) = known.filter(|_| running == plain) {
         let tasks = list_current_tasks(known, &current.tasks);
         let has_task =
@@ -260,10 +293,12 @@ async fn choose_image(
             })
             .collect();
         for (id, engine) in images {
-            stale = FoundImage::find(engine, id, cancel)
-                .await?
-                .filter(|one| one.digest != digest)
-                .or(stale);
+            // containerd's store can forget an image whose name has moved, although a container uses it.
+            let own = FoundImage::find(engine, id, cancel).await?;
+            if own.as_ref().is_none_or(|own| own.digest != digest) {
+                is_stale = true;
+                stale = own.or(stale);
+            }
         }
     }
     let is_exact = running.starts_with(NO_REGISTRY)
@@ -276,7 +311,7 @@ async fn choose_image(
             "{service} runs an older {plain}, and the newer one cannot be sent to {}",
             unreached.join(", ")
         );
-        let text = Vec::from_iter(stale.map(|_| text));
+        let text = Vec::from_iter(is_stale.then_some(text));
         let none = ImageChoices::default();
         return Ok(match containers.silent.iter().any(SilentNode::is_unexpected) {
             true => ImageChoices { unanswered: text, ..none },
@@ -285,7 +320,7 @@ async fn choose_image(
     }
     let exact = |digest: &str| format!("{}:{digest}", local_repository(&service));
     let previous = stale.as_ref().map(|one| exact(&one.digest));
-    let local = match is_exact || stale.is_some() {
+    let local = match is_exact || is_stale {
         _ if is_built => LocalImage::Built { name: exact(&digest), previous },
         true => LocalImage::Loaded { name: exact(&digest), previous },
         false => LocalImage::Loaded { name: plain.clone(), previous },
@@ -338,6 +373,9 @@ pub(super) async fn plan_transfers(
         if !used.contains(name.as_str()) {
             continue;
         }
+        if let Some(image) = &choice.image {
+            check_architecture(&choice.service, image, access)?;
+        }
         if !unreached.is_empty() {
             warnings.push(format!(
                 "cannot send the image of {} to {unreached}: its tasks will not start there",
@@ -356,7 +394,11 @@ pub(super) async fn plan_transfers(
     }
     let mut transfers = Vec::new();
     for (image, needed, written) in wanted.values() {
-        let each = access.reached.iter().map(|node| async move {
+        let (able, unable): (Vec<_>, Vec<_>) = access.reached.iter().partition(|reached| {
+            let mut own = access.nodes.iter().filter(|node| node.id == reached.id);
+            own.all(|node| can_run_on(image, node))
+        });
+        let each = able.into_iter().map(|node| async move {
             for name in needed | written {
                 let own = FoundImage::find(&node.engine, name, cancel).await?;
                 if own.map_or(needed.contains(name), |own| own.digest != image.digest) {
@@ -367,6 +409,14 @@ pub(super) async fn plan_transfers(
         });
         let to: Vec<_> = try_join_all(each).await?.into_iter().flatten().collect();
         if let Some(name) = written.first().or(needed.first()).filter(|_| !to.is_empty()) {
+            if !unable.is_empty() {
+                let nodes: Vec<_> = unable.iter().map(|node| node.name.as_str()).collect();
+                warnings.push(format!(
+                    "{name} is for {}, so it is not sent to {}: its tasks will not start there",
+                    image.architecture,
+                    nodes.join(", ")
+                ));
+            }
             let aliases =
                 (needed | written).into_iter().filter(|alias| alias != name).cloned().collect();
             transfers.push(ImageTransfer {
@@ -378,6 +428,33 @@ pub(super) async fn plan_transfers(
         }
     }
     Ok(transfers)
+}
+
+/// A node that has not reported its processor yet may have any.
+fn can_run_on(image: &FoundImage, node: &Node) -> bool {
+    let own = &node.platform.architecture;
+    own.is_empty() || can_run(&image.architecture, own)
+}
+
+/// Refuses an image that no node can run.
+fn check_architecture(
+    service: &str,
+    image: &FoundImage,
+    access: &SwarmAccess,
+) -> Result<(), ClusterError> {
+    let Some(first) = access.nodes.first() else { return Ok(()) };
+    if access.nodes.iter().any(|node| can_run_on(image, node)) {
+        return Ok(());
+    }
+    Err(ClusterError::refusal(
+        format!(
+            "the image of {service} is for {}, which no node can run: {} is {}",
+            image.architecture,
+            first.called(),
+            first.platform.architecture
+        ),
+        "remove `platform` from the service and `--platform` from its Dockerfile, and unset DOCKER_DEFAULT_PLATFORM",
+    ))
 }
 
 /// Removes the earlier builds of a plan's services that no rollback needs. One that a stopped container uses stays until a later call.

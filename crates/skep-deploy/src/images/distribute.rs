@@ -2,7 +2,6 @@
 
 use std::{
     collections::HashSet,
-    fmt::Display,
     io,
     sync::Arc,
     time::{Duration, Instant},
@@ -10,21 +9,25 @@ use std::{
 
 use futures_util::{future::join_all, stream};
 use skep_access::{ClusterError, error::image::ImageError};
-use skep_context::{Context, scaled};
-use skep_engine::{Engine, EngineStream, image::Bytes};
+use skep_context::scaled;
+use skep_engine::{
+    Engine,
+    image::{Bytes, ImageStore},
+};
 use skep_model::Span;
 use tokio::{
-    fs::File,
-    io::{AsyncReadExt as _, AsyncSeekExt as _, Take},
     sync::mpsc::{Receiver, Sender, channel},
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{source::ImageSource, tar_filter::TarFilter};
-
-/// The size of the pieces that are read from a file.
-const PIECE: usize = 256 << 10;
+use super::{
+    Node,
+    oci_index::{IndexedImage, write_index},
+    reading::Reading,
+    source::ImageSource,
+    tar_filter::TarFilter,
+};
 
 /// The maximum number of queued pieces for one engine.
 const AHEAD: usize = 8;
@@ -37,29 +40,56 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(600);
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Sends the content of `source` to engines, except the files in `without`. Returns the result of each engine.
+/// A node that gets an archive.
+pub(super) struct Recipient<'a> {
+    pub(super) node: &'a Node,
+    /// Shows the progress.
+    pub(super) step: &'a Span,
+    /// The files that it does not get.
+    pub(super) without: HashSet<String>,
+}
+
+/// What an engine has done with an archive.
+pub(super) struct Load {
+    pub(super) result: Result<(), ClusterError>,
+    /// The images that containerd's store has received, which have no names yet.
+    pub(super) images: Vec<IndexedImage>,
+}
+
+/// Sends the archive of `source`, or else an `excerpt` of it, and returns the result of each recipient.
 pub(super) async fn send_to_engines(
     source: &ImageSource,
-    without: HashSet<String>,
-    machines: &[(impl Display + Sync, Engine)],
-    context: Context<'_>,
-) -> Vec<Result<(), ClusterError>> {
-    let Context { events, cancel, .. } = context;
-    if machines.is_empty() {
+    excerpt: Option<Reading<'_>>,
+    recipients: &[Recipient<'_>],
+    cancel: &CancellationToken,
+) -> Vec<Load> {
+    if recipients.is_empty() {
         return Vec::new();
     }
     let all_sent = CancellationToken::new();
     let mut lanes = Vec::new();
     let mut loads = Vec::new();
-    for (machine, engine) in machines {
+    for Recipient { node, step, without } in recipients {
         let (pieces, taken) = channel(AHEAD);
-        let step = events.step(machine, format!("loading {}", source.label()));
         let abandoned = cancel.child_token();
-        loads.push(load_stream(engine, taken, abandoned.clone(), &all_sent));
-        lanes.push(Lane { pieces: Some(pieces), stalled: false, abandoned, step });
+        loads.push(load_stream(&node.engine, taken, abandoned.clone(), &all_sent));
+        let filter = TarFilter::new(without.clone());
+        lanes.push(Lane {
+            node,
+            step,
+            filter: if node.store == ImageStore::Containerd {
+                filter.without_end()
+            } else {
+                filter
+            },
+            images: Vec::new(),
+            pieces: Some(pieces),
+            stalled: false,
+            abandoned,
+        });
     }
     let feeding = async {
-        let fed = feed_lanes(source, TarFilter::new(without), &mut lanes, cancel).await;
+        let fed = feed_lanes(source, excerpt, &mut lanes, cancel).await;
         if let Err(error) = &fed {
             // The error tells engines that the archive is incomplete.
             let broken = || Err(io::Error::other(error.to_string()));
@@ -76,31 +106,64 @@ pub(super) async fn send_to_engines(
     let fed = fed.map_err(Arc::new);
     let ended = lanes.into_iter().zip(loaded).map(|(lane, loaded)| {
         let result = match (&fed, loaded) {
-            (Err(error), _) if error.is_cancelled() => Err(ClusterError::Cancelled),
-            (Err(error), _) => Err(ImageError::Source(error.clone()).into()),
+            (Err(error), _) => Err(to_source_error(error)),
             (Ok(()), Err(_)) if lane.stalled => {
                 Err(ImageError::Stalled { within: scaled(STALL_TIMEOUT) }.into())
             }
             (Ok(()), loaded) => loaded,
         };
-        lane.step.end_with(result)
+        Load { result, images: lane.images }
     });
     ended.collect()
 }
 
-struct Lane {
+/// Returns the error of one recipient after a failure of the source.
+pub(super) fn to_source_error(error: &Arc<ImageError>) -> ClusterError {
+    match error.is_cancelled() {
+        true => ClusterError::Cancelled,
+        false => ImageError::Source(error.clone()).into(),
+    }
+}
+
+struct Lane<'a> {
+    node: &'a Node,
+    step: &'a Span,
+    filter: TarFilter,
+    images: Vec<IndexedImage>,
     /// `None` once nothing more is sent.
     pieces: Option<Sender<io::Result<Bytes>>>,
     stalled: bool,
     abandoned: CancellationToken,
-    step: Span,
 }
 
-impl Lane {
+impl Lane<'_> {
+    /// Sends the parts of a piece that the engine needs.
+    async fn pass(&mut self, piece: Bytes) {
+        for part in self.filter.pass(piece) {
+            self.send(Ok(part)).await;
+        }
+    }
+
+    /// Sends the end of the archive.
+    async fn end(&mut self, source: &ImageSource) {
+        if let Some(rest) = self.filter.end() {
+            self.send(Ok(rest)).await;
+        }
+        if self.node.store == ImageStore::Containerd {
+            let index = write_index(source, self.filter.listing(), &self.node.images);
+            let tail = index.map(|(tail, images)| {
+                self.images = images;
+                tail.into()
+            });
+            self.send(tail).await;
+        }
+        self.step.progress("unpacking");
+    }
+
     /// Sends a piece. Nothing more is sent to an engine that has ended early, or that accepts no data.
-    async fn send(&mut self, piece: Bytes) {
+    async fn send(&mut self, piece: io::Result<Bytes>) {
         let Some(pieces) = &self.pieces else { return };
-        match timeout(scaled(STALL_TIMEOUT), pieces.send(Ok(piece))).await {
+        match timeout(scaled(STALL_TIMEOUT), pieces.send(piece)).await {
             Ok(Ok(())) => {}
             // The engine's response has the reason.
             Ok(Err(_)) => self.pieces = None,
@@ -134,20 +197,21 @@ async fn load_stream(
 /// Reads the source, and sends each piece to all engines before reading the next one.
 async fn feed_lanes(
     source: &ImageSource,
-    mut sieve: TarFilter,
-    lanes: &mut [Lane],
+    excerpt: Option<Reading<'_>>,
+    lanes: &mut [Lane<'_>],
     cancel: &CancellationToken,
 ) -> Result<(), ImageError> {
-    let mut reading = Reading::begin(source, cancel).await?;
+    let mut reading = match excerpt {
+        Some(excerpt) => excerpt,
+        None => Reading::begin(source, cancel).await?,
+    };
     let total = source.size();
     let mut sent = 0;
     let mut shown = Instant::now();
     while let Some(piece) = reading.next().await? {
         sent += piece.len() as u64;
         // The slowest engine sets the pace. Otherwise the rest of the archive would wait in memory.
-        for piece in sieve.pass(piece) {
-            join_all(lanes.iter_mut().map(|lane| lane.send(piece.clone()))).await;
-        }
+        join_all(lanes.iter_mut().map(|lane| lane.pass(piece.clone()))).await;
         if cancel.is_cancelled() {
             return Err(ImageError::Cancelled);
         }
@@ -162,62 +226,8 @@ async fn feed_lanes(
             }
         }
     }
-    if let Some(rest) = sieve.end() {
-        join_all(lanes.iter_mut().map(|lane| lane.send(rest.clone()))).await;
-    }
-    for lane in lanes.iter() {
-        lane.step.progress("unpacking");
-    }
+    join_all(lanes.iter_mut().map(|lane| lane.end(source))).await;
     Ok(())
-}
-
-enum Reading<'a> {
-    Host(EngineStream),
-    File { path: &'a std::path::Path, file: Take<File>, tail: &'a [u8] },
-}
-
-impl<'a> Reading<'a> {
-    async fn begin(
-        source: &'a ImageSource,
-        cancel: &CancellationToken,
-    ) -> Result<Self, ImageError> {
-        match source {
-            ImageSource::Host(host) => {
-                Ok(Self::Host(host.engine.save_image(&host.name, cancel).await?))
-            }
-            ImageSource::File(archive) => {
-                let unread = |source| read_error(&archive.path, source);
-                // The clone shares its position with the file, so there is only one reader at a time.
-                let mut file = File::from_std(archive.file.try_clone().map_err(unread)?);
-                file.rewind().await.map_err(unread)?;
-                let file = file.take(archive.length);
-                Ok(Self::File { path: &archive.path, file, tail: &archive.tail })
-            }
-        }
-    }
-
-    async fn next(&mut self) -> Result<Option<Bytes>, ImageError> {
-        match self {
-            Self::Host(stream) => Ok(stream.next().await?),
-            Self::File { path, file, tail } => {
-                let mut piece = Vec::with_capacity(PIECE);
-                let mut part = file.take(PIECE as u64);
-                part.read_to_end(&mut piece).await.map_err(|source| read_error(path, source))?;
-                // A file that was cut between two entries would be loaded as a complete archive.
-                if piece.is_empty() && file.limit() > 0 {
-                    return Err(ImageError::Shortened { path: (*path).to_owned() });
-                }
-                if piece.is_empty() {
-                    piece.extend(std::mem::take(tail));
-                }
-                Ok(Some(Bytes::from(piece)).filter(|piece| !piece.is_empty()))
-            }
-        }
-    }
-}
-
-fn read_error(path: &std::path::Path, source: io::Error) -> ImageError {
-    ImageError::Unreadable { path: path.to_owned(), source }
 }
 
 #[cfg(test)]

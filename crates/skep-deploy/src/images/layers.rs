@@ -1,7 +1,7 @@
-//! Finds the layers of an archive that need not be sent, because all receiving engines have them.
+//! Finds the layers of an archive that need not be sent, because the receiving engine has them.
 //!
 //! From an archive, an engine only reads the layers that it does not have on top of the same lower layers (moby,
-//! `image/tarexport/load.go`). With containerd's image store, it needs all layers.
+//! `image/tarexport/load.go`). containerd's image store needs an [index](super::oci_index) for that.
 
 use std::collections::HashSet;
 
@@ -38,8 +38,8 @@ pub(super) async fn of_engine(
     Ok(found.into_iter().flatten().map(|image| image.root_fs.layers).collect())
 }
 
-/// Returns the layers of an engine's image with their paths in an archive from that engine. Since 25.0, these are
-/// digests; before, they were the IDs of Docker 1.9 and earlier (moby, `image/v1/imageid.go`). Omits the old ID of the
+/// Returns the layers of an engine's image with their paths in an archive from the classic store. Since 25.0, these
+/// are digests; before, they were the IDs of Docker 1.9 and earlier (moby, `image/v1/imageid.go`). Omits the old ID of the
 /// top layer, which depends on the whole image: either the layer is new, or nothing must be sent.
 pub(super) fn as_saved(ids: &[String]) -> Vec<Layer> {
     let mut layers: Vec<Layer> =
@@ -63,25 +63,24 @@ const NO_CONFIG: &str = r#"{"Hostname":"","Domainname":"","User":"","AttachStdin
 
 /// Returns the digest of some content: `sha256:abc`.
 pub(super) fn content_digest(content: impl AsRef<[u8]>) -> String {
-    let digest = Sha256::digest(content);
+    format_digest(&Sha256::digest(content))
+}
+
+pub(super) fn format_digest(digest: &[u8]) -> String {
     let hex: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
     format!("sha256:{hex}")
 }
 
-/// Returns the IDs of the layers that no engine needs. `images` has the layers of each image from the bottom up,
-/// `engines` those of the existing images of each engine.
-pub(super) fn unneeded_layers(
-    images: &[Vec<&str>],
-    engines: &[Vec<Vec<String>>],
-) -> HashSet<String> {
+/// Returns the IDs of the layers that an engine does not need. `images` has the layers of each image from the bottom up,
+/// `existing` those of the engine's images.
+pub(super) fn unneeded_layers(images: &[Vec<&str>], existing: &[Vec<String>]) -> HashSet<String> {
     let mut spared = HashSet::<String>::new();
     let mut needed = HashSet::<&str>::new();
     for layers in images {
         let common = |own: &Vec<String>| {
             layers.iter().zip(own).take_while(|(layer, own)| layer == own).count()
         };
-        let there = engines.iter().map(|own| own.iter().map(common).max().unwrap_or(0));
-        let (below, above) = layers.split_at(there.min().unwrap_or(0));
+        let (below, above) = layers.split_at(existing.iter().map(common).max().unwrap_or(0));
         spared.extend(below.iter().map(|&layer| layer.to_owned()));
         needed.extend(above);
     }
@@ -94,26 +93,24 @@ pub(super) fn unneeded_layers(
 mod tests {
     use super::*;
 
-    fn engine(images: &[&str]) -> Vec<Vec<String>> {
-        images.iter().map(|ids| ids.chars().map(String::from).collect()).collect()
-    }
-
-    fn left_out(images: &[&str], engines: &[Vec<Vec<String>>]) -> String {
+    fn left_out(images: &[&str], existing: &[&str]) -> String {
+        let existing: Vec<_> =
+            existing.iter().map(|ids| ids.chars().map(String::from).collect()).collect();
         let letters = images.iter().map(|ids| ids.split("").filter(|id| !id.is_empty()));
         let images: Vec<_> = letters.map(Iterator::collect).collect();
-        let mut ids: Vec<_> = unneeded_layers(&images, engines).into_iter().collect();
+        let mut ids: Vec<_> = unneeded_layers(&images, &existing).into_iter().collect();
         ids.sort_unstable();
         ids.concat()
     }
 
     #[test]
-    fn a_layer_is_left_out_where_every_engine_has_it_on_the_same_ones() {
-        assert_eq!(left_out(&["abcd"], &[engine(&["abx", "abc"]), engine(&["ab"])]), "ab");
-        assert_eq!(left_out(&["abcd"], &[engine(&["abc"]), engine(&[])]), "");
-        assert_eq!(left_out(&["abcd"], &[engine(&["bcd"])]), "", "on other layers");
+    fn a_layer_is_left_out_where_the_engine_has_it_on_the_same_ones() {
+        assert_eq!(left_out(&["abcd"], &["abx", "abc"]), "abc");
+        assert_eq!(left_out(&["abcd"], &[]), "");
+        assert_eq!(left_out(&["abcd"], &["bcd"]), "", "on other layers");
         // The same content twice, and in another image.
-        assert_eq!(left_out(&["aba"], &[engine(&["ab"])]), "b");
-        assert_eq!(left_out(&["ab", "xb"], &[engine(&["ab"])]), "a");
+        assert_eq!(left_out(&["aba"], &["ab"]), "b");
+        assert_eq!(left_out(&["ab", "xb"], &["ab"]), "a");
     }
 
     /// From an image of two layers that Docker 20.10.24 has saved.

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     archive::Archive,
+    format::Blob,
     input::{self, Input, STDIN},
     layers::{Layer, as_saved},
     names::familiar_name,
@@ -107,6 +108,14 @@ impl ImageSource {
             ImageSource::File(archive) => {
                 archive.images().iter().flat_map(|image| image.layers.clone()).collect()
             }
+        }
+    }
+
+    /// Returns the file of the layer with this ID, if it is compressed and no index describes it.
+    pub(super) fn find_compressed(&self, id: &str) -> Option<&Blob> {
+        match self {
+            ImageSource::Host(_) => None,
+            ImageSource::File(archive) => archive.compressed.get(id),
         }
     }
 

@@ -12,6 +12,13 @@ use skep_store::StoreError;
 
 use super::*;
 
+impl Node {
+    pub(super) fn of(engine: &Engine, store: ImageStore, images: Vec<ImageSummary>) -> Self {
+        let architecture = "x86_64".into();
+        Self { engine: engine.clone(), images, architecture, store, ids: HashMap::new() }
+    }
+}
+
 /// Returns a cluster whose machines have these names.
 fn cluster(store: &Path, names: &[&str]) -> Cluster {
     let mut record = ClusterRecord::new("demo".parse().unwrap(), DriverKind::Container);
@@ -36,13 +43,8 @@ async fn seen(host: &Value, machine: &Value) -> (bool, Vec<String>) {
     let source = ImageSource::Host(Box::new(found));
     let path = format!("GET /images/{}/json", machine["Id"].as_str().unwrap());
     let fake = FakeEngine::start([(path, vec![(200, machine.clone())])]).await;
-    let mut node = Node {
-        engine: fake.engine.clone(),
-        images: vec![serde_json::from_value(machine.clone()).unwrap()],
-        architecture: "x86_64".into(),
-        spares_layers: false,
-        ids: HashMap::new(),
-    };
+    let images = vec![serde_json::from_value(machine.clone()).unwrap()];
+    let mut node = Node::of(&fake.engine, ImageStore::Classic, images);
     node.recognize(std::slice::from_ref(&source), &cancel).await.unwrap();
     let wanted = source.wanted().remove(0);
     let unnamed = node.unnamed(&wanted).into_iter().map(str::to_owned).collect();

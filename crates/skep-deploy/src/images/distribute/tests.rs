@@ -8,7 +8,7 @@ use std::{
 use skep_model::{Events, MachineName};
 use tempfile::TempDir;
 use tokio::{
-    io::AsyncWriteExt as _,
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{UnixListener, UnixStream},
 };
 
@@ -98,10 +98,15 @@ const LENGTH: u64 = 5_000_000;
 async fn send_all(
     source: &ImageSource,
     machines: &[(MachineName, Engine)],
+    cancel: &CancellationToken,
 ) -> Vec<Result<(), ClusterError>> {
-    let events = Events::none();
-    let cancel = CancellationToken::new();
-    send_to_engines(source, HashSet::new(), machines, Context::new(&events, &cancel)).await
+    let step = &Events::none().step("", "loading");
+    let nodes =
+        machines.iter().map(|(_, engine)| Node::of(engine, ImageStore::Classic, Vec::new()));
+    let nodes: Vec<_> = nodes.collect();
+    let recipients = nodes.iter().map(|node| Recipient { node, step, without: HashSet::new() });
+    let loads = send_to_engines(source, None, &Vec::from_iter(recipients), cancel).await;
+    loads.into_iter().map(|load| load.result).collect()
 }
 
 #[tokio::test]
@@ -112,7 +117,7 @@ async fn all_engines_get_everything_and_one_that_refuses_delays_no_other() {
     let two = engine(&folder, "two", Manner::Takes).await;
     let machines: Vec<_> =
         [&one, &full, &two].map(|(name, engine, _)| (name.clone(), engine.clone())).into();
-    let sent = send_all(&source(&folder, LENGTH, 0), &machines).await;
+    let sent = send_all(&source(&folder, LENGTH, 0), &machines, &CancellationToken::new()).await;
     assert!(sent[0].is_ok() && sent[2].is_ok(), "{sent:?}");
     assert!(reason(&sent[1]).contains("no space left on device"), "{sent:?}");
     for taken in [&one.2, &two.2] {
@@ -125,7 +130,9 @@ async fn all_engines_get_everything_and_one_that_refuses_delays_no_other() {
 async fn a_source_that_breaks_off_is_nobodys_whole_archive() {
     let folder = TempDir::new().unwrap();
     let (name, engine, taken) = engine(&folder, "one", Manner::Takes).await;
-    let sent = send_all(&source(&folder, LENGTH, 1000), &[(name, engine)]).await;
+    let sent =
+        send_all(&source(&folder, LENGTH, 1000), &[(name, engine)], &CancellationToken::new())
+            .await;
     assert!(reason(&sent[0]).contains("was truncated"), "{sent:?}");
     assert!(taken.lock().unwrap().iter().all(|(_, whole)| !whole), "{taken:?}");
 }
@@ -137,9 +144,7 @@ async fn ctrl_c_ends_it_though_an_engine_takes_nothing() {
     let source = source(&folder, LENGTH, 0);
     let cancel = CancellationToken::new();
     let machines = [(name, engine)];
-    let events = Events::none();
-    let sending =
-        send_to_engines(&source, HashSet::new(), &machines, Context::new(&events, &cancel));
+    let sending = send_all(&source, &machines, &cancel);
     let (sent, ()) = tokio::join!(sending, async { cancel.cancel() });
     assert!(sent[0].as_ref().unwrap_err().is_cancelled(), "{sent:?}");
 }
@@ -155,6 +160,7 @@ impl Archive {
             tail: Vec::new(),
             images: Vec::new(),
             contents: Vec::new(),
+            compressed: std::collections::HashMap::new(),
         }
     }
 }
