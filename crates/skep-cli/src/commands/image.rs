@@ -281,9 +281,12 @@ async fn print_sizes(context: &Context, machines: &[String]) -> Result<(), Failu
 /// An image with one of its names, and the machines that have it.
 struct Row {
     name: String,
+    /// The ID and the size on the first of the machines. Both depend on its image store.
     id: String,
     size: u64,
     machines: Vec<MachineName>,
+    /// The ID on each machine.
+    ids: BTreeMap<String, String>,
 }
 
 async fn list_images(
@@ -292,7 +295,7 @@ async fn list_images(
     listing: &TemplateListing,
 ) -> Result<(), Failure> {
     let cluster = context.cluster_with(machines)?;
-    let answers = images::list(machine_scope(context, &cluster, machines)).await?;
+    let answers = images::list_with_keys(machine_scope(context, &cluster, machines)).await?;
     let asked = answers.len();
     // An unresponsive machine must not hide the others' results.
     let (lists, failed) = split_results(answers, "cannot list images");
@@ -318,23 +321,29 @@ const IMAGES: List = List {
     raw: &[],
 };
 
-fn build_rows(lists: Vec<(MachineName, Vec<ImageSummary>)>) -> Vec<Row> {
-    let mut rows: BTreeMap<(String, String), (u64, Vec<MachineName>)> = BTreeMap::new();
+fn build_rows(lists: Vec<(MachineName, Vec<(ImageSummary, String)>)>) -> Vec<Row> {
+    let mut rows: BTreeMap<(String, String), Row> = BTreeMap::new();
     for (machine, images) in lists {
-        for image in images {
+        for (image, key) in images {
             let mut names = image.repo_tags;
             if names.is_empty() {
                 names.push("<none>:<none>".into());
             }
             for name in names {
-                let row = rows.entry((name, image.id.clone())).or_default();
-                row.0 = image.size;
-                row.1.push(machine.clone());
+                let row = rows.entry((name.clone(), key.clone())).or_insert_with(|| Row {
+                    name,
+                    id: image.id.clone(),
+                    size: image.size,
+                    machines: Vec::new(),
+                    ids: BTreeMap::new(),
+                });
+                if row.ids.insert(machine.to_string(), image.id.clone()).is_none() {
+                    row.machines.push(machine.clone());
+                }
             }
         }
     }
-    let row = |((name, id), (size, machines))| Row { name, id, size, machines };
-    let mut rows: Vec<Row> = rows.into_iter().map(row).collect();
+    let mut rows: Vec<Row> = rows.into_values().collect();
     rows.sort_by(|one, other| natural(&one.name, &other.name));
     rows
 }
@@ -355,7 +364,7 @@ fn row_fields(row: &Row, of: usize) -> Value {
 
 /// A line as JSON.
 fn row_json(row: &Row) -> Value {
-    json!({"image": row.name, "id": row.id, "size": row.size, "machines": row.machines})
+    json!({"image": row.name, "id": row.id, "size": row.size, "machines": row.machines, "ids": row.ids})
 }
 
 /// The first 12 digits of an ID, as in docker's lists.
@@ -399,14 +408,16 @@ mod tests {
 
     #[test]
     fn who_has_what_is_one_line_an_image() {
-        let image = |name: &str, id: &str| ImageSummary {
+        let summary = |name: &str, id: &str| ImageSummary {
             id: format!("sha256:{id}0123456789abcdef"),
             repo_tags: if name.is_empty() { vec![] } else { vec![name.into()] },
             size: 22_400_000,
         };
+        let image = |name, id: &str| (summary(name, id), id.to_owned());
+        let in_other_store = (summary("nginx:1.26", "ee"), "aa".to_owned());
         let lists = vec![
             (machine("manager1"), vec![image("nginx:1.26", "aa"), image("nginx:1.9", "bb")]),
-            (machine("worker1"), vec![image("nginx:1.26", "aa"), image("", "cc")]),
+            (machine("worker1"), vec![in_other_store, image("", "cc")]),
             (machine("worker2"), vec![image("nginx:1.26", "dd"), image("nginx:1.9", "bb")]),
         ];
         let lines: Vec<_> = build_rows(lists).iter().map(|row| row_fields(row, 3)).collect();
