@@ -5,11 +5,16 @@ use skep_tests::{Lab, host, images, session::Session};
 const PAGE: &str = include_str!("../../../docs/develop.md");
 const DAILY: &str = include_str!("../../fixtures/sessions/daily-work.md");
 const DATA: &str = include_str!("../../fixtures/sessions/data.md");
+const STORES: &str = include_str!("../../fixtures/sessions/image-stores.md");
 const MOUNTS: &str = include_str!("../../fixtures/sessions/mounts.md");
 const FAULTS: &str = include_str!("../../fixtures/sessions/application-faults.md");
 
+/// A node of `skep.toml`, as a replacement of `sed`.
+const CONTAINERD_WORKER: &str =
+    r#"[[node]]\nname = "worker2"\nengine.features.containerd-snapshotter = true"#;
+
 pub(crate) fn the_page_is_followed_on_containers() {
-    follow("container", &[DAILY, DATA]);
+    follow("container", &[DAILY, DATA, STORES]);
 }
 
 pub(crate) fn the_page_is_followed_on_qemu() {
@@ -23,10 +28,15 @@ pub(crate) fn faults_cost_no_data() {
 fn follow(driver: &str, more: &[&str]) {
     let lab = Lab::with_machines("dev");
     let base = BaseImage::build(&lab);
+    // The page runs on both image stores. Virtual machines keep their settings, with which they start from a template.
+    let workers = match driver {
+        "container" => format!(r"count = 1\n{CONTAINERD_WORKER}"),
+        _ => "count = 2".into(),
+    };
     // The page mentions neither the driver nor the cluster's name.
     let adapt = format!(
         "skep() {{ command skep \"$@\" || return; [ \"$2\" != init ] || sed -i \
-         's/^name = \"shop\"/name = \"{}\"/; s/^# driver.*/driver = \"{driver}\"/; s/count = 3/count = 2/' skep.toml; }}",
+         's/^name = \"shop\"/name = \"{}\"/; s/^# driver.*/driver = \"{driver}\"/; s/count = 3/{workers}/' skep.toml; }}",
         lab.cluster()
     );
     let session = Session::new(&lab, "shop", &format!("BASE={}\n{adapt}", base.0));
