@@ -1,6 +1,7 @@
 //! Runs mmdebstrap to build from packages.
 
 use std::{
+    collections::BTreeSet,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     time::Duration,
@@ -112,8 +113,9 @@ impl Debootstrap<'_> {
         run: &Run<'_>,
         apt: &AptOptions,
     ) -> Program {
-        let mirrors =
-            self.source.mirrors.iter().chain(&run.mirror).map(crate::source::Mirror::line);
+        let mirrors = self.source.mirrors.iter().chain(&run.mirror);
+        let keyrings: BTreeSet<_> =
+            mirrors.clone().map(|mirror| mirror.keyring.as_path()).collect();
         let pin = |pins: &String| {
             format!(
                 "--setup-hook=echo {} >\"$1\"/etc/apt/preferences.d/skep",
@@ -139,9 +141,12 @@ impl Debootstrap<'_> {
             .args(run.dpkg.iter().map(|option| format!("--dpkgopt={option}")))
             .args(run.hooks.iter().map(|hook| format!("--{}={hook}", run.variant.last_hook())))
             .args(run.pins.iter().map(pin))
+            .args(
+                keyrings.into_iter().filter(|_| run.variant == Variant::Minimal).map(copy_keyring),
+            )
             .arg(&self.source.release.suite)
             .arg(result)
-            .args(mirrors)
+            .args(mirrors.map(crate::source::Mirror::line))
             .env("TMPDIR", scratch)
             .env("LC_ALL", "C.UTF-8")
             .env(EPOCH.0, EPOCH.1)
@@ -171,6 +176,13 @@ impl Debootstrap<'_> {
             .map_err(OsError::io("create", &scratch))?;
         Ok(scratch)
     }
+}
+
+/// Returns the hook that gives the guest a keyring of this host, unless a package has installed it. The guest's sources
+/// name it by the same path.
+fn copy_keyring(path: &Path) -> String {
+    let path = quote_path(path);
+    format!(r#"--customize-hook=chroot "$1" test -e {path} || install -D -m 644 {path} "$1"{path}"#)
 }
 
 /// The command prefix that runs a build as root in its own mount and process namespaces, so that

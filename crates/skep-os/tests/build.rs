@@ -53,11 +53,15 @@ impl Host {
     }
 
     fn builder(&self) -> Builder {
+        self.builder_with("/k.gpg".into())
+    }
+
+    fn builder_with(&self, keyring: PathBuf) -> Builder {
         let mirror = Mirror {
             uri: "http://127.0.0.1:1/debian".into(),
             suite: "trixie".into(),
             components: "main",
-            keyring: "/k.gpg".into(),
+            keyring,
         };
         let source = Source {
             release: Release { distribution: Distribution::Debian, suite: "trixie".into() },
@@ -95,6 +99,19 @@ async fn ensure(builder: &Builder) -> Result<skep_os::Image, OsError> {
 
 const WORKS: &str =
     "rmdir $TMPDIR/half-made\necho 'Unpacking docker.io (1:26.1.5) ...'\necho root >$out\n";
+
+#[tokio::test]
+async fn the_guest_gets_the_keyring_that_its_sources_name() {
+    // Runs the hooks that name the keyring on an empty tree, and returns the keyring there as the result.
+    let host = Host::new(
+        r#"for word; do case $word in --customize-hook=*key.asc*) sh -c "${word#*=}" hook "$TMPDIR/half-made" ;; esac; done
+        find "$TMPDIR/half-made" -name '*key.asc' -exec cat {} + >$out"#,
+    );
+    let keyring = host.path("docker's key.asc");
+    fs::write(&keyring, "key").unwrap();
+    let image = ensure(&host.builder_with(keyring)).await.unwrap();
+    assert_eq!(fs::read_to_string(&image.rootfs).unwrap(), "key");
+}
 
 #[tokio::test]
 async fn what_was_built_is_built_once() {
