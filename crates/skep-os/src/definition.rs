@@ -68,7 +68,7 @@ macro_rules! guest_file {
 /// The program in the guest that completes the file system after the installation.
 pub(crate) const SETUP: &str = "/usr/lib/skep/setup";
 
-const FILES: [GuestFile; 34] = [
+const FILES: [GuestFile; 35] = [
     guest_file!(0o755, "/usr/sbin/skep-init", "skep-init"),
     guest_file!(0o755, "/usr/lib/skep/apply-seed", "apply-seed"),
     guest_file!(0o644, "/usr/lib/skep/boot-settings", "boot-settings"),
@@ -79,6 +79,7 @@ const FILES: [GuestFile; 34] = [
     guest_file!(0o644, "/usr/lib/skep/host-gateway", "host-gateway"),
     guest_file!(0o644, "/usr/lib/skep/host-modules", "host-modules"),
     guest_file!(0o644, "/usr/lib/skep/identity", "identity"),
+    guest_file!(0o644, "/usr/lib/skep/image-store", "image-store"),
     guest_file!(0o644, "/usr/lib/skep/inherit-mtu", "inherit-mtu"),
     guest_file!(0o644, "/usr/lib/skep/open-tls", "open-tls"),
     guest_file!(0o755, "/usr/lib/skep/setup", "setup"),
