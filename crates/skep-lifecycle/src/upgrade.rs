@@ -11,6 +11,7 @@
 
 mod evacuation;
 mod health;
+mod image_store;
 pub(crate) mod node;
 mod packages;
 pub mod plan;

@@ -18,6 +18,7 @@ use skep_swarm::Node;
 use super::{
     evacuation::Evacuation,
     health::{Required, find_obstacle},
+    image_store::check_image_store,
     node::{NodeUpgrade, find_node, read_version},
     packages::HostPackages,
     systems::{SystemVersion, find_guest_system, read_guest_system},
@@ -128,6 +129,11 @@ impl Planner<'_> {
             to.engine.filter(|to| to.major() < newest.major() && is_manager(survey, machine))
         {
             return Err(UpgradeError::Downgrade { machine: name.clone(), from: newest, to }.into());
+        }
+        if let Some(to) = to.engine.filter(|to| to.major() < newest.major())
+            && let Some(engine) = survey.engine(name)
+        {
+            check_image_store(cluster, machine, engine, to, context.cancel).await?;
         }
         if let Some((client, node)) = find_node(survey, name) {
             let data = match survey.engine(name) {
