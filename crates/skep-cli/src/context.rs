@@ -2,6 +2,7 @@
 
 mod destructive;
 pub(crate) mod engine;
+pub(crate) mod project;
 mod selection;
 
 use std::{

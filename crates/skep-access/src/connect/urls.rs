@@ -158,6 +158,7 @@ async fn choose_url(
 
 /// Returns the protocol at an address. A forwarded port accepts every connection, so only a response counts.
 async fn detect_scheme(address: SocketAddr, target_port: u16) -> Option<&'static str> {
+    // Any failure means that the port has not answered.
     let ask = async {
         let mut stream = TcpStream::connect(address).await.ok()?;
         stream.write_all(b"HEAD / HTTP/1.0\r\n\r\n").await.ok()?;

@@ -5,7 +5,7 @@ pub(super) mod exec;
 pub(super) mod logs;
 pub(super) mod probe;
 mod rebalance;
-pub(super) mod short_names;
+mod short_names;
 mod task;
 pub(super) mod view;
 pub(super) mod watch;

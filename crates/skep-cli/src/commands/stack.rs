@@ -20,11 +20,7 @@ use super::{
     hand_on,
     interruptions::{is_of_stacks, warn_of_new_tasks, warn_of_removed_services},
     print_lines, print_list, print_text,
-    service::{
-        logs,
-        short_names::{choose_stack, choose_stacks},
-        view, watch,
-    },
+    service::{logs, view, watch},
 };
 use crate::{
     args::{
@@ -33,7 +29,10 @@ use crate::{
         service::{LogOptions, TaskListing, Wait},
         stack::{Stack, VariableArgs},
     },
-    context::{self, Context},
+    context::{
+        self, Context,
+        project::{choose_stack, choose_stacks},
+    },
     failure::Failure,
     filters,
     input::{self, STDIN},

@@ -8,8 +8,10 @@ use skep_service::Services;
 use tokio::time::timeout;
 
 use crate::{
-    commands::service::short_names::{find_in_stacks, list_project_stacks},
-    context::Context,
+    context::{
+        Context,
+        project::{find_in_stacks, list_project_stacks},
+    },
     failure::Failure,
     persona::Persona,
 };
@@ -86,7 +88,7 @@ pub(in crate::commands) async fn or_service(
     let is_service = async {
         let services = Services::new(&context.manager().await.ok()?);
         let all = services.list(&context.cancel).await.ok()?;
-        let stacks = list_project_stacks(context);
+        let stacks = list_project_stacks(context).unwrap_or_default();
         Some(
             all.iter().any(|service| service.spec.name == name)
                 || !find_in_stacks(&all, &stacks, name).is_empty(),

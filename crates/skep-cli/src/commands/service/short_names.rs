@@ -1,69 +1,20 @@
-//! Names in the directory of a cluster file: `web` for the service `shop_web`, and none for the stack.
+//! Names in the directory of a cluster file: `web` for the service `shop_web`.
 
 use skep_service::{
     Kind, ServiceError, Services,
     api::{Id, Service},
     find::find,
-    stack::NAMESPACE_LABEL,
 };
 
 use super::task::split_task;
 use crate::{
-    args::{file::FileSelection, service::Service as Verb},
-    commands::file::open_with_file,
-    context::Context,
+    args::service::Service as Verb,
+    context::{
+        Context,
+        project::{find_in_stacks, list_project_stacks},
+    },
     failure::Failure,
 };
-
-/// The stacks of the nearest cluster file, if it describes the command's cluster.
-pub(in crate::commands) fn list_project_stacks(context: &Context) -> Vec<String> {
-    if crate::cluster_name::find_file().is_none() {
-        return Vec::new();
-    }
-    // Full names work with `--engine`, and beside a file that is being edited.
-    let file = open_with_file(context, &FileSelection::default()).ok().and_then(|(_, file)| file);
-    file.map(|file| file.content().stack.keys().cloned().collect()).unwrap_or_default()
-}
-
-/// The named stack, else those of the cluster file.
-pub(in crate::commands) fn choose_stacks(
-    context: &Context,
-    named: Option<String>,
-) -> Result<Vec<String>, Failure> {
-    let stacks = named.map_or_else(|| list_project_stacks(context), |stack| vec![stack]);
-    if !stacks.is_empty() {
-        return Ok(stacks);
-    }
-    if context.global.engine.is_none() && crate::cluster_name::find_file().is_some() {
-        // An invalid file or a missing cluster is the better explanation.
-        open_with_file(context, &FileSelection::default())?;
-    }
-    Err(Failure::usage("missing stack name").with_fix("`skep stack ls` lists the stacks"))
-}
-
-/// The named stack, else the only one of the cluster file.
-pub(in crate::commands) fn choose_stack(
-    context: &Context,
-    named: Option<String>,
-) -> Result<String, Failure> {
-    match <[_; 1]>::try_from(choose_stacks(context, named)?) {
-        Ok([only]) => Ok(only),
-        Err(several) => Err(Failure::usage(format!("choose a stack: {}", several.join(", ")))),
-    }
-}
-
-/// The services that the Compose files of `stacks` call `name`.
-pub(in crate::commands) fn find_in_stacks<'s>(
-    all: &'s [Service],
-    stacks: &[String],
-    name: &str,
-) -> Vec<&'s str> {
-    let is_meant = |service: &&Service| {
-        let stack = service.spec.labels.get(NAMESPACE_LABEL).filter(|own| stacks.contains(own));
-        stack.is_some_and(|stack| service.spec.name == format!("{stack}_{name}"))
-    };
-    all.iter().filter(is_meant).map(|service| service.spec.name.as_str()).collect()
-}
 
 /// Replaces the short names of services in a command by their full ones.
 pub(super) async fn expand_names(context: &Context, verb: &mut Verb) -> Result<(), Failure> {
@@ -71,7 +22,11 @@ pub(super) async fn expand_names(context: &Context, verb: &mut Verb) -> Result<(
         matches!(verb, Verb::Logs(_) | Verb::Exec(_) | Verb::Cp { .. } | Verb::Forward { .. });
     let removes = matches!(verb, Verb::Rm { .. });
     let mut words = list_words(verb);
-    let stacks = if words.is_empty() { Vec::new() } else { list_project_stacks(context) };
+    if words.is_empty() {
+        return Ok(());
+    }
+    // Full names work beside a file that is being edited, and the command reports other errors itself.
+    let stacks = list_project_stacks(context).unwrap_or_default();
     if stacks.is_empty() {
         return Ok(());
     }
@@ -153,6 +108,7 @@ fn find_full_name(
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use skep_service::stack::NAMESPACE_LABEL;
 
     use super::*;
 
