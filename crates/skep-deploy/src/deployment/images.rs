@@ -453,7 +453,7 @@ fn check_architecture(
             first.called(),
             first.platform.architecture
         ),
-        "remove `platform` from the service and `--platform` from its Dockerfile, and unset DOCKER_DEFAULT_PLATFORM",
+        "remove `platform` from the service, and use a base image for the nodes' processor",
     ))
 }
 
