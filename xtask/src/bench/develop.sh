@@ -108,12 +108,12 @@ create_site() {
     mkdir -p proxy
     cat >proxy/nginx.conf <<'END'
 daemon off; user root; events {}
-http { server { resolver 127.0.0.11 valid=1s; set $web web; location / { proxy_pass http://$web; proxy_connect_timeout 100ms; } } }
+http { server { resolver 127.0.0.11 valid=1s; set $site site; location / { proxy_pass http://$site; proxy_connect_timeout 100ms; } } }
 END
     cp web/Dockerfile proxy
     cat >compose.yaml <<END
 services:
-  web:
+  site:
     build: web
     deploy: {endpoint_mode: dnsrr}
     develop: {watch: [{action: rebuild, path: web}]}
@@ -157,7 +157,7 @@ await_site_of_skep() { await has_one_version; }
 # Compose has stopped the old container before the new one answers.
 await_site_of_compose() { await is_site_served; }
 
-has_one_version() { [ "$(skep service ps --format '{{.CurrentState}}' app_web | grep -c Running)" = 1 ]; }
+has_one_version() { [ "$(skep service ps --format '{{.CurrentState}}' app_site | grep -c Running)" = 1 ]; }
 
 create_volume() {
     skep ssh worker1 "docker volume create data && sudo dd if=/dev/urandom of=$VOLUMES/data/_data/file bs=1M count=1000"
