@@ -296,7 +296,7 @@ mod tests {
             fs::write(root.path().join(".dockerignore"), bytes).unwrap();
             check_ignore_file(&build).map_err(|error| error.to_string())
         };
-        for readable in [&b"a\nb"[..], b"\xef\xbb\xbfa\r\nb\r\n", b"caf\xe9\n", b"\xff\xfe"] {
+        for readable in [&b"a\nb"[..], b"\xef\xbb\xbfa\r\nb\r\n", b"a\xe9\n", b"\xff\xfe"] {
             assert_eq!(check(readable), Ok(()));
         }
         for misread in [&b"\xff\xfea\0\n\0"[..], b"\xfe\xff\0a", b"a\rb\r"] {

@@ -86,6 +86,7 @@ impl TaskContainer {
         let request = Request::post(format!("{exec}/start"))
             .header(CONTENT_TYPE, "application/json")
             .body(Body::Left(Full::from("{}")));
+        // The caller reports the interruption, after it has asked the engine about the command.
         let response = self.node.engine.pass_on(request.ok()?).await.ok()?;
         let mut body = response.status().is_success().then(|| response.into_body())?;
         let mut tail = OutputTail::default();

@@ -1,9 +1,7 @@
 //! Finds the IDs of a container's user.
 //!
-//! The engine's option `copyUIDGID` is no substitute: before Docker 28 it fails for `UID:GID`, and for names that only the
+//! The engine's option `copyUIDGID` does not help: before Docker 28 it fails for `UID:GID`, and for names that only the
 //! container has.
-
-use std::io::Read as _;
 
 use skep_access::ClusterError;
 use tokio_util::sync::CancellationToken;
@@ -43,12 +41,13 @@ impl TaskContainer {
         while let Some(piece) = stream.next().await?.filter(|_| archive.len() < MAX_TABLE) {
             archive.extend_from_slice(&piece);
         }
-        let mut text = Vec::new();
         let read = tar::Archive::new(archive.as_slice()).entries().and_then(|mut entries| {
-            entries.next().map_or(Ok(0), |entry| entry?.read_to_end(&mut text))
+            let Some(entry) = entries.next().transpose()? else { return Ok(&[][..]) };
+            let content = archive.get(entry.raw_file_position() as usize..).unwrap_or_default();
+            Ok(&content[..content.len().min(entry.size() as usize)])
         });
-        read.map_err(ClusterError::of_file("read the container's", file.as_ref()))?;
-        Ok(String::from_utf8_lossy(&text).into_owned())
+        let text = read.map_err(ClusterError::of_file("read the container's", file.as_ref()))?;
+        Ok(String::from_utf8_lossy(text).into_owned())
     }
 }
 

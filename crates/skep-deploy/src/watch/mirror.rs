@@ -203,9 +203,9 @@ impl Mirror {
                 done.extend(part);
                 continue;
             };
-            let goes_on = is_rejection(&error) && errors.len() < MAX_REJECTIONS;
+            let continues = is_rejection(&error) && errors.len() < MAX_REJECTIONS;
             errors.push((part.len(), error));
-            if !goes_on {
+            if !continues {
                 break;
             }
             if part.len() > 1 {

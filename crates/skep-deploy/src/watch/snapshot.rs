@@ -161,7 +161,7 @@ impl Scan {
         if found.is_dir() {
             self.directories.insert(path.clone(), Stamp::of(found));
         }
-        // The rule's own directory is no entry, so its target keeps its owner and is never removed.
+        // The rule's own directory is not an entry, so its target keeps its owner and is never removed.
         let is_copyable = match path == rule.path {
             true => found.is_file(),
             false => found.is_file() || found.is_dir() || found.is_symlink(),

@@ -15,7 +15,7 @@ fn quick_settings() -> Value {
 
 impl StackService {
     /// Lets new tasks start before the old ones stop, unless the service has update settings of its own, or two versions
-    /// of it cannot run side by side. For a plan this is no change: it only applies if the service is updated anyway.
+    /// of it cannot run side by side. Plans ignore this: it only applies if the service is updated anyway.
     pub fn update_quickly(&mut self) {
         if self.spec["UpdateConfig"].is_null() && can_overlap(&self.spec) {
             self.spec["UpdateConfig"] = quick_settings();
