@@ -15,22 +15,26 @@ use skep_cluster::{
     images,
     plan::{self, Preview},
     recovery::{rebuild::rebuild, unfinished::is_unfinished},
+    rollout::RolloutEvent,
     watch::Watcher,
 };
 use skep_model::ClusterName;
 use skep_service::Services;
-use skep_terminal::cluster::plan::{render_plan, to_json};
+use skep_terminal::cluster::plan::{render_preview, to_json};
 
 use super::{
     confirmation::{ask_yes_no, no_answer_error},
-    hand_on, interruptions, machine_options, plural_suffix, print_json_with, print_text,
+    hand_on, interruptions, machine_options, print_json_with, print_text,
     rollouts::Rollouts,
-    stack::say_urls,
+    stack::{
+        report::{UpReport, without_known_notes},
+        say_urls,
+    },
 };
 use crate::{
     args::{self, Format, file::FileSelection},
     cluster_name::{
-        cluster_here, default_cluster, find_file, find_file_above, is_of_file, name_option, work_on,
+        cluster_here, default_cluster, find_file, find_file_above, is_of_file, work_on,
     },
     context::{Context, check_chosen, variable_path, variables},
     failure::{Exit, Failure, is_permanent},
@@ -136,14 +140,25 @@ impl SelectedFile {
     }
 
     /// A preview as text.
-    fn render_preview(&self, Preview { plan, additional, unhealthy, .. }: &Preview) -> String {
-        render_plan(plan, additional, unhealthy, &format!(" with {}", self.file.path().display()))
+    fn render_preview(&self, preview: &Preview) -> String {
+        render_preview(preview, &format!(" with {}", self.file.path().display()))
     }
 
-    /// The desired state of the cluster `name`, with the content of referenced files.
+    /// As [`Self::load_with`], without the harmless notes that the user has seen before the first deployment.
     async fn load_spec(
         &self,
         context: &Context,
+        home: &Home,
+        name: &ClusterName,
+    ) -> Result<ClusterSpec, Failure> {
+        let events = without_known_notes(&context.events, home, name, &self.file);
+        self.load_with(skep_context::Context::new(&events, &context.cancel), home, name).await
+    }
+
+    /// The desired state of the cluster `name`, with the content of referenced files.
+    async fn load_with(
+        &self,
+        operation: skep_context::Context<'_>,
         home: &Home,
         name: &ClusterName,
     ) -> Result<ClusterSpec, Failure> {
@@ -151,7 +166,7 @@ impl SelectedFile {
         let home_directory = variable_path("HOME");
         let environment =
             UserEnvironment { variables: &variables, home_directory: home_directory.as_deref() };
-        Ok(self.file.to_spec(home, name, environment, context.operation()).await?)
+        Ok(self.file.to_spec(home, name, environment, operation).await?)
     }
 }
 
@@ -216,7 +231,7 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
             let found = SelectedFile::require(&which)?;
             let home = context.home()?;
             let name = found.cluster(context, &home);
-            let spec = found.load_spec(context, &home, &name).await?;
+            let spec = found.load_with(context.operation(), &home, &name).await?;
             images::open(&home, &spec.images, context.operation()).await?;
             check_hosts(&home, &name, &spec, context.operation()).await?;
             // Scripts may create any path.
@@ -404,6 +419,7 @@ async fn apply_file(
     if before_is_lost && found.file.content().node.is_empty() {
         spec.nodes = found.load_spec(context, &home, &name).await?.nodes;
     }
+    let mut report = UpReport::begin(context, before_is_lost);
     let preview = match args.dry_run {
         true => plan::preview(&home, &name, &spec, operation).await?,
         false => Box::pin(build_and_preview(&home, &name, &spec, operation)).await?,
@@ -446,8 +462,12 @@ async fn apply_file(
         }
     }
     let rollouts = Rollouts::default();
-    let applied =
-        apply_with(&home, &name, &spec, plan, &|event| rollouts.note(event), operation).await;
+    report.note_plan(&preview);
+    let observe = |event: RolloutEvent<'_>| {
+        rollouts.note(event);
+        report.note_rollout(event);
+    };
+    let applied = apply_with(&home, &name, &spec, plan, &observe, operation).await;
     let recorded = record_origin(&home, &name, found.file.path());
     if let Err(error) = applied {
         return Err(not_applied(context, &home, &name, &rollouts, error).await);
@@ -457,16 +477,7 @@ async fn apply_file(
     if driver.is_none() {
         machine_options::warn_of_ignored(context, cluster.record().driver, &args.machines);
     }
-    let count = cluster.record().machines.len();
-    let option = name_option(&name);
-    let steps = plan.steps.len() + preview.additional.len();
-    context.say(&format!(
-        "Cluster {name} is up to date with {}: {count} machine{}, {steps} change{}.\nList nodes:         \
-         skep node ls{option}\nDelete the cluster: skep down{option}",
-        found.file.path().display(),
-        plural_suffix(count),
-        plural_suffix(steps),
-    ));
+    report.finish(&cluster, found.file.path());
     say_urls(context, &cluster, &stacks).await;
     Ok(())
 }

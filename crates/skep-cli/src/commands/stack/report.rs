@@ -1,0 +1,186 @@
+//! What `skep up` says about the stacks of a cluster file: a line for each object that changes, instead of the steps.
+
+use std::path::Path;
+
+use skep_cluster::{
+    Cluster, ClusterRecord, Home,
+    file::ClusterFile,
+    plan::{Operation, Preview, Step},
+    rollout::RolloutEvent,
+};
+use skep_model::{ClusterName, Event, Events, Reason};
+
+use crate::{
+    cluster_name::name_option, commands::plural_suffix, context::Context, progress::Progress,
+    screens::stack_plan::announce_step,
+};
+
+/// The reasons of notes about Compose keys that a service works the same without.
+const HARMLESS: [&str; 6] = [
+    "services of a network reach each other on every port",
+    "services of a network find each other by name",
+    "it only affects `docker compose`",
+    "nodes pull images that they do not have",
+    "`version` is obsolete",
+    "`name` has no effect",
+];
+
+/// The output of one `skep up`.
+pub(in crate::commands) struct UpReport<'a> {
+    context: &'a Context,
+    is_new_cluster: bool,
+    changes: usize,
+    is_only_deployment: bool,
+    /// Whether steps follow the stacks, which only their own lines would show.
+    has_later_steps: bool,
+}
+
+impl<'a> UpReport<'a> {
+    /// Begins before the builds, whose result in an existing cluster is the line of their service.
+    pub(in crate::commands) fn begin(context: &'a Context, is_new_cluster: bool) -> Self {
+        let report = Self {
+            context,
+            is_new_cluster,
+            changes: 0,
+            is_only_deployment: false,
+            has_later_steps: false,
+        };
+        report.set_brief(!is_new_cluster);
+        report
+    }
+
+    pub(in crate::commands) fn note_plan(&mut self, Preview { plan, additional, .. }: &Preview) {
+        let has_own_lines = |step: &Step| matches!(step, Step::Stack { changes, .. } if changes.iter().any(|one| is_of_object(one)));
+        self.changes = plan.steps.len() + additional.len();
+        self.is_only_deployment = !plan.steps.is_empty()
+            && plan.steps.iter().all(has_own_lines)
+            && additional.iter().all(is_preparation);
+        self.has_later_steps = plan.steps.iter().any(|step| {
+            matches!(step, Step::RemoveStack { .. } | Step::Demote { .. } | Step::Remove { .. })
+        });
+        self.set_brief(self.is_only_deployment);
+    }
+
+    pub(in crate::commands) fn note_rollout(&self, event: RolloutEvent<'_>) {
+        match event {
+            RolloutEvent::Planned(_) if !self.has_later_steps => self.set_brief(true),
+            RolloutEvent::Object(step) => {
+                if let Some(line) = announce_step(step) {
+                    self.context.display.print_line(&line);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Says that the cluster matches `file`, and for a new one what to do next.
+    pub(in crate::commands) fn finish(self, cluster: &Cluster, file: &Path) {
+        let ClusterRecord { name, machines, .. } = cluster.record();
+        let mut text = format!("Cluster {name} is up to date with {}", file.display());
+        if !self.is_only_deployment {
+            let (count, changes) = (machines.len(), self.changes);
+            let (machines_suffix, changes_suffix) = (plural_suffix(count), plural_suffix(changes));
+            text +=
+                &format!(": {count} machine{machines_suffix}, {changes} change{changes_suffix}");
+        }
+        self.context.say(&format!("{text}."));
+        if self.is_new_cluster {
+            let option = name_option(name);
+            self.context.say(&format!(
+                "List nodes:         skep node ls{option}\nDelete the cluster: skep down{option}"
+            ));
+        }
+    }
+
+    fn set_brief(&self, is_brief: bool) {
+        let is_chosen = self.context.global.progress != Progress::Auto;
+        self.context.display.set_brief(is_brief && !is_chosen);
+    }
+}
+
+impl Drop for UpReport<'_> {
+    fn drop(&mut self) {
+        self.set_brief(false);
+    }
+}
+
+fn is_of_object(change: &str) -> bool {
+    ["create ", "update ", "remove "].iter().any(|verb| change.starts_with(verb))
+}
+
+fn is_preparation(operation: &Operation) -> bool {
+    matches!(
+        operation,
+        Operation::BuildImages(_)
+            | Operation::SendImage(_)
+            | Operation::PinVolumes(_)
+            | Operation::CreateDirectory(_)
+    )
+}
+
+/// Returns the stream for reading a file, which only has warnings. It omits harmless ones if the cluster has all stacks of
+/// the file.
+pub(in crate::commands) fn without_known_notes(
+    events: &Events,
+    home: &Home,
+    name: &ClusterName,
+    file: &ClusterFile,
+) -> Events {
+    // The plan reports a damaged record.
+    let record = ClusterRecord::load(home, name).ok().flatten();
+    let deployed = record.map(|record| record.stacks).unwrap_or_default();
+    let events = events.clone();
+    if !file.content().stack.keys().all(|stack| deployed.contains(stack)) {
+        return events;
+    }
+    Events::new(move |event| match event {
+        Event::Warning { subject, text, advice } if !is_harmless(&text) => {
+            events.warn(subject, Reason { text, advice: advice.map(Box::new) });
+        }
+        _ => {}
+    })
+}
+
+fn is_harmless(warning: &str) -> bool {
+    // `ignore-unsupported` has the same reasons for keys that do matter.
+    !warning.contains(": ignored: ")
+        && HARMLESS.iter().any(|reason| warning.contains(&format!(": {reason}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use skep_service::stack::{ComposeFile, LoadOptions, Project, Unsupported};
+
+    use super::*;
+
+    fn list_warnings(unsupported: Unsupported, text: &str) -> Vec<String> {
+        let files = [ComposeFile { name: "compose.yaml".into(), text: text.into() }];
+        let mut options = LoadOptions::default();
+        options.unsupported = unsupported;
+        let loaded =
+            Project::load_with_workflow("shop", &files, Path::new("/"), &BTreeMap::new(), options);
+        loaded.unwrap().0.warnings
+    }
+
+    #[test]
+    fn only_keys_without_an_effect_are_harmless() {
+        let harmless = list_warnings(
+            Unsupported::Refused,
+            "version: '3'\nname: other\nservices:\n  db: {image: a}\n  web: {image: a, expose: \
+             [80], attach: true, pull_policy: always, links: [db]}",
+        );
+        for reason in HARMLESS {
+            assert!(harmless.iter().any(|one| one.contains(reason)), "{reason}: {harmless:#?}");
+        }
+        assert!(harmless.iter().all(|one| is_harmless(one)), "{harmless:#?}");
+
+        let others = list_warnings(
+            Unsupported::Ignored,
+            "services: {web: {image: 'a$UNSET', privileged: true, external_links: [db]}}",
+        );
+        assert_eq!(others.len(), 3, "{others:#?}");
+        assert!(!others.iter().any(|one| is_harmless(one)), "{others:#?}");
+    }
+}
