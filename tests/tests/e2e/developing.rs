@@ -6,6 +6,7 @@ const PAGE: &str = include_str!("../../../docs/develop.md");
 const DAILY: &str = include_str!("../../fixtures/sessions/daily-work.md");
 const DATA: &str = include_str!("../../fixtures/sessions/data.md");
 const STORES: &str = include_str!("../../fixtures/sessions/image-stores.md");
+const COMPOSE: &str = include_str!("../../fixtures/sessions/compose.md");
 const MOUNTS: &str = include_str!("../../fixtures/sessions/mounts.md");
 const FAULTS: &str = include_str!("../../fixtures/sessions/application-faults.md");
 
@@ -14,7 +15,7 @@ const CONTAINERD_WORKER: &str =
     r#"[[node]]\nname = "worker2"\nengine.features.containerd-snapshotter = true"#;
 
 pub(crate) fn the_page_is_followed_on_containers() {
-    follow("container", &[DAILY, DATA, STORES]);
+    follow("container", &[DAILY, DATA, STORES, COMPOSE]);
 }
 
 pub(crate) fn the_page_is_followed_on_qemu() {
@@ -33,10 +34,11 @@ fn follow(driver: &str, more: &[&str]) {
         "container" => format!(r"count = 1\n{CONTAINERD_WORKER}"),
         _ => "count = 2".into(),
     };
-    // The page mentions neither the driver nor the cluster's name.
+    // The page mentions neither the driver nor the cluster's name. Its port of 127.0.0.1 belongs to the tutorial's test.
     let adapt = format!(
         "skep() {{ command skep \"$@\" || return; [ \"$2\" != init ] || sed -i \
-         's/^name = \"shop\"/name = \"{}\"/; s/^# driver.*/driver = \"{driver}\"/; s/count = 3/{workers}/' skep.toml; }}",
+         's/^name = \"shop\"/name = \"{}\"/; s/^# driver.*/driver = \"{driver}\"/; s/count = 3/{workers}/; \
+         s/^publish = ..8080..$//' skep.toml; }}",
         lab.cluster()
     );
     let session = Session::new(&lab, "shop", &format!("BASE={}\n{adapt}", base.0));
