@@ -83,3 +83,28 @@ fn the_plan_is_part_of_the_progress() {
         assert!(!deploy(quiet).contains("+ service"), "{quiet}");
     }
 }
+
+#[test]
+fn a_new_cluster_file_has_the_ports_variables_and_rules_of_its_project() {
+    let lab = Lab::without_machines();
+    let skep = |words| lab.bare(str::split(words, ' ')).directory(lab.files());
+    skep("stack config").exits(2).says("missing Compose file");
+    lab.file(".env", "TAG=7\n");
+    let text =
+        "services: {db: {image: 'db:$TAG', container_name: sql, ports: ['127.0.0.1:5432:5432']}}";
+    lab.file("compose.yaml", text);
+    skep("file init").succeeds();
+    let written = fs_err::read_to_string(lab.files().join("skep.toml")).unwrap();
+    assert!(written.contains("\npublish = [\"5432\"]\n"), "{written}");
+    skep("file validate").succeeds();
+    let merged = skep("stack config").succeeds().stdout;
+    assert!(merged.contains("image: db:7") && merged.contains("- sql"), "{merged}");
+    skep("stack config --profile debug").exits(2).prints_nothing();
+
+    let hosts = "driver = 'ssh'\nnode = [{name = 'a', role = 'manager', host = 'ann@192.0.2.1'}]";
+    lab.file(
+        "skep.toml",
+        format!("{hosts}\nstack.shop = {{compose = ['compose.yaml'], rules = 'compose'}}"),
+    );
+    skep("file validate").exits(2).says("a service listens on every address of its nodes");
+}

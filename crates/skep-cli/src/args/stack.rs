@@ -21,8 +21,8 @@ pub enum Stack {
     Config {
         /// Compose file; - is standard input (repeatable)
         ///
-        /// Later files override earlier ones.
-        #[arg(long = "compose-file", short, required = true, value_name = "FILE")]
+        /// Later files override earlier ones. Without any, the stack of skep.toml is printed, with its settings there.
+        #[arg(long = "compose-file", short, value_name = "FILE")]
         compose_files: Vec<PathBuf>,
         /// Do not substitute variables
         #[arg(long)]

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_cluster::{Cluster, deployment::plan_rollback};
+use skep_cluster::{Cluster, deployment::plan_rollback, file::ClusterFile};
 use skep_model::natural;
 use skep_read::limit;
 use skep_service::{
@@ -30,6 +30,7 @@ use crate::{
         service::{LogOptions, TaskListing, Wait},
         stack::{Stack, VariableArgs},
     },
+    cluster_name::find_file,
     context::{
         self, Context,
         project::{choose_stack, choose_stacks},
@@ -108,15 +109,37 @@ async fn print_config(
     skip: bool,
     unsupported: Unsupported,
 ) -> Result<(), Failure> {
+    let treatment = if skip { Variables::Kept } else { Variables::Replaced };
+    if files.is_empty() {
+        let has_options = !variables.env_files.is_empty()
+            || !variables.profiles.is_empty()
+            || unsupported == Unsupported::Ignored;
+        let path = find_file().filter(|_| !has_options);
+        return hand_on(&merge_project(context, path, treatment)?);
+    }
     let (sources, directory) = read_compose_files(context, files).await?;
     let environment = read_variables(context, variables)?;
-    let variables = if skip { Variables::Kept } else { Variables::Replaced };
     let (text, warnings) =
-        stack::config_with(&sources, &directory, &environment, variables, unsupported)?;
+        stack::config_with(&sources, &directory, &environment, treatment, unsupported)?;
     for warning in &warnings {
         context.events.warn("", warning.as_str());
     }
     hand_on(&text)
+}
+
+/// Returns the merged files of the only stack of a cluster file.
+fn merge_project(
+    context: &Context,
+    path: Option<PathBuf>,
+    treatment: Variables,
+) -> Result<String, Failure> {
+    let file = path.map(ClusterFile::read).transpose()?;
+    let stacks = Vec::from_iter(file.iter().flat_map(|file| file.content().stack.keys()));
+    let (Some(file), [stack]) = (&file, stacks.as_slice()) else {
+        let fix = "name it with --compose-file, or run the command without options beside a skep.toml with one stack";
+        return Err(Failure::usage("missing Compose file").with_fix(fix));
+    };
+    Ok(file.merge_stack(stack, &context::variables(), treatment, context.operation())?)
 }
 
 /// Ends the command with the URLs of stacks. It has succeeded, also if they are unknown.
