@@ -81,7 +81,7 @@ fn a_port_of_this_host_is_never_opened_to_others() {
     );
     private.rules = Rules::Stack;
     for mut options in [compose(), private] {
-        assert!(published(options).unwrap_err().contains("skep service forward"));
+        assert!(published(options).unwrap_err().contains("forward it to this host"));
         options.unsupported = Unsupported::Ignored;
         assert_eq!(published(options), Ok(json!([80])));
     }

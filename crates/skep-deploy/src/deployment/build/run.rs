@@ -185,7 +185,8 @@ fn write_dockerfile(text: &str, build: &Build) -> io::Result<TempDir> {
     let directory = TempDir::new()?;
     fs::write(directory.path().join("Dockerfile"), text)?;
     if let Some(own) = list_ignore_files(build).first().filter(|path| path.is_file()) {
-        fs::copy(own, directory.path().join("Dockerfile.dockerignore"))?;
+        let patterns = skep_read::bytes(own, limit::COMPOSE_FILE)?;
+        fs::write(directory.path().join("Dockerfile.dockerignore"), patterns)?;
     }
     Ok(directory)
 }
