@@ -4,6 +4,8 @@
 //! is current, without building. The digest covers those of the builds that it is based on.
 
 mod run;
+#[cfg(test)]
+mod tests;
 
 use std::{
     collections::BTreeMap,
@@ -299,12 +301,6 @@ impl ImageBuild {
             }),
         ))
     }
-
-    /// Returns the options of `docker build`. The image of another service is in no registry, so it cannot be pulled.
-    fn list_options(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        let options = self.build.options.iter().map(|(name, value)| (*name, value.as_str()));
-        options.filter(|(name, _)| *name != "pull" || self.bases.is_empty())
-    }
 }
 
 /// Returns a digest of a build's settings and files. It skips what it cannot read, which the builder may not need.
@@ -328,7 +324,12 @@ fn digest_inputs(build: &Build, bases: &[String], ignored: &Patterns) -> String 
             .is_none_or(|name| !is_same_architecture(name, std::env::consts::ARCH))
     };
     let contexts = build.service_contexts.iter().flat_map(|(name, one)| [name, &one.image]);
-    for text in bases.iter().chain(contexts).chain(build.platform.as_ref().filter(is_foreign)) {
+    for text in bases
+        .iter()
+        .chain(contexts)
+        .chain(&build.pulls)
+        .chain(build.platform.as_ref().filter(is_foreign))
+    {
         digest.update(format!("{text}\0"));
     }
     let Some(directory) = build.directory() else { return short_digest(digest.finalize()) };

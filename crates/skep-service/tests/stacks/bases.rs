@@ -30,6 +30,7 @@ fn a_build_comes_after_the_one_whose_image_it_names() {
             &["s_base"],
         ),
         ("{dockerfile_inline: FROM shop/base}", "", &["s_base"]),
+        ("{context: app, additional_contexts: [shop/base=base]}", "FROM shop/base", &[]),
         ("app", "FROM shop/base:2\nRUN echo shop/base", &[]),
     ] {
         let workflow = load(&format!("{base}  app: {{build: {build}}}"), dockerfile, true).unwrap();
@@ -89,4 +90,22 @@ fn the_paths_of_a_build_start_at_its_own_file() {
         );
         assert_eq!(options, ["default", "key=SUB/id", "lib=SUB/lib"], "{outer}");
     }
+}
+
+#[test]
+fn a_build_with_a_base_pulls_only_its_other_images() {
+    let services = "  base: {build: {context: base, pull: true}, image: shop/base}
+  app:
+    build:
+      context: app
+      pull: true
+      additional_contexts: [os=service:base, lib=base, cli=docker-image://docker:cli]";
+    let dockerfile = "FROM node AS Node\nFROM scratch\nCOPY --from=node / /\nCOPY --from=0 / /
+        FROM os\nCOPY --from=lib / /\nCOPY --from=cli / /\nCOPY --from=shop/base / /
+        RUN --mount=from=tools:2,target=/tools true";
+    let builds = load(services, dockerfile, true).unwrap().builds;
+    let has_option = |name: &str| builds[name].options.iter().any(|(option, _)| *option == "pull");
+    assert_eq!(Vec::from_iter(&builds["s_app"].pulls), ["docker:cli", "node:latest", "tools:2"]);
+    assert!(!has_option("s_app"));
+    assert!(has_option("s_base") && builds["s_base"].pulls.is_empty());
 }

@@ -10,7 +10,7 @@ use std::{
 use serde_json::json;
 use skep_access::ClusterError;
 use skep_model::Span;
-use skep_process::ProcessError;
+use skep_process::{ProcessError, Program};
 use skep_read::limit;
 use skep_service::stack::Build;
 use tempfile::TempDir;
@@ -40,16 +40,19 @@ impl ImageBuild {
     ) -> Result<(), ClusterError> {
         let build = &self.build;
         check_ignore_file(build)?;
+        let platform = builder.choose_platform(build).map(|name| format!("--platform={name}"));
+        for image in &build.pulls {
+            let pull = cli.docker.clone().arg("pull").args(&platform).args(["--", image]);
+            self.run_docker(pull, step, cancel).await?;
+        }
         // A builder in a container keeps its results to itself.
         let mut docker = cli
             .docker
             .clone()
             .args(["build", "--force-rm"])
             .args(cli.has_buildx.then_some("--load"))
-            .deadline(BUILD_TIMEOUT);
+            .args(&platform);
         let options = tags.iter().map(|tag| ("tag", *tag)).chain(self.list_options());
-        let options =
-            options.chain(builder.choose_platform(build).map(|platform| ("platform", platform)));
         docker = docker.args(options.map(|(name, value)| format!("--{name}={value}")));
         let mut copy = None;
         docker = match self.compose_dockerfile().await? {
@@ -82,8 +85,18 @@ impl ImageBuild {
             docker = docker.arg(format!("--secret=id={id},src={}", file.path().display()));
             files.push(file);
         }
+        self.run_docker(docker.args(["--", &build.context]), step, cancel).await
+    }
+
+    /// Shows the output as progress, and its end in an error.
+    async fn run_docker(
+        &self,
+        docker: Program,
+        step: &Span,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
         let mut last = VecDeque::new();
-        let ran = docker.args(["--", &build.context]).run_with(cancel, |line| {
+        let ran = docker.deadline(BUILD_TIMEOUT).run_with(cancel, |line| {
             if !line.trim().is_empty() {
                 step.progress(line);
                 last.push_back(line.to_owned());
@@ -154,12 +167,20 @@ impl ImageBuild {
             }
             Ok(())
         });
-        builder.engine.build_image(context, &query, cancel).await.map_err(|error| {
-            match error.api() {
-                Some((_, message)) => self.to_error(message.lines().map(Into::into)),
-                None => error.into(),
+        let built = async {
+            for image in &build.pulls {
+                builder.engine.pull_image(image, cancel).await?;
             }
+            builder.engine.build_image(context, &query, cancel).await
+        };
+        built.await.map_err(|error| match error.api() {
+            Some((_, message)) => self.to_error(message.lines().map(Into::into)),
+            None => error.into(),
         })
+    }
+
+    fn list_options(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.build.options.iter().map(|(name, value)| (*name, value.as_str()))
     }
 }
 

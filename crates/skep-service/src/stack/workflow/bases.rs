@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_read::limit;
 
-use super::{build::Build, dockerfile::find_images};
+use super::{build::Build, dockerfile::find_references};
 use crate::{
-    spec::image::with_tag,
+    spec::image::{is_name, with_tag},
     stack::{reader::Cursor, scoped_name},
 };
 
@@ -42,9 +42,19 @@ pub(in crate::stack) fn resolve_bases(
                 build.bases.insert(context.service.clone());
             }
         }
-        // An image that needs itself starts from its earlier version.
-        let named = list_named_images(&build).into_iter().filter_map(|image| builders.get(&image));
-        build.bases.extend(named.filter(|other| !is_based_on(builds, other, &name)).cloned());
+        let mut others = BTreeSet::new();
+        for image in list_named_images(&build) {
+            // An image that needs itself starts from its earlier version.
+            match builders.get(&image).filter(|other| !is_based_on(builds, other, &name)) {
+                Some(base) => build.bases.insert(base.clone()),
+                None => others.insert(image),
+            };
+        }
+        let pull = build.options.iter().position(|(option, _)| *option == "pull");
+        if let Some(pull) = pull.filter(|_| !build.bases.is_empty()) {
+            build.options.remove(pull);
+            build.pulls = others;
+        }
         builds.insert(name, build);
     }
 }
@@ -55,13 +65,15 @@ fn list_named_images(build: &Build) -> BTreeSet<String> {
     let read =
         || skep_read::text(build.directory()?.join(&build.dockerfile), limit::COMPOSE_FILE).ok();
     let text = build.inline.clone().or_else(read).unwrap_or_default();
-    let contexts = build.options.iter().filter(|(option, _)| *option == "build-context");
-    let contexts =
-        contexts.filter_map(|(_, value)| Some(value.split_once("=docker-image://")?.1.to_owned()));
-    let used = find_images(&text, &build.arguments).into_iter().map(|(_, name)| name);
-    let mut names: BTreeSet<_> = used.chain(contexts).map(|name| with_tag(&name)).collect();
-    names.retain(|name| build.service_contexts.keys().all(|own| with_tag(own) != *name));
-    names
+    let options = build.options.iter().filter(|(option, _)| *option == "build-context");
+    let contexts = Vec::from_iter(options.filter_map(|(_, value)| value.split_once('=')));
+    let replaced = contexts.iter().map(|(name, _)| *name);
+    let replaced = replaced.chain(build.service_contexts.keys().map(String::as_str));
+    let replaced: BTreeSet<_> = replaced.map(with_tag).collect();
+    let used = find_references(&text, &build.arguments).into_iter().filter(|one| !one.is_stage);
+    let used = used.map(|one| with_tag(&one.name)).filter(|name| !replaced.contains(name));
+    let given = contexts.iter().filter_map(|(_, value)| value.strip_prefix("docker-image://"));
+    used.chain(given.map(with_tag)).filter(|name| is_name(name)).collect()
 }
 
 /// Whether a service is `other`, or its build needs that of `other` through any others.

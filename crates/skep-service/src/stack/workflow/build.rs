@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::dockerfile::find_images;
+use super::dockerfile::{Reference, find_references};
 use crate::{
     spec::image::with_tag,
     stack::{
@@ -59,6 +59,8 @@ pub struct Build {
     pub platform: Option<String>,
     /// The services that must be built first, because this build uses their images. They form no cycle.
     pub bases: BTreeSet<String>,
+    /// The images to pull first. They replace the option `pull` if the build has bases, which no registry has.
+    pub pulls: BTreeSet<String>,
     /// The contexts that are images of services (`service:NAME`), by their names in the Dockerfile.
     pub service_contexts: BTreeMap<String, ServiceImage>,
 }
@@ -86,7 +88,9 @@ impl Build {
         mut name_image: impl FnMut(&ServiceImage) -> String,
     ) -> String {
         let mut text = dockerfile.to_owned();
-        for (span, name) in find_images(dockerfile, &self.arguments).into_iter().rev() {
+        for Reference { span, name, .. } in
+            find_references(dockerfile, &self.arguments).into_iter().rev()
+        {
             let mut contexts = self.service_contexts.iter();
             if let Some((_, image)) = contexts.find(|(own, _)| with_tag(own) == with_tag(&name)) {
                 text.replace_range(span, &name_image(image));

@@ -10,12 +10,17 @@ use crate::stack::interpolate::{Environment, substitute_text};
 /// A word with its position in the file.
 type Word<'t> = (usize, &'t str);
 
-/// Returns the images and stages of `FROM`, `COPY --from` and `RUN --mount`, each with its position in the text.
-/// `arguments` are those of the build.
-pub(super) fn find_images(
-    text: &str,
-    arguments: &BTreeMap<String, String>,
-) -> Vec<(Range<usize>, String)> {
+/// An image or a stage that an instruction uses.
+pub(super) struct Reference {
+    /// Its position in the text.
+    pub(super) span: Range<usize>,
+    pub(super) name: String,
+    /// Whether it is an earlier stage or `scratch`, and so in no registry.
+    pub(super) is_stage: bool,
+}
+
+/// Returns the references of `FROM`, `COPY --from` and `RUN --mount`. `arguments` are those of the build.
+pub(super) fn find_references(text: &str, arguments: &BTreeMap<String, String>) -> Vec<Reference> {
     let none = BTreeMap::new();
     let budget = Environment::new(&none);
     let expand = |word: &str, variables: &BTreeMap<String, String>| {
@@ -25,12 +30,14 @@ pub(super) fn find_images(
     // Only those before the first stage count in the name of an image.
     let mut variables = BTreeMap::new();
     let mut has_stage = false;
-    let mut images = Vec::new();
+    let mut stages = BTreeSet::from(["scratch".to_owned()]);
+    let mut references = Vec::new();
     for words in split_instructions(text) {
         let Some(((_, verb), words)) = words.split_first() else { continue };
         let (flags, operands) =
             words.split_at(words.iter().take_while(|(_, word)| word.starts_with("--")).count());
         let mut found = Vec::new();
+        let mut stage = None;
         match verb.to_ascii_uppercase().as_str() {
             "ARG" if !has_stage => {
                 for (_, word) in words {
@@ -43,13 +50,19 @@ pub(super) fn find_images(
             "FROM" => {
                 has_stage = true;
                 found.extend(operands.first().copied());
+                stage = operands.get(2).map(|(_, name)| name.to_ascii_lowercase());
             }
             _ => found.extend(flags.iter().filter_map(find_source)),
         }
-        let place = |(at, word): Word<'_>| Some((at..at + word.len(), expand(word, &variables)?));
-        images.extend(found.into_iter().filter_map(place));
+        for (at, word) in found {
+            let Some(name) = expand(word, &variables) else { continue };
+            let is_stage =
+                stages.contains(&name.to_ascii_lowercase()) || name.parse::<u32>().is_ok();
+            references.push(Reference { span: at..at + word.len(), name, is_stage });
+        }
+        stages.extend(stage);
     }
-    images
+    references
 }
 
 /// Returns the value of `from` in a flag.
@@ -99,9 +112,9 @@ mod tests {
             from --platform=$BUILDPLATFORM \\\r\n # note\r\n ${BASE}:${TAG:-1} AS first\r\n\
             ARG OWNER=other\nRUN <<-'SQL' psql --from=no\nFROM users\nSQL\n\
             COPY --link --from=tools /a /b\nRUN --mount=type=bind,from=cache:2,target=/c true\nFROM $OWNER";
-        let found = find_images(text, &BTreeMap::from([("TAG".into(), "3".into())]));
+        let found = find_references(text, &BTreeMap::from([("TAG".into(), "3".into())]));
         let found: Vec<_> =
-            found.iter().map(|(span, name)| (&text[span.clone()], name.as_str())).collect();
+            found.iter().map(|one| (&text[one.span.clone()], one.name.as_str())).collect();
         let wanted = [
             ("${BASE}:${TAG:-1}", "shop/base:3"),
             ("tools", "tools"),
@@ -117,7 +130,7 @@ mod tests {
             text in r"(FROM |ARG |COPY --from=|RUN --mount=|,from=|<<E|[aü= \n\\$#E]){0,30}",
         ) {
             let mut end = 0;
-            for (span, _) in find_images(&text, &BTreeMap::new()) {
+            for Reference { span, .. } in find_references(&text, &BTreeMap::new()) {
                 prop_assert!(span.start >= end && text.get(span.clone()).is_some());
                 end = span.end;
             }
