@@ -38,6 +38,8 @@ pub(super) struct ImageBuild {
     build: Build,
     /// The builds whose results it uses.
     bases: Vec<Arc<ImageBuild>>,
+    /// The length of its longest chain of bases.
+    depth: usize,
     /// The name of its result, for the files as they were when it was first needed.
     name: Arc<OnceLock<String>>,
 }
@@ -166,34 +168,32 @@ impl ImageBuilds {
             self.builder.as_ref().ok_or_else(|| ClusterError::request("no engine can build"))?;
         let cli = builder.find_cli(context.cancel).await;
         let has_buildx = cli.as_ref().is_some_and(|cli| cli.has_buildx);
-        let mut left = Vec::from_iter(&self.builds);
-        while !left.is_empty() {
-            let is_due = |one: &&ImageBuild| {
-                left.iter().all(|other| !one.build.bases.contains(&other.service))
-            };
-            let (due, later): (Vec<_>, Vec<_>) = left.iter().copied().partition(is_due);
-            // In parallel, the classic builder runs common steps twice, and its next build picks either result.
-            for builds in due.chunks(if has_buildx { due.len() } else { 1 }) {
-                try_join_all(builds.iter().map(|build| build.run(builder, cli.as_ref(), context)))
-                    .await?;
-            }
-            left = later;
+        let mut sorted = Vec::from_iter(&self.builds);
+        sorted.sort_by_key(|build| build.depth);
+        // In parallel, the classic builder runs common steps twice, and its next build picks either result.
+        for builds in sorted.chunk_by(|one, other| has_buildx && one.depth == other.depth) {
+            try_join_all(builds.iter().map(|build| build.run(builder, cli.as_ref(), context)))
+                .await?;
         }
         Ok(())
     }
 }
 
 impl ImageBuild {
-    /// Returns the builds of a stack, by the names of their services. Builds in a circle, which no file has, are omitted.
+    /// Returns the builds of a stack, by the names of their services. A base that is not among them counts as an existing
+    /// image. Builds in a circle, which no file has, are omitted.
     pub(super) fn list(builds: &BTreeMap<String, Build>) -> Vec<Self> {
         let mut known: BTreeMap<&String, Arc<Self>> = BTreeMap::new();
         while let Some((service, build)) = builds.iter().find(|(service, build)| {
-            !known.contains_key(service) && build.bases.iter().all(|base| known.contains_key(base))
+            let is_missing = |name| builds.contains_key(name) && !known.contains_key(name);
+            is_missing(*service) && !build.bases.iter().any(is_missing)
         }) {
-            let bases = build.bases.iter().map(|base| known[base].clone()).collect();
+            let bases =
+                Vec::from_iter(build.bases.iter().filter_map(|one| known.get(one).cloned()));
             let own = Self {
                 service: service.clone(),
                 build: build.clone(),
+                depth: bases.iter().map(|base| base.depth + 1).max().unwrap_or(0),
                 bases,
                 name: Arc::default(),
             };

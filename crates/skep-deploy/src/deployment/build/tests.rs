@@ -53,3 +53,12 @@ async fn other_images_are_pulled_before_a_build_with_a_base() {
     );
     assert_eq!(images, ["base", "tools"]);
 }
+
+#[tokio::test]
+async fn every_build_runs_after_those_of_its_bases_that_are_built() {
+    let context = tempfile::tempdir().unwrap();
+    let all: [(_, &[_]); 3] = [("a", &["b", "c"]), ("b", &["c"]), ("c", &["removed"])];
+    let (result, images) = run_builds(&describe_builds(context.path(), &all), 200).await;
+    result.unwrap();
+    assert_eq!(images, ["c", "b", "a"]);
+}
