@@ -135,7 +135,7 @@ impl SyncedService {
             let step = context.events.step(service, "restarting");
             let restarted =
                 async { run(self.plan_restart(service, access, context.cancel).await?).await };
-            // The new tasks have the files, whatever the old ones have rejected.
+            // The new tasks have the files, also those that the old ones have rejected.
             errors = Vec::from_iter(step.end_with(restarted.await).err());
             self.restarts = !errors.is_empty();
             self.restart_retry = Some(Instant::now() + RETRY_INTERVAL);
@@ -362,11 +362,17 @@ async fn add_layer(
 ) -> Result<Option<(FoundImage, Revisions)>, ClusterError> {
     let id_of = |created: Value| created["Id"].as_str().unwrap_or_default().to_owned();
     let lasting = CancellationToken::new();
+    let mut unanswered = None;
     for node in &access.reached {
-        let Ok(image) =
-            node.engine.get_json::<Value>(&format!("/images/{base}/json"), &[], cancel).await
-        else {
-            continue;
+        let path = format!("/images/{base}/json");
+        let image: Value = match node.engine.get_json(&path, &[], cancel).await {
+            Ok(image) => image,
+            Err(error) if matches!(error.api(), Some((404, _))) => continue,
+            // Another node may have it.
+            Err(error) => {
+                unanswered = Some(error);
+                continue;
+            }
         };
         // A container needs a command, even if it never starts.
         let command = ["Cmd", "Entrypoint"]
@@ -396,5 +402,5 @@ async fn add_layer(
             return Ok(Some((image, has)));
         }
     }
-    Ok(None)
+    unanswered.map_or(Ok(None), |error| Err(error.into()))
 }
