@@ -1,7 +1,7 @@
 //! What a stack needs besides its objects in the swarm.
 //!
 //! ```text
-//! resolve binds ──► pin volumes ──► choose the images ──► plan the objects ──► transfers, data that tasks would lack
+//! resolve binds ──► choose the images ──► pin volumes ──► plan the objects ──► transfers, data that tasks would lack
 //! ```
 //!
 //! A built image, and one whose name has moved, gets a name from its content: `localhost:0/shop_web:3f2a9c01b7de`. So Swarm
@@ -15,6 +15,7 @@ mod data;
 mod history;
 mod images;
 mod pins;
+mod processors;
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
@@ -192,13 +193,15 @@ impl Deployment {
                 Box::pin(self.resolve_binds(&mut project, cluster.record(), Some(access), cancel))
                     .await?;
         }
-        Box::pin(self.plan_pins(&mut project, &current, &mut needs, &mut warnings, cancel)).await?;
         let (built, builds) =
             Box::pin(build::find_built(&self.builds, host, Some(access), cancel)).await?;
         let images = Box::pin(self.choose_images(&current, host, &built, loaded, cancel)).await?;
         warnings.extend(images.warnings);
         needs.unanswered.extend(images.unanswered);
         let choices = images.choices;
+        let built = choices.iter().filter_map(images::ImageChoice::to_processor).collect();
+        processors::exclude_processors(&mut project, &built, &access.nodes, &current.services);
+        Box::pin(self.plan_pins(&mut project, &current, &mut needs, &mut warnings, cancel)).await?;
         let stacks = stacks
             .clone()
             .with_local_images(choices.iter().map(images::ImageChoice::to_entry).collect());

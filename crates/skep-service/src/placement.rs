@@ -134,7 +134,12 @@ pub(crate) fn evaluate_nodes(service: &Service, nodes: &[Node], tasks: &[Task]) 
 pub(crate) fn is_eligible(service: &Service, node: &Node) -> bool {
     node.state == NodeState::Ready
         && node.availability == Availability::Active
-        && unmet_constraints(service, node).next().is_none()
+        && meets_constraints(service, node)
+}
+
+/// Whether a node satisfies the constraints of a service, in any state.
+pub fn meets_constraints(service: &Service, node: &Node) -> bool {
+    unmet_constraints(service, node).next().is_none()
 }
 
 /// Whether stopping tasks free resources for one more task of `service`: without them, one of their

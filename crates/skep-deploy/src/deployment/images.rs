@@ -20,12 +20,15 @@ use skep_service::{
     spec::image::{registry, with_tag},
     stack::{LocalImage, NO_REGISTRY, Plan, ResolveImage, StackService, local_repository},
 };
-use skep_swarm::{Node, NodeState};
+use skep_swarm::NodeState;
 use tokio_util::sync::CancellationToken;
 
-use super::{Current, Deployment};
+use super::{
+    Current, Deployment,
+    processors::{can_run_on, check_architecture},
+};
 use crate::images::{
-    FoundImage, ImageSource, ImageTransfer, can_run, connect_to_host, is_same_architecture,
+    FoundImage, ImageSource, ImageTransfer, connect_to_host, is_same_architecture,
     list_needed_images,
 };
 
@@ -73,6 +76,12 @@ impl From<ImageChoice> for ImageChoices {
 impl ImageChoice {
     pub(super) fn to_entry(&self) -> (String, LocalImage) {
         (self.service.clone(), self.local.clone())
+    }
+
+    /// Returns the service if its image is built, with the image's processor once that has happened.
+    pub(super) fn to_processor(&self) -> Option<(&str, Option<&str>)> {
+        let processor = self.image.as_ref().map(|image| image.architecture.as_str());
+        matches!(self.local, LocalImage::Built { .. }).then_some((&self.service, processor))
     }
 }
 
@@ -374,7 +383,7 @@ pub(super) async fn plan_transfers(
             continue;
         }
         if let Some(image) = &choice.image {
-            check_architecture(&choice.service, image, access)?;
+            check_architecture(&choice.service, &image.architecture, &access.nodes)?;
         }
         if !unreached.is_empty() {
             warnings.push(format!(
@@ -396,7 +405,7 @@ pub(super) async fn plan_transfers(
     for (image, needed, written) in wanted.values() {
         let (able, unable): (Vec<_>, Vec<_>) = access.reached.iter().partition(|reached| {
             let mut own = access.nodes.iter().filter(|node| node.id == reached.id);
-            own.all(|node| can_run_on(image, node))
+            own.all(|node| can_run_on(&image.architecture, node))
         });
         let each = able.into_iter().map(|node| async move {
             for name in needed | written {
@@ -412,7 +421,7 @@ pub(super) async fn plan_transfers(
             if !unable.is_empty() {
                 let nodes: Vec<_> = unable.iter().map(|node| node.name.as_str()).collect();
                 warnings.push(format!(
-                    "{name} is for {}, so it is not sent to {}: its tasks will not start there",
+                    "{name} is for {}, so its tasks do not run on {}",
                     image.architecture,
                     nodes.join(", ")
                 ));
@@ -428,33 +437,6 @@ pub(super) async fn plan_transfers(
         }
     }
     Ok(transfers)
-}
-
-/// A node that has not reported its processor yet may have any.
-fn can_run_on(image: &FoundImage, node: &Node) -> bool {
-    let own = &node.platform.architecture;
-    own.is_empty() || can_run(&image.architecture, own)
-}
-
-/// Refuses an image that no node can run.
-fn check_architecture(
-    service: &str,
-    image: &FoundImage,
-    access: &SwarmAccess,
-) -> Result<(), ClusterError> {
-    let Some(first) = access.nodes.first() else { return Ok(()) };
-    if access.nodes.iter().any(|node| can_run_on(image, node)) {
-        return Ok(());
-    }
-    Err(ClusterError::refusal(
-        format!(
-            "the image of {service} is for {}, which no node can run: {} is {}",
-            image.architecture,
-            first.called(),
-            first.platform.architecture
-        ),
-        "remove `platform` from the service, and use a base image for the nodes' processor",
-    ))
 }
 
 /// Removes the earlier builds of a plan's services that no rollback needs. One that a stopped container uses stays until a later call.
