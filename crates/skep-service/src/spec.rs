@@ -53,5 +53,11 @@ pub struct Resolved {
     pub configs: BTreeMap<String, String>,
 }
 
+/// Whether a `ServiceSpec` describes a job.
+#[cfg(feature = "stacks")]
+pub(crate) fn is_job(spec: &serde_json::Value) -> bool {
+    ["ReplicatedJob", "GlobalJob"].iter().any(|mode| !spec["Mode"][mode].is_null())
+}
+
 #[cfg(test)]
 mod tests;

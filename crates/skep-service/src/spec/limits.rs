@@ -7,7 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::{Kind, spec::image};
+use crate::{
+    Kind,
+    spec::{image, is_job},
+};
 
 /// A value in a service's specification that managers reject.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,8 +41,7 @@ pub(crate) fn find_refusals(spec: &Value) -> Vec<Refusal> {
         found.extend(check_duplicate_targets(key, &container[what]));
     }
     found.extend(check_endpoint(&spec["EndpointSpec"]));
-    let is_job = ["ReplicatedJob", "GlobalJob"].iter().any(|job| !spec["Mode"][job].is_null());
-    if is_job && !spec["UpdateConfig"].is_null() {
+    if is_job(spec) && !spec["UpdateConfig"].is_null() {
         let problem = "jobs do not support rolling updates".into();
         found.push(new_refusal("deploy.update_config", "", problem, "remove it"));
     }

@@ -18,6 +18,7 @@ use crate::{
     api::{Id, Service},
     converge::{OUTAGE_TIMEOUT, may_pass},
     drain::is_down,
+    spec::is_job,
 };
 
 /// Interval for checking whether tasks have ended.
@@ -125,8 +126,7 @@ impl Stacks {
     ) -> Result<(), StackError> {
         let Desired::Service(spec) = &step.desired else { return Ok(()) };
         let services = self.services_for(spec);
-        let is_job = ["ReplicatedJob", "GlobalJob"].iter().any(|job| !spec["Mode"][job].is_null());
-        if is_job || !services.engine().has_registry_auth() {
+        if is_job(spec) || !services.engine().has_registry_auth() {
             return Ok(());
         }
         let made = services.change(id, &mut |_| Ok(()), cancel).await;

@@ -4,6 +4,7 @@ mod bases;
 mod build;
 mod dependencies;
 mod dockerfile;
+mod graph;
 mod watch;
 
 use std::{

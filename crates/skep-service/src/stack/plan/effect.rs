@@ -7,6 +7,7 @@ use crate::{
     Kind,
     change::{Change, PAUSED, is_ignored_placement},
     pins::LABEL_PREFIX,
+    spec::is_job,
 };
 
 /// What a step does to running tasks, from the least to the most.
@@ -60,8 +61,7 @@ impl Step {
     }
 
     fn is_job(&self) -> bool {
-        let Desired::Service(spec) = &self.desired else { return false };
-        ["ReplicatedJob", "GlobalJob"].iter().any(|mode| !spec["Mode"][mode].is_null())
+        matches!(&self.desired, Desired::Service(spec) if is_job(spec))
     }
 }
 

@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{change::diff_specs, stack::StackService};
+use crate::{change::diff_specs, spec::is_job, stack::StackService};
 
 const QUICK_LABEL: &str = "skep.quick-update";
 
@@ -29,8 +29,7 @@ fn can_overlap(spec: &Value) -> bool {
         spec.pointer(path).and_then(Value::as_array).is_some_and(|all| all.iter().any(is_meant))
     };
     let task = &spec["TaskTemplate"];
-    let is_job = ["ReplicatedJob", "GlobalJob"].iter().any(|job| !spec["Mode"][job].is_null());
-    let runs_once = is_job || task["RestartPolicy"]["Condition"] == "none";
+    let runs_once = is_job(spec) || task["RestartPolicy"]["Condition"] == "none";
     let shares_data = has("/TaskTemplate/ContainerSpec/Mounts", |mount| {
         let is_own = mount["Source"].as_str().is_none_or(str::is_empty);
         !is_own && mount["ReadOnly"] != true

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_read::limit;
 
-use super::{build::Build, dockerfile::find_references};
+use super::{build::Build, dockerfile::find_references, graph::leads_to};
 use crate::{
     spec::image::{is_name, with_tag},
     stack::{reader::Cursor, scoped_name},
@@ -78,14 +78,5 @@ fn list_named_images(build: &Build) -> BTreeSet<String> {
 
 /// Whether a service is `other`, or its build needs that of `other` through any others.
 fn is_based_on(builds: &BTreeMap<String, Build>, service: &str, other: &str) -> bool {
-    let mut open = vec![service];
-    let mut seen = BTreeSet::new();
-    while let Some(name) = open.pop() {
-        if seen.insert(name) {
-            open.extend(
-                builds.get(name).into_iter().flat_map(|build| &build.bases).map(String::as_str),
-            );
-        }
-    }
-    seen.contains(other)
+    leads_to(service, other, |name| builds.get(name).into_iter().flat_map(|build| &build.bases))
 }

@@ -4,12 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::stack::{
-    normalize::scalar_text,
-    options::Rules,
-    reader::{Cursor, parse_bool},
-    scoped_name,
-    yaml::{Content, Node},
+use super::graph::leads_to;
+use crate::{
+    spec::is_job,
+    stack::{
+        normalize::scalar_text,
+        options::Rules,
+        reader::{Cursor, parse_bool},
+        scoped_name,
+        yaml::{Content, Node},
+    },
 };
 
 /// The state of a service that others wait for.
@@ -104,19 +108,13 @@ fn list_entries(node: &Node) -> Vec<(&str, &Node)> {
 
 /// Whether a service is `other`, or waits for it through any others.
 fn depends_on(all: &Dependencies, service: &str, other: &str) -> bool {
-    let (mut open, mut seen) = (vec![service], BTreeSet::new());
-    while let Some(name) = open.pop() {
-        if seen.insert(name) {
-            open.extend(all.get(name).into_iter().flatten().map(|(name, _)| name.as_str()));
-        }
-    }
-    seen.contains(other)
+    leads_to(service, other, |name| all.get(name).into_iter().flat_map(BTreeMap::keys))
 }
 
 /// Unless a service is a job, Swarm restarts a task that has completed, and counts it as the failure of an update: a
 /// rollback would then run the previous version again.
 fn allow_completion(spec: &mut Value) {
-    if ["ReplicatedJob", "GlobalJob"].iter().any(|job| spec["Mode"].get(job).is_some()) {
+    if is_job(spec) {
         return;
     }
     let policy = &mut spec["TaskTemplate"]["RestartPolicy"];
