@@ -144,7 +144,7 @@ impl SelectedFile {
         render_preview(preview, &format!(" with {}", self.file.path().display()))
     }
 
-    /// As [`Self::load_with`], without the harmless notes that the user has seen before the first deployment.
+    /// As [`load_with_environment`], without the harmless notes that the user has seen before the first deployment.
     async fn load_spec(
         &self,
         context: &Context,
@@ -152,22 +152,23 @@ impl SelectedFile {
         name: &ClusterName,
     ) -> Result<ClusterSpec, Failure> {
         let events = without_known_notes(&context.events, home, name, &self.file);
-        self.load_with(skep_context::Context::new(&events, &context.cancel), home, name).await
+        let operation = skep_context::Context::new(&events, &context.cancel);
+        load_with_environment(&self.file, home, name, operation).await
     }
+}
 
-    /// The desired state of the cluster `name`, with the content of referenced files.
-    async fn load_with(
-        &self,
-        operation: skep_context::Context<'_>,
-        home: &Home,
-        name: &ClusterName,
-    ) -> Result<ClusterSpec, Failure> {
-        let variables = variables();
-        let home_directory = variable_path("HOME");
-        let environment =
-            UserEnvironment { variables: &variables, home_directory: home_directory.as_deref() };
-        Ok(self.file.to_spec(home, name, environment, operation).await?)
-    }
+/// The desired state of the cluster `name`, with the content of referenced files.
+pub(super) async fn load_with_environment(
+    file: &ClusterFile,
+    home: &Home,
+    name: &ClusterName,
+    operation: skep_context::Context<'_>,
+) -> Result<ClusterSpec, Failure> {
+    let variables = variables();
+    let home_directory = variable_path("HOME");
+    let environment =
+        UserEnvironment { variables: &variables, home_directory: home_directory.as_deref() };
+    Ok(Box::pin(file.to_spec(home, name, environment, operation)).await?)
 }
 
 /// Whether the current directory has a cluster file.
@@ -231,7 +232,8 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
             let found = SelectedFile::require(&which)?;
             let home = context.home()?;
             let name = found.cluster(context, &home);
-            let spec = found.load_with(context.operation(), &home, &name).await?;
+            let spec =
+                load_with_environment(&found.file, &home, &name, context.operation()).await?;
             images::open(&home, &spec.images, context.operation()).await?;
             check_hosts(&home, &name, &spec, context.operation()).await?;
             // Scripts may create any path.

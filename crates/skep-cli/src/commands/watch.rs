@@ -19,7 +19,7 @@ use serde_json::Value;
 use skep_cluster::{
     Cluster, ClusterError, ClusterSpec,
     connect::nodes::SwarmAccess,
-    file::{ClusterFile, NAME, UserEnvironment, find_other_origin},
+    file::{ClusterFile, NAME, find_other_origin},
     rollout::RolloutEvent,
     watch::{AppliedStacks, Watcher},
 };
@@ -28,20 +28,20 @@ use skep_service::{Kind, Services, stack::Action};
 
 use self::brief::{SeenWarnings, one_line_for_each_step};
 use super::{
-    file::{Watched, up_and_follow},
+    file::{Watched, load_with_environment, up_and_follow},
     rollouts::Rollouts,
     service::logs::{list_of_stacks, print_sources},
 };
 use crate::{
     args::{Up, service::LogOptions},
     cluster_name::{default_cluster, find_file},
-    context::{Context, use_colors, variable_path, variables},
+    context::{Context, use_colors},
     failure::{Exit, Failure},
     progress::Progress,
 };
 
 /// A deployment that takes longer also has a line at its beginning.
-const SILENCE: Duration = Duration::from_secs(3);
+const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(3);
 
 /// What only a complete `skep up` may change, because it asks before removals, and prints URLs.
 #[derive(PartialEq)]
@@ -157,7 +157,7 @@ impl Session<'_> {
             let note = |event: RolloutEvent<'_>| rollouts.note(event);
             let mut applying =
                 pin!(watcher.apply_stacks(&cluster, &loaded.spec, &note, self.operation()));
-            match tokio::time::timeout(SILENCE, &mut applying).await {
+            match tokio::time::timeout(ANNOUNCEMENT_DELAY, &mut applying).await {
                 Ok(ended) => ended,
                 Err(_) => {
                     say_now(context, &format!("{changed}: deploying…"));
@@ -223,12 +223,8 @@ impl Session<'_> {
         let cluster_file = skep_read::bytes(&path, skep_read::limit::RECORD)?;
         let name = name.or(context.global.name.as_ref()).or(file.content().name.as_ref());
         let name = name.cloned().unwrap_or_else(default_cluster);
-        let variables = variables();
-        let home_directory = variable_path("HOME");
-        let environment =
-            UserEnvironment { variables: &variables, home_directory: home_directory.as_deref() };
         let operation = skep_context::Context::new(events, &context.cancel);
-        let spec = Box::pin(file.to_spec(&context.home()?, &name, environment, operation)).await?;
+        let spec = load_with_environment(&file, &context.home()?, &name, operation).await?;
         let services = spec.stacks.iter().flatten().flat_map(|project| &project.services);
         let services = services.map(|one| (one.name.clone(), one.spec["EndpointSpec"].clone()));
         let outline = Outline { cluster_file, services: services.collect() };

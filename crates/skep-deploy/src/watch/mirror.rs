@@ -1,7 +1,7 @@
 //! Compares the files that a service's containers should have with those that each one has, and copies the difference.
 //!
 //! Each change of a path has a revision. A container has the revision of a path only once its engine has confirmed the copy
-//! or the removal, so whatever fails is still due the next time.
+//! or the removal, so a path that fails is still due the next time.
 
 use std::{
     cmp::Reverse,

@@ -139,7 +139,7 @@ impl Remainder {
     fn read_entry(mut self) -> io::Result<NextEntry> {
         let truncated = || io::Error::other("it is truncated");
         let (name, size) = {
-            // tar reads a long name into memory, whatever its length.
+            // tar reads a name of any length into memory.
             let mut archive = tar::Archive::new(self.input.by_ref().take(HEADER_BYTES));
             let entry = archive.entries()?.next().ok_or_else(truncated)??;
             (entry.path()?.to_string_lossy().into_owned(), entry.size())
