@@ -105,8 +105,10 @@ fn networks_of<'n>(spec: &'n Value, networks: &'n [Value]) -> impl Iterator<Item
 
 fn needs_ipvs(spec: &Value, networks: &[Value]) -> bool {
     let mut ports = spec["EndpointSpec"]["Ports"].as_array().into_iter().flatten();
+    // A service without tasks or ports only exists for its image.
     ports.any(|port| port["PublishMode"] != "host")
-        || spec["EndpointSpec"]["Mode"] != "dnsrr"
+        || spec["Mode"]["Replicated"]["Replicas"] != 0
+            && spec["EndpointSpec"]["Mode"] != "dnsrr"
             && networks_of(spec, networks).any(|network| network["Driver"] == "overlay")
 }
 
