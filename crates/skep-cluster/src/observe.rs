@@ -339,7 +339,8 @@ async fn observe_state(
     let is_unfinished = spec.registry == Some(true) && marks::registry(&directory).is_set();
     let mut publish = BTreeSet::from_iter(record.publish.iter().copied());
     let runs = |own: &&MachineRecord| states.get(&own.name) == Some(&MachineState::Running);
-    if let Some(machine) = record.machines.iter().filter(is_ours).find(runs) {
+    let first = record.machines.iter().find(|own| own.role.is_some() && !is_omitted(spec, own));
+    if let Some(machine) = first.filter(runs).filter(|_| !spec.publish.is_empty()) {
         let driver = cluster.home().provider(record.driver);
         let closed = driver.list_unpublished(&cluster.id(machine), &spec.publish).await?;
         publish.retain(|port| !closed.contains(port));

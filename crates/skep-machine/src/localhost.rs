@@ -1,6 +1,9 @@
 //! Ports of this host's 127.0.0.1 that are forwarded to machines.
 
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::{
+    io,
+    net::{Ipv4Addr, TcpListener, UdpSocket},
+};
 
 use skep_model::{Events, Port, Protocol};
 
@@ -26,15 +29,19 @@ pub(crate) fn is_free(id: &MachineId, port: u16) -> Result<(), MachineError> {
     })
 }
 
-/// Returns whether a port can be published at 127.0.0.1, and warns if not.
-pub(crate) fn can_publish(port: Port, events: &Events) -> bool {
+/// Checks whether the host's side of a port is free.
+pub(crate) fn try_bind(port: Port) -> io::Result<()> {
     let address = (Ipv4Addr::LOCALHOST, port.host);
-    let bound = match port.protocol {
+    match port.protocol {
         Protocol::Tcp => TcpListener::bind(address).map(drop),
         Protocol::Udp => UdpSocket::bind(address).map(drop),
-    };
+    }
+}
+
+/// Returns whether a port can be published at 127.0.0.1, and warns if not.
+pub(crate) fn can_publish(port: Port, events: &Events) -> bool {
     let warn = |error: &_| {
         events.warn("", format!("cannot publish port {} at 127.0.0.1: {error}", port.host));
     };
-    bound.inspect_err(warn).is_ok()
+    try_bind(port).inspect_err(warn).is_ok()
 }

@@ -512,6 +512,14 @@ impl Networking for QemuDriver {
         .await
     }
 
+    async fn list_unpublished(
+        &self,
+        id: &MachineId,
+        ports: &[Port],
+    ) -> Result<Vec<Port>, MachineError> {
+        Self::list_unforwarded(&self.paths(id), ports)
+    }
+
     async fn forward_localhost(
         &self,
         id: &MachineId,

@@ -194,8 +194,9 @@ pub trait Networking: Send + Sync {
         Ok(())
     }
 
-    /// Returns those of a cluster's recorded `ports` that [`publish`](Self::publish) would still open, because a release
-    /// that did not open them has created the machine.
+    /// Returns the `ports` that [`publish`](Self::publish) and [`publish_at_localhost`](Self::publish_at_localhost) would
+    /// still open at 127.0.0.1 for a running machine. The cluster's record does not tell: it also has the ports of
+    /// services, and those that were taken, or that led to a removed machine.
     async fn list_unpublished(
         &self,
         _id: &MachineId,

@@ -295,6 +295,14 @@ impl Networking for VirtualBoxDriver {
     ) -> Result<(), MachineError> {
         Box::pin(self.forward_from_localhost(&self.paths(id), ports, context)).await
     }
+
+    async fn list_unpublished(
+        &self,
+        id: &MachineId,
+        ports: &[Port],
+    ) -> Result<Vec<Port>, MachineError> {
+        Box::pin(self.list_unforwarded(&self.paths(id), ports)).await
+    }
 }
 
 #[async_trait]

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, slice::from_ref, time::Duration};
 
 use skep_guest::{Command, Guest, GuestError};
-use skep_machine::{MachineError, Reach};
+use skep_machine::{MachineError, MachineId, Reach};
 use skep_model::{Mount, Port, Size};
 use skep_tests::ssh_offer::Offer;
 use tokio::{io::AsyncReadExt, net::TcpStream};
@@ -186,12 +186,27 @@ pub(crate) async fn a_published_port_answers_now_and_after_a_start(bench: &Bench
                 bench.driver.publish(&plan.id, &ports, bench.context()).await.unwrap();
             }
         }
+        if round == 1 {
+            a_closed_port_of_localhost_is_listed(bench, &plan.id).await;
+        }
         for port in ports {
             assert_eq!(hello(reach, port).await, "hello", "{port}, round {round}");
         }
         Guest::close_master(&access, &bench.cancel).await.unwrap();
         bench.driver.kill(&plan.id, bench.context()).await.unwrap();
     }
+}
+
+async fn a_closed_port_of_localhost_is_listed(bench: &Bench, id: &MachineId) {
+    let free = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap().local_addr().unwrap();
+    let ports: [Port; 1] = [format!("{}:8080", free.port()).parse().unwrap()];
+    let closed = bench.driver.list_unpublished(id, &ports).await.unwrap();
+    bench.driver.publish(id, &ports, bench.context()).await.unwrap();
+    bench.driver.publish_at_localhost(id, &ports, bench.context()).await.unwrap();
+    if std::net::TcpStream::connect(free).is_ok() {
+        assert_eq!(closed, ports);
+    }
+    assert_eq!(bench.driver.list_unpublished(id, &ports).await.unwrap(), []);
 }
 
 /// More memory than a machine has by default, in bytes.

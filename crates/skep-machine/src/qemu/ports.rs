@@ -87,6 +87,16 @@ impl QemuDriver {
         Ok(())
     }
 
+    /// Returns the `ports` of 127.0.0.1 that a running machine was never given, or that were taken then and are free now.
+    pub(super) fn list_unforwarded(
+        paths: &MachinePaths,
+        ports: &[Port],
+    ) -> Result<Vec<Port>, MachineError> {
+        let given = paths.record()?.at_localhost;
+        let is_due = |port: &Port| !given.contains(port) || localhost::try_bind(*port).is_ok();
+        Ok(ports.iter().copied().filter(is_due).collect())
+    }
+
     /// Forwards a port of 127.0.0.1 to the same port of a machine, now if it runs, and after each
     /// start. Replaces the previous one; `None` only removes it.
     pub(super) async fn forward_loopback(

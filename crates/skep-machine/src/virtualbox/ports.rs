@@ -2,9 +2,12 @@
 
 use skep_context::Context;
 use skep_model::Port;
+use tokio_util::sync::CancellationToken;
 
 use super::{VirtualBoxDriver, power::MachinePaths, program::Call};
 use crate::{MachineError, localhost};
+
+const ACTION: &str = "publish a port of";
 
 impl VirtualBoxDriver {
     /// Forwards the free ones among `ports` of 127.0.0.1 to a running machine.
@@ -15,22 +18,48 @@ impl VirtualBoxDriver {
         Context { events, cancel, .. }: Context<'_>,
     ) -> Result<(), MachineError> {
         let uuid = paths.record()?.uuid;
-        let refuse = |error| paths.refuse_vbox("publish a port of", error);
-        let settings = self
-            .vbox
-            .run(Call::new(["showvminfo", &uuid, "--machinereadable"]), cancel)
-            .await
-            .map_err(refuse)?;
-        for port @ Port { host, machine, protocol } in ports {
-            let rule = format!("skep-{protocol}-{host},{protocol},127.0.0.1,{host},,{machine}");
+        for port in self.list_without_rule(paths, ports, cancel).await? {
             // VirtualBox accepts a rule for a port that is taken, and forwards nothing.
-            if !settings.contains(&rule) && localhost::can_publish(*port, events) {
+            if localhost::can_publish(port, events) {
                 self.vbox
-                    .run(Call::new(["controlvm", &uuid, "natpf1", &rule]), cancel)
+                    .run(Call::new(["controlvm", &uuid, "natpf1", &format_rule(port)]), cancel)
                     .await
-                    .map_err(refuse)?;
+                    .map_err(|error| paths.refuse_vbox(ACTION, error))?;
             }
         }
         Ok(())
     }
+
+    /// Returns the `ports` of 127.0.0.1 that are free, and not forwarded to a machine.
+    pub(super) async fn list_unforwarded(
+        &self,
+        paths: &MachinePaths,
+        ports: &[Port],
+    ) -> Result<Vec<Port>, MachineError> {
+        let mut free = ports.to_vec();
+        free.retain(|port| localhost::try_bind(*port).is_ok());
+        if free.is_empty() {
+            return Ok(free);
+        }
+        self.list_without_rule(paths, &free, &CancellationToken::new()).await
+    }
+
+    async fn list_without_rule(
+        &self,
+        paths: &MachinePaths,
+        ports: &[Port],
+        cancel: &CancellationToken,
+    ) -> Result<Vec<Port>, MachineError> {
+        let uuid = paths.record()?.uuid;
+        let settings = self
+            .vbox
+            .run(Call::new(["showvminfo", &uuid, "--machinereadable"]), cancel)
+            .await
+            .map_err(|error| paths.refuse_vbox(ACTION, error))?;
+        Ok(ports.iter().copied().filter(|port| !settings.contains(&format_rule(*port))).collect())
+    }
+}
+
+fn format_rule(Port { host, machine, protocol }: Port) -> String {
+    format!("skep-{protocol}-{host},{protocol},127.0.0.1,{host},,{machine}")
 }
