@@ -23,7 +23,7 @@ use skep_engine::Engine;
 use skep_machine::HostEngine;
 use skep_process::{ProcessError, Program};
 use skep_read::limit;
-use skep_service::stack::{Build, local_repository};
+use skep_service::stack::{Build, NO_REGISTRY, local_repository};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -256,25 +256,38 @@ impl ImageBuild {
             return built;
         }
         step.end_with(built)?;
-        let prefix = self.name_prefix();
-        let repository = format!("{}:", local_repository(&self.service));
-        // A node needs earlier images for rollbacks.
         let is_node = builder.engine.swarm_status().is_none_or(|status| status != "inactive")
             && builder.engine.info(cancel).await?.swarm.local_node_state != "inactive";
         for image in builder.engine.images(cancel).await? {
-            let is_old = !is_node
-                && !image.repo_tags.contains(&name)
-                && image.repo_tags.iter().any(|tag| tag.starts_with(&prefix));
-            for tag in image.repo_tags.iter().filter(|tag| **tag != name) {
-                if tag.starts_with(&prefix)
-                    || is_old && tag.starts_with(&repository) && !tag.contains(":build-")
-                {
-                    // One that a container uses stays until the next build.
-                    let _ = builder.engine.remove_image(tag, false, cancel).await;
-                }
+            for tag in self.list_obsolete_tags(&image.repo_tags, &name, is_node) {
+                // One that a container uses stays until the next build.
+                let _ = builder.engine.remove_image(tag, false, cancel).await;
             }
         }
         Ok(())
+    }
+
+    /// Returns the `tags` of an image that earlier builds and their transfers have left, after the build of `result`. A node
+    /// keeps those of transfers, for rollbacks.
+    fn list_obsolete_tags<'t>(
+        &self,
+        tags: &'t [String],
+        result: &str,
+        is_node: bool,
+    ) -> Vec<&'t str> {
+        let prefix = self.name_prefix();
+        let repository = format!("{}:", local_repository(&self.service));
+        let is_of_transfer =
+            |tag: &String| tag.starts_with(NO_REGISTRY) && !tag.contains(":build-");
+        let is_earlier = |tag: &String| tag.starts_with(&prefix) && tag != result;
+        // In containerd's store, even a build from the cache has a new ID, and takes the tag from the one before.
+        let is_old = tags.iter().all(is_of_transfer)
+            || tags.iter().any(is_earlier) && tags.iter().all(|tag| tag != result);
+        let is_obsolete = |tag: &&String| {
+            is_earlier(tag)
+                || !is_node && is_old && is_of_transfer(tag) && tag.starts_with(&repository)
+        };
+        tags.iter().filter(is_obsolete).map(String::as_str).collect()
     }
 
     /// Returns the text of the Dockerfile if the builder cannot read it from its file.

@@ -62,3 +62,23 @@ async fn every_build_runs_after_those_of_its_bases_that_are_built() {
     result.unwrap();
     assert_eq!(images, ["c", "b", "a"]);
 }
+
+#[test]
+fn a_build_removes_the_tags_of_earlier_ones_and_no_others() {
+    let build = ImageBuild::list(&describe_builds("/app".as_ref(), &[("web", &[])])).remove(0);
+    let [earlier, result] = ["1", "2"].map(|digest| build.name_prefix() + digest);
+    let sent = "localhost:0/web:abc";
+    let cases: [(&[&str], _, &[&str]); 7] = [
+        (&[&earlier, sent], false, &[&earlier, sent]),
+        (&[&earlier, sent], true, &[&earlier]),
+        (&[&earlier, &result, sent], false, &[&earlier]),
+        (&[sent, "localhost:0/other:abc"], false, &[sent]),
+        (&[sent], true, &[]),
+        (&[sent, "web:latest"], false, &[]),
+        (&[sent, "localhost:0/web:build-elsewhere-1"], false, &[]),
+    ];
+    for (tags, is_node, expected) in cases {
+        let tags = Vec::from_iter(tags.iter().map(ToString::to_string));
+        assert_eq!(build.list_obsolete_tags(&tags, &result, is_node), expected, "{tags:?}");
+    }
+}
