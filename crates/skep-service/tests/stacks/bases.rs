@@ -109,3 +109,12 @@ fn a_build_with_a_base_pulls_only_its_other_images() {
     assert!(!has_option("s_app"));
     assert!(has_option("s_base") && builds["s_base"].pulls.is_empty());
 }
+
+#[test]
+fn a_build_with_a_base_pulls_the_image_of_a_service_that_is_not_built() {
+    let services = "  base: {build: base}
+  db: {image: postgres}
+  app: {build: {context: app, pull: true, additional_contexts: [os=service:base, db=service:db]}}";
+    let builds = load(services, "FROM os\nCOPY --from=db / /", false).unwrap().builds;
+    assert_eq!(Vec::from_iter(&builds["s_app"].pulls), ["postgres:latest"]);
+}

@@ -53,6 +53,9 @@ pub(in crate::stack) fn resolve_bases(
         let pull = build.options.iter().position(|(option, _)| *option == "pull");
         if let Some(pull) = pull.filter(|_| !build.bases.is_empty()) {
             build.options.remove(pull);
+            let unbuilt =
+                build.service_contexts.values().filter(|one| !build.bases.contains(&one.service));
+            others.extend(unbuilt.map(|one| with_tag(&one.image)));
             build.pulls = others;
         }
         builds.insert(name, build);
