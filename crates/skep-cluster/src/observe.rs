@@ -339,8 +339,7 @@ async fn observe_state(
     let is_unfinished = spec.registry == Some(true) && marks::registry(&directory).is_set();
     let mut publish = BTreeSet::from_iter(record.publish.iter().copied());
     let runs = |own: &&MachineRecord| states.get(&own.name) == Some(&MachineState::Running);
-    let first = record.machines.iter().find(|own| own.role.is_some() && !is_omitted(spec, own));
-    if let Some(machine) = first.filter(runs).filter(|_| !spec.publish.is_empty()) {
+    if let Some(machine) = find_publishing_machine(spec, record).filter(runs) {
         let driver = cluster.home().provider(record.driver);
         let closed = driver.list_unpublished(&cluster.id(machine), &spec.publish).await?;
         publish.retain(|port| !closed.contains(port));
@@ -431,4 +430,13 @@ async fn swarm_settings(
 /// Returns whether a spec lists all nodes, and not this machine.
 pub(crate) fn is_omitted(spec: &ClusterSpec, machine: &MachineRecord) -> bool {
     matches!(&spec.nodes, Nodes::Exactly(nodes) if nodes.iter().all(|one| one.name != machine.name))
+}
+
+/// Returns the machine to which the published ports of 127.0.0.1 lead, if `spec` has any: the first node that stays.
+pub(crate) fn find_publishing_machine<'r>(
+    spec: &ClusterSpec,
+    record: &'r ClusterRecord,
+) -> Option<&'r MachineRecord> {
+    let first = record.machines.iter().find(|one| one.role.is_some() && !is_omitted(spec, one));
+    first.filter(|_| !spec.publish.is_empty())
 }

@@ -35,7 +35,7 @@ use super::{
     template::{SwarmTemplate, TemplateCopy},
 };
 use crate::{
-    observe::{current_and_desired, is_omitted},
+    observe::{current_and_desired, find_publishing_machine, is_omitted},
     operation::{Assembly, Step},
 };
 
@@ -166,10 +166,7 @@ async fn prepare_and_assemble(
         None => assemble_swarm(&cluster, None, parts).await?,
         Some(template) => Box::pin(assemble_new(&cluster, template, parts)).await?,
     };
-    let mut nodes = report.record.machines.iter().filter(|one| one.role.is_some());
-    if !spec.publish.is_empty()
-        && let Some(first) = nodes.find(|one| !is_omitted(spec, one))
-    {
+    if let Some(first) = find_publishing_machine(spec, &report.record) {
         driver.publish_at_localhost(&cluster.id(first), &spec.publish, context).await?;
     }
     unfinished::end(home, name)?;
