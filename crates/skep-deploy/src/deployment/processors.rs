@@ -45,6 +45,9 @@ pub(super) fn exclude_processors(
     nodes: &[Node],
     running: &[Service],
 ) {
+    if built.is_empty() {
+        return;
+    }
     let exclude = |node: &Node| format!("node.platform.arch!={}", node.platform.architecture);
     let desired = list_desired(project, None);
     for wanted in &mut project.services {
