@@ -348,8 +348,7 @@ fn digest_inputs(build: &Build, bases: &[String], ignored: &Patterns) -> String 
     let Some(directory) = build.directory() else { return short_digest(digest.finalize()) };
     let none = Patterns::default();
     let dockerfile = directory.join(&build.dockerfile);
-    let others = build.options.iter().filter(|(option, _)| *option == "build-context");
-    let others = others.filter_map(|(_, value)| Some((Path::new(value.split_once('=')?.1), &none)));
+    let others = build.list_contexts().map(|(_, source)| (Path::new(source), &none));
     for (root, ignored) in [(directory, ignored), (&dockerfile, &none)].into_iter().chain(others) {
         for (name, entry) in walk_tree(root, ignored).flatten() {
             digest.update(name.as_os_str().as_encoded_bytes());

@@ -119,8 +119,7 @@ pub(super) fn list_bind_targets(mounts: &Value) -> Vec<&Path> {
 
 /// Returns the directories of this host among a build's `additional_contexts`.
 fn list_additional_contexts(build: &Build) -> impl Iterator<Item = PathBuf> {
-    let contexts = build.options.iter().filter(|(option, _)| *option == "build-context");
-    let paths = contexts.filter_map(|(_, value)| Some(Path::new(value.split_once('=')?.1)));
+    let paths = build.list_contexts().map(|(_, source)| Path::new(source));
     paths.filter(|path| path.is_absolute() && path.is_dir()).map(resolve_links)
 }
 

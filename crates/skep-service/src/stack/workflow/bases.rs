@@ -68,8 +68,7 @@ fn list_named_images(build: &Build) -> BTreeSet<String> {
     let read =
         || skep_read::text(build.directory()?.join(&build.dockerfile), limit::COMPOSE_FILE).ok();
     let text = build.inline.clone().or_else(read).unwrap_or_default();
-    let options = build.options.iter().filter(|(option, _)| *option == "build-context");
-    let contexts = Vec::from_iter(options.filter_map(|(_, value)| value.split_once('=')));
+    let contexts = Vec::from_iter(build.list_contexts());
     let replaced = contexts.iter().map(|(name, _)| *name);
     let replaced = replaced.chain(build.service_contexts.keys().map(String::as_str));
     let replaced: BTreeSet<_> = replaced.map(with_tag).collect();

@@ -80,6 +80,12 @@ impl Build {
         (!is_url(&self.context)).then(|| Path::new(&self.context))
     }
 
+    /// Returns the names and sources of its `additional_contexts`, except the [service contexts](Self::service_contexts).
+    pub fn list_contexts(&self) -> impl Iterator<Item = (&str, &str)> {
+        let contexts = self.options.iter().filter(|(option, _)| *option == "build-context");
+        contexts.filter_map(|(_, value)| value.split_once('='))
+    }
+
     /// Returns the text of its Dockerfile with images in place of the [service contexts](Self::service_contexts). Any
     /// builder can run that, also one without named contexts.
     pub fn insert_images(
