@@ -22,9 +22,9 @@ use crate::{
 /// How long to wait for the managers to remove a node from their group.
 const DEMOTION_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Timeout for a promotion. It takes 0.6 s, but 15 s and more if the node was demoted just before.
-/// The next promotion need not wait for that.
-const PROMOTION_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for a promotion. It takes 0.6 s on an idle host, but up to two rounds of 16 s if the node was demoted just
+/// before. Near its end the node is an unreachable member, and so no other manager can be demoted or stopped.
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Whether a promotion is not complete yet, and the node is able to become a manager.
 fn is_entering_managers(node: &Node) -> bool {
@@ -81,7 +81,7 @@ impl Swarm {
     ) -> Result<(), SwarmError> {
         let begin = Instant::now();
         let polled =
-            poll_until(cancel, RETRY_INTERVAL, begin + scaled(DEMOTION_TIMEOUT), async || {
+            poll_until(cancel, RETRY_INTERVAL, begin + scaled(PROMOTION_TIMEOUT), async || {
                 let nodes = match self.nodes(cancel).await {
                     Ok(nodes) => nodes,
                     // A demoted leader first transfers its leadership.
@@ -96,8 +96,8 @@ impl Swarm {
                     Err(error) => return Err(error),
                 };
                 let waits = nodes.iter().find(|one| one.id == *node).is_some_and(|node| {
-                    node.is_being_demoted()
-                        || is_entering_managers(node) && begin.elapsed() < PROMOTION_TIMEOUT
+                    is_entering_managers(node)
+                        || node.is_being_demoted() && begin.elapsed() < scaled(DEMOTION_TIMEOUT)
                 });
                 Ok(if waits { ControlFlow::Continue(None) } else { ControlFlow::Break(()) })
             });

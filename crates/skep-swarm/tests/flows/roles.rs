@@ -109,3 +109,14 @@ async fn a_role_is_settled_once_the_managers_have_carried_it_out() {
     let one = Selector::Named("m3".to_owned());
     assert!(fake.swarm.node(&one, &cancel()).await.unwrap().manager.is_none());
 }
+
+/// On a busy host, a promoted node needs seconds to join the group, which lists it as unreachable at first.
+#[tokio::test]
+async fn a_slow_promotion_is_awaited_until_the_node_is_reachable() {
+    let listed = |member| (200, three(node("m3", "manager", member)));
+    let mut answers = vec![listed(None); 70];
+    answers.extend([listed(Some("unreachable")), listed(Some("reachable"))]);
+    let fake = Fake::start(&[("GET /nodes", &answers)]).await;
+    fake.swarm.until_role_settled(&NodeId::new("m3"), &cancel()).await.unwrap();
+    assert_eq!(fake.asked().len(), answers.len());
+}
