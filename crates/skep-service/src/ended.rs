@@ -5,10 +5,10 @@
 //! that still has running tasks is scaled up and down again: the scheduler fills the node that has lost tasks, and the
 //! orchestrator removes from the fullest node, ended tasks first (swarmkit, `orchestrator/replicated/services.go`).
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, ops::ControlFlow, time::Duration};
 
 use serde_json::Value;
-use skep_context::{Context, break_if, poll_until};
+use skep_context::{Context, poll_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -26,9 +26,10 @@ const ROUNDS: usize = 3;
 /// The number of a service's slots by the state of their tasks.
 struct SlotCounts {
     mode: Mode,
-    all: u64,
     running: u64,
     ended: u64,
+    /// The tasks of all slots, except those that scaling removes.
+    tasks: BTreeSet<Id>,
 }
 
 impl Services {
@@ -56,9 +57,10 @@ impl Services {
                 self.until_slots(service, tasks, |now| now.running >= running, context).await;
             // Also after an interruption, so that the service keeps its number of replicas.
             self.scale(service, replicas, &CancellationToken::new()).await?;
-            grown?;
-            self.until_slots(service, tasks, |now| now.all <= replicas, context).await?;
-            slots = self.count_slots(service, tasks, context.cancel).await?;
+            // The number of slots does not tell: one that was removed keeps its older tasks.
+            let before = grown?.tasks;
+            let has_shrunk = |now: &SlotCounts| !before.is_subset(&now.tasks);
+            slots = self.until_slots(service, tasks, has_shrunk, context).await?;
             if slots.ended == 0 {
                 return Ok(true);
             }
@@ -70,17 +72,23 @@ impl Services {
         self.change(service, &mut force, context.cancel).await.map(|_| true)
     }
 
+    /// Returns the last count, also if the time is up.
     async fn until_slots(
         &self,
         service: &Id,
         tasks: &BTreeSet<Id>,
         is_met: impl Fn(&SlotCounts) -> bool,
         context: Context<'_>,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<SlotCounts, ServiceError> {
         let polled = poll_until(context.cancel, POLL_INTERVAL, context.deadline(), async || {
-            Ok(break_if(is_met(&self.count_slots(service, tasks, context.cancel).await?)))
+            let now = self.count_slots(service, tasks, context.cancel).await?;
+            Ok::<_, ServiceError>(if is_met(&now) {
+                ControlFlow::Break(now)
+            } else {
+                ControlFlow::Continue(now)
+            })
         });
-        polled.await.map(drop)
+        Ok(polled.await?.met().unwrap_or_else(|late| late))
     }
 
     async fn count_slots(
@@ -90,20 +98,24 @@ impl Services {
         cancel: &CancellationToken,
     ) -> Result<SlotCounts, ServiceError> {
         let filters = [("service", service.as_str()), PRESENT];
-        let (service, tasks, nodes) = tokio::try_join!(
+        let (service, mut tasks, nodes) = tokio::try_join!(
             self.service(service.as_str(), cancel),
             self.tasks(&filters, cancel),
             self.nodes(cancel)
         )?;
-        let mut slots =
-            SlotCounts { mode: service.spec.mode.clone(), all: 0, running: 0, ended: 0 };
+        tasks.retain(|task| task.desired_state < TaskState::Remove);
+        let mut slots = SlotCounts {
+            mode: service.spec.mode.clone(),
+            running: 0,
+            ended: 0,
+            tasks: tasks.iter().map(|task| task.id.clone()).collect(),
+        };
         // A slot may also have tasks that ended earlier, and any of them may represent it.
         let stopped = tasks.iter().filter(|task| ended.contains(&task.id));
         let stopped: BTreeSet<_> = stopped.map(|task| Slot::of(&service, task)).collect();
         for (slot, task) in &judge(&service, &tasks, &nodes).slots {
             let is_over = task.desired_state > TaskState::Running && task.status.state.is_over();
             let was_stopped = ended.contains(&task.id);
-            slots.all += 1;
             slots.running += u64::from(task.status.state == TaskState::Running && !was_stopped);
             slots.ended += u64::from(is_over && stopped.contains(slot));
         }

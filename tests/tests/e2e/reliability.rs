@@ -140,6 +140,12 @@ fn restarts_of_engines_end_no_server(lab: &Lab) {
     lab.skep("up --yes --file").args([&file]).succeeds();
     let replicas = || lab.skep("stack services s --format {{.Replicas}}").succeeds().stdout;
     assert_eq!(replicas(), "2/2\n2/2 (max 1 per node)\n");
+    // The slot of the task that ends has an older one.
+    inside(lab, "manager2", "docker kill $(docker ps --quiet --filter name=s_two)").succeeds();
+    until("the replacement of the failed task", || {
+        let states = lab.skep("service ps s_two --format {{.CurrentState}}").succeeds().stdout;
+        (states.contains("Failed") && states.matches("Running").count() == 2).then_some(())
+    });
     lab.skep("machine restart manager2").succeeds();
     assert_eq!(replicas(), "2/2\n2/2 (max 1 per node)\n");
 
