@@ -101,13 +101,35 @@ fn a_build_with_a_base_pulls_only_its_other_images() {
       pull: true
       additional_contexts: [os=service:base, lib=base, cli=docker-image://docker:cli]";
     let dockerfile = "FROM node AS Node\nFROM scratch\nCOPY --from=node / /\nCOPY --from=0 / /
-        FROM os\nCOPY --from=lib / /\nCOPY --from=cli / /\nCOPY --from=shop/base / /
+        FROM os\nCOPY --from=1 / /\nCOPY --from=lib / /\nCOPY --from=cli / /\nCOPY --from=shop/base / /
         RUN --mount=from=tools:2,target=/tools true";
     let builds = load(services, dockerfile, true).unwrap().builds;
     let has_option = |name: &str| builds[name].options.iter().any(|(option, _)| *option == "pull");
     assert_eq!(Vec::from_iter(&builds["s_app"].pulls), ["docker:cli", "node:latest", "tools:2"]);
     assert!(!has_option("s_app"));
     assert!(has_option("s_base") && builds["s_base"].pulls.is_empty());
+}
+
+#[test]
+fn a_build_with_a_base_pulls_only_for_the_stages_that_it_needs() {
+    let dockerfile = "FROM golang AS Tools\nFROM os AS app\nCOPY --from=tools / /
+        FROM private/debugger AS debug\nCOPY --from=cli / /\nCOPY --from=db / /\nCOPY --from=golang / /
+        FROM nginx\nCOPY --from=1 / /";
+    for (target, expected) in [
+        ("", &["golang:latest", "nginx:latest"][..]),
+        ("target: APP,", &["golang:latest"]),
+        (
+            "target: debug,",
+            &["docker:cli", "golang:latest", "postgres:latest", "private/debugger:latest"],
+        ),
+    ] {
+        let services = format!(
+            "  base: {{build: base}}\n  db: {{image: postgres}}\n  app: {{build: {{{target} context: app, \
+             pull: true, additional_contexts: [os=service:base, db=service:db, cli=docker-image://docker:cli]}}}}"
+        );
+        let builds = load(&services, dockerfile, false).unwrap().builds;
+        assert_eq!(Vec::from_iter(&builds["s_app"].pulls), expected, "{target}");
+    }
 }
 
 #[test]

@@ -4,7 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_read::limit;
 
-use super::{build::Build, dockerfile::find_references, graph::leads_to};
+use super::{
+    build::Build,
+    dockerfile::{find_references, find_unneeded_names},
+    graph::leads_to,
+};
 use crate::{
     spec::image::{is_name, with_tag},
     stack::{reader::Cursor, scoped_name},
@@ -42,40 +46,55 @@ pub(in crate::stack) fn resolve_bases(
                 build.bases.insert(context.service.clone());
             }
         }
-        let mut others = BTreeSet::new();
-        for image in list_named_images(&build) {
+        let text = read_dockerfile(&build);
+        let mut others = Vec::new();
+        for (used_as, image) in list_named_images(&build, &text) {
             // An image that needs itself starts from its earlier version.
             match builders.get(&image).filter(|other| !is_based_on(builds, other, &name)) {
-                Some(base) => build.bases.insert(base.clone()),
-                None => others.insert(image),
-            };
+                Some(base) => build.bases.extend([base.clone()]),
+                None => others.push((used_as, image)),
+            }
         }
         let pull = build.options.iter().position(|(option, _)| *option == "pull");
         if let Some(pull) = pull.filter(|_| !build.bases.is_empty()) {
             build.options.remove(pull);
-            let unbuilt =
-                build.service_contexts.values().filter(|one| !build.bases.contains(&one.service));
-            others.extend(unbuilt.map(|one| with_tag(&one.image)));
-            build.pulls = others;
+            build.pulls = list_pulls(&build, &text, others);
         }
         builds.insert(name, build);
     }
 }
 
-/// Returns the names of the images that a build takes from its engine or a registry.
-fn list_named_images(build: &Build) -> BTreeSet<String> {
-    // The builder reports a Dockerfile that cannot be read.
+/// Returns an empty text for a Dockerfile that cannot be read, which the builder reports.
+fn read_dockerfile(build: &Build) -> String {
     let read =
         || skep_read::text(build.directory()?.join(&build.dockerfile), limit::COMPOSE_FILE).ok();
-    let text = build.inline.clone().or_else(read).unwrap_or_default();
-    let contexts = Vec::from_iter(build.list_contexts());
-    let replaced = contexts.iter().map(|(name, _)| *name);
+    build.inline.clone().or_else(read).unwrap_or_default()
+}
+
+/// Returns the images that a build takes from its engine or a registry, each after its name in the Dockerfile.
+fn list_named_images(build: &Build, dockerfile: &str) -> Vec<(String, String)> {
+    let replaced = build.list_contexts().map(|(name, _)| name);
     let replaced = replaced.chain(build.service_contexts.keys().map(String::as_str));
     let replaced: BTreeSet<_> = replaced.map(with_tag).collect();
-    let used = find_references(&text, &build.arguments).into_iter().filter(|one| !one.is_stage);
+    let used =
+        find_references(dockerfile, &build.arguments).into_iter().filter(|one| !one.is_stage);
     let used = used.map(|one| with_tag(&one.name)).filter(|name| !replaced.contains(name));
-    let given = contexts.iter().filter_map(|(_, value)| value.strip_prefix("docker-image://"));
-    used.chain(given.map(with_tag)).filter(|name| is_name(name)).collect()
+    let given = build.list_contexts().filter_map(|(name, source)| {
+        Some((with_tag(name), with_tag(source.strip_prefix("docker-image://")?)))
+    });
+    used.map(|name| (name.clone(), name)).chain(given).filter(|(_, image)| is_name(image)).collect()
+}
+
+/// Returns the images that the build's target needs, among `named` and those of services that are not built.
+fn list_pulls(build: &Build, dockerfile: &str, named: Vec<(String, String)>) -> BTreeSet<String> {
+    let target = build.options.iter().find(|(option, _)| *option == "target");
+    let target = target.map(|(_, stage)| stage.as_str()).filter(|stage| !stage.is_empty());
+    let unneeded = find_unneeded_names(dockerfile, &build.arguments, target);
+    let unbuilt =
+        build.service_contexts.iter().filter(|(_, one)| !build.bases.contains(&one.service));
+    let unbuilt = unbuilt.map(|(name, one)| (with_tag(name), with_tag(&one.image)));
+    let all = named.into_iter().chain(unbuilt);
+    all.filter(|(used_as, _)| !unneeded.contains(used_as)).map(|(_, image)| image).collect()
 }
 
 /// Whether a service is `other`, or its build needs that of `other` through any others.

@@ -5,7 +5,10 @@ use std::{
     ops::Range,
 };
 
-use crate::stack::interpolate::{Environment, substitute_text};
+use crate::{
+    spec::image::with_tag,
+    stack::interpolate::{Environment, substitute_text},
+};
 
 /// A word with its position in the file.
 type Word<'t> = (usize, &'t str);
@@ -19,8 +22,51 @@ pub(super) struct Reference {
     pub(super) is_stage: bool,
 }
 
+/// A `FROM` instruction with those that follow it.
+struct Stage {
+    name: Option<String>,
+    references: Vec<Reference>,
+}
+
+impl Stage {
+    fn is_called(&self, name: &str) -> bool {
+        self.name.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(name))
+    }
+}
+
 /// Returns the references of `FROM`, `COPY --from` and `RUN --mount`. `arguments` are those of the build.
 pub(super) fn find_references(text: &str, arguments: &BTreeMap<String, String>) -> Vec<Reference> {
+    parse_stages(text, arguments).into_iter().flat_map(|stage| stage.references).collect()
+}
+
+/// Returns the names that occur only in stages that `target`, or else the last stage, does not need.
+pub(super) fn find_unneeded_names(
+    text: &str,
+    arguments: &BTreeMap<String, String>,
+    target: Option<&str>,
+) -> BTreeSet<String> {
+    let stages = parse_stages(text, arguments);
+    let last = stages.iter().rposition(|stage| target.is_none_or(|name| stage.is_called(name)));
+    let mut needed = BTreeSet::from_iter(last);
+    let mut used = BTreeSet::new();
+    let mut unused = BTreeSet::new();
+    // A stage only refers to earlier ones.
+    for (place, stage) in stages.iter().enumerate().rev() {
+        let names = stage.references.iter().map(|one| with_tag(&one.name));
+        if !needed.contains(&place) {
+            unused.extend(names);
+            continue;
+        }
+        used.extend(names);
+        for Reference { name, .. } in &stage.references {
+            let earlier = stages[..place].iter().rposition(|other| other.is_called(name));
+            needed.extend(earlier.or_else(|| name.parse().ok()));
+        }
+    }
+    &unused - &used
+}
+
+fn parse_stages(text: &str, arguments: &BTreeMap<String, String>) -> Vec<Stage> {
     let none = BTreeMap::new();
     let budget = Environment::new(&none);
     let expand = |word: &str, variables: &BTreeMap<String, String>| {
@@ -29,17 +75,16 @@ pub(super) fn find_references(text: &str, arguments: &BTreeMap<String, String>) 
     };
     // Only those before the first stage count in the name of an image.
     let mut variables = BTreeMap::new();
-    let mut has_stage = false;
-    let mut stages = BTreeSet::from(["scratch".to_owned()]);
-    let mut references = Vec::new();
+    let mut names = BTreeSet::from(["scratch".to_owned()]);
+    let mut stages: Vec<Stage> = Vec::new();
     for words in split_instructions(text) {
         let Some(((_, verb), words)) = words.split_first() else { continue };
         let (flags, operands) =
             words.split_at(words.iter().take_while(|(_, word)| word.starts_with("--")).count());
         let mut found = Vec::new();
-        let mut stage = None;
+        let mut own_name = None;
         match verb.to_ascii_uppercase().as_str() {
-            "ARG" if !has_stage => {
+            "ARG" if stages.is_empty() => {
                 for (_, word) in words {
                     let (name, default) = word.split_once('=').unwrap_or((word, ""));
                     let value =
@@ -48,21 +93,22 @@ pub(super) fn find_references(text: &str, arguments: &BTreeMap<String, String>) 
                 }
             }
             "FROM" => {
-                has_stage = true;
                 found.extend(operands.first().copied());
-                stage = operands.get(2).map(|(_, name)| name.to_ascii_lowercase());
+                own_name = operands.get(2).map(|(_, name)| name.to_ascii_lowercase());
+                stages.push(Stage { name: own_name.clone(), references: Vec::new() });
             }
             _ => found.extend(flags.iter().filter_map(find_source)),
         }
+        let Some(stage) = stages.last_mut() else { continue };
         for (at, word) in found {
             let Some(name) = expand(word, &variables) else { continue };
             let is_stage =
-                stages.contains(&name.to_ascii_lowercase()) || name.parse::<u32>().is_ok();
-            references.push(Reference { span: at..at + word.len(), name, is_stage });
+                names.contains(&name.to_ascii_lowercase()) || name.parse::<u32>().is_ok();
+            stage.references.push(Reference { span: at..at + word.len(), name, is_stage });
         }
-        stages.extend(stage);
+        names.extend(own_name);
     }
-    references
+    stages
 }
 
 /// Returns the value of `from` in a flag.
@@ -134,6 +180,12 @@ mod tests {
                 prop_assert!(span.start >= end && text.get(span.clone()).is_some());
                 end = span.end;
             }
+        }
+
+        #[test]
+        fn the_last_stage_is_always_needed(text in r"(\nFROM [a-c0-9]( AS [a-c])?|\nCOPY --from=[a-c0-9]){0,12}") {
+            let text = format!("{text}\nFROM b");
+            prop_assert!(!find_unneeded_names(&text, &BTreeMap::new(), None).contains("b:latest"));
         }
     }
 }
