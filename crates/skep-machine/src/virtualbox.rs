@@ -301,7 +301,7 @@ impl Networking for VirtualBoxDriver {
         id: &MachineId,
         ports: &[Port],
     ) -> Result<Vec<Port>, MachineError> {
-        Box::pin(self.list_unforwarded(&self.paths(id), ports)).await
+        Box::pin(self.list_unforwarded(&self.paths(id), ports, &CancellationToken::new())).await
     }
 }
 

@@ -198,9 +198,14 @@ pub(crate) async fn a_published_port_answers_now_and_after_a_start(bench: &Bench
 }
 
 async fn a_closed_port_of_localhost_is_listed(bench: &Bench, id: &MachineId) {
-    let free = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap().local_addr().unwrap();
+    let other_program = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
+    let free = other_program.local_addr().unwrap();
     let ports: [Port; 1] = [format!("{}:8080", free.port()).parse().unwrap()];
+    // Without a step in the plan, the user would get no warning that it is taken.
+    let taken = bench.driver.list_unpublished(id, &ports).await.unwrap();
+    drop(other_program);
     let closed = bench.driver.list_unpublished(id, &ports).await.unwrap();
+    assert_eq!(taken, closed);
     bench.driver.publish(id, &ports, bench.context()).await.unwrap();
     bench.driver.publish_at_localhost(id, &ports, bench.context()).await.unwrap();
     if std::net::TcpStream::connect(free).is_ok() {

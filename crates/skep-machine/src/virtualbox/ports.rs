@@ -18,7 +18,7 @@ impl VirtualBoxDriver {
         Context { events, cancel, .. }: Context<'_>,
     ) -> Result<(), MachineError> {
         let uuid = paths.record()?.uuid;
-        for port in self.list_without_rule(paths, ports, cancel).await? {
+        for port in self.list_unforwarded(paths, ports, cancel).await? {
             // VirtualBox accepts a rule for a port that is taken, and forwards nothing.
             if localhost::can_publish(port, events) {
                 self.vbox
@@ -30,21 +30,8 @@ impl VirtualBoxDriver {
         Ok(())
     }
 
-    /// Returns the `ports` of 127.0.0.1 that are free, and not forwarded to a machine.
+    /// Returns the `ports` of 127.0.0.1 that are not forwarded to a machine.
     pub(super) async fn list_unforwarded(
-        &self,
-        paths: &MachinePaths,
-        ports: &[Port],
-    ) -> Result<Vec<Port>, MachineError> {
-        let mut free = ports.to_vec();
-        free.retain(|port| localhost::try_bind(*port).is_ok());
-        if free.is_empty() {
-            return Ok(free);
-        }
-        self.list_without_rule(paths, &free, &CancellationToken::new()).await
-    }
-
-    async fn list_without_rule(
         &self,
         paths: &MachinePaths,
         ports: &[Port],
