@@ -149,9 +149,10 @@ fn restarts_of_engines_end_no_server(lab: &Lab) {
     lab.skep("machine restart manager2").succeeds();
     assert_eq!(replicas(), "2/2\n2/2 (max 1 per node)\n");
 
-    // A restart without skep is reported. It is that of the only manager: Swarm marks any other node as down if its restart
-    // takes 15 s, and then replaces its tasks.
-    inside(lab, "manager1", "sudo sv -w 60 restart docker").succeeds();
+    // A server that ends without skep is reported. A restart of its engine sends this signal, too, but after a slow one
+    // Swarm replaces the task.
+    let stop = "docker kill --signal TERM $(docker ps --quiet --filter name=s_two)";
+    inside(lab, "manager1", stop).succeeds();
     until_says(lab, "status", "s_two: 1 out of 2 tasks; the others have ended");
     lab.skep("plan --detailed-exitcode --file").args([&file]).exits(4);
     deploy().exits(4).says("--force s_");
