@@ -238,7 +238,7 @@ fn a_locked_swarm_stays_alive(lab: &Lab) {
     until("the managers with a leader", || {
         (lab.skep("swarm status").ends().code == Some(0)).then_some(())
     });
-    assert_eq!(ids(&all_ready(lab, &THREE)), ids(&before));
+    assert_eq!(ids(&ready_soon(lab, &THREE)), ids(&before));
     assert!(lab.skep("service ls").succeeds().stdout.contains("kept"));
 
     lab.skep("swarm update --autolock=false").succeeds();
@@ -254,7 +254,7 @@ fn a_locked_swarm_stays_alive(lab: &Lab) {
         let heard = |node: &Node| matches!(node.manager.as_deref(), Some("leader" | "reachable"));
         nodes(lab).values().all(heard).then_some(())
     });
-    assert_eq!(ids(&all_ready(lab, &THREE)), ids(&before));
+    assert_eq!(ids(&ready_soon(lab, &THREE)), ids(&before));
 }
 
 pub(crate) fn a_manager_that_lost_its_disk_is_replaced() {
