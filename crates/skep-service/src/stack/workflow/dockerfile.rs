@@ -75,14 +75,13 @@ fn parse_stages(text: &str, arguments: &BTreeMap<String, String>) -> Vec<Stage> 
     };
     // Only those before the first stage count in the name of an image.
     let mut variables = BTreeMap::new();
-    let mut names = BTreeSet::from(["scratch".to_owned()]);
     let mut stages: Vec<Stage> = Vec::new();
     for words in split_instructions(text) {
         let Some(((_, verb), words)) = words.split_first() else { continue };
         let (flags, operands) =
             words.split_at(words.iter().take_while(|(_, word)| word.starts_with("--")).count());
         let mut found = Vec::new();
-        let mut own_name = None;
+        let mut new_stage = None;
         match verb.to_ascii_uppercase().as_str() {
             "ARG" if stages.is_empty() => {
                 for (_, word) in words {
@@ -94,19 +93,24 @@ fn parse_stages(text: &str, arguments: &BTreeMap<String, String>) -> Vec<Stage> 
             }
             "FROM" => {
                 found.extend(operands.first().copied());
-                own_name = operands.get(2).map(|(_, name)| name.to_ascii_lowercase());
-                stages.push(Stage { name: own_name.clone(), references: Vec::new() });
+                let name = operands.get(2).map(|(_, name)| (*name).to_owned());
+                new_stage = Some(Stage { name, references: Vec::new() });
             }
             _ => found.extend(flags.iter().filter_map(find_source)),
         }
-        let Some(stage) = stages.last_mut() else { continue };
+        let mut references = Vec::new();
         for (at, word) in found {
             let Some(name) = expand(word, &variables) else { continue };
-            let is_stage =
-                names.contains(&name.to_ascii_lowercase()) || name.parse::<u32>().is_ok();
-            stage.references.push(Reference { span: at..at + word.len(), name, is_stage });
+            let is_stage = name.eq_ignore_ascii_case("scratch")
+                || stages.iter().any(|stage| stage.is_called(&name))
+                || name.parse::<u32>().is_ok();
+            references.push(Reference { span: at..at + word.len(), name, is_stage });
         }
-        names.extend(own_name);
+        // Only now, because `FROM node AS node` refers to the image.
+        stages.extend(new_stage);
+        if let Some(stage) = stages.last_mut() {
+            stage.references.extend(references);
+        }
     }
     stages
 }
