@@ -16,6 +16,7 @@ mod history;
 mod images;
 mod pins;
 mod processors;
+mod unreached;
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
@@ -207,6 +208,8 @@ impl Deployment {
             .with_local_images(choices.iter().map(images::ImageChoice::to_entry).collect());
         let mut plan = Box::pin(stacks.plan(&project, self.resolve, cancel)).await?;
         plan.restart_dependents(&self.workflow);
+        let desired = pins::list_desired(&project, Some(&current));
+        Box::pin(unreached::check_new_images(&desired, &plan, &current, cancel)).await?;
         needs.transfers =
             Box::pin(images::plan_transfers(&choices, &plan, access, &mut warnings, cancel))
                 .await?;

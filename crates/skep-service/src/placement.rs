@@ -115,7 +115,7 @@ impl fmt::Display for Site {
 
 /// Each node with its obstacles for the next task of `service`, in natural order of names. `tasks`
 /// are those of all services, because their reservations and ports count.
-pub(crate) fn evaluate_nodes(service: &Service, nodes: &[Node], tasks: &[Task]) -> Vec<Site> {
+pub fn evaluate_nodes(service: &Service, nodes: &[Node], tasks: &[Task]) -> Vec<Site> {
     let mut sites: Vec<Site> = nodes
         .iter()
         .map(|node| {
