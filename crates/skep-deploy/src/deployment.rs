@@ -145,6 +145,11 @@ impl Deployment {
         &self.workflow
     }
 
+    /// Returns whether nodes that join need a deployment, even if the stack has not changed.
+    pub fn prepares_new_nodes(&self) -> bool {
+        !self.options.credentials.is_empty()
+    }
+
     /// Returns a client for the swarm of `access`, with the options of this deployment.
     pub fn connect(&self, access: &SwarmAccess) -> Stacks {
         let stacks = Stacks::new(&access.manager).with_pruning(self.options.prunes);

@@ -124,6 +124,10 @@ pub(crate) struct WrittenStack {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(extend("default" = true))]
     pub(crate) pin_volumes: Option<bool>,
+    /// Whether the nodes get the credentials of `docker login`, to pull private images.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(extend("default" = false))]
+    pub(crate) registry_auth: bool,
 }
 
 /// The program whose reading of Compose files counts.

@@ -21,10 +21,12 @@ mod discover;
 pub mod file;
 mod load;
 mod origin;
+mod user;
 
 pub use self::{
     cluster::{Certificates, ClusterSpec, Nodes, resolve_mounts},
     discover::{Description, describe_directory, find_nearest, inspect_directory},
-    load::{ClusterFile, UserEnvironment},
+    load::ClusterFile,
     origin::{find_other_origin, record_origin},
+    user::UserEnvironment,
 };

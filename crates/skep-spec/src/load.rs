@@ -1,5 +1,7 @@
 //! Converts a cluster file, with the files that it names, to a spec.
 
+mod credentials;
+
 use std::{
     collections::BTreeMap,
     io,
@@ -24,6 +26,7 @@ use crate::{
         Address, File, FileError, Machine, Node, Nodes, WrittenRules, WrittenStack, parse_stacks,
     },
     resolve_mounts,
+    user::UserEnvironment,
 };
 
 /// Maximum size of a provisioning script.
@@ -37,15 +40,6 @@ pub struct ClusterFile {
     stacks: BTreeMap<String, WrittenStack>,
     engine_versions: EngineVersions,
     options: LoadOptions,
-}
-
-/// The parts of the user's environment that a cluster file can refer to.
-#[derive(Debug, Clone, Copy)]
-pub struct UserEnvironment<'a> {
-    /// The variables for Compose files.
-    pub variables: &'a BTreeMap<String, String>,
-    /// The directory for `~` in the configuration of `ssh`.
-    pub home_directory: Option<&'a Path>,
 }
 
 impl ClusterFile {
@@ -157,7 +151,12 @@ impl ClusterFile {
             Some(paths) => Certificates::Exactly(self.read_certificates(paths, home, context)?),
         };
         let drivers = [file.driver, record.as_ref().map(|record| record.driver)];
-        let deployments = self.read_stacks(drivers, environment.variables, context)?;
+        let mut deployments = self.read_stacks(drivers, environment.variables, context)?;
+        for (deployment, stack) in deployments.iter_mut().zip(self.stacks.values()) {
+            if stack.registry_auth {
+                credentials::add_credentials(deployment, environment, context).await?;
+            }
+        }
         let mut nodes =
             file.nodes_for(record.as_ref()).map_err(|error| refuse(error.to_string()))?;
         let mut scripts = BTreeMap::new();
@@ -331,7 +330,10 @@ mod tests {
         let path = directory.join("skep.toml");
         fs::write(&path, text).unwrap();
         let home = Home::open(Settings::of_test(directory)).unwrap();
-        let variables = BTreeMap::from([("TAG".to_owned(), "1.26".to_owned())]);
+        let variables = BTreeMap::from([
+            ("TAG".to_owned(), "1.26".to_owned()),
+            ("DOCKER_AUTH_CONFIG".into(), r#"{"auths": {"ghcr.io": {"auth": "YTpi"}}}"#.into()),
+        ]);
         let environment = UserEnvironment { variables: &variables, home_directory: None };
         let events = Events::none();
         let cancel = CancellationToken::new();
@@ -374,6 +376,24 @@ mod tests {
         for text in [text, &expanded.unwrap()] {
             let spec = load_spec(directory.path(), text).await.unwrap();
             assert_eq!(spec.stacks.unwrap()[0].services[0].image, "nginx:1.26");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_existing_logins_are_passed_and_only_on_request() {
+        let directory = tempfile::tempdir().unwrap();
+        let compose = "services: {a: {image: ghcr.io/a}, b: {image: quay.io/b}, c: {build: .}}";
+        fs::write(directory.path().join("a.yaml"), compose).unwrap();
+        fs::write(directory.path().join("Dockerfile"), "FROM scratch").unwrap();
+        for (key, registries, marked) in
+            [("", vec![], 0), ("registry-auth = true", vec!["ghcr.io"], 2)]
+        {
+            let text = format!("[stack.shop]\ncompose = ['a.yaml']\n{key}");
+            let spec = load_spec(directory.path(), &text).await.unwrap();
+            assert_eq!(Vec::from_iter(spec.deployments[0].options.credentials.keys()), registries);
+            let services = spec.stacks.iter().flatten().flat_map(|project| &project.services);
+            let labels = services.filter_map(|one| one.spec["Labels"].get("skep.registry-auth"));
+            assert_eq!(labels.count(), marked);
         }
     }
 

@@ -117,6 +117,8 @@ pub(crate) async fn preview_of(
     let mut additional = Vec::new();
     let mut updates = Vec::new();
     let is_new = found.machines.is_empty();
+    let has_new_nodes =
+        steps.iter().any(|step| matches!(step, Step::Make { .. } | Step::Join { .. }));
     let stacks = spec.stacks.as_deref().unwrap_or_default();
     for project in stacks {
         let mut deployment = describe_deployment(project, spec, target);
@@ -130,6 +132,9 @@ pub(crate) async fn preview_of(
         changes
             .extend((changes.is_empty() && !needs.is_empty()).then(|| "prepare the nodes".into()));
         additional.extend(needs);
+        if changes.is_empty() && has_new_nodes && deployment.prepares_new_nodes() {
+            changes.push("prepare the new nodes".into());
+        }
         if !changes.is_empty() {
             services.push(Step::Stack { stack: project.stack.clone(), changes });
         }
@@ -146,6 +151,7 @@ pub(crate) async fn preview_of(
         }
         _ => Vec::new(),
     };
+    services.extend(plan_new_credentials(spec, &unhealthy));
     if spec.stacks.is_some() {
         let is_unwanted = |stack: &&String| !stacks.iter().any(|project| project.stack == **stack);
         let known = cluster.iter().flat_map(|cluster| &cluster.record().stacks);
@@ -170,6 +176,23 @@ pub(crate) async fn preview_of(
         .chain(phases.for_swarm(target, &[]));
     let operations = phases.flat_map(|phase| phase.operations).collect();
     Ok(Preview { plan, unhealthy, warnings, additional, operations, updates })
+}
+
+/// Returns a step for each stack whose nodes cannot pull an image, perhaps because their credentials have expired. Other
+/// unchanged stacks get none: the update that carries credentials replaces the version for a rollback.
+fn plan_new_credentials(spec: &ClusterSpec, unhealthy: &[UnhealthyService]) -> Vec<Step> {
+    let lacks_image = |name: &str| {
+        unhealthy.iter().any(|one| one.service == name && one.cause.contains("No such image"))
+    };
+    let due = spec.deployments.iter().filter(|one| {
+        !one.options.credentials.is_empty()
+            && one.project.services.iter().any(|service| lacks_image(&service.name))
+    });
+    due.map(|one| Step::Stack {
+        stack: one.project.stack.clone(),
+        changes: vec!["pass the registry credentials to the nodes".into()],
+    })
+    .collect()
 }
 
 /// Returns the operations of a plan that have no [`Step`]. Copies that cannot be planned yet are announced when they run.

@@ -103,11 +103,9 @@ pub(in crate::commands) async fn fallen_short(
     let lacking = short.cause.as_ref().and_then(Cause::missing_image);
     match short.reason {
         Reason::Removed => failure,
-        _ if lacking.is_some() => failure.with_fix(format!(
-            "`skep image load{option} {}` copies the image from this host to every machine; the swarm \
-             then starts the tasks, and `skep service watch{option} {name}` waits for them",
-            lacking.unwrap_or_default()
-        )),
+        _ if lacking.is_some() => {
+            failure.with_fix(image_advice(context, name, lacking.unwrap_or_default()))
+        }
         Reason::RolledBack(_) => failure.with_fix(format!(
             "the previous version runs again; `skep service ps{option} {name}` shows the tasks"
         )),
@@ -136,6 +134,25 @@ pub(in crate::commands) async fn fallen_short(
             "correct the cause above; `skep service ps{option} {name}` shows the tasks, and `skep \
              service watch{option} {name}` waits again: the swarm keeps trying"
         )),
+    }
+}
+
+/// How nodes get an image that they lack.
+fn image_advice(context: &Context, service: &str, image: &str) -> String {
+    const PRIVATE: &str = "a private image needs a current `docker login`, and `registry-auth = true` in its stack of \
+                           skep.toml, or --with-registry-auth";
+    if context.global.engine.is_some() {
+        return format!("push {image} to a registry that the nodes reach; {PRIVATE}");
+    }
+    let option = selecting_options(context);
+    let load = format!(
+        "`skep image load{option} {image}` copies the image from this host to every machine; the swarm \
+         then starts the tasks, and `skep service watch{option} {service}` waits for them"
+    );
+    if image.starts_with(skep_service::stack::NO_REGISTRY) {
+        load
+    } else {
+        format!("{load}; {PRIVATE}")
     }
 }
 

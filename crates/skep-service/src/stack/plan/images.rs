@@ -117,7 +117,8 @@ impl Stacks {
                 }
                 Some(Err(error)) => obstacles.push(new_obstacle(
                     format!("{}: {error}", wanted.name),
-                    "correct `image`; credentials are sent with --with-registry-auth",
+                    "correct `image`; a private one needs a current `docker login`, and `registry-auth = true` in its \
+                     stack of the cluster file, or --with-registry-auth",
                 )),
             }
             specs.push(spec);
