@@ -20,7 +20,7 @@ use secrecy::SecretString;
 use serde_json::{Map, Value};
 use skep_data::volumes::{Volume, VolumeMove, VolumePlace};
 use skep_deploy::{
-    deployment::{Deployment, ImageBuilds, Preparations, VolumePin},
+    deployment::{BindCopy, Deployment, ImageBuilds, Preparations, VolumePin},
     images::{ImageCopy, ImageSource, ImageTransfer},
     rollout::{DeployPhase, Rollout, ServiceRestart},
 };
@@ -292,6 +292,8 @@ pub enum Operation {
     RemoveVolume(Box<Volume>),
     /// Creates a directory of this host that a service binds.
     CreateDirectory(PathBuf),
+    /// Copies files that a service binds to nodes without a mount.
+    CopyBind(Box<BindCopy>),
 
     /// Creates and updates the objects of a stack.
     ApplyStack(Arc<Rollout>),
@@ -352,7 +354,8 @@ impl Operation {
 
     /// Returns the operations that a stack needs before its objects change.
     pub fn of_preparations(needs: &Preparations) -> Vec<Self> {
-        needs.list_phases().into_iter().map(Self::from).collect()
+        let copies = needs.copies.iter().map(|copy| Self::CopyBind(Box::new(copy.clone())));
+        needs.list_phases().into_iter().map(Self::from).chain(copies).collect()
     }
 
     /// Returns its steps, such as `~ stop worker1`, each with its consequence, if any. An operation that only waits, or

@@ -9,6 +9,7 @@
 //!
 //! A [`Rollout`](crate::rollout::Rollout) has the phases for such a plan.
 
+mod bind_copies;
 mod binds;
 mod build;
 mod data;
@@ -33,11 +34,13 @@ use skep_service::{
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::bind_copies::remove_old_copies;
 pub(crate) use self::build::Builder;
 pub(crate) use self::history::record_deployment;
 pub use self::{
-    binds::list_host_binds, build::ImageBuilds, data::warn_of_new_anonymous_volumes,
-    history::plan_rollback, images::remove_old_images, pins::VolumePin,
+    bind_copies::BindCopy, binds::list_host_binds, build::ImageBuilds,
+    data::warn_of_new_anonymous_volumes, history::plan_rollback, images::remove_old_images,
+    pins::VolumePin,
 };
 use crate::images::{ImageSource, ImageTransfer};
 
@@ -69,6 +72,9 @@ pub struct DeployOptions {
     pub timeout: Option<Duration>,
     /// Values of `X-Registry-Auth` by the host of their registry. The nodes get them to pull images.
     pub credentials: BTreeMap<String, SecretString>,
+    /// Whether read-only binds of this host's files are copied to the nodes, unless a mount has them. The caller then
+    /// runs [`Preparations::copies`].
+    pub copies_binds: bool,
 }
 
 /// The parts of a cluster's desired state that concern its stacks.
@@ -97,6 +103,8 @@ pub struct Preparations {
     pub pins: Vec<VolumePin>,
     /// Bound directories that do not exist on this host.
     pub directories: Vec<PathBuf>,
+    /// Bound files that nodes lack.
+    pub copies: Vec<BindCopy>,
     /// Services that Swarm may move away from their data, each with these volumes.
     pub unpinned: Vec<(String, String)>,
     /// The data that new tasks would lack.
@@ -148,6 +156,8 @@ impl Deployment {
     /// Returns whether nodes that join need a deployment, even if the stack has not changed.
     pub fn prepares_new_nodes(&self) -> bool {
         !self.options.credentials.is_empty()
+            || self.options.copies_binds
+                && !list_host_binds(&self.project, &self.workflow).is_empty()
     }
 
     /// Returns a client for the swarm of `access`, with the options of this deployment.
@@ -195,9 +205,20 @@ impl Deployment {
         let mut needs = Preparations::default();
         let mut warnings = Vec::new();
         if let Some(cluster) = &access.cluster {
-            needs.directories =
+            needs =
                 Box::pin(self.resolve_binds(&mut project, cluster.record(), Some(access), cancel))
                     .await?;
+            if !needs.copies.is_empty() {
+                let stack = &project.stack;
+                Box::pin(bind_copies::plan_copies(
+                    stack,
+                    &mut needs,
+                    &mut warnings,
+                    access,
+                    cancel,
+                ))
+                .await?;
+            }
         }
         let (built, builds) =
             Box::pin(build::find_built(&self.builds, host, Some(access), cancel)).await?;
@@ -233,13 +254,12 @@ impl Deployment {
         host: &HostEngine,
         context: Context<'_>,
     ) -> Result<Preparations, ClusterError> {
+        let of_binds =
+            self.resolve_binds(&mut self.project.clone(), record, None, context.cancel).await?;
         Ok(Preparations {
-            directories: self
-                .resolve_binds(&mut self.project.clone(), record, None, context.cancel)
-                .await?,
             builds: build::find_built(&self.builds, host, None, context.cancel).await?.1,
             pins: self.list_new_pins(),
-            ..Preparations::default()
+            ..of_binds
         })
     }
 }

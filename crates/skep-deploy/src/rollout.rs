@@ -28,8 +28,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     deployment::{
-        Deployment, ImageBuilds, Preparations, VolumePin, record_deployment, remove_old_images,
-        warn_of_new_anonymous_volumes,
+        Deployment, ImageBuilds, Preparations, VolumePin, record_deployment, remove_old_copies,
+        remove_old_images, warn_of_new_anonymous_volumes,
     },
     images::{ImageSource, ImageTransfer},
 };
@@ -50,7 +50,7 @@ pub enum DeployPhase {
 }
 
 impl Preparations {
-    /// Returns the phases that precede any change of a service.
+    /// Returns the phases that precede any change of a service, except the [`copies`](Self::copies).
     pub fn list_phases(&self) -> Vec<DeployPhase> {
         let Self { builds, transfers, pins, directories, .. } = self.clone();
         let builds = builds.into_iter().map(|builds| DeployPhase::Build(builds.into()));
@@ -227,7 +227,7 @@ impl Rollout {
         if broken.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(broken)) }
     }
 
-    /// Removes the services, secrets, configs and images that neither the files nor a rollback need.
+    /// Removes the services, secrets, configs, images and copied binds that neither the files nor a rollback need.
     ///
     /// # Errors
     /// [`ClusterError::Stack`], [`ClusterError::Engine`].
@@ -242,6 +242,9 @@ impl Rollout {
         }
         self.progress().is_pruned = true;
         self.stacks.remove_old_versions(&self.plan, tell, cancel).await?;
+        if self.deployment.options.copies_binds {
+            remove_old_copies(&self.access, cancel).await?;
+        }
         remove_old_images(&self.access, &self.plan, cancel).await
     }
 

@@ -128,6 +128,10 @@ pub(crate) struct WrittenStack {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(extend("default" = false))]
     pub(crate) registry_auth: bool,
+    /// Whether read-only binds of the project's files are copied to nodes that have no mount of them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(extend("default" = false))]
+    pub(crate) copy_binds: bool,
 }
 
 /// The program whose reading of Compose files counts.

@@ -237,6 +237,7 @@ impl ClusterFile {
             project.warnings.iter().for_each(|warning| context.events.warn("", warning.as_str()));
             let mut deployment = Deployment::new(project, workflow);
             deployment.pins_volumes = stack.pin_volumes.unwrap_or(true);
+            deployment.options.copies_binds = stack.copy_binds;
             deployments.push(deployment);
         }
         Ok(deployments)

@@ -292,6 +292,9 @@ impl Run<'_> {
             Operation::CreateDirectory(path) => boxed(async move {
                 std::fs::create_dir_all(path).map_err(ClusterError::of_file("create", path))
             }),
+            Operation::CopyBind(copy) => {
+                boxed(async move { copy.run(&executor.reach_nodes().await?, context).await })
+            }
 
             Operation::ApplyStack(rollout) => {
                 let host = executor.host()?;

@@ -283,6 +283,7 @@ impl Executor<'_> {
             | Operation::SendImage(_)
             | Operation::PinVolumes(_)
             | Operation::CreateDirectory(_)
+            | Operation::CopyBind(_)
             | Operation::ApplyStack(_)
             | Operation::AwaitStack(_)
             | Operation::PruneStack(_)

@@ -11,7 +11,7 @@ use skep_deploy::{
 use skep_service::{api::Id, stack::Stacks};
 
 use super::{Executor, Observer, Run, locks::HeldLocks, services::settle_others};
-use crate::operation::Phase;
+use crate::operation::{Operation, Order, Phase};
 
 impl Executor<'_> {
     /// Runs the phases that precede any change of a service.
@@ -36,7 +36,7 @@ impl Executor<'_> {
             return Err(ClusterError::Build { service: builds.services().join(", "), output });
         }
         rollout.check_answers()?;
-        let preparations = Phase::of_deployment(rollout.needs().list_phases());
+        let preparations = Phase::new(Order::Sequence, Operation::of_preparations(rollout.needs()));
         self.run_holding(&[preparations], HeldLocks::default(), observer).await?;
         Ok(rollout)
     }

@@ -412,6 +412,10 @@ impl Operation {
             Self::CreateDirectory(path) => {
                 step(format!("+ create {} on this host", path.display()), "")
             }
+            Self::CopyBind(copy) => {
+                let nodes = Vec::from_iter(copy.nodes().into_iter().map(str::to_owned));
+                step(format!("+ copy {} to {}", copy.name(), name_all(&nodes)), "")
+            }
 
             // `DeployStack` shows them.
             Self::ApplyStack(_) | Self::AwaitStack(_) | Self::PruneStack(_) => {

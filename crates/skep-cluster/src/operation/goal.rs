@@ -166,6 +166,7 @@ impl Operation {
             | Self::CopyVolume { .. }
             | Self::ImportVolume { .. }
             | Self::CreateDirectory(_)
+            | Self::CopyBind(_)
             | Self::ApplyStack(_)
             | Self::AwaitStack(_)
             | Self::PruneStack(_)

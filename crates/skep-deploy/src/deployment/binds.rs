@@ -1,4 +1,4 @@
-//! Binds of this host's paths, which nodes only have through the mounts of their machines.
+//! Binds of this host's paths, which nodes only have through the mounts of their machines, or as copies.
 
 use std::{
     collections::BTreeSet,
@@ -13,7 +13,7 @@ use skep_model::{Advice, Mount};
 use skep_service::stack::{Project, Workflow};
 use tokio_util::sync::CancellationToken;
 
-use super::Deployment;
+use super::{BindCopy, Deployment, Preparations};
 use crate::tree::{join_path, resolve_links};
 
 const MOUNTS: &str = "/TaskTemplate/ContainerSpec/Mounts";
@@ -39,25 +39,33 @@ fn find_in_machine(path: &Path, mounts: &[Mount]) -> Option<PathBuf> {
 }
 
 impl Deployment {
-    /// Replaces the sources of binds by their paths in the machines. Returns those that this host must create, as Compose does.
+    /// Replaces the sources of binds by their paths in the machines. Returns the directories that this host must create,
+    /// as Compose does, and all copies.
     pub(super) async fn resolve_binds(
         &self,
         project: &mut Project,
         record: &ClusterRecord,
         access: Option<&SwarmAccess>,
         cancel: &CancellationToken,
-    ) -> Result<Vec<PathBuf>, ClusterError> {
+    ) -> Result<Preparations, ClusterError> {
         let recorded = || {
             record.machines.iter().flat_map(|machine| record.mounts_of(machine)).cloned().collect()
         };
         let mounts = self.outlook.mounts.clone().unwrap_or_else(recorded);
-        let mut created = Vec::new();
+        let mut needs = Preparations::default();
         let mut unmounted = Vec::new();
         for path in list_host_binds(project, &self.workflow) {
             let inside = find_in_machine(&path, &mounts);
             if inside.as_ref() != Some(&path)
                 && mounts.iter().any(|mount| path.starts_with(&mount.machine))
             {
+                continue;
+            }
+            if inside.is_none() && self.options.copies_binds {
+                check_copyable(project, &path)?;
+                let copy = BindCopy::read(&path, &self.workflow.directory).await?;
+                replace_source(project, &path, &copy.path());
+                needs.copies.push(copy);
                 continue;
             }
             let Some(inside) = inside else {
@@ -69,18 +77,12 @@ impl Deployment {
                 unmounted.extend((!may_exist).then_some(path));
                 continue;
             };
-            let all = project
-                .services
-                .iter_mut()
-                .filter_map(|one| one.spec.pointer_mut(MOUNTS).and_then(Value::as_array_mut));
-            for mount in all.flatten().filter(|mount| {
-                mount["Source"].as_str().map(Path::new) == Some(&path) && inside != path
-            }) {
-                mount["Source"] = inside.to_string_lossy().into();
+            if inside != path {
+                replace_source(project, &path, &inside.to_string_lossy());
             }
-            created.extend((!path.exists()).then_some(path));
+            needs.directories.extend((!path.exists()).then_some(path));
         }
-        if unmounted.is_empty() { Ok(created) } else { Err(self.refuse_binds(&unmounted, record)) }
+        if unmounted.is_empty() { Ok(needs) } else { Err(self.refuse_binds(&unmounted, record)) }
     }
 
     fn refuse_binds(&self, paths: &[PathBuf], record: &ClusterRecord) -> ClusterError {
@@ -89,10 +91,11 @@ impl Deployment {
         let text =
             format!("stack {stack} binds paths that only this host has: {}", listed.join(", "));
         if !record.driver.can_mount() {
-            return ClusterError::refusal(
-                text,
-                "use `configs` or a named volume, or copy the files into the image",
-            );
+            let fix = match self.outlook.is_owned {
+                true => format!("add `copy-binds = true` to [stack.{stack}] in the cluster file"),
+                false => "use `configs` or a named volume, or copy the files into the image".into(),
+            };
+            return ClusterError::refusal(text, fix);
         }
         let mounts = suggest_mounts(stack, &self.workflow.directory, paths);
         ClusterError::refusal(
@@ -110,6 +113,32 @@ impl Deployment {
             },
         )
     }
+}
+
+fn is_bind_of(mount: &Value, path: &Path) -> bool {
+    mount["Source"].as_str().map(Path::new) == Some(path)
+}
+
+fn replace_source(project: &mut Project, path: &Path, source: &str) {
+    let services = project.services.iter_mut();
+    let mounts = services.filter_map(|one| one.spec.pointer_mut(MOUNTS)?.as_array_mut()).flatten();
+    mounts
+        .filter(|mount| is_bind_of(mount, path))
+        .for_each(|mount| mount["Source"] = source.into());
+}
+
+/// Refuses a bind that a task can write to: each node would have other data, and lose it with the next change.
+fn check_copyable(project: &Project, path: &Path) -> Result<(), ClusterError> {
+    let is_written = |mount: &Value| is_bind_of(mount, path) && mount["ReadOnly"] != true;
+    let writer = project.services.iter().find(|one| {
+        one.spec.pointer(MOUNTS).and_then(Value::as_array).into_iter().flatten().any(is_written)
+    });
+    let Some(writer) = writer else { return Ok(()) };
+    let text =
+        format!("{} can write to {}, but the nodes only get a copy", writer.name, path.display());
+    let fix = "add `:ro` to the bind if its tasks only read it; otherwise replace it by a named volume, \
+               and import its files into that";
+    Err(ClusterError::refusal(text, fix))
 }
 
 /// Returns mounts for `paths`: the stack's directory for those in it, and no more than needed for others. A mount needs

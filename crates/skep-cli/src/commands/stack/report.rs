@@ -115,6 +115,7 @@ fn is_preparation(operation: &Operation) -> bool {
             | Operation::SendImage(_)
             | Operation::PinVolumes(_)
             | Operation::CreateDirectory(_)
+            | Operation::CopyBind(_)
     )
 }
 
