@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Mutex, OnceLock, PoisonError},
 };
 
@@ -25,25 +25,47 @@ static OF_SESSION: OnceLock<ClusterName> = OnceLock::new();
 /// The clusters that this command uses.
 static WORKED_ON: Mutex<BTreeSet<ClusterName>> = Mutex::new(BTreeSet::new());
 
-/// The cluster file in the current directory, or the nearest one above.
+/// The selected cluster's own file, such as `skep.prod.toml`.
+static OWN_FILE: OnceLock<PathBuf> = OnceLock::new();
+
+/// Makes a cluster's own file the one of this command, if it has one. A cluster that was created from another file stays
+/// with that.
+pub(crate) fn select_file(name: &ClusterName, home: impl FnOnce() -> Option<Home>) {
+    let found = std::env::current_dir().ok().and_then(|here| file::find_environment(&here, name));
+    let of_other = || ClusterRecord::load(&home()?, name).ok().flatten()?.of_file;
+    if let Some(path) = found.filter(|_| of_other().is_none()) {
+        // Fails only if it is already set to the same value.
+        let _ = OWN_FILE.set(path);
+    }
+}
+
+/// The selected cluster's own file, else the `skep.toml` in the current directory or the nearest one above.
 pub(crate) fn find_file() -> Option<PathBuf> {
-    file::find_nearest(&std::env::current_dir().ok()?)
+    OWN_FILE.get().cloned().or_else(|| file::find_nearest(&std::env::current_dir().ok()?))
 }
 
-/// The nearest cluster file, if it is not in the current directory.
+/// The cluster that the command's file describes, if it names one.
+pub(crate) fn cluster_of_file() -> Option<ClusterName> {
+    read_name(&find_file()?).ok().flatten()
+}
+
+fn read_name(path: &Path) -> Result<Option<ClusterName>, String> {
+    let wrong = |why: &dyn std::fmt::Display| format!("cannot read {}: {why}", path.display());
+    let text = skep_read::text(path, limit::RECORD).map_err(|error| wrong(&error))?;
+    File::name_in(&text).map_err(|error| wrong(&error))
+}
+
+/// The nearest `skep.toml`, if it is the command's file and not in the current directory.
 pub(crate) fn find_file_above() -> Option<PathBuf> {
-    find_file().filter(|path| path.starts_with(".."))
+    find_file().filter(|path| path.starts_with("..") && OWN_FILE.get().is_none())
 }
 
-/// The cluster of the current directory's file, if there is one, or the reason why it is unknown.
+/// The cluster of the nearest `skep.toml`, if there is one, or the reason why it is unknown.
 pub(crate) fn cluster_here() -> Result<Option<ClusterName>, String> {
     static HERE: OnceLock<Result<Option<ClusterName>, String>> = OnceLock::new();
     let read = || {
-        let Some(path) = find_file() else { return Ok(None) };
-        let wrong = |why: &dyn std::fmt::Display| format!("cannot read {}: {why}", path.display());
-        let text = skep_read::text(&path, limit::RECORD);
-        let name = File::name_in(&text.map_err(|error| wrong(&error))?);
-        name.map_err(|error| wrong(&error))
+        let nearest = std::env::current_dir().ok().and_then(|here| file::find_nearest(&here));
+        nearest.map_or(Ok(None), |path| read_name(&path))
     };
     HERE.get_or_init(read).clone()
 }
@@ -72,7 +94,8 @@ pub(crate) fn remember_chosen(home: &Home, of_session: Option<&ClusterName>) {
 
 /// Records the command's cluster for its advice. An only cluster needs no name.
 pub(crate) fn work_on(home: &Home, name: &ClusterName) {
-    if home.clusters().is_ok_and(|all| all != [name.clone()]) {
+    // Without the name, `skep.toml` would select another cluster.
+    if OWN_FILE.get().is_some() || home.clusters().is_ok_and(|all| all != [name.clone()]) {
         WORKED_ON.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
     }
 }

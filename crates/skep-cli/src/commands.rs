@@ -23,6 +23,7 @@ mod os;
 mod registry;
 mod rollouts;
 mod service;
+mod shared;
 mod snapshot;
 mod stack;
 mod standby;
@@ -58,6 +59,7 @@ use crate::{
 pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failure> {
     Flags::note(&context.command_line);
     Selectors::note(&context.global, &command);
+    Box::pin(shared::prepare_store(context, &command)).await?;
     match command {
         Command::Up(args) if args.watch => Box::pin(watch::run(context, &args)).await,
         Command::Up(args) => lifecycle::up(context, args).await,

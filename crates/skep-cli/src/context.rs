@@ -26,7 +26,7 @@ use skep_store::Layout;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::selection::check_chosen;
+pub(crate) use self::selection::{check_chosen, protected_error};
 use crate::{
     args::{Color, Command, Global, Os},
     cluster_name::remember_chosen,

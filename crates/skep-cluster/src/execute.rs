@@ -25,6 +25,7 @@ use skep_access::{
     Cluster, ClusterError, Home,
     connect::nodes::SwarmAccess,
     drivers,
+    shared::{self, SharedLock},
     state::survey::survey,
     store::{edit::update_record, locks, marks},
 };
@@ -37,6 +38,7 @@ use skep_model::{ClusterName, MachineName};
 use skep_recovery::diagnosis::clear_obsolete_marks;
 use skep_spec::{ClusterSpec, Nodes};
 use skep_store::Lock;
+use tokio_util::sync::CancellationToken;
 
 #[doc(hidden)]
 #[deprecated]
@@ -151,6 +153,7 @@ struct Locked {
     observed: Observed,
     /// `None` for a new cluster: the first command to create it has it to itself.
     lock: Option<Lock>,
+    shared: Option<SharedLock>,
 }
 
 /// Completes an interrupted removal, and then observes the cluster: a machine that is being removed must
@@ -161,6 +164,7 @@ async fn recover_and_observe(
     mut spec: ClusterSpec,
     context: Context<'_>,
 ) -> Result<Locked, ClusterError> {
+    let shared = shared::lock(home, name, context).await?;
     spec.replace_swarm |= unfinished::resume(home, name, context).await?;
     let lock_existing = || {
         let exists = home.layout().cluster(name).record().exists();
@@ -171,7 +175,7 @@ async fn recover_and_observe(
     drivers::emit_warnings(&observed.checks, context.events);
     // Another command may have created the cluster meanwhile.
     let lock = if lock.is_some() { lock } else { lock_existing()? };
-    Ok(Locked { spec, observed, lock })
+    Ok(Locked { spec, observed, lock, shared })
 }
 
 async fn execute_plan(
@@ -182,7 +186,8 @@ async fn execute_plan(
     on_rollout: RolloutObserver<'_>,
     context: Context<'_>,
 ) -> Result<Report, ClusterError> {
-    let Locked { spec, observed, lock } = locked;
+    let Locked { spec, observed, lock, shared: _shared } = locked;
+    let home = &home.clone().with_known_hosts(spec.known_hosts.clone());
     let spec = &spec;
     let observed = &observed;
     if spec.replace_swarm {
@@ -210,7 +215,12 @@ async fn execute_plan(
     let planned = first.iter().chain(&later).flat_map(|phase| &phase.operations);
     executor.note_shown(planned.chain(&additional).flat_map(Operation::list_goals));
     executor.note_shown(plan.steps.iter().cloned().map(Goal::from));
-    run_each(&executor, first).await?;
+    let assembled = run_each(&executor, first).await;
+    // A new cluster of hosts is shared from now on, also after a failure, which another store may have to repair.
+    let uncancelled = CancellationToken::new();
+    let shared = shared::lock(home, name, context.ended_by(&uncancelled)).await;
+    assembled?;
+    let _shared = shared?;
     let _lock = lock.map_or_else(|| locks::plan(home, name), Ok)?;
     let cluster = Cluster::open(home, name)?;
     let report = executor
@@ -248,6 +258,7 @@ async fn execute_plan(
     run_each(&executor, rest).await?;
     let cluster = Cluster::open(home, name)?;
     Box::pin(clear_obsolete_marks(&cluster, context.cancel)).await?;
+    shared::publish(home, name).await?;
     if assembles && !spec.engine_versions.is_empty() {
         check_engines(&survey(&cluster, context.cancel).await?, &spec.engine_versions, false)?;
     }

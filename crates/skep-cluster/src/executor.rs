@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A change claims its locks before it is planned, so that no other command alters what the plan has seen. Machines that
-//! only the plan names are locked right after it.
+//! only the plan names are locked right after it. The lock of a shared cluster comes first, and its hosts get the store's
+//! changes after each operation.
 //!
 //! Operations that depend on what an earlier one finds, such as the restart after a resize, go the same way.
 
@@ -208,6 +209,7 @@ impl<'a> Executor<'a> {
         plan: Pending<'_, Vec<Phase>>,
         observer: Observer<'_>,
     ) -> Result<(), ClusterError> {
+        let _shared = self.lock_shared().await?;
         let mut locks = HeldLocks::default();
         self.take_locks(claim, &mut locks).await?;
         let phases = plan.await?;
@@ -221,6 +223,7 @@ impl<'a> Executor<'a> {
         phases: &[Phase],
         observer: Observer<'_>,
     ) -> Result<(), ClusterError> {
+        let _shared = self.lock_shared().await?;
         self.compare_with_shown(phases)?;
         self.run_holding(phases, HeldLocks::default(), observer).await
     }
@@ -372,7 +375,7 @@ impl Run<'_> {
 
     fn run_operation<'o>(&'o self, operation: &'o Operation) -> Pending<'o, ()> {
         Box::pin(async move {
-            let output = self.dispatch(operation)?.await?;
+            let output = self.executor.run_and_publish(self.dispatch(operation)?).await?;
             (self.observer)(operation, output.downcast_ref() != Some(&false));
             lock(&self.executor.outputs).push(output);
             Ok(())

@@ -33,14 +33,14 @@
 //!
 //! | crate | modules |
 //! |---|---|
-//! | [`skep_access`] | [`store`], [`connect`], [`drivers`], [`error`], most of [`state`] |
+//! | [`skep_access`] | [`store`], [`shared`], [`connect`], [`drivers`], [`error`], most of [`state`] |
 //! | [`skep_data`] | [`volumes`] |
 //! | [`skep_deploy`] | [`rollout`], [`deployment`], [`images`], [`tasks`], [`watch`] |
 //! | [`skep_spec`] | [`spec`], [`file`](mod@file) |
 //! | [`skep_lifecycle`] | [`machines`], [`guard`], [`restarts`], [`certificates`], [`snapshots`], [`upgrade`], [`import`] |
 //! | [`skep_recovery`] | [`backup`], [`recovery`] |
 //!
-//! [`support`] writes an archive for a bug report, without secrets.
+//! [`hosts`] adds a cluster of existing hosts to a further store. [`support`] writes an archive for a bug report, without secrets.
 //!
 //! `tests/simulation` plays random histories of clusters in memory, with faults.
 //!
@@ -54,6 +54,7 @@ mod compat;
 pub mod execute;
 mod executor;
 mod from_snapshot;
+pub mod hosts;
 pub mod images;
 pub mod import;
 pub mod machines;
@@ -71,7 +72,7 @@ pub use skep_access::{
     Cluster, ClusterError, ClusterRecord, EngineOptions, Home, MachineFailure, MachineRecord,
     Settings, connect,
     drivers::{self, Choice, choose},
-    error, store,
+    error, shared, store,
 };
 pub use skep_data::volumes;
 pub use skep_deploy::{deployment, rollout, tasks};
@@ -95,8 +96,9 @@ pub mod file {
     #[doc(hidden)]
     pub use crate::compat::file::*;
     pub use skep_spec::{
-        ClusterFile, Description, UserEnvironment, describe_directory, file::*, find_nearest,
-        find_other_origin, inspect_directory, record_origin,
+        ClusterFile, Description, UserEnvironment, describe_directory, describe_hosts, file::*,
+        find_environment, find_nearest, find_other_origin, inspect_directory, is_protected,
+        name_environment, record_origin, record_protection,
     };
 }
 

@@ -127,7 +127,17 @@ pub fn settings(root: PathBuf, program: &str) -> Settings {
 pub fn open_home(settings: Settings) -> Result<Home, skep_store::StoreError> {
     let engine = HostEngine::new(settings.docker_socket.clone());
     let engine = engine.with_certificates(find_engine().1).with_proxies(find_proxies());
-    Ok(Home::open(settings)?.with_engine(engine))
+    Ok(Home::open(settings)?.with_engine(engine).with_user(describe_user()))
+}
+
+/// Returns `ann@laptop`.
+#[cfg(feature = "store")]
+fn describe_user() -> String {
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    match variable("USER").or_else(|| variable("LOGNAME")) {
+        Some(user) => format!("{user}@{host}"),
+        None => host,
+    }
 }
 
 /// The engine that the docker CLI uses, for callers without a store.

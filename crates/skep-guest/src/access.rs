@@ -42,7 +42,8 @@ pub struct Access {
     /// The port of its sshd.
     pub port: u16,
     pub user: String,
-    /// The private key, mode 0600, without a passphrase.
+    /// The private key, mode 0600, without a passphrase. With an empty path, `ssh` uses the user's configuration, keys and
+    /// agent instead.
     pub key: PathBuf,
     /// The file with the pinned host key, in the format of
     /// [`known_hosts_line`](crate::known_hosts_line). No other `known_hosts` file is read, and none
@@ -140,9 +141,15 @@ impl Access {
         Ok(args)
     }
 
-    /// The options for the private key.
+    /// The options that choose the key: only the machine's, or else the user's own.
     pub(crate) fn identity(&self) -> Result<Vec<OsString>, GuestError> {
-        plain_path(&self.key).map(|_| key_options(&self.key))
+        if self.key.as_os_str().is_empty() {
+            let options = ["-oPermitLocalCommand=no", "-oRemoteCommand=none", "-oForwardAgent=no"];
+            return Ok(options.map(OsString::from).into());
+        }
+        plain_path(&self.key)?;
+        let options = ["-F", "none", "-oIdentitiesOnly=yes", "-oIdentityAgent=none"];
+        Ok(options.map(OsString::from).into_iter().chain(key_options(&self.key)).collect())
     }
 
     /// The path of the pinned host key, escaped for `ssh`.
@@ -166,22 +173,18 @@ impl Access {
             let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
             options.push(format!("-oProxyCommand=ssh {}", words.join(" ")).into());
         }
-        options.extend(["-F".into(), "none".into()]);
         options.extend(self.identity()?);
         options.extend(["-S".into(), plain_path(&self.control)?.into()]);
         options.extend(["-p".into(), self.port.to_string().into()]);
         options.extend(["-l".into(), OsString::from(&self.user)]);
         options.push(format!("-oUserKnownHostsFile=\"{}\"", plain_path(&self.known_hosts)?).into());
-        // Uses only this key, this pin and this file, and ignores the user's agent, configuration
-        // and known hosts; never prompts or writes.
+        // Uses only this pin, and ignores the user's known hosts; never prompts or writes.
         options.extend(
             [
                 "-oGlobalKnownHostsFile=/dev/null",
                 "-oStrictHostKeyChecking=yes",
                 "-oUpdateHostKeys=no",
                 "-oCheckHostIP=no",
-                "-oIdentitiesOnly=yes",
-                "-oIdentityAgent=none",
                 "-oPreferredAuthentications=publickey",
                 "-oBatchMode=yes",
                 "-oServerAliveCountMax=3",

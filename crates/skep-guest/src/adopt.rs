@@ -9,6 +9,7 @@
 //! - [`mod@name`] calls it by the machine's name, which is its node's.
 //! - [`mod@settings`] has the engine listen with TLS, and gives it options, beside what its owner set;
 //!   the previous state is kept, and restored by [`release`].
+//! - [`shared`] has the state and the lock that the users of its cluster share.
 //!
 //! Each step checks the state and only does what is missing, so repeating it is safe and resumes an interrupted run.
 //! Scripts get the root directory as an argument, which is empty except in tests; secrets are passed on standard
@@ -27,6 +28,7 @@ mod paths;
 pub mod pin;
 pub mod profile;
 pub mod settings;
+pub mod shared;
 mod sudo;
 pub mod system;
 pub mod unit;
@@ -43,6 +45,6 @@ pub use look::Found;
 pub use look::look;
 pub use look::{HostFacts, Membership, Owner, collect_facts};
 pub use name::rename;
-pub use pin::{explain, is_pin, known_keys, pin};
+pub use pin::{describe_pin, explain, is_pin, known_keys, pin};
 pub use settings::{Settings, Tls, apply, release, restart_for_settings, written};
 pub use system::{Init, Packages, System};

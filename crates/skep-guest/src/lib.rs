@@ -26,8 +26,8 @@
 //! [`certificate`] installs CA certificates, and [`adopt`] prepares existing hosts.
 //!
 //! **Never here:** the creation of machines and the paths of their files (an [`Access`] has both); the Docker API, except to
-//! check that the engine responds; this host's clock; the user's SSH configuration and agent, except in [`forward`] and
-//! [`adopt::introduce`]. Private keys never appear in arguments, events or errors.
+//! check that the engine responds; this host's clock; the user's SSH configuration and agent, except in [`forward`],
+//! [`adopt::introduce`], and for an [`Access`] without a key. Private keys never appear in arguments, events or errors.
 //!
 //! **Start reading** at [`Guest`], then [`Command`].
 //!

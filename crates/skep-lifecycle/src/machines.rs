@@ -5,12 +5,14 @@
 //! driver share a cluster, and so a network: see `docs/design/0007`.
 
 pub mod adopt;
+pub mod attach;
 pub mod clone_secrets;
 pub mod create;
 pub mod dissolution;
 pub mod down;
 pub mod engine_versions;
 pub mod gone;
+pub mod host_keys;
 mod incomplete;
 mod leave;
 pub mod maintenance;

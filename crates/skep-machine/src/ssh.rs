@@ -48,6 +48,19 @@ impl SshDriver {
         Self { storage: DriverStorage::new(layout, "ssh") }
     }
 
+    /// Records which host a machine is that another store has added.
+    ///
+    /// # Errors
+    /// [`MachineError::Store`].
+    pub fn record_host(
+        &self,
+        id: &MachineId,
+        host: &Host,
+        work: Work<'_>,
+    ) -> Result<(), MachineError> {
+        self.storage.adopt(id, &of_machine(KIND, id), host, work)
+    }
+
     /// Rejects a power operation, which is up to the host's owner.
     fn refuse(&self, id: &MachineId, action: &'static str) -> Result<(), MachineError> {
         self.storage.load::<Host>(id)?;
@@ -112,7 +125,7 @@ impl Lifecycle for SshDriver {
         if work.context.cancel.is_cancelled() {
             return Err(MachineError::Cancelled);
         }
-        self.storage.adopt(&plan.id, &of_machine(KIND, &plan.id), host, work)
+        self.record_host(&plan.id, host, work)
     }
 
     /// Removes the record. The host remains unchanged.

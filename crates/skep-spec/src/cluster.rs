@@ -65,6 +65,8 @@ pub struct ClusterSpec {
     pub replace_swarm: bool,
     /// Whether to remove new machines that fail to start. Their console output is kept.
     pub remove_failed: bool,
+    /// A `known_hosts` file with the keys of existing hosts. Without one, a new host is trusted at first sight.
+    pub known_hosts: Option<PathBuf>,
 }
 
 /// The nodes of a cluster.

@@ -25,17 +25,21 @@ const MAX_PORTS: usize = 40;
 
 /// Returns the cluster file in `directory` or the nearest one above, relative to it. Like git, it stops at a file of another user.
 pub fn find_nearest(directory: &Path) -> Option<PathBuf> {
+    find_named(directory, NAME)
+}
+
+pub(crate) fn find_named(directory: &Path, name: &str) -> Option<PathBuf> {
     let mut files = directory
         .ancestors()
         .enumerate()
-        .filter_map(|(depth, one)| Some((depth, one.join(NAME).metadata().ok()?)));
+        .filter_map(|(depth, one)| Some((depth, one.join(name).metadata().ok()?)));
     let (depth, file) = files.next()?;
     (depth == 0 || file.uid() == rustix::process::geteuid().as_raw())
-        .then(|| Path::new(&"../".repeat(depth)).join(NAME))
+        .then(|| Path::new(&"../".repeat(depth)).join(name))
 }
 
 /// Returns a cluster name for a directory. A digest stands for the letters that such a name cannot have.
-fn name_after(directory: &Path) -> String {
+pub(crate) fn name_after(directory: &Path) -> String {
     let own = directory.file_name().unwrap_or_default();
     let lower = own.to_string_lossy().to_lowercase();
     let words = lower.split(|one: char| !one.is_ascii_alphanumeric());
@@ -46,6 +50,17 @@ fn name_after(directory: &Path) -> String {
     let digest = &short_digest(own.as_encoded_bytes())[..6];
     let name = format!("{plain}-{digest}");
     if name.parse::<ClusterName>().is_ok() { name } else { format!("app-{digest}") }
+}
+
+/// Returns the Compose file of a directory and its `variant`, such as `compose.override.yaml`, with their rules.
+pub(crate) fn find_compose_files(directory: &Path, variant: &str) -> Option<(Vec<String>, Rules)> {
+    let find = |stem: &str| {
+        let mut names = ["yaml", "yml"].map(|end| format!("{stem}.{end}")).into_iter();
+        names.find(|name| directory.join(name).is_file())
+    };
+    let (stem, first) = COMPOSE_NAMES.into_iter().find_map(|stem| Some((stem, find(stem)?)))?;
+    let files = [first].into_iter().chain(find(&format!("{stem}.{variant}"))).collect();
+    Some((files, if stem.ends_with("compose") { Rules::Compose } else { Rules::Stack }))
 }
 
 /// A cluster file for the Compose files of a directory.
@@ -74,17 +89,9 @@ pub fn inspect_directory(
     directory: &Path,
     variables: &BTreeMap<String, String>,
 ) -> Option<Description> {
-    let find = |stem: &str| {
-        ["yaml", "yml"]
-            .map(|end| format!("{stem}.{end}"))
-            .into_iter()
-            .find(|name| directory.join(name).is_file())
-    };
-    let (stem, first) = COMPOSE_NAMES.into_iter().find_map(|stem| Some((stem, find(stem)?)))?;
-    let files: Vec<_> = [first].into_iter().chain(find(&format!("{stem}.override"))).collect();
+    let (files, rules) = find_compose_files(directory, "override")?;
     let name = name_after(directory);
     let env_files = Vec::from_iter(Some(directory.join(".env")).filter(|path| path.is_file()));
-    let rules = if stem.ends_with("compose") { Rules::Compose } else { Rules::Stack };
     let load = |unsupported: Unsupported| {
         let read = |name: &String| {
             Ok(ComposeFile { name: name.clone(), ..read_compose_file(&directory.join(name))? })

@@ -11,6 +11,7 @@ mod error;
 mod host;
 mod machine;
 mod node;
+mod production;
 mod swarm;
 pub(crate) mod versions;
 mod written;
@@ -26,7 +27,6 @@ use serde::{Deserialize, Serialize};
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, Port};
 
-pub(crate) use self::node::{DEFAULT_MANAGERS, DEFAULT_WORKERS};
 pub use self::{
     engine::Engine,
     error::FileError,
@@ -34,6 +34,10 @@ pub use self::{
     machine::Machine,
     node::{Availability, Node, Nodes},
     swarm::{InitialSettings, Settings},
+};
+pub(crate) use self::{
+    node::{DEFAULT_MANAGERS, DEFAULT_WORKERS},
+    production::ProductionKeys,
 };
 
 /// The name of the file.
@@ -174,6 +178,7 @@ impl File {
     /// [`FileError`], with the position of the error.
     pub fn parse(text: &str) -> Result<Self, FileError> {
         let (file, _) = versions::parse_with_versions(text)?;
+        ProductionKeys::parse(text)?;
         file.nodes()?;
         file.swarm.check(file.subnet)?;
         Ok(file)
@@ -216,19 +221,25 @@ impl File {
             let ignore_unsupported = stacks.contains(name);
             (name.clone(), WrittenStack { compose, ignore_unsupported, ..WrittenStack::default() })
         };
-        self.to_text_with(&self.stack.iter().map(write).collect(), &Default::default())
+        self.to_text_with(
+            &self.stack.iter().map(write).collect(),
+            &Default::default(),
+            &ProductionKeys::default(),
+        )
     }
 
     pub(crate) fn to_text_with(
         &self,
         stacks: &BTreeMap<String, WrittenStack>,
         engines: &skep_access::engine_versions::EngineVersions,
+        production: &ProductionKeys,
     ) -> Result<String, FileError> {
         let whole = |error: toml::ser::Error| FileError::Whole(error.to_string());
         let mut file = toml::Table::try_from(self).map_err(whole)?;
         if let Some(section) = file.get_mut("stack") {
             *section = toml::Value::try_from(stacks).map_err(whole)?;
         }
+        file.extend(toml::Table::try_from(production).map_err(whole)?);
         versions::add_to_nodes(&mut file, engines);
         toml::to_string_pretty(&file).map_err(whole)
     }
@@ -243,7 +254,9 @@ impl File {
 
     /// Returns the JSON schema of the file, for editors.
     pub fn schema() -> serde_json::Value {
-        versions::add_to_schema(schemars::schema_for!(File).to_value())
+        ProductionKeys::add_to_schema(versions::add_to_schema(
+            schemars::schema_for!(File).to_value(),
+        ))
     }
 }
 
@@ -328,6 +341,8 @@ mod tests {
             ("publish = [true]\n", "line 1, column 12: "),
             ("driver = \"quemu\"\n", "line 1, column 10: "),
             ("machine = { memory = \"lots\" }\n", "invalid size `lots`"),
+            ("protekt = true\n", "did you mean `protect`?"),
+            ("\nprotect = 'yes'\n", "line 2, column 11: "),
             ("name = \n", "line 1, column 8: "),
             ("[[node]]\nname = \"a\"\n", "no node has role = \"manager\""),
             (
@@ -368,7 +383,7 @@ mod tests {
     #[test]
     fn the_schema_knows_every_key() {
         let schema = File::schema();
-        for key in ["name", "ca-certificates", "node", "swarm", "stack"] {
+        for key in ["name", "ca-certificates", "node", "swarm", "stack", "protect", "known-hosts"] {
             assert!(schema["properties"][key].is_object(), "{key} is not in {schema}");
         }
         assert_eq!(schema["additionalProperties"], false);

@@ -18,15 +18,19 @@
 
 mod cluster;
 mod discover;
+mod environment;
 pub mod file;
 mod load;
 mod origin;
+mod protection;
 mod user;
 
 pub use self::{
     cluster::{Certificates, ClusterSpec, Nodes, resolve_mounts},
     discover::{Description, describe_directory, find_nearest, inspect_directory},
+    environment::{describe_hosts, find_environment, name_environment},
     load::ClusterFile,
     origin::{find_other_origin, record_origin},
+    protection::{is_protected, record_protection},
     user::UserEnvironment,
 };

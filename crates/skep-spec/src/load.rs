@@ -23,7 +23,8 @@ use skep_service::stack::{
 use crate::{
     Certificates, ClusterSpec, cluster,
     file::{
-        Address, File, FileError, Machine, Node, Nodes, WrittenRules, WrittenStack, parse_stacks,
+        Address, File, FileError, Machine, Node, Nodes, ProductionKeys, WrittenRules, WrittenStack,
+        parse_stacks,
     },
     resolve_mounts,
     user::UserEnvironment,
@@ -39,6 +40,7 @@ pub struct ClusterFile {
     content: File,
     stacks: BTreeMap<String, WrittenStack>,
     engine_versions: EngineVersions,
+    production: ProductionKeys,
     options: LoadOptions,
 }
 
@@ -55,7 +57,15 @@ impl ClusterFile {
         let stacks = parse_stacks(&text).map_err(invalid)?;
         let (_, engine_versions) =
             crate::file::versions::parse_with_versions(&text).map_err(invalid)?;
-        Ok(Self { path, content, stacks, engine_versions, options: LoadOptions::default() })
+        let production = ProductionKeys::parse(&text).map_err(invalid)?;
+        Ok(Self {
+            path,
+            content,
+            stacks,
+            engine_versions,
+            production,
+            options: LoadOptions::default(),
+        })
     }
 
     /// Builds also the services that have an `image`, in all stacks.
@@ -94,6 +104,39 @@ impl ClusterFile {
         &self.engine_versions
     }
 
+    /// Returns the value of `protect`.
+    pub fn protects(&self) -> Option<bool> {
+        self.production.protect
+    }
+
+    /// Returns the path of `known-hosts`.
+    pub fn known_hosts(&self) -> Option<PathBuf> {
+        Some(self.directory().join(self.production.known_hosts.as_ref()?))
+    }
+
+    /// Returns the part of [`to_spec`](Self::to_spec) that logins to existing hosts need: the nodes with their addresses and
+    /// keys. Reads no other file.
+    ///
+    /// # Errors
+    /// [`ClusterError::Request`] for an unknown host.
+    pub async fn to_hosts(
+        &self,
+        environment: UserEnvironment<'_>,
+        context: Context<'_>,
+    ) -> Result<ClusterSpec, ClusterError> {
+        let mut nodes = self.content.nodes().map_err(|error| refuse(error.to_string()))?;
+        for node in &mut nodes {
+            node.key = node.key.as_ref().map(|path| self.directory().join(path));
+            resolve_host(node, environment.home_directory, context).await?;
+        }
+        Ok(ClusterSpec {
+            driver: self.content.driver,
+            nodes: cluster::Nodes::Exactly(nodes),
+            known_hosts: self.known_hosts(),
+            ..ClusterSpec::default()
+        })
+    }
+
     /// Returns the file as text in which each node has all its settings. `record` is the cluster, if it exists.
     ///
     /// # Errors
@@ -101,7 +144,7 @@ impl ClusterFile {
     pub fn to_expanded_text(&self, record: Option<&ClusterRecord>) -> Result<String, FileError> {
         let node = self.content.nodes_for(record)?.into_iter().map(Nodes::from).collect();
         let expanded = File { node, machine: Machine::default(), ..self.content.clone() };
-        expanded.to_text_with(&self.stacks, &self.engine_versions)
+        expanded.to_text_with(&self.stacks, &self.engine_versions, &self.production)
     }
 
     /// Returns the Compose files of a stack as one, with its variables, profiles and rules.
@@ -188,6 +231,7 @@ impl ClusterFile {
             scripts,
             of_file: file.name.clone().filter(|of_file| of_file != name),
             remove_failed: true,
+            known_hosts: self.known_hosts(),
             ..ClusterSpec::default()
         })
     }

@@ -72,6 +72,11 @@ impl<'a> EngineQuery<'a> {
             if let Some(engine) = self.forwarded(cancel).await {
                 return Ok(engine.release().to_owned());
             }
+            if crate::shared::has_other_issuer(self.cluster, self.machine) {
+                let engine =
+                    Box::pin(self.cluster.engine_after_login(self.machine, cancel)).await?;
+                return Ok(engine.release().to_owned());
+            }
             let endpoint = super::environment::engine_endpoint(self.cluster, self.machine)?;
             Ok(skep_engine::tcp::release(&endpoint, skep_context::scaled(RELEASE_TIMEOUT), cancel)
                 .await?)

@@ -25,12 +25,26 @@ pub struct EngineAccess {
 /// Returns the docker CLI's settings for a machine's engine. Renews the client certificate if it is due.
 ///
 /// # Errors
-/// [`ClusterError::Pki`], [`ClusterError::AuthorityLost`]; as [`Cluster::reach`].
+/// [`ClusterError::Pki`], [`ClusterError::AuthorityLost`]; [`ClusterError::Guarded`] for a shared host that trusts another
+/// store; as [`Cluster::reach`].
 pub fn engine_access(
     cluster: &Cluster,
     machine: &MachineRecord,
 ) -> Result<EngineAccess, ClusterError> {
     let home = cluster.home();
+    if let DriverOptions::Ssh(Some(host)) = &machine.options
+        && crate::shared::has_other_issuer(cluster, machine)
+    {
+        let text = format!(
+            "the engine of {} only accepts the certificates of another store",
+            machine.name
+        );
+        let fix = format!(
+            "connect over SSH: export DOCKER_HOST=ssh://{}@{}:{}",
+            host.user, host.address, host.ssh_port
+        );
+        return Err(ClusterError::refusal(text, fix));
+    }
     let url = url(cluster, machine)?;
     let address = host(cluster, machine)?;
     home.authority()?;

@@ -174,7 +174,9 @@ impl Cluster {
         let access = login.access(Some(reach));
         Ok(match &machine.options {
             DriverOptions::Ssh(Some(host)) => {
-                Access { user: host.user.clone(), jump: host.jump.clone(), ..access }
+                // A store that has attached to a shared cluster may have no key of its own.
+                let key = Some(access.key.clone()).filter(|key| key.exists()).unwrap_or_default();
+                Access { user: host.user.clone(), jump: host.jump.clone(), key, ..access }
             }
             _ => access,
         })

@@ -61,6 +61,8 @@ pub struct Home {
     builds: bool,
     pub engine_version: Option<skep_model::EngineVersion>,
     opened: Instant,
+    user: String,
+    known_hosts: Option<PathBuf>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -120,6 +122,8 @@ impl Home {
             builds: false,
             engine_version: None,
             opened: Instant::now(),
+            user: "another user".into(),
+            known_hosts: None,
         })
     }
 
@@ -164,6 +168,27 @@ impl Home {
     #[must_use]
     pub fn with_engine_version(self, engine_version: Option<skep_model::EngineVersion>) -> Self {
         Self { engine_version, ..self }
+    }
+
+    /// Names the store's user to the other users of a [shared](crate::shared) cluster: `ann@laptop`.
+    #[must_use]
+    pub fn with_user(self, user: String) -> Self {
+        Self { user, ..self }
+    }
+
+    pub(crate) fn user(&self) -> &str {
+        &self.user
+    }
+
+    /// Takes the keys of existing hosts from a `known_hosts` file, and trusts none at first sight.
+    #[must_use]
+    pub fn with_known_hosts(self, known_hosts: Option<PathBuf>) -> Self {
+        Self { known_hosts, ..self }
+    }
+
+    /// Returns the file of [`with_known_hosts`](Self::with_known_hosts).
+    pub fn known_hosts(&self) -> Option<&Path> {
+        self.known_hosts.as_deref()
     }
 
     /// Returns the paths of the store.
@@ -322,7 +347,7 @@ fn has_entries(directory: &Path) -> bool {
 }
 
 /// Returns an ID that no other store has: a digest of path, time and process.
-fn fresh_id(settings: &Settings) -> String {
+pub(crate) fn fresh_id(settings: &Settings) -> String {
     let seed = format!("{:?} {:?} {}", settings.root, settings.now, settings.holder);
     Sha256::digest(seed)[..6].iter().map(|byte| format!("{byte:02x}")).collect()
 }

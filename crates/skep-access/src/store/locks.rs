@@ -16,6 +16,8 @@
 //! already has a machine's, it waits for the cluster's with a time limit. Holders of the cluster's
 //! lock never wait for a machine's, so there is no deadlock.
 //!
+//! The lock of a [shared](crate::shared) cluster, which keeps stores apart, is taken before all of these.
+//!
 //! Parallel commands share the journal. Each opens it for appending, and writes a line at once, so
 //! lines neither mix nor overwrite each other. Only holders of all locks rely on the whole journal,
 //! because no command is then between an intent and its outcome.
@@ -52,7 +54,7 @@ pub async fn quorum(
     wait_for_lock(|| Lock::try_acquire(&path, &what, &home.settings().holder), context).await
 }
 
-async fn wait_for_lock(
+pub(crate) async fn wait_for_lock(
     take: impl Fn() -> Result<Lock, StoreError> + Sync,
     context: Context<'_>,
 ) -> Result<Lock, ClusterError> {

@@ -10,12 +10,16 @@
 //! | [`drained`] | the node is drained for a restart, with its previous availability | `restarts::drained` |
 //! | [`engine`] | the engine that a machine gets instead of the default; it stays | `machines::engine_versions` |
 //! | [`gone`] | the swarm has continued without this manager | `recovery::gone` |
+//! | [`issuer`] | the store whose CA a host's engine trusts; it stays | `machines::adopt` |
 //! | [`last_backup`] | the file and time of the newest backup; it stays | `backup` |
 //! | [`origin`] | the cluster file that was last applied; it stays | `spec::file::origin` |
+//! | [`protection`] | deletions need the cluster's name; it stays | `spec::protection` |
 //! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
 //! | [`registry`] | the registry is being created or removed | `images::registry` |
 //! | [`restoration`] | the cluster was restored and has not run since | `snapshots` |
 //! | [`upgrade`] | the machine may be off or have its new system, and services may be held | `upgrade::node` |
+//!
+//! A [shared](crate::shared) cluster has most of them on its hosts, too.
 //!
 //! What drivers create and remove is in the journal instead: see [`journal`](super::journal).
 
@@ -56,7 +60,7 @@ struct Stored<T> {
 }
 
 impl<T> Mark<T> {
-    fn at(path: PathBuf) -> Self {
+    pub(crate) fn at(path: PathBuf) -> Self {
         Self { path, value: PhantomData }
     }
 
@@ -177,6 +181,22 @@ pub struct Origin {
 /// The mark of the file that was last applied to a cluster.
 pub fn origin(home: &Home, cluster: &ClusterName) -> Mark<Origin> {
     Mark::at(home.layout().cluster(cluster).directory().join("origin.json"))
+}
+
+/// The mark of a cluster whose machines, stacks and data are only deleted by its name.
+pub fn protection(home: &Home, cluster: &ClusterName) -> Mark {
+    Mark::at(home.layout().cluster(cluster).directory().join("protected.json"))
+}
+
+/// The store that has issued the certificate of an engine.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Issuer {
+    pub store: String,
+}
+
+/// The mark of a host whose engine has got a certificate since its cluster is shared.
+pub fn issuer(machine: &MachineLayout) -> Mark<Issuer> {
+    Mark::at(machine.directory().join("issuer.json"))
 }
 
 /// What another run needs to continue a recovery.

@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use skep_cluster::file::Address;
 
 use super::Format;
 
 /// Which cluster file to use.
 #[derive(Debug, Clone, Default, Args)]
 pub struct FileSelection {
-    /// Cluster file [default: the nearest skep.toml]
+    /// Cluster file [default: skep.CLUSTER.toml or skep.toml]
     #[arg(long, short, value_name = "FILE")]
     pub file: Option<PathBuf>,
 }
@@ -25,7 +26,15 @@ pub enum File {
         /// Describe the existing cluster
         #[arg(long)]
         from_cluster: bool,
+        /// Existing host for the cluster of --name (repeatable)
+        ///
+        /// [USER@]ADDRESS[:PORT], or a name that ssh knows. The file is skep.CLUSTER.toml, and the keys of the hosts are
+        /// pinned beside it.
+        #[arg(long = "host", value_name = "HOST", conflicts_with = "from_cluster")]
+        hosts: Vec<Address>,
     },
+    /// Add the keys of new hosts to the file of known-hosts
+    Pin(FileSelection),
     /// Print the file with every node expanded
     Show(FileSelection),
     /// Check the file and everything it refers to

@@ -1,21 +1,21 @@
 //! `skep file …`, `skep plan`, and `skep up` with a cluster file.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+mod init;
+
+use std::path::PathBuf;
 
 use skep_cluster::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home,
     execute::{apply_with, build_and_preview, check_hosts},
     file::{
-        ClusterFile, File, NAME, STARTER, UserEnvironment, find_other_origin, inspect_directory,
-        record_origin,
+        ClusterFile, File, NAME, UserEnvironment, find_other_origin, record_origin,
+        record_protection,
     },
     images,
     plan::{self, Preview},
     recovery::{rebuild::rebuild, unfinished::is_unfinished},
     rollout::RolloutEvent,
+    shared,
     watch::Watcher,
 };
 use skep_model::ClusterName;
@@ -36,7 +36,7 @@ use crate::{
     cluster_name::{
         cluster_here, default_cluster, find_file, find_file_above, is_of_file, work_on,
     },
-    context::{Context, check_chosen, variable_path, variables},
+    context::{Context, check_chosen, protected_error, variable_path, variables},
     failure::{Exit, Failure, is_permanent},
 };
 
@@ -139,6 +139,30 @@ impl SelectedFile {
         Ok(origin)
     }
 
+    /// Refuses deletions in a cluster that this file or an earlier one protects, unless the command line names it.
+    fn check_protection(
+        &self,
+        context: &Context,
+        home: &Home,
+        name: &ClusterName,
+    ) -> Result<(), Failure> {
+        if self.file.protects() == Some(true) && context.global.typed_name() != Some(name) {
+            return Err(protected_error(name));
+        }
+        context.check_protection(home, name)
+    }
+
+    /// Records where the cluster's file is, and whether it protects the cluster.
+    async fn record_applied(
+        &self,
+        home: &Home,
+        name: &ClusterName,
+        operation: skep_context::Context<'_>,
+    ) -> Result<(), ClusterError> {
+        record_origin(home, name, self.file.path())?;
+        record_protection(home, name, &self.file, operation).await
+    }
+
     /// A preview as text.
     fn render_preview(&self, preview: &Preview) -> String {
         render_preview(preview, &format!(" with {}", self.file.path().display()))
@@ -195,31 +219,16 @@ pub(super) fn open_with_file(
 
 pub(super) async fn run(context: &Context, command: args::file::File) -> Result<(), Failure> {
     match command {
-        args::file::File::Init { path, from_cluster } => {
-            let path = path.unwrap_or_else(|| NAME.into());
-            // The cluster is selected first, because the new file would take part in the selection.
-            let (text, stacks) = if from_cluster {
-                let cluster = context.cluster()?;
-                let text = File::describe_as_text(&cluster, &context.cancel).await?;
-                (text, cluster.record().stacks.clone())
-            } else {
-                let text = describe_project(context, &path)?;
-                (avoid_taken_name(context, &path, text)?, Vec::new())
-            };
-            write_new(&path, &text)?;
-            if !stacks.is_empty() {
-                let text = format!(
-                    "the Compose files of {} are unknown: add them under [stack.NAME], or `skep \
-                     up` removes these stacks",
-                    stacks.join(", ")
-                );
-                context.events.warn("", text);
-            }
-            context.say(&format!(
-                "Created {}. Preview its changes with `skep plan`, apply them with `skep up`.",
-                path.display()
-            ));
-            Ok(())
+        args::file::File::Init { path, hosts, .. } if !hosts.is_empty() => {
+            init::create_for_hosts(context, path, &hosts).await
+        }
+        args::file::File::Pin(which) => {
+            let found = SelectedFile::require(&which)?;
+            let name = found.cluster(context, &context.home()?);
+            init::pin_hosts(context, &found.file, &name).await
+        }
+        args::file::File::Init { path, from_cluster, .. } => {
+            init::create_file(context, path, from_cluster).await
         }
         args::file::File::Show(which) => {
             let found = SelectedFile::require(&which)?;
@@ -245,56 +254,6 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
         }
         args::file::File::Schema => hand_on(&format!("{:#}\n", File::schema())),
     }
-}
-
-/// Returns the text of a new file, for the Compose files beside it.
-fn describe_project(context: &Context, path: &Path) -> Result<String, Failure> {
-    let absolute = std::path::absolute(path)?;
-    let found = absolute.parent().and_then(|directory| inspect_directory(directory, &variables()));
-    let Some(found) = found else { return Ok(STARTER.to_owned()) };
-    context.say(&format!("Found {}.", found.files.join(" and ")));
-    if let Some(error) = found.error {
-        let ports =
-            if found.has_ports { "" } else { "; then add the project's ports to `publish`" };
-        context
-            .events
-            .warn("", format!("{error}\n`skep file validate` says how to correct that{ports}"));
-    }
-    Ok(found.text)
-}
-
-/// Changes the name in the text of a new file, if that cluster belongs to another directory.
-fn avoid_taken_name(context: &Context, path: &Path, text: String) -> Result<String, Failure> {
-    let (Some(home), Ok(Some(name))) = (context.existing_home(), File::name_in(&text)) else {
-        return Ok(text);
-    };
-    let taken = home.clusters()?;
-    let Some(origin) = find_other_origin(&home, &name, path)? else {
-        if taken.contains(&name) {
-            context.events.warn("", format!("cluster {name} exists already: `skep up` changes it"));
-        }
-        return Ok(text);
-    };
-    let numbered = (2..).map_while(|number| format!("{name}-{number}").parse::<ClusterName>().ok());
-    // Without room for a number, `skep up` still names the other directory.
-    let Some(free) = numbered.into_iter().find(|one| !taken.contains(one)) else { return Ok(text) };
-    context.say(&format!("Cluster {name} belongs to {}, so this one is {free}.", origin.display()));
-    Ok(text.replacen(&format!("name = \"{name}\""), &format!("name = \"{free}\""), 1))
-}
-
-/// Creates the file, and never overwrites an existing one.
-fn write_new(path: &Path, text: &str) -> Result<(), Failure> {
-    let new = fs::OpenOptions::new().write(true).create_new(true).open(path);
-    let written = new.and_then(|mut file| std::io::Write::write_all(&mut file, text.as_bytes()));
-    written.map_err(|error| {
-        let failure = Failure::usage(format!("cannot write {}: {error}", path.display()));
-        match error.kind() {
-            std::io::ErrorKind::AlreadyExists => {
-                failure.with_fix("choose another name, or edit the file")
-            }
-            _ => failure,
-        }
-    })
 }
 
 pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Result<(), Failure> {
@@ -394,6 +353,8 @@ async fn apply_file(
     }
     let origin = found.warn_of_origin(context, &home, &name)?;
     let operation = context.operation().within(args.timeout);
+    // Before the plan, so that it starts from what a colleague has just deployed.
+    let _shared = if args.dry_run { None } else { shared::lock(&home, &name, operation).await? };
     let mut spec = found.load_spec(context, &home, &name).await?;
     if let Some(watched) = watched {
         watched.files.follow(&spec.deployments, &found.file.list_files())?;
@@ -433,7 +394,7 @@ async fn apply_file(
     if args.dry_run || (preview.is_empty() && !shares_secrets) {
         print_text(&found.render_preview(&preview))?;
         if !args.dry_run {
-            record_origin(&home, &name, found.file.path())?;
+            found.record_applied(&home, &name, operation).await?;
             say_urls(context, &Cluster::open(&home, &name)?, &stacks).await;
         }
         return Ok(());
@@ -441,6 +402,9 @@ async fn apply_file(
     let plan = &preview.plan;
     if plan.loses() && !found.is_typed && context.global.name.is_none() {
         check_chosen(&home, &name)?;
+    }
+    if plan.loses() || plan.removes_services() {
+        found.check_protection(context, &home, &name)?;
     }
     let is_confirmed = args.yes && found.confirms(context, &home, &name);
     let takes_over = origin.is_some() && plan.removes_services();
@@ -470,7 +434,7 @@ async fn apply_file(
         report.note_rollout(event);
     };
     let applied = apply_with(&home, &name, &spec, plan, &observe, operation).await;
-    let recorded = record_origin(&home, &name, found.file.path());
+    let recorded = found.record_applied(&home, &name, operation).await;
     if let Err(error) = applied {
         return Err(not_applied(context, &home, &name, &rollouts, error).await);
     }

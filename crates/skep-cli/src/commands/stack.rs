@@ -22,6 +22,7 @@ use super::{
     interruptions::{is_of_stacks, warn_of_new_tasks, warn_of_removed_services},
     print_lines, print_list, print_text,
     service::{logs, view, watch},
+    shared::lock_cluster,
 };
 use crate::{
     args::{
@@ -173,6 +174,7 @@ async fn roll_back(
     dry: DryRun,
     wait: &Wait,
 ) -> Result<(), Failure> {
+    let _lock = if dry.dry_run { None } else { lock_cluster(context).await? };
     let services = Services::new(&context.manager().await?);
     let due =
         plan_rollback(context.own_cluster()?.as_ref(), services.engine(), stack, &context.cancel)
@@ -249,6 +251,7 @@ async fn list_services(
 async fn remove_stacks(context: &Context, names: &[String], wait: &Wait) -> Result<(), Failure> {
     // Resolve all names before removing anything.
     names.iter().try_for_each(|name| check_name(name))?;
+    let _lock = lock_cluster(context).await?;
     let stacks = Stacks::new(&context.manager().await?);
     warn_of_removed_services(context, stacks.services(), |one| is_of_stacks(one, names)).await;
     let mut removed = 0;

@@ -3,7 +3,7 @@
 use skep_cluster::{
     Cluster, ClusterError, Home,
     connect::find,
-    file,
+    file::{self, ClusterFile},
     recovery::unfinished::{Removal, removal},
 };
 use skep_model::ClusterName;
@@ -11,7 +11,8 @@ use skep_model::ClusterName;
 use super::Context;
 use crate::{
     cluster_name::{
-        cluster_here, default_cluster, find_file, find_file_above, is_of_file, name_option, work_on,
+        cluster_here, cluster_of_file, default_cluster, find_file, find_file_above, is_of_file,
+        name_option, work_on,
     },
     failure::Failure,
     persona::Persona,
@@ -25,8 +26,39 @@ impl Context {
     pub fn cluster_name(&self, home: &Home) -> Result<ClusterName, Failure> {
         self.needs_no_engine()?;
         let name = self.which_cluster(home)?;
+        if self.deletes {
+            self.check_protection(home, &name)?;
+        }
         work_on(home, &name);
         Ok(name)
+    }
+
+    /// The cluster that [`Context::cluster_name`] selects, without its checks; `None` if there is no single one.
+    pub(crate) fn peek_cluster_name(&self) -> Option<ClusterName> {
+        if let Some(name) = self.global.name.clone().or(self.cluster_here().ok()?) {
+            return Some(name);
+        }
+        let home = self.existing_home()?;
+        match &home.clusters().ok()?[..] {
+            [only] => Some(only.clone()),
+            _ => Some(home.chosen().unwrap_or_else(default_cluster)),
+        }
+    }
+
+    /// Refuses a deletion in a protected cluster that the command line does not name.
+    ///
+    /// # Errors
+    /// A [`Failure`] with the option.
+    pub(crate) fn check_protection(&self, home: &Home, name: &ClusterName) -> Result<(), Failure> {
+        let by_file = || {
+            cluster_of_file().as_ref() == Some(name)
+                && find_file().and_then(|path| ClusterFile::read(path).ok()?.protects())
+                    == Some(true)
+        };
+        if self.global.typed_name() == Some(name) || !file::is_protected(home, name) && !by_file() {
+            return Ok(());
+        }
+        Err(protected_error(name))
     }
 
     fn which_cluster(&self, home: &Home) -> Result<ClusterName, Failure> {
@@ -64,7 +96,7 @@ impl Context {
         if self.global.of_environment() != Some(name) {
             return Ok(());
         }
-        if let Some(here) = file_here().filter(|here| !is_of_file(home, name, here)) {
+        if let Some(here) = cluster_of_file().filter(|here| !is_of_file(home, name, here)) {
             return Err(Failure::usage(format!(
                 "SKEP_CLUSTER selects cluster {name}, but {} here describes cluster {here}",
                 file::NAME
@@ -95,7 +127,7 @@ impl Context {
         if self.global.engine_is_typed {
             return Ok(());
         }
-        if let Some(here) = file_here() {
+        if let Some(here) = cluster_of_file() {
             return Err(Failure::usage(format!(
                 "SKEP_ENGINE selects {engine}, but {} here describes cluster {here}",
                 file::NAME
@@ -196,6 +228,20 @@ impl Context {
     /// # Errors
     /// As [`Context::cluster_of`], for the first missing machine.
     pub fn clusters_of(&self, machines: &[String]) -> Result<Vec<(Cluster, Vec<String>)>, Failure> {
+        let found = self.find_clusters_of(machines)?;
+        // `CLUSTER/MACHINE` names the cluster, too.
+        if self.deletes && !machines.iter().all(|machine| machine.contains('/')) {
+            for (cluster, _) in &found {
+                self.check_protection(cluster.home(), &cluster.record().name)?;
+            }
+        }
+        Ok(found)
+    }
+
+    fn find_clusters_of(
+        &self,
+        machines: &[String],
+    ) -> Result<Vec<(Cluster, Vec<String>)>, Failure> {
         self.needs_no_engine()?;
         let home = self.home()?;
         if let Some(name) = self.global.of_environment()
@@ -312,9 +358,10 @@ pub(crate) fn check_chosen(home: &Home, name: &ClusterName) -> Result<(), Failur
     }
 }
 
-/// The cluster named in the directory's file.
-fn file_here() -> Option<ClusterName> {
-    cluster_here().ok().flatten()
+/// The refusal of a deletion in a protected cluster.
+pub(crate) fn protected_error(name: &ClusterName) -> Failure {
+    Failure::preflight(format!("cluster {name} is protected; nothing was changed"))
+        .with_fix(format!("name it on the command line, with --name {name}"))
 }
 
 fn no_cluster() -> Failure {

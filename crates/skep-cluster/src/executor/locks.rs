@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use skep_access::{ClusterError, ClusterRecord, Home, store::locks};
+use skep_access::{
+    ClusterError, ClusterRecord, Home,
+    shared::{self, SharedLock},
+    store::locks,
+};
 use skep_model::{ClusterName, MachineName};
 use skep_store::Lock;
 
-use super::Executor;
+use super::{Executor, Output, Pending};
 use crate::operation::Locks;
 
 /// The locks that a change needs.
@@ -58,6 +62,30 @@ impl HeldLocks {
 }
 
 impl Executor<'_> {
+    /// Takes the lock of a shared cluster. The caller has chosen its machines before, so they must still be the same.
+    pub(super) async fn lock_shared(&self) -> Result<Option<SharedLock>, ClusterError> {
+        let Some((home, name)) = &self.place else { return Ok(None) };
+        let lock = shared::lock(home, name, self.context).await?;
+        if lock.as_ref().is_some_and(SharedLock::has_other_machines) {
+            let text = format!("another command has changed the machines of cluster {name}");
+            return Err(ClusterError::refusal(text, "run this one again"));
+        }
+        Ok(lock)
+    }
+
+    /// Runs an operation. The hosts of a shared cluster then get what it has recorded, also if it has failed.
+    pub(super) async fn run_and_publish(
+        &self,
+        operation: Pending<'_, Output>,
+    ) -> Result<Output, ClusterError> {
+        let Some((home, name)) = &self.place else { return operation.await };
+        shared::check_lock(home, name).await?;
+        let ended = operation.await;
+        let published = shared::publish(home, name).await;
+        let output = ended?;
+        published.map(|()| output)
+    }
+
     /// Takes the locks of a claim that are not held yet.
     pub(super) async fn take_locks(
         &self,

@@ -22,6 +22,7 @@ pub async fn check_hosts(
     if spec.driver != Some(DriverKind::Ssh) {
         return Ok(());
     }
+    let home = &home.clone().with_known_hosts(spec.known_hosts.clone());
     let new = new_hosts(home, name, spec)?;
     let looked = join_all(new.iter().map(|machine| can_take(home, machine, context)));
     let mut wrong = Vec::new();
@@ -54,9 +55,15 @@ pub(crate) fn new_hosts(
     spec: &ClusterSpec,
 ) -> Result<Vec<NewMachine>, ClusterError> {
     let there = ClusterRecord::load(home, name)?;
-    let is_new = |node: &&skep_spec::file::Node| {
-        there.as_ref().is_none_or(|record| record.machine(node.name.as_str()).is_none())
-    };
+    let mut hosts = list_hosts(name, spec);
+    hosts.retain(|host| {
+        there.as_ref().is_none_or(|record| record.machine(host.name.as_str()).is_none())
+    });
+    Ok(hosts)
+}
+
+/// Returns the nodes of a spec as hosts to adopt.
+pub(crate) fn list_hosts(name: &ClusterName, spec: &ClusterSpec) -> Vec<NewMachine> {
     let of = |node: &skep_spec::file::Node| NewMachine {
         cluster: Some(name.clone()),
         driver: Some(DriverOptions::Ssh(match &node.host {
@@ -73,7 +80,7 @@ pub(crate) fn new_hosts(
         install_engine: true,
         ..NewMachine::new(node.name.clone(), name.clone())
     };
-    Ok(spec.named().iter().filter(is_new).map(of).collect())
+    spec.named().iter().map(of).collect()
 }
 
 /// Earlier name of [`check_hosts`].

@@ -69,8 +69,9 @@ pub(crate) async fn record_deployment(
     let updated = updates
         .filter_map(|step| services.iter().find(|(one, _)| step.id.as_ref() == Some(&one.id)));
     let replaced = updated.map(|(_, written)| short_digest(written.spec.to_string())).collect();
-    Ok(marks::deployment(cluster.home(), &cluster.record().name, &plan.stack)
-        .set(Deployed { replaced })?)
+    let name = &cluster.record().name;
+    marks::deployment(cluster.home(), name, &plan.stack).set(Deployed { replaced })?;
+    skep_access::shared::publish(cluster.home(), name).await
 }
 
 /// Returns the services to roll back, with their names: those that the last deployment through `cluster` has updated, and that

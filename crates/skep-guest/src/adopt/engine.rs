@@ -51,7 +51,7 @@ const PACMAN: &str = "steadily pacman -Sy --noconfirm --needed docker ca-certifi
 
 /// Gives the user `$1` access to the engine. Records a new permission in the directory `$2`.
 const JOIN: &str = r#"
-echo "$1" >"$2/joined"
+echo "$1" >>"$2/joined"
 if command -v usermod >/dev/null 2>&1; then usermod -aG docker "$1"
 else addgroup "$1" docker
 fi

@@ -83,6 +83,11 @@ pub async fn known_keys(
     }
 }
 
+/// Returns the fingerprint of the first key that lines of a `known_hosts` file pin: `ED25519 SHA256:…`.
+pub fn describe_pin(lines: &str) -> String {
+    fingerprint(parse_keyscan(lines).first().map_or("", String::as_str))
+}
+
 /// Whether a `known_hosts` file contains a key.
 pub fn is_pin(text: &str) -> bool {
     text.lines().any(|line| !line.trim().is_empty() && !line.starts_with('#'))

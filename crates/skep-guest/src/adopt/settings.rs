@@ -104,12 +104,13 @@ done
 "#;
 
 /// Removes skep's own files in `$2` below the root directory `$1`. Revokes engine access that skep
-/// granted to a user.
+/// granted to users.
 const FORGET: &str = r#"
 root=$1 state=$2
 if [ -f "$root$state/joined" ]; then
-    read -r user <"$root$state/joined"
-    gpasswd -d "$user" docker >/dev/null 2>&1 || delgroup "$user" docker >/dev/null 2>&1 || :
+    while read -r user; do
+        gpasswd -d "$user" docker >/dev/null 2>&1 || delgroup "$user" docker >/dev/null 2>&1 || :
+    done <"$root$state/joined"
 fi
 rmdir -- "$root/etc/systemd/system/docker.service.d" 2>/dev/null || :
 rm -rf -- "$root$state"

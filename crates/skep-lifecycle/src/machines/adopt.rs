@@ -8,6 +8,8 @@ use skep_access::{
     Cluster, ClusterError, ClusterRecord, EngineOptions, MachineRecord,
     certificates::{machine as ca_certificates, tls},
     engine_options::{self, ENV, OptionError, OptionProblem},
+    shared,
+    store::marks::{self, Issuer},
 };
 use skep_context::{Context, scaled};
 use skep_engine::Engine;
@@ -167,6 +169,10 @@ impl Adoption<'_> {
         };
         let written = written.await;
         let mut due = step.end_with(written)? || !found.is_running;
+        if settings.tls.is_some() && shared::has_other_issuer(self.cluster, self.machine) {
+            let store = self.cluster.home().id().into();
+            marks::issuer(&self.cluster.files(name)).set(Issuer { store })?;
+        }
         due |= ca_certificates::install(self.cluster, self.machine, &guest, self.context).await?;
         if due {
             let step = events.step(name, "restarting the engine");
@@ -178,14 +184,20 @@ impl Adoption<'_> {
         self.cluster.engine(self.machine, cancel).await
     }
 
-    /// Returns new TLS files, if the current ones are due for renewal or from another authority.
+    /// Returns new TLS files, if the current ones are due for renewal or from an unknown authority.
     fn tls(&self, found: &HostFacts) -> Result<Option<Tls>, ClusterError> {
         let names = tls::server_names(self.cluster, self.machine)?;
         let now = self.cluster.home().settings().now;
         let ours = self.authority.certificate_pem();
         let believes_us = found.ca.as_ref().is_some_and(|ca| ca.trim() == ours.trim());
         let held = found.certificate.as_deref().unwrap_or_default();
-        if believes_us && !self.allowed.renew && !needs_renewal(held, &names, now) {
+        // A new certificate would lock out the docker CLI of the colleague who has issued this one.
+        let is_of_colleague =
+            found.owner.is_some() && shared::has_other_issuer(self.cluster, self.machine);
+        if (believes_us || is_of_colleague)
+            && !self.allowed.renew
+            && !needs_renewal(held, &names, now)
+        {
             return Ok(None);
         }
         let issued = self.authority.issue_server(&names, now)?;
@@ -260,7 +272,8 @@ async fn check_adoptable(
         ClusterError::Host(AdoptError::Taken { machine: machine.name.to_string(), reason })
     };
     if let Some(other) = &found.owner {
-        if other.store != ours.store {
+        let is_shared_with_us = other.store == ours.store && other.cluster == ours.cluster;
+        if other.store != cluster.home().id() && !is_shared_with_us {
             let text = format!(
                 "is machine {} of cluster {} in another store: remove it there",
                 other.machine, other.cluster
@@ -329,7 +342,7 @@ fn is_recorded(cluster: &Cluster, owner: &Owner) -> bool {
 
 fn owner_of(cluster: &Cluster, machine: &MachineRecord) -> Owner {
     Owner {
-        store: cluster.home().id().to_owned(),
+        store: shared::find_owner(cluster.home(), &cluster.record().name),
         cluster: cluster.record().name.to_string(),
         machine: machine.name.to_string(),
     }

@@ -28,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use self::first_login::{FirstLogin, first_login};
 use super::{
     adopt::{self, Allowed},
+    host_keys::{describe_access, require_keys},
     incomplete::{Incomplete, check_name},
     placement::{place_for, record_for},
     provision::MachineProvisioner,
@@ -56,6 +57,7 @@ pub async fn create(
     let Context { events, cancel, .. } = context;
     // Read once, before anything changes: the key that was checked is the key that is stored.
     let (replaced, entry) = validate_request(home, &machine, cancel).await?;
+    let host_keys = find_required_keys(home, &machine, cancel).await?;
     on_stage(Stage::Looking);
     let (name, asked) = Box::pin(choose_driver_and_cluster(home, &machine, context)).await?;
     on_stage(Stage::Making);
@@ -75,6 +77,11 @@ pub async fn create(
         let journal = Journal::open(&home.layout().cluster(&id.cluster).journal())?;
         if let FirstLogin::Key(key) = &entry {
             cluster.login(&own).store_key(key, None)?;
+        }
+        if let Some(lines) = &host_keys {
+            // An earlier machine of this name may have left its connection.
+            skep_guest::Guest::close_master(&cluster.login(&own).access(None), cancel).await?;
+            skep_store::kept::write(&cluster.files(&own.name).known_hosts(), lines.as_bytes())?;
         }
         let authority = home.authority()?;
         let allowed = Allowed {
@@ -182,8 +189,22 @@ pub async fn can_take(
     context: Context<'_>,
 ) -> Result<(ClusterName, DriverKind), ClusterError> {
     validate_request(home, machine, context.cancel).await?;
+    find_required_keys(home, machine, context.cancel).await?;
     let (cluster, options) = Box::pin(choose_driver_and_cluster(home, machine, context)).await?;
     Ok((cluster, options.kind()))
+}
+
+/// Returns the lines that pin a host's keys, if none may be trusted at first sight.
+async fn find_required_keys(
+    home: &Home,
+    machine: &NewMachine,
+    cancel: &CancellationToken,
+) -> Result<Option<String>, ClusterError> {
+    match describe_access(home, &machine.default_cluster, machine) {
+        Ok(access) => require_keys(home, &access, cancel).await,
+        // Other machines get their keys from skep.
+        Err(_) => Ok(None),
+    }
 }
 
 /// Checks a machine's name, engine options and key. Returns the machines that it replaces.

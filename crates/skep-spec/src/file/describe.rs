@@ -25,7 +25,11 @@ impl File {
         }
         let text = match chosen.is_empty() {
             true => file.to_text(),
-            false => file.to_text_with(&Default::default(), &chosen.into_iter().collect()),
+            false => file.to_text_with(
+                &Default::default(),
+                &chosen.into_iter().collect(),
+                &Default::default(),
+            ),
         };
         text.map_err(|error| ClusterError::request(error.to_string()))
     }

@@ -17,6 +17,9 @@ pub enum FileError {
     Whole(String),
 }
 
+/// The keys of `ProductionKeys`.
+pub(super) const PRODUCTION_KEYS: [&str; 2] = ["protect", "known-hosts"];
+
 /// The similarity from which a known key is suggested.
 const ALIKE: f64 = 0.75;
 
@@ -44,8 +47,9 @@ fn unknown_key(message: &str) -> Option<String> {
     let rest = message.strip_prefix("unknown field `")?;
     let (key, others) = rest.split_once('`')?;
     let known = others.split('`').skip(1).step_by(2);
-    // serde does not know this one: see `versions`.
+    // serde does not know these: see `versions` and `production`.
     let known = known.chain(others.contains("`engine`").then_some("engine-version"));
+    let known = known.chain(PRODUCTION_KEYS.into_iter().filter(|_| others.contains("`driver`")));
     let alike = known.map(|other| (strsim::jaro_winkler(key, other), other));
     let nearest = alike.max_by(|(one, _), (other, _)| one.total_cmp(other));
     Some(match nearest {

@@ -7,7 +7,7 @@ use skep_access::engine_versions::EngineVersions;
 use skep_model::EngineVersion;
 use toml::de::{DeTable, DeValue, Deserializer};
 
-use super::{File, FileError, node::names_of};
+use super::{File, FileError, error::PRODUCTION_KEYS, node::names_of};
 
 const KEY: &str = "engine-version";
 
@@ -25,6 +25,9 @@ pub(crate) fn parse_with_versions(text: &str) -> Result<(File, EngineVersions), 
             .map_err(|error| FileError::at(text, value.span().start, format!("{error}")))
     };
     let mut root = DeTable::parse(text).map_err(invalid)?;
+    for key in PRODUCTION_KEYS {
+        root.get_mut().remove(key);
+    }
     let mut versions = Vec::new();
     let mut of_entries = Vec::new();
     for (key, value) in root.get_mut().iter_mut() {

@@ -1,0 +1,121 @@
+//! Clusters of existing hosts, which belong to their file and not to one store.
+//!
+//! ```text
+//!   store ◄── refresh ── hosts: /etc/skep/cluster.json ◄── publish ── store
+//!                               /run/skep-cluster.lock ◄── lock
+//! ```
+//!
+//! Each host has a copy of the record and the marks, with a version. A store is a cache of the newest copy, with its user's
+//! own logins. A command that changes the cluster takes the lock on all hosts that respond, refreshes its store, and
+//! publishes its changes after each operation. None of that needs a manager, so a swarm without a quorum can be recovered.
+
+mod lock;
+mod state;
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use skep_context::{Context, deadline_after, scaled};
+use skep_guest::{
+    Guest,
+    adopt::{self, shared::SharedFacts},
+};
+use skep_machine::DriverKind;
+use skep_model::ClusterName;
+use skep_store::StoreError;
+use tokio::time::timeout_at;
+use tokio_util::sync::CancellationToken;
+
+use self::state::{lock_cache, synced};
+pub use self::{
+    lock::{SharedLock, check_lock, lock, publish},
+    state::SharedState,
+};
+use crate::{Cluster, ClusterError, Home, MachineRecord, store::marks};
+
+/// A host that takes longer counts as one that is down.
+const HOST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a command that changes nothing waits for the other hosts, once one has answered.
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
+
+/// Opens a cluster if it is shared: its machines are existing hosts, and are not only single machines. The command
+/// itself reports a damaged record.
+fn open_shared(home: &Home, name: &ClusterName) -> Option<Cluster> {
+    let cluster = Cluster::open(home, name).ok()?;
+    let record = cluster.record();
+    let has_nodes = record.machines.iter().any(|machine| machine.role.is_some());
+    (record.driver == DriverKind::Ssh && (has_nodes || synced(home, name).is_set()))
+        .then_some(cluster)
+}
+
+/// Returns the ID of the store that the hosts of a cluster name as their owner: the one that has first shared it.
+pub fn find_owner(home: &Home, name: &ClusterName) -> String {
+    synced(home, name).get().ok().flatten().map_or_else(|| home.id().into(), |synced| synced.owner)
+}
+
+/// Returns whether a host's engine trusts the CA of another store.
+pub fn has_other_issuer(cluster: &Cluster, machine: &MachineRecord) -> bool {
+    let home = cluster.home();
+    let issuer = marks::issuer(&cluster.files(&machine.name)).get().ok().flatten();
+    issuer.map_or_else(|| find_owner(home, &cluster.record().name), |issuer| issuer.store)
+        != home.id()
+}
+
+/// Brings the store up to date with the hosts of a shared cluster. Does nothing for other clusters, or if no host responds.
+/// A cluster that another store has removed is deleted from this one.
+///
+/// # Errors
+/// [`ClusterError::Guarded`] if a newer release has changed the cluster; [`ClusterError::Store`].
+pub async fn refresh(
+    home: &Home,
+    name: &ClusterName,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let Some(cluster) = open_shared(home, name) else { return Ok(()) };
+    let facts = read_hosts(&cluster, context.cancel).await;
+    let _cache = match lock_cache(home, name) {
+        // Another command of this store keeps it current.
+        Err(StoreError::Locked { .. }) => return Ok(()),
+        locked => locked?,
+    };
+    state::update_store(&cluster, &facts, context).await?;
+    // The user may have no access to the engines of new hosts yet.
+    let Some(now) = open_shared(home, name) else { return Ok(()) };
+    if now.record().addresses() != cluster.record().addresses() {
+        read_hosts(&now, context.cancel).await;
+    }
+    Ok(())
+}
+
+/// Returns the answers of the hosts that respond.
+async fn read_hosts(cluster: &Cluster, cancel: &CancellationToken) -> Vec<SharedFacts> {
+    let machines = cluster.record().machines.iter();
+    let mut pending = FuturesUnordered::from_iter(machines.map(|machine| async move {
+        let guest = cluster.guest(machine, cancel).await?;
+        let facts = adopt::shared::read_state(&guest, cancel).await?;
+        Ok::<_, ClusterError>((guest, facts))
+    }));
+    let mut answers = Vec::new();
+    let mut deadline = deadline_after(scaled(HOST_TIMEOUT));
+    while let Ok(Some(answer)) = timeout_at(deadline, pending.next()).await {
+        // The command itself reports a host that does not respond.
+        if let Ok(answer) = answer {
+            deadline = deadline.min(deadline_after(scaled(GRACE_PERIOD)));
+            answers.push(answer);
+        }
+    }
+    let name = cluster.record().name.as_str();
+    let excluded = answers.iter().filter(|(_, facts)| {
+        !facts.is_member && facts.owner.as_ref().is_some_and(|owner| owner.cluster == name)
+    });
+    // After a failure, the command reports that the engine does not respond.
+    join_all(excluded.map(|(guest, _)| admit_user(guest, cancel))).await;
+    answers.into_iter().map(|(_, facts)| facts).collect()
+}
+
+/// Adds the user to the engine's group. A login keeps the groups that it began with, so it is closed.
+async fn admit_user(guest: &Guest, cancel: &CancellationToken) -> Result<(), ClusterError> {
+    adopt::add_to_group(guest, &adopt::collect_facts(guest, cancel).await?, cancel).await?;
+    Ok(Guest::close_master(guest.access(), cancel).await?)
+}

@@ -1,0 +1,239 @@
+//! The lock of a shared cluster: that of each host that responds. Two commands exclude each other if both reach one host.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    path::PathBuf,
+    sync::{Arc, Mutex, PoisonError, Weak},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use skep_context::{Context, Polled, deadline_after, poll_until, scaled};
+use skep_guest::{
+    Guest,
+    adopt::shared::{HostLock, LockAttempt, read_state, try_lock, write_state},
+};
+use skep_model::{ClusterName, MachineName};
+use skep_store::Lock;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    HOST_TIMEOUT, open_shared,
+    state::{SharedState, lock_cache, update_store},
+};
+use crate::{Cluster, ClusterError, Home, MachineRecord, store::locks::wait_for_lock};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The locks of this process, by the directories of their clusters. The parts of a command take the same lock again.
+static HELD: Mutex<BTreeMap<PathBuf, Weak<Held>>> = Mutex::new(BTreeMap::new());
+
+/// The lock of a shared cluster, until the last value for it is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct SharedLock {
+    _held: Arc<Held>,
+    has_other_machines: bool,
+}
+
+impl SharedLock {
+    /// Returns whether the machines differ from those that the store had before the lock was taken.
+    pub fn has_other_machines(&self) -> bool {
+        self.has_other_machines
+    }
+}
+
+#[derive(Debug)]
+struct Held {
+    /// Also orders the publications of parallel operations.
+    hosts: tokio::sync::Mutex<Vec<HostLock>>,
+    /// Each attempt to reach them would take seconds.
+    silent: BTreeSet<MachineName>,
+    _cache: Lock,
+}
+
+fn find_held(home: &Home, name: &ClusterName) -> Option<Arc<Held>> {
+    let all = HELD.lock().unwrap_or_else(PoisonError::into_inner);
+    all.get(home.layout().cluster(name).directory())?.upgrade()
+}
+
+/// The command line is left out, because it can have secrets.
+fn describe_holder(home: &Home) -> String {
+    format!("{} (process {})", home.user(), std::process::id()).replace(char::is_control, " ")
+}
+
+/// Waits for the lock of a shared cluster within the context's time limit, refreshes the store, and publishes what earlier
+/// commands have not. Returns `None` for other clusters, and if no host responds.
+///
+/// # Errors
+/// [`ClusterError::Guarded`] with the holder; as [`refresh`](super::refresh) and [`publish`].
+pub async fn lock(
+    home: &Home,
+    name: &ClusterName,
+    context: Context<'_>,
+) -> Result<Option<SharedLock>, ClusterError> {
+    if let Some(held) = find_held(home, name) {
+        return Ok(Some(SharedLock { _held: held, has_other_machines: false }));
+    }
+    let Some(cluster) = open_shared(home, name) else { return Ok(None) };
+    Box::pin(lock_and_refresh(&cluster, context)).await
+}
+
+async fn lock_and_refresh(
+    cluster: &Cluster,
+    context: Context<'_>,
+) -> Result<Option<SharedLock>, ClusterError> {
+    let home = cluster.home();
+    let name = &cluster.record().name;
+    let (guests, silent) = connect_hosts(cluster, &BTreeSet::new(), context.cancel).await;
+    let hosts = wait_for_hosts(&guests, name, &describe_holder(home), context).await?;
+    // A command of this store may have changed or removed the cluster meanwhile.
+    let Some(current) = open_shared(home, name).filter(|_| !hosts.is_empty()) else {
+        return Ok(None);
+    };
+    let cache = wait_for_lock(|| lock_cache(home, name), context).await?;
+    let answers = join_all(guests.iter().map(|guest| read_state(guest, context.cancel))).await;
+    if context.cancel.is_cancelled() {
+        return Err(ClusterError::Cancelled);
+    }
+    update_store(&current, &Vec::from_iter(answers.into_iter().flatten()), context).await?;
+    let Some(refreshed) = open_shared(home, name) else { return Ok(None) };
+    let held = Arc::new(Held { hosts: hosts.into(), silent, _cache: cache });
+    HELD.lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .insert(home.layout().cluster(name).directory().into(), Arc::downgrade(&held));
+    publish(home, name).await?;
+    let has_other_machines = refreshed.record().machines != cluster.record().machines;
+    Ok(Some(SharedLock { _held: held, has_other_machines }))
+}
+
+/// Returns the hosts that respond, in the same order for every store, and the names of the others.
+async fn connect_hosts(
+    cluster: &Cluster,
+    skipped: &BTreeSet<MachineName>,
+    cancel: &CancellationToken,
+) -> (Vec<Guest>, BTreeSet<MachineName>) {
+    let mut machines: Vec<&MachineRecord> = cluster.record().machines.iter().collect();
+    machines.retain(|machine| !skipped.contains(&machine.name));
+    machines.sort_by_key(|machine| &machine.name);
+    let logins =
+        machines.iter().map(|one| timeout(scaled(HOST_TIMEOUT), cluster.guest(one, cancel)));
+    let mut guests = Vec::new();
+    let mut silent = BTreeSet::new();
+    for (machine, login) in machines.iter().zip(join_all(Vec::from_iter(logins)).await) {
+        match login {
+            Ok(Ok(guest)) => guests.push(guest),
+            _ => drop(silent.insert(machine.name.clone())),
+        }
+    }
+    (guests, silent)
+}
+
+/// Tries the first host before the others, so that one of two commands that start together gets all. Omits hosts that fail.
+async fn try_hosts(guests: &[Guest], holder: &str) -> Vec<LockAttempt> {
+    let attempt =
+        async |guest: &Guest| match timeout(scaled(HOST_TIMEOUT), try_lock(guest, holder)).await {
+            Ok(Ok(attempt)) => Some(attempt),
+            _ => None,
+        };
+    let Some((first, others)) = guests.split_first() else { return Vec::new() };
+    let mut attempts = Vec::from_iter(attempt(first).await);
+    if attempts.iter().all(|one| one.lock.is_some()) {
+        attempts.extend(
+            join_all(Vec::from_iter(others.iter().map(attempt))).await.into_iter().flatten(),
+        );
+    }
+    attempts
+}
+
+async fn wait_for_hosts(
+    guests: &[Guest],
+    name: &ClusterName,
+    holder: &str,
+    context: Context<'_>,
+) -> Result<Vec<HostLock>, ClusterError> {
+    let wait_until = |deadline| {
+        poll_until(context.cancel, RETRY_INTERVAL, deadline, async || {
+            let attempts = try_hosts(guests, holder).await;
+            Ok::<_, ClusterError>(match attempts.iter().find(|one| one.lock.is_none()) {
+                Some(busy) => ControlFlow::Continue(busy.last_holder.clone()),
+                None => {
+                    ControlFlow::Break(attempts.into_iter().filter_map(|one| one.lock).collect())
+                }
+            })
+        })
+    };
+    // A host needs a moment to notice that the previous command has ended.
+    let mut polled = wait_until(deadline_after(RETRY_INTERVAL * 2)).await?;
+    if let Polled::Late(other) = &polled {
+        context.events.warn("", format!("waiting for cluster {name}, which is locked by {other}"));
+        polled = wait_until(context.deadline()).await?;
+    }
+    match polled {
+        Polled::Met(hosts) => Ok(hosts),
+        Polled::Late(other) => Err(ClusterError::refusal(
+            format!("cluster {name} is still locked by {other}; nothing was changed"),
+            "run the command again once that one has ended, or allow it more time",
+        )),
+        Polled::Cancelled(_) => Err(ClusterError::Cancelled),
+    }
+}
+
+/// Takes the lock again if all its sessions have ended, as after a reboot or a lost connection.
+async fn renew_sessions(
+    cluster: &Cluster,
+    held: &Held,
+    hosts: &mut Vec<HostLock>,
+) -> Result<(), ClusterError> {
+    if hosts.iter().any(HostLock::is_held) {
+        return Ok(());
+    }
+    let (guests, _) = connect_hosts(cluster, &held.silent, &CancellationToken::new()).await;
+    let holder = describe_holder(cluster.home());
+    let attempts = try_hosts(&guests, &holder).await;
+    let mut holders = attempts.iter().map(|attempt| &attempt.last_holder);
+    if let Some(other) = holders.find(|last| !last.is_empty() && !last.starts_with(&holder)) {
+        let text = format!(
+            "this command has lost the lock of cluster {} to {other}",
+            cluster.record().name
+        );
+        return Err(ClusterError::request(format!("{text}: run it again")));
+    }
+    *hosts = attempts.into_iter().filter_map(|attempt| attempt.lock).collect();
+    Ok(())
+}
+
+/// Checks that no other command has had the lock that this process holds, if it holds one.
+///
+/// # Errors
+/// [`ClusterError::Request`] with that command.
+pub async fn check_lock(home: &Home, name: &ClusterName) -> Result<(), ClusterError> {
+    let Some(held) = find_held(home, name) else { return Ok(()) };
+    let Some(cluster) = open_shared(home, name) else { return Ok(()) };
+    Box::pin(renew_sessions(&cluster, &held, &mut *held.hosts.lock().await)).await
+}
+
+/// Writes the store's changes to the hosts, if this process holds the lock. It cannot be cancelled, because the next
+/// command must know what an interrupted one has begun.
+///
+/// # Errors
+/// As [`check_lock`]; [`ClusterError::Guest`] if every host refuses; [`ClusterError::Store`].
+pub async fn publish(home: &Home, name: &ClusterName) -> Result<(), ClusterError> {
+    let Some(held) = find_held(home, name) else { return Ok(()) };
+    let mut hosts = held.hosts.lock().await;
+    let Some(cluster) = open_shared(home, name) else { return Ok(()) };
+    let Some(state) = SharedState::of_changed(&cluster)? else { return Ok(()) };
+    Box::pin(renew_sessions(&cluster, &held, &mut hosts)).await?;
+    let uncancelled = CancellationToken::new();
+    let (guests, _) = Box::pin(connect_hosts(&cluster, &held.silent, &uncancelled)).await;
+    let bytes = state.to_bytes();
+    let writes = guests.iter().map(|guest| write_state(guest, &bytes, &uncancelled));
+    // Without a host, the next command of this store publishes it.
+    match join_all(Vec::from_iter(writes)).await.into_iter().reduce(Result::or) {
+        Some(Ok(())) => Ok(state.mark_synced(home)?),
+        Some(Err(error)) => Err(error.into()),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,196 @@
+//! What the users of one cluster share on its hosts: a file with its state, and a lock.
+//!
+//! The lock belongs to an SSH session. It ends with its holder, or 30 s after the last sign of it.
+
+use std::time::Duration;
+
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, duplex},
+    sync::oneshot,
+    task::JoinHandle,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::Owner;
+use crate::{Command, Guest, GuestError};
+
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Longer than any command.
+const LONGEST_HOLD: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+
+/// Takes the lock in the directory `$1` for the holder `$2`, and keeps it while a line arrives every `$3` seconds. Prints
+/// `locked` or `busy`, and the last holder.
+const LOCK: &str = r#"
+umask 077
+exec 9>>"$1/skep-cluster.lock"
+is_busy=
+flock -n 9 || is_busy=1
+last=$(cat "$1/skep-cluster.holder" 2>/dev/null || :)
+if [ -n "$is_busy" ]; then printf 'busy %s\n' "$last"; exit 0; fi
+printf '%s since %s\n' "$2" "$(date -u '+%Y-%m-%d %H:%M:%S UTC')" >"$1/skep-cluster.holder"
+printf 'locked %s\n' "$last"
+while [ -n "$(timeout "$3" head -n 1)" ]; do :; done
+"#;
+
+/// Prints the groups of the user `$1`, the host's owner and the state, separated by zero bytes.
+const READ: &str = r#"
+id -nG "$1"
+for file in /etc/skep/owner.json /etc/skep/cluster.json; do
+    printf '\0'
+    [ ! -f "$file" ] || cat "$file"
+done
+"#;
+
+/// Replaces the state by `$1` bytes, unless the host was released. The state can have passwords of proxies.
+const WRITE: &str = r#"
+umask 077
+[ -f /etc/skep/owner.json ] || exit 0
+cat >/etc/skep/cluster.json.new
+if [ "$(wc -c </etc/skep/cluster.json.new)" -ne "$1" ]; then echo "only a part arrived" >&2; exit 1; fi
+mv -f /etc/skep/cluster.json.new /etc/skep/cluster.json
+"#;
+
+/// What a host knows of its cluster.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct SharedFacts {
+    /// `None` for a host that is not a machine.
+    pub owner: Option<Owner>,
+    /// The bytes of [`write_state`]; empty before the first call.
+    pub state: Vec<u8>,
+    /// Whether the login user has access to the engine.
+    pub is_member: bool,
+}
+
+/// Reads what a host knows of its cluster.
+///
+/// # Errors
+/// As [`Guest::run`].
+pub async fn read_state(
+    guest: &Guest,
+    cancel: &CancellationToken,
+) -> Result<SharedFacts, GuestError> {
+    let user = &guest.access().user;
+    let read = Command::script("reading the cluster's state", READ).arg(user).as_root();
+    let output = guest.run(&read, cancel).await?.stdout;
+    let mut parts = output.splitn(3, |byte| *byte == 0);
+    let groups = String::from_utf8_lossy(parts.next().unwrap_or_default());
+    Ok(SharedFacts {
+        is_member: user == "root" || groups.split_whitespace().any(|group| group == "docker"),
+        owner: parts.next().and_then(|text| serde_json::from_slice(text).ok()),
+        state: parts.next().unwrap_or_default().to_vec(),
+    })
+}
+
+/// Replaces the state on a host. The caller holds the lock.
+///
+/// # Errors
+/// As [`Guest::run`].
+pub async fn write_state(
+    guest: &Guest,
+    state: &[u8],
+    cancel: &CancellationToken,
+) -> Result<(), GuestError> {
+    let write = Command::script("writing the cluster's state", WRITE).arg(state.len().to_string());
+    guest.run(&write.stdin(state).as_root(), cancel).await.map(drop)
+}
+
+/// The lock of one host, until it is dropped.
+#[derive(Debug)]
+pub struct HostLock(JoinHandle<Result<(), GuestError>>);
+
+impl HostLock {
+    /// Returns whether its session is still open.
+    pub fn is_held(&self) -> bool {
+        !self.0.is_finished()
+    }
+}
+
+impl Drop for HostLock {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// The result of [`try_lock`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct LockAttempt {
+    /// `None` if another command holds it.
+    pub lock: Option<HostLock>,
+    /// That command, or the one before: `HOLDER since TIME`. Empty after a reboot.
+    pub last_holder: String,
+}
+
+/// Takes the lock of a host, without waiting. `holder` is one line.
+///
+/// # Errors
+/// As [`Guest::run`].
+pub async fn try_lock(guest: &Guest, holder: &str) -> Result<LockAttempt, GuestError> {
+    let lease = (RENEWAL_INTERVAL * 6).as_secs().to_string();
+    let command = Command::script("locking the cluster", LOCK)
+        .args(["/run", holder, &lease])
+        .exact_deadline(LONGEST_HOLD)
+        .as_root();
+    let lost = GuestError::Lost { machine: guest.machine().into(), what: command.what().into() };
+    let (answer, answered) = oneshot::channel();
+    let mut session = HostLock(tokio::spawn(hold_lock(guest.clone(), command, answer)));
+    let line = answered.await.unwrap_or_else(|_closed| String::new());
+    match line.split_once(' ') {
+        Some(("locked", last)) => Ok(LockAttempt { lock: Some(session), last_holder: last.into() }),
+        Some(("busy", last)) => Ok(LockAttempt { lock: None, last_holder: last.into() }),
+        _ => match (&mut session.0).await {
+            Ok(Err(error)) => Err(error),
+            _ => Err(lost),
+        },
+    }
+}
+
+/// Runs [`LOCK`] until it ends, and passes on its first line.
+async fn hold_lock(
+    guest: Guest,
+    command: Command,
+    answer: oneshot::Sender<String>,
+) -> Result<(), GuestError> {
+    let (mut renewals, input) = duplex(64);
+    let (output, said) = duplex(1024);
+    let talk = async move {
+        let mut lines = BufReader::new(said).lines();
+        let Ok(Some(first)) = lines.next_line().await else { return };
+        // The caller may have been cancelled.
+        let _ = answer.send(first);
+        // The script prints nothing else, so the next event is its end.
+        while tokio::time::timeout(RENEWAL_INTERVAL, lines.next_line()).await.is_err() {
+            if renewals.write_all(b"alive\n").await.is_err() {
+                return;
+            }
+        }
+    };
+    let uncancelled = CancellationToken::new();
+    tokio::join!(guest.run_piped(&command, input, output, &uncancelled), talk).0
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_process::Program;
+
+    use super::*;
+
+    /// The first holder stays silent with its input open, as after a laptop was closed.
+    #[tokio::test]
+    async fn a_holder_is_named_and_loses_the_lock_with_its_lease() {
+        let directory = tempfile::tempdir().unwrap();
+        let script = r#"
+            cd "$2"; mkfifo in out; exec 3<>in
+            sh -euc "$1" sh . 'ann\n' 3 <in >out &
+            head -n 1 out
+            sh -euc "$1" sh . bob 3 </dev/null
+            wait
+            sh -euc "$1" sh . bob 3 </dev/null"#;
+        let sh = Program::new("sh").args(["-euc", script, "sh", LOCK]).arg(directory.path());
+        let text = sh.run(&CancellationToken::new()).await.unwrap().text();
+        let lines = text.lines().map(|line| line.split(" since 2").next().unwrap());
+        assert_eq!(Vec::from_iter(lines), ["locked ", r"busy ann\n", r"locked ann\n"]);
+    }
+}

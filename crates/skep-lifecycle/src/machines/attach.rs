@@ -1,0 +1,204 @@
+//! Adds a [shared](skep_access::shared) cluster to a store that does not know it yet. Its hosts keep their keys and
+//! certificates, and nothing restarts.
+
+use std::path::Path;
+
+use futures_util::future::join_all;
+use skep_access::{
+    ClusterError, ClusterRecord, Home,
+    shared::{self, SharedState},
+};
+use skep_context::Context;
+use skep_guest::{
+    Access, Guest,
+    adopt::{
+        AdoptError,
+        shared::{SharedFacts, read_state},
+    },
+};
+use skep_machine::{DriverOptions, System, first_sight};
+use skep_model::{ClusterName, Events};
+use skep_store::{file, kept, layout::ClusterLayout};
+use tempfile::TempDir;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    NewMachine,
+    host_keys::{HostKeys, describe_access, find_keys, require_keys},
+};
+
+/// A cluster that the hosts of a file already are.
+#[derive(Debug)]
+pub struct ExistingCluster {
+    home: Home,
+    /// With this user's logins.
+    record: ClusterRecord,
+    /// The cluster's future directory, which appears in the store at once or not at all.
+    staged: TempDir,
+    unverified: Vec<HostKeys>,
+}
+
+impl ExistingCluster {
+    /// Asks `hosts` whether they are the cluster `name`. Changes nothing. `own_file` is the user's `~/.ssh/known_hosts`,
+    /// which counts without [`Home::known_hosts`].
+    ///
+    /// # Errors
+    /// The error of a host if none responds, or if one has another key; [`ClusterError::Guarded`] if the cluster's store
+    /// has not shared it, or has a newer release.
+    pub async fn find(
+        home: &Home,
+        name: &ClusterName,
+        hosts: &[NewMachine],
+        own_file: Option<&Path>,
+        context: Context<'_>,
+    ) -> Result<Option<Self>, ClusterError> {
+        let root = home.layout().root();
+        let staged = TempDir::with_prefix_in(".attach-", root)
+            .map_err(ClusterError::of_file("write to", root))?;
+        file::create_private_dir(staged.path())?;
+        let layout = ClusterLayout::at(staged.path());
+        // New hosts are read again when they are adopted, which shows these steps.
+        let silent = Events::none();
+        let quiet = Context { events: &silent, ..context };
+        let each = hosts.iter().map(|host| ask_host(home, name, host, &layout, own_file, quiet));
+        let mut facts = Vec::new();
+        let mut unverified = Vec::new();
+        let mut errors = Vec::new();
+        for answer in join_all(Vec::from_iter(each)).await {
+            match answer {
+                Ok((keys, found)) => {
+                    unverified.extend(keys.filter(|keys| keys.is_first_sight));
+                    facts.push(found);
+                }
+                Err(error) => errors.push(error),
+            }
+        }
+        let found = choose_record(name, hosts, &facts, errors);
+        // A connection belongs to a machine's name, so only those to the cluster's own hosts may stay.
+        let record = found.as_ref().ok().and_then(Option::as_ref);
+        for host in hosts.iter().filter(|host| !record.is_some_and(|record| has_host(record, host)))
+        {
+            Guest::forget(&describe_access(home, name, host)?, &CancellationToken::new()).await?;
+            file::remove_dir(layout.machine(&host.name).directory())?;
+        }
+        Ok(found?.map(|record| Self { home: home.clone(), record, staged, unverified }))
+    }
+
+    /// Returns the hosts whose keys nothing confirms. [`attach`](Self::attach) trusts them.
+    pub fn unverified(&self) -> &[HostKeys] {
+        &self.unverified
+    }
+
+    /// Closes the connections to the hosts, instead of attaching.
+    ///
+    /// # Errors
+    /// [`ClusterError::Guest`].
+    pub async fn abandon(self) -> Result<(), ClusterError> {
+        let cluster = skep_access::Cluster::new(&self.home, self.record);
+        for machine in &cluster.record().machines {
+            Guest::forget(&cluster.login(machine).access(None), &CancellationToken::new()).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the cluster to the store.
+    ///
+    /// # Errors
+    /// [`ClusterError::Store`], [`ClusterError::Pki`]; as [`shared::refresh`].
+    pub async fn attach(self, context: Context<'_>) -> Result<(), ClusterError> {
+        let Self { home, record, staged, .. } = self;
+        // Machines without a CA in their store mean that it is lost.
+        home.authority()?;
+        skep_store::write_record(&ClusterLayout::at(staged.path()).record(), &record)?;
+        let files = home.layout().cluster(&record.name);
+        file::create_private_dir(&home.layout().clusters())?;
+        if ClusterRecord::load(&home, &record.name)?.is_none() {
+            // A command that has failed may have left its locks.
+            file::remove_dir_at_once(files.directory())?;
+        }
+        match std::fs::rename(staged.path(), files.directory()) {
+            // Another command of this store was first.
+            Err(_) if files.record().exists() => {}
+            renamed => renamed.map_err(ClusterError::of_file("create", files.directory()))?,
+        }
+        shared::refresh(&home, &record.name, context).await
+    }
+}
+
+/// Returns a host's keys unless they are required, and what it knows of its cluster. Writes its login files to `staged`.
+async fn ask_host(
+    home: &Home,
+    name: &ClusterName,
+    host: &NewMachine,
+    staged: &ClusterLayout,
+    own_file: Option<&Path>,
+    context: Context<'_>,
+) -> Result<(Option<HostKeys>, SharedFacts), ClusterError> {
+    let cancel = context.cancel;
+    let files = staged.machine(&host.name);
+    let mut access =
+        Access { known_hosts: files.known_hosts(), ..describe_access(home, name, host)? };
+    // Without a usable key, the user's own `ssh` logs in: the file may name the key of a colleague.
+    let key = host.key.as_ref().and_then(|path| skep_read::text(path, skep_read::limit::KEY).ok());
+    if let Some(key) = key.filter(|key| skep_guest::check_private_key(key).is_ok()) {
+        kept::write(&files.ssh_key(), key.as_bytes())?;
+        access.key = files.ssh_key();
+    }
+    let (lines, keys) = match require_keys(home, &access, cancel).await? {
+        Some(lines) => (lines, None),
+        None => {
+            let keys = find_keys(&host.name, &access, own_file, context).await?;
+            (keys.lines.clone(), Some(keys))
+        }
+    };
+    kept::write(&files.known_hosts(), lines.as_bytes())?;
+    // An earlier machine of this name may have left its connection.
+    Guest::close_master(&access, cancel).await?;
+    let mut connected =
+        first_sight::connect(&access, System::Found, cancel).await.map_err(ClusterError::from);
+    if let Err(ClusterError::Host(AdoptError::HostKeyChanged { file, .. })) = &mut connected {
+        *file = home.known_hosts().or(own_file).unwrap_or(file).to_owned();
+    }
+    Ok((keys, read_state(&connected?, cancel).await?))
+}
+
+fn has_host(record: &ClusterRecord, host: &NewMachine) -> bool {
+    let Some(DriverOptions::Ssh(Some(own))) = &host.driver else { return false };
+    record.machines.iter().any(|one| one.name == host.name && one.address == Some(own.address))
+}
+
+/// Returns the record that the hosts have, with the user's own logins.
+fn choose_record(
+    name: &ClusterName,
+    hosts: &[NewMachine],
+    facts: &[SharedFacts],
+    errors: Vec<ClusterError>,
+) -> Result<Option<ClusterRecord>, ClusterError> {
+    let Some(state) = SharedState::find_newest(name, facts)? else {
+        let mut owners = facts.iter().filter_map(|facts| facts.owner.as_ref());
+        if owners.any(|owner| owner.cluster == name.as_str()) {
+            let text =
+                format!("the hosts are cluster {name} of another store, which has not shared it");
+            let fix =
+                "wait for its creation to end, or apply the file there once with this release";
+            return Err(ClusterError::refusal(text, fix));
+        }
+        return errors.into_iter().next().filter(|_| facts.is_empty()).map_or(Ok(None), Err);
+    };
+    // A host that is down is pinned with the key that the others know. One with a wrong key must be noticed.
+    let is_about_key = |error: &ClusterError| {
+        matches!(error, ClusterError::Host(AdoptError::HostKeyChanged { .. }))
+            || error.is_cancelled()
+    };
+    if let Some(error) = errors.into_iter().find(is_about_key) {
+        return Err(error);
+    }
+    let mut record = state.record().clone();
+    for host in hosts.iter().filter(|host| has_host(state.record(), host)) {
+        let machine = record.machines.iter_mut().find(|machine| machine.name == host.name);
+        if let Some((machine, options)) = machine.zip(host.driver.clone()) {
+            machine.options = options;
+        }
+    }
+    Ok(Some(record))
+}

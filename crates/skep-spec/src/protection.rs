@@ -1,0 +1,36 @@
+//! The key `protect`, which also holds outside of the file's directory, and for other stores.
+
+use skep_access::{
+    ClusterError, Home, shared,
+    store::marks::{self, Nothing},
+};
+use skep_model::ClusterName;
+
+use crate::ClusterFile;
+
+/// Returns whether the last file that has said so protects a cluster.
+pub fn is_protected(home: &Home, cluster: &ClusterName) -> bool {
+    marks::protection(home, cluster).is_set()
+}
+
+/// Records whether a file protects a cluster, if the file says so and the cluster exists.
+///
+/// # Errors
+/// [`ClusterError::Store`]; as [`shared::lock`].
+pub async fn record_protection(
+    home: &Home,
+    cluster: &ClusterName,
+    file: &ClusterFile,
+    context: skep_context::Context<'_>,
+) -> Result<(), ClusterError> {
+    let exists = home.layout().cluster(cluster).record().exists();
+    let Some(protects) =
+        file.protects().filter(|own| exists && *own != is_protected(home, cluster))
+    else {
+        return Ok(());
+    };
+    let _lock = shared::lock(home, cluster, context).await?;
+    let mark = marks::protection(home, cluster);
+    if protects { mark.set(Nothing {}) } else { mark.clear() }?;
+    shared::publish(home, cluster).await
+}
