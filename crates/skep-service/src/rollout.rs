@@ -138,9 +138,19 @@ pub fn judge<'a>(service: &Service, tasks: &'a [Task], nodes: &[Node]) -> Pictur
                 .iter()
                 .any(|node| node.id == task.node_id && !placement::is_eligible(service, node))
     };
+    // A migration stays done when its node is lost.
+    let is_done = |task: &Task| {
+        let condition = &service.spec.task_template.restart_policy.condition;
+        let runs_once = match service.spec.mode {
+            Mode::Replicated { .. } => *condition == RestartCondition::None,
+            Mode::ReplicatedJob { .. } => true,
+            Mode::Global {} | Mode::GlobalJob {} => false,
+        };
+        runs_once && task.status.state == TaskState::Complete
+    };
     let iteration = service.job_status.as_ref().map(|job| job.job_iteration);
     let counts = |task: &&Task| {
-        is_there(task)
+        (is_there(task) || is_done(task))
             && !is_left_behind(task)
             && task.desired_state < TaskState::Remove
             && task.status.state < TaskState::Remove

@@ -61,6 +61,22 @@ fn replicas_are_counted_slot_by_slot() {
 }
 
 #[test]
+fn work_that_is_done_stays_so_without_its_node() {
+    let mut once = service(&replicated(1), "");
+    once.spec.task_template.restart_policy.condition = RestartCondition::None;
+    let job = service(&json!({"ReplicatedJob": {"TotalCompletions": 1}}), "");
+    for service in [once, job] {
+        for (text, good) in [
+            ("1@x shutdown complete", 1),
+            ("1@gone shutdown complete", 1),
+            ("1@x running running", 0),
+        ] {
+            assert_eq!(judge(&service, &[task(text)], &nodes()).good, good, "{text}");
+        }
+    }
+}
+
+#[test]
 fn the_dead_do_not_count() {
     let two = replicated(2);
     assert_eq!(
