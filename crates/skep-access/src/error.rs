@@ -195,6 +195,9 @@ pub enum ClusterError {
     /// Several services have not converged.
     #[error(fmt = not_converged)]
     SeveralNotConverged(Vec<Shortfall>),
+    /// The proxy does not serve what the services ask for.
+    #[error("{problem}{}", lines_text(.reasons))]
+    Proxy { problem: String, reasons: Vec<String> },
     /// The image of a service was not built.
     #[error("cannot build the image of {service}{}", lines_text(.output))]
     Build { service: String, output: Vec<String> },

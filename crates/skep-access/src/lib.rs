@@ -16,7 +16,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`store`] | records, marks of interrupted commands, locks |
-//! | [`shared`] | the record, marks and lock of a cluster of existing hosts, for several stores |
+//! | [`team`] | the record, marks and lock of a cluster of existing hosts, for several stores |
 //! | [`connect`] | from a machine's name to its guest, its engine, and a manager of its swarm |
 //! | [`state`] | what the engines report, and what follows from that |
 //! | [`certificates`] | the certificates that machines have and should have |
@@ -37,10 +37,10 @@ pub mod error;
 #[cfg(any(test, feature = "fake"))]
 pub mod fake;
 pub mod rebuild;
-pub mod shared;
 pub mod state;
 pub mod store;
 pub mod swarms;
+pub mod team;
 
 pub use connect::reach::Cluster;
 pub use engine_options::EngineOptions;

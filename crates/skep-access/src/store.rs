@@ -7,4 +7,5 @@ pub mod home;
 pub mod journal;
 pub mod locks;
 pub mod marks;
+pub mod owners;
 pub mod record;

@@ -23,13 +23,13 @@ mod os;
 mod registry;
 mod rollouts;
 mod service;
-mod shared;
 mod snapshot;
 mod stack;
 mod standby;
 mod status;
 mod support;
 mod swarm;
+mod team;
 mod ui;
 mod upgrade;
 mod version;
@@ -59,7 +59,7 @@ use crate::{
 pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failure> {
     Flags::note(&context.command_line);
     Selectors::note(&context.global, &command);
-    Box::pin(shared::prepare_store(context, &command)).await?;
+    Box::pin(team::prepare_store(context, &command)).await?;
     match command {
         Command::Up(args) if args.watch => Box::pin(watch::run(context, &args)).await,
         Command::Up(args) => lifecycle::up(context, args).await,

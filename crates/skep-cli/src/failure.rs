@@ -257,7 +257,6 @@ impl From<ClusterError> for Failure {
                      list machines. Use \"docker-machine create\" to add a new one."
                 ))
             }
-            ClusterError::Preflight { .. } => Failure::of(Exit::Preflight, &error),
             ClusterError::Host(refused) if refused.is_refusal() => {
                 Failure::of(Exit::Preflight, &error)
             }
@@ -265,6 +264,13 @@ impl From<ClusterError> for Failure {
                 Failure::of(Exit::Preflight, &error).with_fix(fix.clone())
             }
             ClusterError::NotConverged(_) => Failure::of(Exit::NotConverged, &error),
+            ClusterError::Proxy { .. } => Failure::of(Exit::NotConverged, &error).with_fix(
+                "correct that, and run `skep up` again; `skep service logs skep-proxy_caddy` has details",
+            ),
+            ClusterError::Preflight { checks, .. } if checks.iter().any(|one| one.what.ends_with("host key")) => {
+                Failure::of(Exit::Preflight, &error).with_fix("`skep file pin` adds the missing keys")
+            }
+            ClusterError::Preflight { .. } => Failure::of(Exit::Preflight, &error),
             ClusterError::Partly { failures, of } => {
                 let exit = if failures.len() < *of { Exit::Partly } else { Exit::Failed };
                 Failure::of(exit, &error)

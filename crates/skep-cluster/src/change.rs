@@ -40,7 +40,7 @@ pub use self::{
     recovery::{back_up_swarm, recover_swarm, restore_swarm, verify_backup},
     registry::{create_registry, remove_registry},
     snapshots::{clone_cluster, remove_snapshots, restore_snapshot, save_snapshot},
-    stacks::{build_images, deploy_stack, prepare_stack},
+    stacks::{build_images, deploy_stack, prepare_stack, update_routes},
     swarm::{
         init_swarm, join_swarm, leave_swarm, remove_services, rotate_ca, rotate_join_token,
         rotate_unlock_key, unlock_nodes, update_swarm,

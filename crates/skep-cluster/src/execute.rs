@@ -25,9 +25,9 @@ use skep_access::{
     Cluster, ClusterError, Home,
     connect::nodes::SwarmAccess,
     drivers,
-    shared::{self, SharedLock},
     state::survey::survey,
     store::{edit::update_record, locks, marks},
+    team::{self, SharedLock},
 };
 use skep_context::Context;
 use skep_deploy::{
@@ -164,7 +164,7 @@ async fn recover_and_observe(
     mut spec: ClusterSpec,
     context: Context<'_>,
 ) -> Result<Locked, ClusterError> {
-    let shared = shared::lock(home, name, context).await?;
+    let shared = team::lock(home, name, context).await?;
     spec.replace_swarm |= unfinished::resume(home, name, context).await?;
     let lock_existing = || {
         let exists = home.layout().cluster(name).record().exists();
@@ -218,7 +218,7 @@ async fn execute_plan(
     let assembled = run_each(&executor, first).await;
     // A new cluster of hosts is shared from now on, also after a failure, which another store may have to repair.
     let uncancelled = CancellationToken::new();
-    let shared = shared::lock(home, name, context.ended_by(&uncancelled)).await;
+    let shared = team::lock(home, name, context.ended_by(&uncancelled)).await;
     assembled?;
     let _shared = shared?;
     let _lock = lock.map_or_else(|| locks::plan(home, name), Ok)?;
@@ -258,7 +258,7 @@ async fn execute_plan(
     run_each(&executor, rest).await?;
     let cluster = Cluster::open(home, name)?;
     Box::pin(clear_obsolete_marks(&cluster, context.cancel)).await?;
-    shared::publish(home, name).await?;
+    team::publish(home, name).await?;
     if assembles && !spec.engine_versions.is_empty() {
         check_engines(&survey(&cluster, context.cancel).await?, &spec.engine_versions, false)?;
     }

@@ -33,9 +33,9 @@
 //!
 //! | crate | modules |
 //! |---|---|
-//! | [`skep_access`] | [`store`], [`shared`], [`connect`], [`drivers`], [`error`], most of [`state`] |
+//! | [`skep_access`] | [`store`], [`team`], [`connect`], [`drivers`], [`error`], most of [`state`] |
 //! | [`skep_data`] | [`volumes`] |
-//! | [`skep_deploy`] | [`rollout`], [`deployment`], [`images`], [`tasks`], [`watch`] |
+//! | [`skep_deploy`] | [`rollout`], [`deployment`], [`proxy`], [`images`], [`tasks`], [`watch`] |
 //! | [`skep_spec`] | [`spec`], [`file`](mod@file) |
 //! | [`skep_lifecycle`] | [`machines`], [`guard`], [`restarts`], [`certificates`], [`snapshots`], [`upgrade`], [`import`] |
 //! | [`skep_recovery`] | [`backup`], [`recovery`] |
@@ -72,10 +72,10 @@ pub use skep_access::{
     Cluster, ClusterError, ClusterRecord, EngineOptions, Home, MachineFailure, MachineRecord,
     Settings, connect,
     drivers::{self, Choice, choose},
-    error, shared, store,
+    error, store, team,
 };
 pub use skep_data::volumes;
-pub use skep_deploy::{deployment, rollout, tasks};
+pub use skep_deploy::{deployment, proxy, rollout, tasks};
 pub use skep_lifecycle::{guard, restarts, snapshots, upgrade};
 pub use skep_machine::HostEngine;
 pub use skep_recovery::backup;

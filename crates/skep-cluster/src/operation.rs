@@ -294,6 +294,8 @@ pub enum Operation {
     CreateDirectory(PathBuf),
     /// Copies files that a service binds to nodes without a mount.
     CopyBind(Box<BindCopy>),
+    /// Gives the proxy the host names of the services, and waits for their certificates.
+    UpdateRoutes(Box<skep_deploy::proxy::RouteUpdate>),
 
     /// Creates and updates the objects of a stack.
     ApplyStack(Arc<Rollout>),

@@ -44,7 +44,7 @@ pub struct Preview {
     pub plan: Plan,
     /// The unhealthy services of stacks that the plan does not change.
     pub unhealthy: Vec<UnhealthyService>,
-    /// The driver's warnings about new machines.
+    /// The driver's warnings about new machines, and those about the host names of the proxy.
     pub warnings: Vec<Reason>,
     /// The operations that have no [`Step`]: clocks that are set, machines that are waited for, and copies of images.
     pub additional: Vec<Operation>,

@@ -17,9 +17,10 @@ mod history;
 mod images;
 mod pins;
 mod processors;
+mod proxy_stack;
 mod unreached;
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use secrecy::SecretString;
 use skep_access::{ClusterError, ClusterRecord, connect::nodes::SwarmAccess};
@@ -29,6 +30,7 @@ use skep_machine::HostEngine;
 use skep_model::{MachineName, Mount};
 use skep_service::{
     api::{Service, Task},
+    routes::{PROXY_SERVICE, PROXY_STACK, Route},
     stack::{self, Project, ResolveImage, Stacks, Workflow},
 };
 use tokio::sync::OnceCell;
@@ -42,7 +44,10 @@ pub use self::{
     data::warn_of_new_anonymous_volumes, history::plan_rollback, images::remove_old_images,
     pins::VolumePin,
 };
-use crate::images::{ImageSource, ImageTransfer};
+use crate::{
+    images::{ImageSource, ImageTransfer},
+    proxy::{self, Proxy},
+};
 
 /// A stack with the options of its deployment.
 #[derive(Debug, Clone)]
@@ -75,6 +80,8 @@ pub struct DeployOptions {
     /// Whether read-only binds of this host's files are copied to the nodes, unless a mount has them. The caller then
     /// runs [`Preparations::copies`].
     pub copies_binds: bool,
+    /// The proxy of the stack's cluster file: see [`Proxy::add_to`].
+    pub proxy: Option<Arc<Proxy>>,
 }
 
 /// The parts of a cluster's desired state that concern its stacks.
@@ -111,6 +118,8 @@ pub struct Preparations {
     pub gaps: Vec<DataGap>,
     /// Why the deployment must wait for a node. A plan only shows that, because its earlier steps may repair the node.
     pub unanswered: Vec<String>,
+    /// The routes of the swarm's services, if the stack has any before or after the deployment.
+    pub(crate) routes: Option<Vec<Route>>,
 }
 
 /// A swarm before a deployment.
@@ -158,6 +167,11 @@ impl Deployment {
         !self.options.credentials.is_empty()
             || self.options.copies_binds
                 && !list_host_binds(&self.project, &self.workflow).is_empty()
+    }
+
+    /// Returns the proxy, if this is its stack.
+    pub fn as_proxy(&self) -> Option<&Proxy> {
+        self.options.proxy.as_deref().filter(|_| self.project.stack == PROXY_STACK)
     }
 
     /// Returns a client for the swarm of `access`, with the options of this deployment.
@@ -220,6 +234,7 @@ impl Deployment {
                 .await?;
             }
         }
+        warnings.extend(self.plan_routes(&mut project, &current, &mut needs)?);
         let (built, builds) =
             Box::pin(build::find_built(&self.builds, host, Some(access), cancel)).await?;
         let images = Box::pin(self.choose_images(&current, host, &built, loaded, cancel)).await?;
@@ -229,6 +244,11 @@ impl Deployment {
         let built = choices.iter().filter_map(images::ImageChoice::to_processor).collect();
         processors::exclude_processors(&mut project, &built, &access.nodes, &current.services);
         Box::pin(self.plan_pins(&mut project, &current, &mut needs, &mut warnings, cancel)).await?;
+        if self.as_proxy().is_some() && current.find_service(PROXY_SERVICE).is_none() {
+            let node = needs.pins.iter().find_map(|pin| Some(pin.node.as_ref()?.id.as_str()));
+            Box::pin(proxy::entrance::check_free_ports(access, &current.services, node, cancel))
+                .await?;
+        }
         let stacks = stacks
             .clone()
             .with_local_images(choices.iter().map(images::ImageChoice::to_entry).collect());
@@ -245,6 +265,36 @@ impl Deployment {
         warnings.extend(needs.unanswered.iter().cloned());
         plan.warnings.extend(warnings);
         Ok((plan, Preparations { builds, ..needs }))
+    }
+
+    /// Attaches the services with host names to the proxy. Returns a warning if there is none.
+    fn plan_routes(
+        &self,
+        project: &mut Project,
+        current: &Current<'_>,
+        needs: &mut Preparations,
+    ) -> Result<Option<String>, ClusterError> {
+        let is_own =
+            |one: &Service| one.spec.labels.get(stack::NAMESPACE_LABEL) == Some(&project.stack);
+        let had_routes =
+            current.services.iter().any(|one| is_own(one) && Route::of_service(one).is_some());
+        if had_routes
+            || self.as_proxy().is_some()
+            || !proxy::services::list_routes(project).is_empty()
+        {
+            needs.routes = Some(current.services.iter().filter_map(Route::of_service).collect());
+        }
+        // A host name may move between the stacks of a file.
+        let cluster = current.access.cluster.as_ref().filter(|_| self.outlook.is_owned);
+        let mut replaced =
+            cluster.map(|cluster| cluster.record().stacks.clone()).unwrap_or_default();
+        replaced.push(project.stack.clone());
+        proxy::services::attach_services(
+            project,
+            &current.services,
+            &replaced,
+            self.options.proxy.is_some(),
+        )
     }
 
     /// Returns what is known about the preparations for a cluster that has no machines yet.

@@ -23,6 +23,7 @@
 //! | [`rollout`] | the phases: build, send, pin, apply in order, wait, prune |
 //! | [`deployment`] | what a stack needs on the nodes: builds, images, pinned volumes, directories of this host |
 //! | [`images`] | images on all machines, without a registry |
+//! | [`proxy`] | HTTPS by host name, with Caddy as a service |
 //! | [`watch`] | follows the files of stacks |
 //! | [`tasks`] | files and ports of running containers |
 //! | [`tree`] | directories of this host without their ignored files |
@@ -33,6 +34,7 @@
 
 pub mod deployment;
 pub mod images;
+pub mod proxy;
 pub mod rollout;
 pub mod tasks;
 pub mod tree;

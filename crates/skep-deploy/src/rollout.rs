@@ -32,6 +32,7 @@ use crate::{
         remove_old_images, warn_of_new_anonymous_volumes,
     },
     images::{ImageSource, ImageTransfer},
+    proxy::{RouteUpdate, services::list_routes},
 };
 
 /// One phase of a deployment. Each skips what is so already.
@@ -141,6 +142,32 @@ impl Rollout {
         }
         changes.extend(self.needs.unanswered.iter().cloned());
         changes
+    }
+
+    /// Returns the update that must precede [`apply`](Self::apply) if a host name gets another service or port: the proxy
+    /// then tries both.
+    pub fn plan_routes_before(&self) -> Option<RouteUpdate> {
+        let present = self.needs.routes.as_ref()?;
+        let coming = list_routes(&self.deployment.project);
+        let is_moved = coming.iter().any(|new| {
+            let mut others =
+                present.iter().filter(|old| (&old.service, old.port) != (&new.service, new.port));
+            others.any(|old| old.hosts.iter().any(|host| new.hosts.contains(host)))
+        });
+        is_moved.then(|| RouteUpdate { coming, keeps_previous: true, ..RouteUpdate::default() })
+    }
+
+    /// Returns the update that follows [`prune`](Self::prune), or a [`wait`](Self::wait) that has failed.
+    pub fn plan_routes_after(&self, has_converged: bool) -> Option<RouteUpdate> {
+        self.needs.routes.as_ref()?;
+        let options = &self.deployment.options;
+        let is_settled = has_converged && !options.detaches;
+        Some(RouteUpdate {
+            proxy: options.proxy.clone(),
+            coming: Vec::new(),
+            keeps_previous: !is_settled,
+            awaits_certificates: is_settled,
+        })
     }
 
     /// Refuses a plan that lacks the answer of a node.

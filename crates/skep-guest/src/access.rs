@@ -141,15 +141,16 @@ impl Access {
         Ok(args)
     }
 
-    /// The options that choose the key: only the machine's, or else the user's own.
+    /// The options for the private key; none for the user's own keys.
     pub(crate) fn identity(&self) -> Result<Vec<OsString>, GuestError> {
-        if self.key.as_os_str().is_empty() {
-            let options = ["-oPermitLocalCommand=no", "-oRemoteCommand=none", "-oForwardAgent=no"];
-            return Ok(options.map(OsString::from).into());
+        if self.has_own_keys() {
+            return Ok(Vec::new());
         }
-        plain_path(&self.key)?;
-        let options = ["-F", "none", "-oIdentitiesOnly=yes", "-oIdentityAgent=none"];
-        Ok(options.map(OsString::from).into_iter().chain(key_options(&self.key)).collect())
+        plain_path(&self.key).map(|_| key_options(&self.key))
+    }
+
+    fn has_own_keys(&self) -> bool {
+        self.key.as_os_str().is_empty()
     }
 
     /// The path of the pinned host key, escaped for `ssh`.
@@ -173,6 +174,9 @@ impl Access {
             let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
             options.push(format!("-oProxyCommand=ssh {}", words.join(" ")).into());
         }
+        if !self.has_own_keys() {
+            options.extend(["-F".into(), "none".into()]);
+        }
         options.extend(self.identity()?);
         options.extend(["-S".into(), plain_path(&self.control)?.into()]);
         options.extend(["-p".into(), self.port.to_string().into()]);
@@ -185,11 +189,18 @@ impl Access {
                 "-oStrictHostKeyChecking=yes",
                 "-oUpdateHostKeys=no",
                 "-oCheckHostIP=no",
-                "-oPreferredAuthentications=publickey",
-                "-oBatchMode=yes",
-                "-oServerAliveCountMax=3",
             ]
             .map(OsString::from),
+        );
+        let of_keys: &[&str] = match self.has_own_keys() {
+            // The user's configuration may be meant for interactive logins.
+            true => &["-oPermitLocalCommand=no", "-oRemoteCommand=none", "-oForwardAgent=no"],
+            false => &["-oIdentitiesOnly=yes", "-oIdentityAgent=none"],
+        };
+        options.extend(of_keys.iter().map(OsString::from));
+        options.extend(
+            ["-oPreferredAuthentications=publickey", "-oBatchMode=yes", "-oServerAliveCountMax=3"]
+                .map(OsString::from),
         );
         options.push(format!("-oConnectTimeout={}", scaled(CONNECT_TIMEOUT).as_secs()).into());
         options.push(format!("-oServerAliveInterval={}", scaled(ALIVE_INTERVAL).as_secs()).into());

@@ -9,7 +9,7 @@
 //! - [`mod@name`] calls it by the machine's name, which is its node's.
 //! - [`mod@settings`] has the engine listen with TLS, and gives it options, beside what its owner set;
 //!   the previous state is kept, and restored by [`release`].
-//! - [`shared`] has the state and the lock that the users of its cluster share.
+//! - [`team`] has the state and the lock that the users of its cluster share.
 //!
 //! Each step checks the state and only does what is missing, so repeating it is safe and resumes an interrupted run.
 //! Scripts get the root directory as an argument, which is empty except in tests; secrets are passed on standard
@@ -28,9 +28,9 @@ mod paths;
 pub mod pin;
 pub mod profile;
 pub mod settings;
-pub mod shared;
 mod sudo;
 pub mod system;
+pub mod team;
 pub mod unit;
 
 pub use engine::{add_to_group, install};

@@ -33,6 +33,8 @@ pub enum ReadingKind {
     UnfinishedRecovery,
     /// Machines that have not answered a check.
     Unanswered,
+    /// Days left for one host name of the proxy.
+    HttpsCertificate,
 }
 
 impl ReadingKind {
@@ -55,6 +57,7 @@ impl ReadingKind {
             Self::UnfinishedMove => "unfinished-move",
             Self::UnfinishedRecovery => "unfinished-recovery",
             Self::Unanswered => "unanswered",
+            Self::HttpsCertificate => "https-certificate",
         }
     }
 }

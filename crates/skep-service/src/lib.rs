@@ -23,7 +23,7 @@
 //! have only the fields skep uses; updates edit the JSON that the engine returned, so that no other
 //! field is lost.
 //!
-//! The default feature `stacks` is for stacks of Compose files, in [`stack`].
+//! The default feature `stacks` is for stacks of Compose files, in [`stack`], and `tls` for probes over HTTPS.
 //!
 //! **Never here:** machines, roles of nodes, connecting to engines, formatting for terminals, reading the clock.
 //!
@@ -55,6 +55,7 @@ pub mod probe;
 pub mod rebalance;
 pub mod rollback;
 mod rollout;
+pub mod routes;
 pub mod rows;
 pub mod running;
 pub mod spec;

@@ -17,6 +17,8 @@ mod request;
 mod run;
 mod survey;
 mod tally;
+#[cfg(feature = "tls")]
+mod tls;
 
 use std::{fmt, net::SocketAddr};
 

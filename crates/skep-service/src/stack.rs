@@ -27,6 +27,7 @@ mod normalize;
 mod objects;
 mod options;
 mod order;
+mod overlap;
 mod plan;
 mod profiles;
 mod project;

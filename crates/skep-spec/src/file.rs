@@ -37,7 +37,7 @@ pub use self::{
 };
 pub(crate) use self::{
     node::{DEFAULT_MANAGERS, DEFAULT_WORKERS},
-    production::ProductionKeys,
+    production::{ProductionKeys, WrittenProxy},
 };
 
 /// The name of the file.
@@ -383,7 +383,9 @@ mod tests {
     #[test]
     fn the_schema_knows_every_key() {
         let schema = File::schema();
-        for key in ["name", "ca-certificates", "node", "swarm", "stack", "protect", "known-hosts"] {
+        for key in
+            ["name", "ca-certificates", "node", "swarm", "stack", "protect", "known-hosts", "proxy"]
+        {
             assert!(schema["properties"][key].is_object(), "{key} is not in {schema}");
         }
         assert_eq!(schema["additionalProperties"], false);

@@ -1,6 +1,7 @@
 //! Converts a cluster file, with the files that it names, to a spec.
 
 mod credentials;
+mod proxy;
 
 use std::{
     collections::BTreeMap,
@@ -200,6 +201,16 @@ impl ClusterFile {
                 credentials::add_credentials(deployment, environment, context).await?;
             }
         }
+        let mut publish = file.publish.clone();
+        let recorded = record.as_ref().map_or(&[][..], |record| &record.publish);
+        let local = (!drivers.contains(&Some(DriverKind::Ssh)))
+            .then_some(proxy::LocalPorts { of_file: &mut publish, recorded });
+        proxy::add_proxy(
+            self.production.proxy.as_ref(),
+            self.directory(),
+            &mut deployments,
+            local,
+        )?;
         let mut nodes =
             file.nodes_for(record.as_ref()).map_err(|error| refuse(error.to_string()))?;
         let mut scripts = BTreeMap::new();
@@ -221,7 +232,7 @@ impl ClusterFile {
                 true => cluster::Nodes::Including(nodes),
                 false => cluster::Nodes::Exactly(nodes),
             },
-            publish: file.publish.clone(),
+            publish,
             certificates,
             swarm: file.swarm.clone(),
             registry: file.registry,
@@ -439,6 +450,45 @@ mod tests {
             let services = spec.stacks.iter().flatten().flat_map(|project| &project.services);
             let labels = services.filter_map(|one| one.spec["Labels"].get("skep.registry-auth"));
             assert_eq!(labels.count(), marked);
+        }
+    }
+
+    #[tokio::test]
+    async fn host_names_add_a_proxy_and_are_local_in_a_local_cluster() {
+        let directory = tempfile::tempdir().unwrap();
+        let load = async |services: &str, keys: &str| {
+            fs::write(directory.path().join("a.yaml"), format!("services: {{{services}}}"))
+                .unwrap();
+            load_spec(directory.path(), &format!("{keys}\nstack.shop.compose = ['a.yaml']")).await
+        };
+        let web = "web: {image: a, x-skep-https: {host: shop.example, port: 80}}";
+        for (keys, host, is_ordered) in [
+            ("publish = ['9443:443']", "shop.localhost", false),
+            (
+                "publish = ['9443:443']\nproxy.acme-server = 'https://localhost/dir'",
+                "shop.example",
+                true,
+            ),
+        ] {
+            let spec = load(web, keys).await.unwrap();
+            let proxy = spec.deployments[0].as_proxy().unwrap();
+            assert_eq!((&*proxy.routes[0].hosts[0], proxy.acme.is_some()), (host, is_ordered));
+            assert_eq!((proxy.https_port, spec.publish.len()), (9443, 2));
+        }
+        assert_eq!(load("web: {image: a}", "").await.unwrap().deployments.len(), 1);
+        for (other, keys, expected) in [
+            (
+                "b: {image: a, x-skep-https: {host: SHOP.example, port: 1}}",
+                "",
+                "both have the host name",
+            ),
+            ("b: {image: a, ports: ['443:443']}", "", "shop_b publishes port 443"),
+            ("", "proxy.acme-server = 'https://{env.HOME}'", "not an https URL"),
+            ("", "proxy.certificates = [{certificate = 'a.yaml', key = 'a.yaml'}]", "PEM"),
+            ("", "proxy.imgae = 'a'", "did you mean `image`?"),
+        ] {
+            let error = load(&format!("{web}, {other}"), keys).await.unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 

@@ -1,8 +1,9 @@
 //! The key `protect`, which also holds outside of the file's directory, and for other stores.
 
 use skep_access::{
-    ClusterError, Home, shared,
+    ClusterError, Home,
     store::marks::{self, Nothing},
+    team,
 };
 use skep_model::ClusterName;
 
@@ -16,7 +17,7 @@ pub fn is_protected(home: &Home, cluster: &ClusterName) -> bool {
 /// Records whether a file protects a cluster, if the file says so and the cluster exists.
 ///
 /// # Errors
-/// [`ClusterError::Store`]; as [`shared::lock`].
+/// [`ClusterError::Store`]; as [`team::lock`].
 pub async fn record_protection(
     home: &Home,
     cluster: &ClusterName,
@@ -29,8 +30,8 @@ pub async fn record_protection(
     else {
         return Ok(());
     };
-    let _lock = shared::lock(home, cluster, context).await?;
+    let _lock = team::lock(home, cluster, context).await?;
     let mark = marks::protection(home, cluster);
     if protects { mark.set(Nothing {}) } else { mark.clear() }?;
-    shared::publish(home, cluster).await
+    team::publish(home, cluster).await
 }

@@ -72,7 +72,9 @@ impl<'a> EngineQuery<'a> {
             if let Some(engine) = self.forwarded(cancel).await {
                 return Ok(engine.release().to_owned());
             }
-            if crate::shared::has_other_issuer(self.cluster, self.machine) {
+            let name = &self.cluster.record().name;
+            if crate::store::owners::has_other_issuer(self.cluster.home(), name, &self.machine.name)
+            {
                 let engine =
                     Box::pin(self.cluster.engine_after_login(self.machine, cancel)).await?;
                 return Ok(engine.release().to_owned());

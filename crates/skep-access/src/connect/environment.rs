@@ -33,7 +33,11 @@ pub fn engine_access(
 ) -> Result<EngineAccess, ClusterError> {
     let home = cluster.home();
     if let DriverOptions::Ssh(Some(host)) = &machine.options
-        && crate::shared::has_other_issuer(cluster, machine)
+        && crate::store::owners::has_other_issuer(
+            cluster.home(),
+            &cluster.record().name,
+            &machine.name,
+        )
     {
         let text = format!(
             "the engine of {} only accepts the certificates of another store",

@@ -11,6 +11,7 @@ use skep_model::Protocol;
 use skep_service::{
     Services,
     api::{PortProtocol, PublishedPort, Service, Task},
+    routes::{PROXY_SERVICE, Route, is_local},
     stack::NAMESPACE_LABEL,
 };
 use tokio::{
@@ -50,7 +51,7 @@ impl ServiceUrl {
 }
 
 impl Cluster {
-    /// Returns a URL for each published TCP port of `stacks` that answers, with the name of its service. Sends one
+    /// Returns a URL for each host name and published TCP port of `stacks` that answers, with the name of its service. Sends one
     /// HTTP request to each.
     ///
     /// # Errors
@@ -79,6 +80,7 @@ impl Cluster {
             client.list(cancel),
             client.tasks(&[("desired-state", "running")], cancel)
         )?;
+        let proxy = services.iter().find(|one| one.spec.name == PROXY_SERVICE).cloned();
         services.retain(|one| {
             one.spec.labels.get(NAMESPACE_LABEL).is_some_and(|own| stacks.contains(&own.as_str()))
         });
@@ -93,7 +95,38 @@ impl Cluster {
                 let addresses = self.list_addresses(service, &port, &tasks)?;
                 choose_url(&service.spec.name, &addresses, port.target_port).await
             });
-        Ok(join_all(each).await.into_iter().flatten().collect())
+        let routes = Vec::from_iter(services.iter().filter_map(Route::of_service));
+        let (of_routes, of_ports) =
+            tokio::join!(self.list_route_urls(&routes, proxy.as_ref(), &tasks), join_all(each));
+        Ok(of_routes.into_iter().chain(of_ports.into_iter().flatten()).collect())
+    }
+
+    /// Returns the URL of each host name, if the proxy runs.
+    async fn list_route_urls(
+        &self,
+        routes: &[Route],
+        proxy: Option<&Service>,
+        tasks: &[Task],
+    ) -> Vec<ServiceUrl> {
+        let port = proxy.and_then(|proxy| {
+            Some((proxy, proxy.ports().into_iter().find(|port| port.target_port == 443)?))
+        });
+        let addresses = port.and_then(|(proxy, port)| self.list_addresses(proxy, &port, tasks));
+        let Some(&address) = addresses.iter().flatten().next().filter(|_| !routes.is_empty())
+        else {
+            return Vec::new();
+        };
+        let has_answered = detect_scheme(address, 443).await.is_some();
+        let hosts =
+            routes.iter().flat_map(|route| route.hosts.iter().map(move |host| (route, host)));
+        let to_url = |(route, host): (&Route, &String)| {
+            let url = match address.port() {
+                port if port != 443 && is_local(host) => format!("https://{host}:{port}"),
+                _ => format!("https://{host}"),
+            };
+            ServiceUrl { service: route.service.clone(), url, has_answered }
+        };
+        hosts.map(to_url).collect()
     }
 
     /// Returns the addresses of a port on the first machine that has it, that of 127.0.0.1 first.

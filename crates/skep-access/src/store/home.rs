@@ -170,7 +170,7 @@ impl Home {
         Self { engine_version, ..self }
     }
 
-    /// Names the store's user to the other users of a [shared](crate::shared) cluster: `ann@laptop`.
+    /// Names the store's user to the other users of a [shared](crate::team) cluster: `ann@laptop`.
     #[must_use]
     pub fn with_user(self, user: String) -> Self {
         Self { user, ..self }

@@ -16,7 +16,7 @@
 //! already has a machine's, it waits for the cluster's with a time limit. Holders of the cluster's
 //! lock never wait for a machine's, so there is no deadlock.
 //!
-//! The lock of a [shared](crate::shared) cluster, which keeps stores apart, is taken before all of these.
+//! The lock of a [shared](crate::team) cluster, which keeps stores apart, is taken before all of these.
 //!
 //! Parallel commands share the journal. Each opens it for appending, and writes a line at once, so
 //! lines neither mix nor overwrite each other. Only holders of all locks rely on the whole journal,

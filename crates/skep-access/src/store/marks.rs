@@ -19,7 +19,7 @@
 //! | [`restoration`] | the cluster was restored and has not run since | `snapshots` |
 //! | [`upgrade`] | the machine may be off or have its new system, and services may be held | `upgrade::node` |
 //!
-//! A [shared](crate::shared) cluster has most of them on its hosts, too.
+//! A [shared](crate::team) cluster has most of them on its hosts, too.
 //!
 //! What drivers create and remove is in the journal instead: see [`journal`](super::journal).
 

@@ -43,6 +43,9 @@ fn describe_fix(Reading { kind, machine, volumes, .. }: &Reading, option: &str) 
         ReadingKind::StoreCa => {
             "replace it as the manual describes (maintenance.md#monitor-a-cluster)".into()
         }
+        ReadingKind::HttpsCertificate => {
+            format!("check its DNS name or its file; `skep up{option}` orders a missing one again")
+        }
         ReadingKind::Disk => {
             format!("free space with `skep image prune{option} --all --machine {machine}`")
         }

@@ -9,11 +9,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_cluster::{Cluster, deployment::plan_rollback, file::ClusterFile};
+use skep_cluster::{Cluster, change::update_routes, deployment::plan_rollback, file::ClusterFile};
 use skep_model::natural;
 use skep_read::limit;
 use skep_service::{
     Kind, Services,
+    routes::PROXY_SERVICE,
     stack::{self, ComposeFile, NAMESPACE_LABEL, Stacks, Unsupported, Variables, check_name},
 };
 
@@ -22,7 +23,7 @@ use super::{
     interruptions::{is_of_stacks, warn_of_new_tasks, warn_of_removed_services},
     print_lines, print_list, print_text,
     service::{logs, view, watch},
-    shared::lock_cluster,
+    team::lock_cluster,
 };
 use crate::{
     args::{
@@ -201,7 +202,19 @@ async fn roll_back(
             .map_err(|error| Failure::partly(error, ids.len()))?;
         ids.push(id);
     }
-    watch::all_converged(context, &services, &ids, wait).await
+    watch::all_converged(context, &services, &ids, wait).await?;
+    update_proxy(context, &services).await
+}
+
+/// Gives the proxy the host names that the services have now, if the swarm has one.
+async fn update_proxy(context: &Context, services: &Services) -> Result<(), Failure> {
+    if services.list(&context.cancel).await?.iter().all(|one| one.spec.name != PROXY_SERVICE) {
+        return Ok(());
+    }
+    let access = context.reach_nodes().await?;
+    let host = skep_environment::host_engine();
+    let change = update_routes(&access, &host, context.now(), context.operation());
+    Box::pin(change.execute()).await.map_err(|error| Failure::partly(error, 1))
 }
 
 async fn list_stacks(context: &Context, how: &TemplateListing) -> Result<(), Failure> {
@@ -275,7 +288,9 @@ async fn remove_stacks(context: &Context, names: &[String], wait: &Wait) -> Resu
         }
     }
     let mut failures = failures.into_iter();
-    let Some(mut first) = failures.next() else { return Ok(()) };
+    let Some(mut first) = failures.next() else {
+        return update_proxy(context, stacks.services()).await;
+    };
     for failure in failures {
         first.causes.push(failure.message);
         first.causes.extend(failure.causes);

@@ -24,7 +24,7 @@ use skep_cluster::{
     watch::{AppliedStacks, Watcher},
 };
 use skep_model::{ClusterName, Events};
-use skep_service::{Kind, Services, stack::Action};
+use skep_service::{Kind, Services, routes::Route, stack::Action};
 
 use self::brief::{SeenWarnings, one_line_for_each_step};
 use super::{
@@ -47,8 +47,8 @@ const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(3);
 #[derive(PartialEq)]
 struct Outline {
     cluster_file: Vec<u8>,
-    /// The ports by service.
-    services: BTreeMap<String, Value>,
+    /// The ports and host names by service.
+    services: BTreeMap<String, (Value, Option<Route>)>,
 }
 
 /// The files, as they were read.
@@ -226,7 +226,9 @@ impl Session<'_> {
         let operation = skep_context::Context::new(events, &context.cancel);
         let spec = load_with_environment(&file, &context.home()?, &name, operation).await?;
         let services = spec.stacks.iter().flatten().flat_map(|project| &project.services);
-        let services = services.map(|one| (one.name.clone(), one.spec["EndpointSpec"].clone()));
+        let services = services.map(|one| {
+            (one.name.clone(), (one.spec["EndpointSpec"].clone(), Route::of_spec(&one.spec)))
+        });
         let outline = Outline { cluster_file, services: services.collect() };
         Ok(Loaded { file, spec, outline })
     }

@@ -44,6 +44,18 @@ pub fn deploy_stack<'a>(
     })
 }
 
+/// Gives the proxy the host names that the services have, after a change of them without a deployment. `now` is the current
+/// time.
+pub fn update_routes<'a>(
+    access: &'a SwarmAccess,
+    host: &'a HostEngine,
+    now: SystemTime,
+    context: Context<'a>,
+) -> Change<'a, ()> {
+    let executor = Executor::of_access(access, context).with_host(host, now);
+    Change::new(executor, || async { Ok(vec![Operation::UpdateRoutes(Box::default()).into()]) })
+}
+
 /// Runs all builds of a stack, because only the builder knows whether a base image has changed. Does nothing if neither
 /// this host has an engine, nor a swarm exists yet.
 pub fn build_images<'a>(

@@ -295,6 +295,9 @@ impl Run<'_> {
             Operation::CopyBind(copy) => {
                 boxed(async move { copy.run(&executor.reach_nodes().await?, context).await })
             }
+            Operation::UpdateRoutes(update) => boxed(async move {
+                update.run(&executor.reach_nodes().await?, executor.host()?.now(), context).await
+            }),
 
             Operation::ApplyStack(rollout) => {
                 let host = executor.host()?;

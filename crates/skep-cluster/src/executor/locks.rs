@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use skep_access::{
     ClusterError, ClusterRecord, Home,
-    shared::{self, SharedLock},
     store::locks,
+    team::{self, SharedLock},
 };
 use skep_model::{ClusterName, MachineName};
 use skep_store::Lock;
@@ -65,7 +65,7 @@ impl Executor<'_> {
     /// Takes the lock of a shared cluster. The caller has chosen its machines before, so they must still be the same.
     pub(super) async fn lock_shared(&self) -> Result<Option<SharedLock>, ClusterError> {
         let Some((home, name)) = &self.place else { return Ok(None) };
-        let lock = shared::lock(home, name, self.context).await?;
+        let lock = team::lock(home, name, self.context).await?;
         if lock.as_ref().is_some_and(SharedLock::has_other_machines) {
             let text = format!("another command has changed the machines of cluster {name}");
             return Err(ClusterError::refusal(text, "run this one again"));
@@ -79,9 +79,9 @@ impl Executor<'_> {
         operation: Pending<'_, Output>,
     ) -> Result<Output, ClusterError> {
         let Some((home, name)) = &self.place else { return operation.await };
-        shared::check_lock(home, name).await?;
+        team::check_lock(home, name).await?;
         let ended = operation.await;
-        let published = shared::publish(home, name).await;
+        let published = team::publish(home, name).await;
         let output = ended?;
         published.map(|()| output)
     }

@@ -284,6 +284,7 @@ impl Executor<'_> {
             | Operation::PinVolumes(_)
             | Operation::CreateDirectory(_)
             | Operation::CopyBind(_)
+            | Operation::UpdateRoutes(_)
             | Operation::ApplyStack(_)
             | Operation::AwaitStack(_)
             | Operation::PruneStack(_)

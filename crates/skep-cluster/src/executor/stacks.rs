@@ -6,9 +6,10 @@ use futures_util::future::join_all;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess, store::edit::update_record};
 use skep_deploy::{
     deployment::Deployment,
+    proxy::RouteUpdate,
     rollout::{DeployPhase, Rollout},
 };
-use skep_service::{api::Id, stack::Stacks};
+use skep_service::{api::Id, routes::PROXY_SERVICE, stack::Stacks};
 
 use super::{Executor, Observer, Run, locks::HeldLocks, services::settle_others};
 use crate::operation::{Operation, Order, Phase};
@@ -77,11 +78,17 @@ impl Run<'_> {
             .await?;
         }
         rollout.announce(executor.on_rollout, executor.context.events);
+        self.update_routes(rollout.plan_routes_before()).await?;
         self.run_nested(Phase::of_deployment([DeployPhase::Apply(rollout.clone())])).await?;
         Ok(rollout)
     }
 
-    /// Waits for the deployed stacks, and prunes those that run. If one does not converge, or with `is_last`, also waits for
+    async fn update_routes(&self, update: Option<RouteUpdate>) -> Result<(), ClusterError> {
+        let Some(update) = update else { return Ok(()) };
+        self.run_nested(Operation::UpdateRoutes(update.into()).into()).await
+    }
+
+    /// Waits for the deployed stacks, prunes those that run, and updates the proxy. If one does not converge, or with `is_last`, also waits for
     /// the other services of `stacks` and for those that were `healthy`, so that the error names all that do not.
     pub(super) async fn await_services(
         &self,
@@ -90,15 +97,25 @@ impl Run<'_> {
         is_last: bool,
     ) -> Result<(), ClusterError> {
         let executor = self.executor;
-        let each = executor.take_outputs::<Arc<Rollout>>().into_iter().map(|rollout| {
+        let rollouts = executor.take_outputs::<Arc<Rollout>>();
+        let each = rollouts.iter().cloned().map(|rollout| {
             let phases = [DeployPhase::Wait(rollout.clone()), DeployPhase::Prune(rollout)];
             self.run_nested(Phase::of_deployment(phases))
         });
         let mut broken = Vec::new();
-        for ended in join_all(each).await {
+        for ended in join_all(Vec::from_iter(each)).await {
             match ended {
                 Err(ClusterError::SeveralNotConverged(short)) => broken.extend(short),
                 ended => ended?,
+            }
+        }
+        if broken.iter().all(|short| short.service != PROXY_SERVICE) {
+            let update = rollouts.iter().find_map(|one| one.plan_routes_after(broken.is_empty()));
+            match self.update_routes(update).await {
+                Err(error) if !broken.is_empty() && !error.is_cancelled() => {
+                    executor.context.events.warn("", error.to_string());
+                }
+                updated => updated?,
             }
         }
         let has_others = !stacks.is_empty() || !healthy.is_empty();

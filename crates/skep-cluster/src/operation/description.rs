@@ -418,9 +418,10 @@ impl Operation {
             }
 
             // `DeployStack` shows them.
-            Self::ApplyStack(_) | Self::AwaitStack(_) | Self::PruneStack(_) => {
-                Description::default()
-            }
+            Self::ApplyStack(_)
+            | Self::AwaitStack(_)
+            | Self::PruneStack(_)
+            | Self::UpdateRoutes(_) => Description::default(),
             Self::RestartService(restart) => {
                 step(format!("~ restart service {}", restart.service().spec.name), "")
             }

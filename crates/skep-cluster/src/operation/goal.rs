@@ -167,6 +167,7 @@ impl Operation {
             | Self::ImportVolume { .. }
             | Self::CreateDirectory(_)
             | Self::CopyBind(_)
+            | Self::UpdateRoutes(_)
             | Self::ApplyStack(_)
             | Self::AwaitStack(_)
             | Self::PruneStack(_)

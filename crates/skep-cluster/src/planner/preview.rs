@@ -13,6 +13,7 @@ use skep_context::Context;
 use skep_deploy::{
     deployment::{Deployment, Preparations},
     images,
+    proxy::{Proxy, ProxyPreview},
     rollout::Rollout,
 };
 use skep_engine::Engine;
@@ -116,6 +117,7 @@ pub(crate) async fn preview_of(
     let mut services = Vec::new();
     let mut additional = Vec::new();
     let mut updates = Vec::new();
+    let mut warnings: Vec<_> = drivers::check_warnings(&observed.checks).collect();
     let is_new = found.machines.is_empty();
     let has_new_nodes =
         steps.iter().any(|step| matches!(step, Step::Make { .. } | Step::Join { .. }));
@@ -128,6 +130,12 @@ pub(crate) async fn preview_of(
         let StackChanges { mut changes, needs, updated } =
             Box::pin(stack_changes(home, &deployment, observed, &sources, context)).await?;
         updates.extend(updated);
+        if let Some(proxy) = deployment.as_proxy() {
+            let preview =
+                Box::pin(preview_proxy(home, proxy, stacks, observed, context.cancel)).await?;
+            changes.extend(preview.changes);
+            warnings.extend(preview.warnings.into_iter().map(Into::into));
+        }
         let needs = Operation::of_preparations(&needs);
         changes
             .extend((changes.is_empty() && !needs.is_empty()).then(|| "prepare the nodes".into()));
@@ -168,7 +176,6 @@ pub(crate) async fn preview_of(
     let managers = (managers(found), managers(&meant));
     let stops_services = !is_new && has_place(found, found) && !has_place(found, &meant);
     let plan = Plan { cluster: name.clone(), steps, managers, stops_services };
-    let warnings = drivers::check_warnings(&observed.checks).collect();
     let phases = Phases::new(&plan.steps, spec, observed);
     let phases = phases
         .for_machines(home, name, phases.needs_assembly())?
@@ -176,6 +183,24 @@ pub(crate) async fn preview_of(
         .chain(phases.for_swarm(target, &[]));
     let operations = phases.flat_map(|phase| phase.operations).collect();
     Ok(Preview { plan, unhealthy, warnings, additional, operations, updates })
+}
+
+async fn preview_proxy(
+    home: &Home,
+    proxy: &Proxy,
+    stacks: &[stack::Project],
+    observed: &Observed,
+    cancel: &CancellationToken,
+) -> Result<ProxyPreview, ClusterError> {
+    let access = match &observed.manager {
+        Some(engine) => {
+            Some(SwarmAccess::connect(engine, observed.cluster.as_ref(), cancel).await?)
+        }
+        None if observed.state.machines.is_empty() => None,
+        None => return Ok(ProxyPreview::default()),
+    };
+    let stacks = Vec::from_iter(stacks.iter().map(|project| project.stack.clone()));
+    proxy.preview(&observed.target, &stacks, access.as_ref(), home.now(), cancel).await
 }
 
 /// Returns a step for each stack whose nodes cannot pull an image, perhaps because their credentials have expired. Other

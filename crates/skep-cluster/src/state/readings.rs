@@ -1,6 +1,7 @@
 //! Measures what precedes failures: certificates, the quorum, disks, clocks, versions, services, data, backups.
 
 mod data;
+mod https;
 
 use std::{
     collections::BTreeSet,

@@ -16,7 +16,7 @@ use skep_service::{
     placement::Obstacle,
     stack::Project,
 };
-use skep_swarm::Node;
+use skep_swarm::{Node, NodeId};
 use tokio_util::sync::CancellationToken;
 
 use super::{Current, Deployment, Preparations};
@@ -66,6 +66,21 @@ impl Deployment {
             .filter(|_| self.pins_volumes)
             .map(|group| VolumePin { volumes: group.volumes, node: None, is_empty: true })
             .collect()
+    }
+
+    /// Returns the node for a new proxy, if this is its stack.
+    async fn choose_entrance(&self, current: &Current<'_>) -> Option<NodeId> {
+        let record = current.access.cluster.as_ref()?.record();
+        let machine = Box::pin(self.as_proxy()?.choose_entrance(record)).await?;
+        Some(
+            current
+                .access
+                .reached
+                .iter()
+                .find(|node| node.name == machine.name.as_str())?
+                .id
+                .clone(),
+        )
     }
 
     /// Adds constraints to the services of `project`, and the missing labels to `needs`.
@@ -122,7 +137,14 @@ impl Deployment {
                 self.outlook.leaving.iter().all(|one| one.as_str() != node.hostname)
             });
             let node = match holders[..] {
-                [] => group.choose_node(staying, &running),
+                [] => {
+                    let entrance = self.choose_entrance(current).await;
+                    let preferred =
+                        staying.clone().filter(|node| Some(&node.id) == entrance.as_ref());
+                    group
+                        .choose_node(preferred, &running)
+                        .or_else(|| group.choose_node(staying, &running))
+                }
                 [node] if is_excluded(node) && !self.outlook.changes_labels => {
                     let text = format!(
                         "the constraints of {} exclude {}, which has the data of {volumes}",

@@ -23,6 +23,9 @@ use crate::tree::{Owner, Patterns, append_owned_entry, join_path, stream_archive
 
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The size of an archive that is kept in memory.
+const MAX_READ: usize = 64 << 20;
+
 /// Limits the length of a command line.
 const MAX_ARGUMENTS: usize = 500;
 
@@ -110,6 +113,48 @@ impl TaskContainer {
             .await
     }
 
+    /// Writes files that only root can read, each to its absolute path.
+    pub(crate) async fn write_private(
+        &self,
+        files: Vec<(String, Vec<u8>)>,
+        cancel: &CancellationToken,
+    ) -> Result<(), EngineError> {
+        let archive = stream_archive(move |archive| {
+            files.iter().try_for_each(|(path, content)| {
+                let mut header = tar::Header::new_gnu();
+                header.set_mode(0o600);
+                header.set_uid(0);
+                header.set_gid(0);
+                header.set_size(content.len() as u64);
+                archive.append_data(&mut header, path.trim_start_matches('/'), &content[..])
+            })
+        });
+        self.node.engine.copy_to_container(&self.id, "/", archive, cancel).await
+    }
+
+    /// Returns the content of a small file; nothing if it does not exist.
+    pub(crate) async fn read_file(
+        &self,
+        source: &str,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<u8>, ClusterError> {
+        let path = format!("/containers/{}/archive", self.id);
+        let mut stream = match self.node.engine.get_stream(&path, &[("path", source)], cancel).await
+        {
+            Err(error) if matches!(error.api(), Some((404, _))) => return Ok(Vec::new()),
+            stream => stream?,
+        };
+        let unreadable = ClusterError::of_file("read", Path::new(source));
+        let mut bytes = Vec::new();
+        while let Some(piece) = stream.next().await? {
+            bytes.extend(piece);
+            if bytes.len() > MAX_READ {
+                return Err(unreadable(io::ErrorKind::FileTooLarge.into()));
+            }
+        }
+        read_first_entry(&bytes).map_err(unreadable)
+    }
+
     /// Removes absolute paths with the container's `rm`.
     pub(crate) async fn remove_files(
         &self,
@@ -160,6 +205,13 @@ impl TaskContainer {
         unpacked.unwrap_or_else(|panic| Err(panic.into())).map_err(|error| {
             if cancel.is_cancelled() { ClusterError::Cancelled } else { failed(error) }
         })
+    }
+}
+
+fn read_first_entry(archive: &[u8]) -> io::Result<Vec<u8>> {
+    match tar::Archive::new(archive).entries()?.next() {
+        Some(entry) => skep_read::to_end(entry?, MAX_READ as u64),
+        None => Ok(Vec::new()),
     }
 }
 

@@ -8,8 +8,10 @@ use skep_access::{
     Cluster, ClusterError, ClusterRecord, EngineOptions, MachineRecord,
     certificates::{machine as ca_certificates, tls},
     engine_options::{self, ENV, OptionError, OptionProblem},
-    shared,
-    store::marks::{self, Issuer},
+    store::{
+        marks::{self, Issuer},
+        owners,
+    },
 };
 use skep_context::{Context, scaled};
 use skep_engine::Engine;
@@ -169,7 +171,7 @@ impl Adoption<'_> {
         };
         let written = written.await;
         let mut due = step.end_with(written)? || !found.is_running;
-        if settings.tls.is_some() && shared::has_other_issuer(self.cluster, self.machine) {
+        if settings.tls.is_some() && self.has_other_issuer() {
             let store = self.cluster.home().id().into();
             marks::issuer(&self.cluster.files(name)).set(Issuer { store })?;
         }
@@ -192,8 +194,7 @@ impl Adoption<'_> {
         let believes_us = found.ca.as_ref().is_some_and(|ca| ca.trim() == ours.trim());
         let held = found.certificate.as_deref().unwrap_or_default();
         // A new certificate would lock out the docker CLI of the colleague who has issued this one.
-        let is_of_colleague =
-            found.owner.is_some() && shared::has_other_issuer(self.cluster, self.machine);
+        let is_of_colleague = found.owner.is_some() && self.has_other_issuer();
         if (believes_us || is_of_colleague)
             && !self.allowed.renew
             && !needs_renewal(held, &names, now)
@@ -218,6 +219,14 @@ impl Adoption<'_> {
         drop(guest);
         Guest::close_master(&access, cancel).await?;
         Ok(first_sight::log_in(&access, self.context).await?)
+    }
+
+    fn has_other_issuer(&self) -> bool {
+        owners::has_other_issuer(
+            self.cluster.home(),
+            &self.cluster.record().name,
+            &self.machine.name,
+        )
     }
 }
 
@@ -342,7 +351,7 @@ fn is_recorded(cluster: &Cluster, owner: &Owner) -> bool {
 
 fn owner_of(cluster: &Cluster, machine: &MachineRecord) -> Owner {
     Owner {
-        store: shared::find_owner(cluster.home(), &cluster.record().name),
+        store: owners::find_owner(cluster.home(), &cluster.record().name),
         cluster: cluster.record().name.to_string(),
         machine: machine.name.to_string(),
     }

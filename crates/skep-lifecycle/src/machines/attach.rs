@@ -1,4 +1,4 @@
-//! Adds a [shared](skep_access::shared) cluster to a store that does not know it yet. Its hosts keep their keys and
+//! Adds a [shared](skep_access::team) cluster to a store that does not know it yet. Its hosts keep their keys and
 //! certificates, and nothing restarts.
 
 use std::path::Path;
@@ -6,14 +6,14 @@ use std::path::Path;
 use futures_util::future::join_all;
 use skep_access::{
     ClusterError, ClusterRecord, Home,
-    shared::{self, SharedState},
+    team::{self, SharedState},
 };
 use skep_context::Context;
 use skep_guest::{
     Access, Guest,
     adopt::{
         AdoptError,
-        shared::{SharedFacts, read_state},
+        team::{SharedFacts, read_state},
     },
 };
 use skep_machine::{DriverOptions, System, first_sight};
@@ -73,7 +73,8 @@ impl ExistingCluster {
                 Err(error) => errors.push(error),
             }
         }
-        let found = choose_record(name, hosts, &facts, errors);
+        let found = choose_record(name, hosts, &facts, errors)
+            .map_err(|error| explain_other_key(error, home.known_hosts().or(own_file)));
         // A connection belongs to a machine's name, so only those to the cluster's own hosts may stay.
         let record = found.as_ref().ok().and_then(Option::as_ref);
         for host in hosts.iter().filter(|host| !record.is_some_and(|record| has_host(record, host)))
@@ -104,7 +105,7 @@ impl ExistingCluster {
     /// Adds the cluster to the store.
     ///
     /// # Errors
-    /// [`ClusterError::Store`], [`ClusterError::Pki`]; as [`shared::refresh`].
+    /// [`ClusterError::Store`], [`ClusterError::Pki`]; as [`team::refresh`].
     pub async fn attach(self, context: Context<'_>) -> Result<(), ClusterError> {
         let Self { home, record, staged, .. } = self;
         // Machines without a CA in their store mean that it is lost.
@@ -121,7 +122,7 @@ impl ExistingCluster {
             Err(_) if files.record().exists() => {}
             renamed => renamed.map_err(ClusterError::of_file("create", files.directory()))?,
         }
-        shared::refresh(&home, &record.name, context).await
+        team::refresh(&home, &record.name, context).await
     }
 }
 
@@ -154,12 +155,25 @@ async fn ask_host(
     kept::write(&files.known_hosts(), lines.as_bytes())?;
     // An earlier machine of this name may have left its connection.
     Guest::close_master(&access, cancel).await?;
-    let mut connected =
-        first_sight::connect(&access, System::Found, cancel).await.map_err(ClusterError::from);
-    if let Err(ClusterError::Host(AdoptError::HostKeyChanged { file, .. })) = &mut connected {
-        *file = home.known_hosts().or(own_file).unwrap_or(file).to_owned();
-    }
-    Ok((keys, read_state(&connected?, cancel).await?))
+    let guest = first_sight::connect(&access, System::Found, cancel).await?;
+    Ok((keys, read_state(&guest, cancel).await?))
+}
+
+/// The key is from one of the user's files, which has those of other hosts, too.
+fn explain_other_key(error: ClusterError, file: Option<&Path>) -> ClusterError {
+    let (
+        ClusterError::Host(AdoptError::HostKeyChanged { machine, address, pinned, shown, .. }),
+        Some(file),
+    ) = (&error, file)
+    else {
+        return error;
+    };
+    let text = format!(
+        "{machine} at {address} has the host key {shown}, but {} has {pinned}",
+        file.display()
+    );
+    let fix = "if the host was reinstalled, replace its lines in that file; otherwise another machine uses this address";
+    ClusterError::refusal(text, fix)
 }
 
 fn has_host(record: &ClusterRecord, host: &NewMachine) -> bool {

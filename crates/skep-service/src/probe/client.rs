@@ -16,7 +16,11 @@ use hyper::{
     header::{CONNECTION, HOST, USER_AGENT},
 };
 use hyper_util::rt::TokioIo;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+    time::timeout,
+};
 
 use super::{Loss, Phase, ProbeRequest, answerer};
 
@@ -42,6 +46,22 @@ pub(super) async fn send(address: SocketAddr, ask: &ProbeRequest) -> Result<Prob
     // Thousands of connections per second would use up this host's ports, so closed ones are
     // released at once. If either setting fails, the measurement is unaffected.
     let _ = (stream.set_nodelay(true), stream.set_zero_linger());
+    #[cfg(feature = "tls")]
+    if let Some(tls) = &ask.tls {
+        let stream = timeout(ask.timeout, Box::pin(tls.connect(stream))).await;
+        let stream = stream.map_err(|_| Loss::TimedOut(Phase::Answer))?;
+        return Box::pin(send_on(stream.map_err(|error| of_io(&error))?, address, ask, began))
+            .await;
+    }
+    send_on(stream, address, ask, began).await
+}
+
+async fn send_on(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    address: SocketAddr,
+    ask: &ProbeRequest,
+    began: Instant,
+) -> Result<ProbeResponse, Loss> {
     let handshake = http1::handshake(TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.map_err(|error| of_hyper(&error))?;
     let exchange = async {
@@ -122,6 +142,8 @@ fn of_io(error: &io::Error) -> Loss {
         | Kind::BrokenPipe
         | Kind::NotConnected
         | Kind::UnexpectedEof => Loss::Reset,
+        // An error of TLS.
+        Kind::InvalidData => Loss::NotHttp,
         _ => Loss::NotSent,
     }
 }

@@ -22,6 +22,8 @@ pub struct ProbeRequest {
     pub(super) texts: Vec<String>,
     /// Timeout for connecting, waiting and reading, each.
     pub(super) timeout: Duration,
+    #[cfg(feature = "tls")]
+    pub(super) tls: Option<super::tls::Tls>,
 }
 
 /// An invalid part of a request.
@@ -58,6 +60,8 @@ impl ProbeRequest {
             status: None,
             texts: Vec::new(),
             timeout,
+            #[cfg(feature = "tls")]
+            tls: None,
         })
     }
 
@@ -86,6 +90,29 @@ impl ProbeRequest {
                 Ok(self)
             }
         }
+    }
+}
+
+#[cfg(feature = "tls")]
+impl ProbeRequest {
+    /// Speaks HTTPS with `host`. Trusts the CAs of this system, and those in the PEM text `roots`.
+    ///
+    /// # Errors
+    /// [`AskError`] for an invalid name.
+    pub fn with_tls(self, host: &str, roots: &[u8]) -> Result<Self, AskError> {
+        let tls = super::tls::Tls::new(host, roots)
+            .ok_or_else(|| AskError { text: host.into(), what: "host name" })?;
+        Ok(Self { tls: Some(tls), ..self.with_host(host)? })
+    }
+
+    /// Returns why TLS fails at an address, for example because of its certificate. Requests only count that as
+    /// [`Loss::NotHttp`](super::Loss::NotHttp).
+    pub async fn find_tls_error(&self, address: std::net::SocketAddr) -> Option<String> {
+        let tls = self.tls.as_ref()?;
+        let handshake = async { tls.connect(tokio::net::TcpStream::connect(address).await?).await };
+        // Requests report a timeout themselves.
+        let error = tokio::time::timeout(self.timeout, handshake).await.ok()?.err()?;
+        (error.kind() == std::io::ErrorKind::InvalidData).then(|| error.to_string())
     }
 }
 

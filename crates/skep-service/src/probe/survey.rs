@@ -48,6 +48,8 @@ pub struct Probe<'a> {
     port: PublishedPort,
     nodes: Vec<Node>,
     tasks: Vec<Task>,
+    /// The tasks that publish the port: its own, or the proxy's.
+    publishers: Vec<Task>,
 }
 
 /// The results of one node.
@@ -102,7 +104,26 @@ impl<'a> Probe<'a> {
         let mut nodes = drop_stale_nodes(services.nodes(cancel).await?);
         nodes.sort_by(|one, other| natural(&one.hostname, &other.hostname));
         let tasks = services.tasks(&[("service", service.id.as_str())], cancel).await?;
-        Ok(Self { services, service, port, nodes, tasks })
+        Ok(Self { services, service, port, nodes, publishers: tasks.clone(), tasks })
+    }
+
+    /// As [`of`](Self::of), for requests to the HTTPS port of the [proxy](crate::routes).
+    ///
+    /// # Errors
+    /// As [`of`](Self::of), also for the proxy.
+    pub async fn through_proxy(
+        services: &'a Services,
+        service: Service,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ProbeError> {
+        let proxy = Self::of(services, crate::routes::PROXY_SERVICE, Some(443), cancel).await?;
+        let tasks = services.tasks(&[("service", service.id.as_str())], cancel).await?;
+        Ok(Self { service, tasks, ..proxy })
+    }
+
+    /// Returns the nodes, each with its port if it publishes one.
+    pub fn list_ports(&self) -> Vec<NodePort> {
+        port::publishing_nodes(&self.port, &self.nodes, &self.publishers)
     }
 
     /// The service's name.
@@ -186,8 +207,7 @@ impl<'a> Probe<'a> {
             }
             line
         };
-        let places = port::publishing_nodes(&self.port, &self.nodes, &self.tasks);
-        (places.into_iter().map(line).collect(), targets)
+        (self.list_ports().into_iter().map(line).collect(), targets)
     }
 
     async fn fill(&self, lines: &mut [Line], tallies: Vec<Tally>) {

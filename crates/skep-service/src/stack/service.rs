@@ -1,6 +1,7 @@
 //! Converts a stack's service to the `ServiceSpec` that docker's `cli/compose/convert` produces.
 
 mod attached;
+mod https;
 mod security;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -103,6 +104,7 @@ pub(super) fn parse_service(
             "a swarm does not order service starts; services must wait for their dependencies",
         );
     }
+    let route = fields.take("x-skep-https");
     pass_over(&mut fields, !image.is_empty(), context.options.rules);
     fields.end(service_key);
     if image.is_empty() {
@@ -121,6 +123,7 @@ pub(super) fn parse_service(
     security
         .iter()
         .for_each(|cursor| security::parse_option(cursor, context, &mut container["Privileges"]));
+    route.inspect(|route| https::add_route(&name, route, &mut spec));
     report_refusals(cursor, &spec);
     Some(StackService { name, image, spec })
 }

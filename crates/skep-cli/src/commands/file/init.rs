@@ -16,7 +16,7 @@ use skep_cluster::{
 use skep_model::ClusterName;
 
 use crate::{
-    commands::shared::{own_known_hosts, read_hosts},
+    commands::team::{own_known_hosts, read_hosts},
     context::{Context, variables},
     failure::Failure,
 };

@@ -2,11 +2,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use skep_cluster::Cluster;
+use skep_cluster::{Cluster, proxy::read_local_root};
 use skep_model::Reason;
 use skep_service::{
     Services,
     probe::{AskError, NodePort, PortError, Probe, ProbeError, ProbeRequest},
+    routes::{PROXY_SERVICE, Route},
 };
 use skep_terminal::probe_report::ProbeReport;
 use tokio_util::sync::CancellationToken;
@@ -21,7 +22,7 @@ use crate::{
 };
 
 pub(super) async fn probe_service(context: &Context, args: &ProbeArgs) -> Result<(), Failure> {
-    let ask = build_request(args)?;
+    let mut ask = build_request(args)?;
     let services = Services::new(&context.manager().await?);
     // Open the record now, because it must contain the ports that were just forwarded.
     let cluster = match &context.global.engine {
@@ -29,7 +30,13 @@ pub(super) async fn probe_service(context: &Context, args: &ProbeArgs) -> Result
         Some(_) => None,
     };
     let cluster = cluster.as_ref();
-    let probe = Probe::of(&services, &args.service, args.port, &context.cancel).await;
+    let cancel = &context.cancel;
+    let service = services.service(&args.service, cancel).await?;
+    let route = Route::of_service(&service).filter(|_| args.port.is_none());
+    let probe = match &route {
+        Some(_) => Probe::through_proxy(&services, service, cancel).await,
+        None => Probe::of(&services, &args.service, args.port, cancel).await,
+    };
     let probe = probe.map_err(|error| match error {
         ProbeError::Service(error) => error.into(),
         ProbeError::Port(error) => no_port(&error),
@@ -41,6 +48,10 @@ pub(super) async fn probe_service(context: &Context, args: &ProbeArgs) -> Result
             .with_fix(format!("`skep service ps {}` shows the reason", args.service)));
     }
     let reach = |place: &NodePort, port| node_address(cluster, place, port);
+    if let Some(route) = &route {
+        let host = args.host.as_ref().unwrap_or(&route.hosts[0]);
+        ask = Box::pin(prepare_https(context, &probe, cluster, ask, host)).await?;
+    }
     let operation = context.operation();
     let (lines, watched) = if args.watch {
         let watch = probe.watch(&ask, args.rate.into(), args.duration, reach, operation);
@@ -74,6 +85,34 @@ pub(super) async fn probe_service(context: &Context, args: &ProbeArgs) -> Result
     failure.causes = report.problems.into_iter().map(Into::into).collect();
     failure.causes.dedup();
     Err(failure)
+}
+
+/// Returns the request for `host` over HTTPS, if the proxy runs and has a valid certificate for it.
+async fn prepare_https(
+    context: &Context,
+    probe: &Probe<'_>,
+    cluster: Option<&Cluster>,
+    ask: ProbeRequest,
+    host: &str,
+) -> Result<ProbeRequest, Failure> {
+    let Some(entrance) = probe.list_ports().into_iter().find(|place| place.port.is_some()) else {
+        return Err(Failure::new(Exit::NotConverged, "the proxy has no running task")
+            .with_fix(format!("`skep service ps {PROXY_SERVICE}` shows the reason")));
+    };
+    let access = context.reach_nodes().await?;
+    // Without it, the check below reports an unknown CA.
+    let root = read_local_root(&access, &context.cancel).await.unwrap_or_default();
+    let ask = ask.with_tls(host, &root).map_err(|error| Failure::usage(error.to_string()))?;
+    if let Ok(address) = node_address(cluster, &entrance, 443)
+        && let Some(error) = ask.find_tls_error(address).await
+    {
+        return Err(Failure::new(
+            Exit::NotConverged,
+            format!("https://{host} at {}: {error}", entrance.node),
+        )
+        .with_fix("`skep status --check` shows failed orders; SSL_CERT_FILE names a CA to trust"));
+    }
+    Ok(ask)
 }
 
 /// Converts the options to a request.

@@ -6,7 +6,10 @@ use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::mar
 use skep_data::volumes::{Depth, Inventory};
 use skep_engine::Engine;
 use skep_model::{Reading, ReadingKind as Kind};
-use skep_service::pins::{LABEL_PREFIX, MOVING, is_held};
+use skep_service::{
+    pins::{LABEL_PREFIX, MOVING, is_held},
+    routes::PROXY_SERVICE,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{judge_names, query_timeout};
@@ -54,14 +57,24 @@ pub(super) async fn read_data(
     });
     let held = inventory.services.iter().filter(|service| is_held(&service.spec));
     let unanswered = inventory.silent.iter().filter(|node| node.is_unexpected());
+    let mut unanswered: Vec<_> = unanswered.map(|node| node.name.clone()).collect();
+    let mut certificates = Vec::new();
+    if inventory.services.iter().any(|service| service.spec.name == PROXY_SERVICE) {
+        let read = super::https::read_certificates(&access, cluster.home().now(), cancel);
+        match tokio::time::timeout(query_timeout(cluster.record()), read).await {
+            Ok(Some(readings)) => certificates = readings,
+            _ => unanswered.push("the proxy".into()),
+        }
+    }
     Ok(DataReadings {
         readings: [
             judge_volumes(Kind::StrayData, strays),
             judge_volumes(Kind::UnfinishedMove, moves),
+            certificates,
         ]
         .concat(),
         held: held.map(|service| service.spec.name.clone()).collect(),
-        unanswered: unanswered.map(|node| node.name.clone()).collect(),
+        unanswered,
     })
 }
 

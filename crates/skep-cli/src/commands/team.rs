@@ -10,7 +10,7 @@ use skep_cluster::{
     Cluster, ClusterError, ClusterSpec, Home,
     file::{ClusterFile, UserEnvironment},
     hosts::{self, ExistingCluster},
-    shared::{self, SharedLock},
+    team::{self, SharedLock},
 };
 use skep_machine::DriverKind;
 use skep_model::ClusterName;
@@ -48,7 +48,7 @@ pub(super) async fn prepare_store(context: &Context, command: &Command) -> Resul
             if let Some(known_hosts) = file.as_ref().and_then(ClusterFile::known_hosts) {
                 hosts::update_pins(&cluster, &known_hosts, &context.cancel).await?;
             }
-            Ok(shared::refresh(&home, &name, context.operation()).await?)
+            Ok(team::refresh(&home, &name, context.operation()).await?)
         }
         (Err(ClusterError::NoCluster { .. }), Some(file)) => {
             attach_cluster(context, &home, &name, file, command).await
@@ -164,5 +164,5 @@ async fn confirm_keys(
 /// Takes the lock of the command's cluster, if that is shared: for changes without the executor.
 pub(super) async fn lock_cluster(context: &Context) -> Result<Option<SharedLock>, Failure> {
     let Some(cluster) = context.own_cluster()? else { return Ok(None) };
-    Ok(shared::lock(cluster.home(), &cluster.record().name, context.operation()).await?)
+    Ok(team::lock(cluster.home(), &cluster.record().name, context.operation()).await?)
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use skep_context::Context;
-use skep_guest::{Guest, adopt::shared::SharedFacts};
+use skep_guest::{Guest, adopt::team::SharedFacts};
 use skep_machine::{DriverKind, DriverOptions, Work, ssh::SshDriver};
 use skep_model::ClusterName;
 use skep_service::stack::check_name;
@@ -17,7 +17,8 @@ use crate::{
     connect::environment::{context_name, remove_context},
     store::{
         home::fresh_id,
-        marks::{self, Mark},
+        marks,
+        owners::{Synced, synced},
     },
 };
 
@@ -53,20 +54,6 @@ pub struct SharedState {
     record: ClusterRecord,
     /// The marks, by their paths below the cluster's directory.
     files: BTreeMap<String, String>,
-}
-
-/// The state that a store has last read or written.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Synced {
-    id: String,
-    pub(super) owner: String,
-    version: u64,
-    /// Of the store's record and marks at that time.
-    digest: String,
-}
-
-pub(super) fn synced(home: &Home, name: &ClusterName) -> Mark<Synced> {
-    Mark::at(home.layout().cluster(name).directory().join("shared.json"))
 }
 
 /// Keeps other commands of the store from replacing its record and marks.

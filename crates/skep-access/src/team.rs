@@ -18,7 +18,7 @@ use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use skep_context::{Context, deadline_after, scaled};
 use skep_guest::{
     Guest,
-    adopt::{self, shared::SharedFacts},
+    adopt::{self, team::SharedFacts},
 };
 use skep_machine::DriverKind;
 use skep_model::ClusterName;
@@ -26,12 +26,12 @@ use skep_store::StoreError;
 use tokio::time::timeout_at;
 use tokio_util::sync::CancellationToken;
 
-use self::state::{lock_cache, synced};
+use self::state::lock_cache;
 pub use self::{
     lock::{SharedLock, check_lock, lock, publish},
     state::SharedState,
 };
-use crate::{Cluster, ClusterError, Home, MachineRecord, store::marks};
+use crate::{Cluster, ClusterError, Home, store::owners::synced};
 
 /// A host that takes longer counts as one that is down.
 const HOST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -47,19 +47,6 @@ fn open_shared(home: &Home, name: &ClusterName) -> Option<Cluster> {
     let has_nodes = record.machines.iter().any(|machine| machine.role.is_some());
     (record.driver == DriverKind::Ssh && (has_nodes || synced(home, name).is_set()))
         .then_some(cluster)
-}
-
-/// Returns the ID of the store that the hosts of a cluster name as their owner: the one that has first shared it.
-pub fn find_owner(home: &Home, name: &ClusterName) -> String {
-    synced(home, name).get().ok().flatten().map_or_else(|| home.id().into(), |synced| synced.owner)
-}
-
-/// Returns whether a host's engine trusts the CA of another store.
-pub fn has_other_issuer(cluster: &Cluster, machine: &MachineRecord) -> bool {
-    let home = cluster.home();
-    let issuer = marks::issuer(&cluster.files(&machine.name)).get().ok().flatten();
-    issuer.map_or_else(|| find_owner(home, &cluster.record().name), |issuer| issuer.store)
-        != home.id()
 }
 
 /// Brings the store up to date with the hosts of a shared cluster. Does nothing for other clusters, or if no host responds.
@@ -93,7 +80,7 @@ async fn read_hosts(cluster: &Cluster, cancel: &CancellationToken) -> Vec<Shared
     let machines = cluster.record().machines.iter();
     let mut pending = FuturesUnordered::from_iter(machines.map(|machine| async move {
         let guest = cluster.guest(machine, cancel).await?;
-        let facts = adopt::shared::read_state(&guest, cancel).await?;
+        let facts = adopt::team::read_state(&guest, cancel).await?;
         Ok::<_, ClusterError>((guest, facts))
     }));
     let mut answers = Vec::new();

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use skep_context::{Context, Polled, deadline_after, poll_until, scaled};
 use skep_guest::{
     Guest,
-    adopt::shared::{HostLock, LockAttempt, read_state, try_lock, write_state},
+    adopt::team::{HostLock, LockAttempt, read_state, try_lock, write_state},
 };
 use skep_model::{ClusterName, MachineName};
 use skep_store::Lock;

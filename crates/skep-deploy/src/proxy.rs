@@ -1,0 +1,79 @@
+//! HTTPS by host name: Caddy as an ordinary stack, whose configuration follows the [routes](skep_service::routes) of the
+//! services.
+//!
+//! ```text
+//! client ──► ports 80 and 443 of one node ──► Caddy ──► tasks.SERVICE on the proxy's network
+//! ```
+//!
+//! Caddy finds the tasks by DNS, so only a changed route needs a new configuration, which it loads without a restart. Its
+//! volume has the certificates and the last configuration. That pins it to a node, the entrance.
+
+mod caddy;
+mod certificates;
+mod config;
+pub(crate) mod entrance;
+mod preview;
+pub(crate) mod services;
+mod update;
+
+use secrecy::SecretString;
+use skep_service::routes::Route;
+
+pub use self::{
+    certificates::{HostCertificate, list_certificates, read_local_root},
+    preview::ProxyPreview,
+    update::RouteUpdate,
+};
+
+pub(crate) const PORTS: [u16; 2] = [80, 443];
+
+/// Where the proxy has its volume.
+pub(crate) const VOLUME: &str = "/data";
+
+/// The proxy of a cluster file.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Proxy {
+    pub image: String,
+    /// Without one, the proxy is its own CA.
+    pub acme: Option<Acme>,
+    /// Certificates with their keys, as PEM. No other is ordered for their names.
+    pub certificates: Vec<(String, SecretString)>,
+    /// The port to which HTTP is redirected.
+    pub https_port: u16,
+    /// Those of the file's stacks.
+    pub routes: Vec<Route>,
+}
+
+impl Default for Proxy {
+    fn default() -> Self {
+        Self {
+            image: "caddy:2".into(),
+            acme: None,
+            certificates: Vec::new(),
+            https_port: 443,
+            routes: Vec::new(),
+        }
+    }
+}
+
+/// A server from which certificates are ordered.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Acme {
+    /// The URL of its directory.
+    pub server: String,
+    /// The CA of the server itself, as PEM.
+    pub ca: Option<String>,
+    pub email: Option<String>,
+}
+
+impl Default for Acme {
+    fn default() -> Self {
+        Self {
+            server: "https://acme-v02.api.letsencrypt.org/directory".into(),
+            ca: None,
+            email: None,
+        }
+    }
+}

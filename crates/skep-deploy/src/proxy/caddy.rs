@@ -1,0 +1,123 @@
+//! The running proxy: its files and its command line.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use serde_json::{Value, json};
+use skep_access::{ClusterError, connect::nodes::SwarmAccess};
+use skep_context::{Context, Polled, poll_until};
+use skep_service::routes::PROXY_SERVICE;
+use tokio_util::sync::CancellationToken;
+
+use super::config::{Config, KEEPS_STREAMS, name_ca};
+use crate::tasks::{TaskContainer, find_containers};
+
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Caddy writes it once it has accepted a configuration, and starts with it.
+const RUNNING_CONFIG: &str = "/data/caddy/autosave.json";
+
+/// Outside of the volume, so that a rejected one is not kept.
+const NEXT_CONFIG: &str = "/next-config.json";
+
+pub(super) struct Caddy {
+    pub(super) container: TaskContainer,
+    /// `None` before the first one.
+    pub(super) config: Option<Config>,
+}
+
+impl Caddy {
+    /// Returns `None` if the proxy has no running task.
+    pub(super) async fn find(
+        access: &SwarmAccess,
+        cancel: &CancellationToken,
+    ) -> Result<Option<Self>, ClusterError> {
+        let Some(container) = find_containers(access, PROXY_SERVICE, cancel).await?.pop() else {
+            return Ok(None);
+        };
+        let config = Config::parse(&container.read_file(RUNNING_CONFIG, cancel).await?);
+        Ok(Some(Self { container, config }))
+    }
+
+    /// Loads a configuration, also an unchanged one, which repeats failed orders. `ca` is that of the ACME server.
+    pub(super) async fn load(
+        &self,
+        config: &Config,
+        ca: Option<&str>,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let mut refusal = self.try_load(config, ca, context).await?;
+        if refusal.as_ref().is_some_and(|reason| reason.contains(KEEPS_STREAMS)) {
+            context.events.warn("", "the proxy is older than Caddy 2.7, so a change of its routes closes all WebSockets");
+            refusal = self.try_load(&config.clone().closing_streams(), ca, context).await?;
+        }
+        let Some(reason) = refusal else { return Ok(()) };
+        let problem =
+            "the proxy has rejected its new configuration, and keeps the previous one".into();
+        Err(ClusterError::Proxy { problem, reasons: vec![reason] })
+    }
+
+    /// Returns Caddy's reason if it refuses.
+    async fn try_load(
+        &self,
+        config: &Config,
+        ca: Option<&str>,
+        context: Context<'_>,
+    ) -> Result<Option<String>, ClusterError> {
+        let cancel = context.cancel;
+        let files = ca
+            .map(|pem| (name_ca(pem), pem.into()))
+            .into_iter()
+            .chain([(NEXT_CONFIG.into(), config.to_bytes())]);
+        self.container.write_private(files.collect(), cancel).await?;
+        let reload = json!({"Cmd": ["caddy", "reload", "--force", "--config", NEXT_CONFIG]});
+        let polled = poll_until(cancel, POLL_INTERVAL, context.deadline(), async || {
+            let exited = tokio::time::timeout_at(
+                context.deadline(),
+                self.container.run_command(reload.clone(), cancel),
+            )
+            .await;
+            let Ok(exited) = exited else {
+                return Ok(ControlFlow::Continue("it has not answered".to_owned()));
+            };
+            let exited = exited?;
+            Ok::<_, ClusterError>(match find_reason(&exited.output) {
+                _ if exited.code == 0 => ControlFlow::Break(None),
+                // A new task does not listen yet.
+                reason if reason.contains("performing request") => ControlFlow::Continue(reason),
+                reason => ControlFlow::Break(Some(reason)),
+            })
+        });
+        match polled.await? {
+            Polled::Met(refusal) => Ok(refusal),
+            Polled::Late(reason) => Ok(Some(reason)),
+            Polled::Cancelled(_) => Err(ClusterError::Cancelled),
+        }
+    }
+}
+
+/// Returns the innermost message in the output of `caddy reload`.
+fn find_reason(output: &str) -> String {
+    let last = output.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default();
+    let inner = |text: &str, key: &str| {
+        let value: Value = serde_json::Deserializer::from_str(&text[text.find('{')?..])
+            .into_iter()
+            .next()?
+            .ok()?;
+        Some(value[key].as_str()?.to_owned())
+    };
+    let message = inner(last, "msg").unwrap_or_else(|| last.to_owned());
+    inner(&message, "error").unwrap_or(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reason_of_a_refusal_is_unwrapped() {
+        let output = "{\"level\":\"info\",\"msg\":\"using provided configuration\"}\n\
+            Error: sending configuration to instance: caddy responded with error: HTTP 400: {\"error\":\"no key\"}\n\n";
+        assert_eq!(find_reason(output), "no key");
+        assert_eq!(find_reason("caddy: not found"), "caddy: not found");
+    }
+}

@@ -1,0 +1,170 @@
+//! Gives the proxy the routes of the swarm's services.
+
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::SystemTime};
+
+use skep_access::{ClusterError, connect::nodes::SwarmAccess};
+use skep_context::{Context, Polled, poll_until};
+use skep_service::{
+    api::Service,
+    routes::{PROXY_SERVICE, Route},
+};
+
+use super::{
+    Proxy,
+    caddy::{Caddy, POLL_INTERVAL},
+    certificates::{FailedOrder, list_failures},
+    config::{Config, Upstreams, add_upstreams},
+    entrance::check_hosts,
+};
+
+/// An update of the proxy's configuration. By default, it gets the routes that the services have, and keeps its settings.
+#[derive(Debug, Clone, Default)]
+pub struct RouteUpdate {
+    /// The settings of the cluster file.
+    pub(crate) proxy: Option<Arc<Proxy>>,
+    /// Routes that services are about to get.
+    pub(crate) coming: Vec<Route>,
+    /// Whether tasks may run that need the previous routes.
+    pub(crate) keeps_previous: bool,
+    pub(crate) awaits_certificates: bool,
+}
+
+impl RouteUpdate {
+    /// Loads the configuration if it differs. Does nothing in a swarm without a proxy.
+    ///
+    /// # Errors
+    /// [`ClusterError::Proxy`] if the proxy rejects it, or gets no certificate; [`ClusterError::SeveralNotConverged`] if it
+    /// does not run.
+    pub async fn run(
+        &self,
+        access: &SwarmAccess,
+        now: SystemTime,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let cancel = context.cancel;
+        let services = access.services().list(cancel).await?;
+        let Some(service) = services.iter().find(|one| one.spec.name == PROXY_SERVICE) else {
+            return Ok(());
+        };
+        let caddy = wait_for_proxy(access, service, context).await?;
+        let Some(config) = self.plan_config(caddy.config.as_ref(), &services) else {
+            return Ok(());
+        };
+        let mut lacking = Vec::new();
+        let mut earlier = BTreeMap::new();
+        if self.awaits_certificates {
+            lacking = list_lacking(&caddy, &config, now, context).await?;
+        }
+        if !lacking.is_empty() {
+            earlier = list_failures(access, cancel).await?;
+        }
+        // Caddy itself waits for minutes or hours before it repeats an order.
+        let repeats_orders = lacking.iter().any(|host| earlier.contains_key(host));
+        if repeats_orders || caddy.config.as_ref().is_none_or(|running| !running.is_same(&config)) {
+            let ca = self.proxy.as_ref().and_then(|proxy| proxy.acme.as_ref()?.ca.as_deref());
+            let step =
+                context.events.step(&caddy.container.node.name, "updating the routes of the proxy");
+            step.end_with(caddy.load(&config, ca, context).await)?;
+        }
+        if lacking.is_empty() {
+            return Ok(());
+        }
+        let node = &caddy.container.node.name;
+        if let Some(cluster) = &access.cluster {
+            let warnings = check_hosts(&Vec::from_iter(&lacking), node, cluster.record()).await;
+            warnings.into_iter().for_each(|text| context.events.warn("", text));
+        }
+        let step =
+            context.events.step(node, format!("ordering a certificate for {}", lacking.join(", ")));
+        step.end_with(
+            Box::pin(wait_for_certificates(access, &caddy, &config, &earlier, now, context)).await,
+        )
+    }
+
+    /// Returns `None` if neither a file nor the proxy has settings.
+    fn plan_config(&self, running: Option<&Config>, services: &[Service]) -> Option<Config> {
+        let previous = running.filter(|_| self.keeps_previous);
+        let mut upstreams = previous.map_or_else(Upstreams::new, Config::list_upstreams);
+        add_upstreams(
+            &mut upstreams,
+            &Vec::from_iter(services.iter().filter_map(Route::of_service)),
+        );
+        add_upstreams(&mut upstreams, &self.coming);
+        Some(
+            self.proxy
+                .as_deref()
+                .map(Config::of_proxy)
+                .or_else(|| running.cloned())?
+                .with_upstreams(&upstreams),
+        )
+    }
+}
+
+async fn wait_for_proxy(
+    access: &SwarmAccess,
+    service: &Service,
+    context: Context<'_>,
+) -> Result<Caddy, ClusterError> {
+    if let Some(caddy) = Caddy::find(access, context.cancel).await? {
+        return Ok(caddy);
+    }
+    let broken = access.services().converge_all(std::slice::from_ref(&service.id), context).await?;
+    if !broken.is_empty() {
+        return Err(ClusterError::SeveralNotConverged(broken));
+    }
+    let stopped = || ClusterError::Proxy {
+        problem: "the proxy has no running task".into(),
+        reasons: Vec::new(),
+    };
+    Caddy::find(access, context.cancel).await?.ok_or_else(stopped)
+}
+
+/// Returns the names for which a certificate must be ordered.
+async fn list_lacking(
+    caddy: &Caddy,
+    config: &Config,
+    now: SystemTime,
+    context: Context<'_>,
+) -> Result<Vec<String>, ClusterError> {
+    let mut expiries = caddy.read_expiries(config, context.cancel).await?;
+    expiries
+        .retain(|host, until| *until < Some(now) && config.find_own_certificate(host).is_none());
+    Ok(expiries.into_keys().collect())
+}
+
+/// Waits until each name has a certificate, or an order that has failed since the `earlier` ones.
+async fn wait_for_certificates(
+    access: &SwarmAccess,
+    caddy: &Caddy,
+    config: &Config,
+    earlier: &BTreeMap<String, FailedOrder>,
+    now: SystemTime,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let polled = poll_until(context.cancel, POLL_INTERVAL, context.deadline(), async || {
+        let lacking = list_lacking(caddy, config, now, context).await?;
+        if lacking.is_empty() {
+            return Ok(ControlFlow::Break((lacking, Vec::new())));
+        }
+        let mut failures = list_failures(access, context.cancel).await?;
+        failures.retain(|host, order| lacking.contains(host) && earlier.get(host) != Some(order));
+        let reasons = Vec::from_iter(failures.into_values().map(|order| order.reason));
+        let have_failed = reasons.len() == lacking.len();
+        Ok::<_, ClusterError>(if have_failed {
+            ControlFlow::Break((lacking, reasons))
+        } else {
+            ControlFlow::Continue((lacking, reasons))
+        })
+    });
+    match polled.await? {
+        Polled::Met((lacking, _)) if lacking.is_empty() => Ok(()),
+        Polled::Met((lacking, reasons)) | Polled::Late((lacking, reasons)) => {
+            let problem = format!(
+                "the proxy has no certificate for {}, and keeps trying",
+                lacking.join(", ")
+            );
+            Err(ClusterError::Proxy { problem, reasons })
+        }
+        Polled::Cancelled(_) => Err(ClusterError::Cancelled),
+    }
+}

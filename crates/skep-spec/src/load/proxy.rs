@@ -1,0 +1,122 @@
+//! Adds the proxy to the stacks of a file.
+
+use std::{
+    net::{Ipv4Addr, TcpListener},
+    path::Path,
+};
+
+use skep_access::ClusterError;
+use skep_deploy::{
+    deployment::Deployment,
+    proxy::{Acme, Proxy},
+};
+use skep_model::{Port, Protocol};
+use skep_read::limit;
+use skep_service::routes::Route;
+
+use super::{refuse, unreadable};
+use crate::file::WrittenProxy;
+
+/// The ports of the proxy, each with the first port of this host for it if that cannot have the same.
+const PORTS: [(u16, u16); 2] = [(80, 8880), (443, 8443)];
+
+/// The ports that a local cluster publishes.
+pub(super) struct LocalPorts<'a> {
+    pub(super) of_file: &'a mut Vec<Port>,
+    pub(super) recorded: &'a [Port],
+}
+
+/// Does nothing without `[proxy]` and host names. `local` is `None` for existing hosts.
+pub(super) fn add_proxy(
+    written: Option<&WrittenProxy>,
+    directory: &Path,
+    deployments: &mut Vec<Deployment>,
+    local: Option<LocalPorts<'_>>,
+) -> Result<(), ClusterError> {
+    let mut services = deployments.iter().flat_map(|one| &one.project.services);
+    if written.is_none() && services.all(|one| Route::of_spec(&one.spec).is_none()) {
+        return Ok(());
+    }
+    let mut proxy = read_proxy(&written.cloned().unwrap_or_default(), directory, local.is_some())?;
+    if let Some(mut local) = local {
+        let [_, https_port] = PORTS.map(|(port, other)| local.publish(port, other));
+        proxy.https_port = https_port;
+        if proxy.acme.is_none() && proxy.certificates.is_empty() {
+            for service in deployments.iter_mut().flat_map(|one| &mut one.project.services) {
+                Route::of_spec(&service.spec)
+                    .map(Route::to_local)
+                    .inspect(|route| route.write_to(&mut service.spec));
+            }
+        }
+    }
+    proxy.add_to(deployments)
+}
+
+fn read_proxy(
+    written: &WrittenProxy,
+    directory: &Path,
+    is_local: bool,
+) -> Result<Proxy, ClusterError> {
+    let read = |path: &Path| {
+        let path = directory.join(path);
+        skep_read::text(&path, limit::CERTIFICATES).map_err(unreadable(&path))
+    };
+    let read_certificate = |path: &Path| {
+        let pem = read(path)?;
+        match skep_pki::valid_until(&pem) {
+            Some(_) => Ok(pem),
+            None => Err(refuse(format!(
+                "{} does not begin with a certificate in PEM format",
+                path.display()
+            ))),
+        }
+    };
+    let mut proxy = Proxy::default();
+    proxy.image = written.image.clone().unwrap_or(proxy.image);
+    for one in &written.certificates {
+        proxy.certificates.push((read_certificate(&one.certificate)?, read(&one.key)?.into()));
+    }
+    if is_local && written.acme_server.is_none() {
+        return Ok(proxy);
+    }
+    let mut acme = Acme::default();
+    acme.server = written.acme_server.clone().unwrap_or(acme.server);
+    acme.email.clone_from(&written.email);
+    acme.ca = written.acme_ca.as_deref().map(read_certificate).transpose()?;
+    // Caddy replaces what is in braces.
+    let is_plain =
+        |text: &str| !text.contains(|one: char| "{}".contains(one) || one.is_whitespace());
+    if !acme.server.starts_with("https://") || !is_plain(&acme.server) {
+        return Err(refuse(format!("`acme-server` is not an https URL: {}", acme.server)));
+    }
+    if let Some(email) =
+        acme.email.as_ref().filter(|email| !email.contains('@') || !is_plain(email))
+    {
+        return Err(refuse(format!("`email` is not an address: {email}")));
+    }
+    proxy.acme = Some(acme);
+    Ok(proxy)
+}
+
+impl LocalPorts<'_> {
+    /// Returns the port of this host for a port of the proxy. Adds one if there is none: the same, or a free one from `other`.
+    fn publish(&mut self, port: u16, other: u16) -> u16 {
+        let known = Vec::from_iter(
+            self.of_file.iter().chain(self.recorded).filter(|one| one.protocol == Protocol::Tcp),
+        );
+        if let Some(known) = known.iter().find(|one| one.machine == port) {
+            let known = **known;
+            if !self.of_file.contains(&known) {
+                self.of_file.push(known);
+            }
+            return known.host;
+        }
+        let is_free = |host: &u16| {
+            known.iter().all(|one| one.host != *host)
+                && TcpListener::bind((Ipv4Addr::LOCALHOST, *host)).is_ok()
+        };
+        let host = [port].into_iter().chain(other..other + 100).find(is_free).unwrap_or(other);
+        self.of_file.push(Port { host, machine: port, protocol: Protocol::Tcp });
+        host
+    }
+}
