@@ -50,6 +50,11 @@ iptables-nft -t nat -L -n >/dev/null 2>&1 || {
     update-alternatives --set iptables /usr/sbin/iptables-legacy
     update-alternatives --set ip6tables /usr/sbin/ip6tables-legacy
 }
+# The image has one key for all hosts.
+if [ ! -d /home/ann/.ssh ]; then
+    rm /etc/ssh/ssh_host_ed25519_key*
+    ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key
+fi
 mkdir -p /run/sshd /home/ann/.ssh
 echo "$KEY" >/home/ann/.ssh/authorized_keys
 chown -R ann:ann /home/ann
@@ -79,7 +84,7 @@ pub struct Host {
     pub address: String,
     /// The private key for its user.
     pub key: PathBuf,
-    network: String,
+    pub network: String,
     /// Whether dropping this value also removes the network.
     is_first: bool,
 }
@@ -103,7 +108,7 @@ impl Host {
         host.run(&label)
     }
 
-    /// Starts another host with the same network and key. Drop the first one last.
+    /// Starts another host with the same network and key, once for each host. Drop the first one last.
     ///
     /// # Panics
     /// If the host cannot be created.
@@ -124,6 +129,8 @@ impl Host {
             engine::docker(["run", "--detach", "--init", "--cgroupns", "private"])
                 .args(["--name", &self.name, "--network", &self.network, "--hostname", "old-name"])
                 .args(["--volume", "/var/lib/docker", "--tmpfs", "/run", "--tmpfs", "/tmp:exec"])
+                // No name is looked up outside.
+                .args(["--dns", "127.0.0.1"])
                 .args(labelled)
                 .args(privileges)
                 .args(["--env", &format!("KEY={}", public.trim()), IMAGE.name, "sh", "-c", START])

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-/// The archive of `nginx-1.22`, `nginx-1.26` or `ping-latest`.
+/// The archive of `nginx-1.22`, `nginx-1.26`, `ping-latest` or `caddy-2`.
 ///
 /// # Panics
 /// If it was not built.

@@ -148,7 +148,11 @@ async fn prepare(work: &Work, options: &Options, binary: &Path) -> Result<Option
     // Named tests build the guest systems that they need.
     let guests =
         async { if options.is_all() { dist::guests::build(work, binary).await } else { Ok(()) } };
-    let (release, ..) = tokio::try_join!(release, guests, images::perform(work))?;
+    let images = async {
+        images::perform(work).await?;
+        images::caddy_archive(work).await
+    };
+    let (release, ..) = tokio::try_join!(release, guests, images)?;
     Ok(release)
 }
 

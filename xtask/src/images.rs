@@ -6,6 +6,7 @@
 //! | `localhost/nginx:1.22` | nginx of Debian 12, and busybox |
 //! | `localhost/nginx:1.26` | nginx of Debian 13, and busybox |
 //! | `ping:latest` | busybox: a shell, `ping`, `wget` and the like |
+//! | `localhost/caddy:2` | Caddy and the ACME server Pebble of Debian unstable, and busybox; only for tests and benchmarks |
 //!
 //! With `localhost/`, an engine cannot pull Docker Hub's nginx instead.
 //!
@@ -68,6 +69,16 @@ const IMAGES: [Image; 3] = [
     },
 ];
 
+/// The stable releases have Caddy 2.6, which closes WebSockets at each change of its configuration.
+const CADDY: Image = Image {
+    tag: "localhost/caddy:2",
+    suite: "sid",
+    packages: "caddy,pebble,busybox-static",
+    proof: "stream_close_delay",
+    command: "sh",
+    is_web: false,
+};
+
 /// Change this number if the same description builds a different image.
 const RECIPE: u32 = 7;
 
@@ -78,30 +89,39 @@ pub(crate) async fn perform(work: &Work) -> Result<Vec<PathBuf>> {
 
 /// As [`perform`], with progress lines passed to `line`.
 pub(crate) async fn perform_with(work: &Work, mut line: impl FnMut(&str)) -> Result<Vec<PathBuf>> {
-    let folder = work.target().join("images");
-    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let mut archives = Vec::new();
     for image in &IMAGES {
-        let name = image.tag.trim_start_matches("localhost/").replace(':', "-");
-        let archive = folder.join(format!("{name}.tar"));
-        let stamp = archive.with_extension("recipe");
-        let recipe = format!("{RECIPE} {image:?}");
-        let made = fs::read_to_string(&stamp).is_ok_and(|made| made == recipe);
-        if !(made && archive.is_file()) {
-            let started = Instant::now();
-            build_image(work, image, &archive)
-                .await
-                .with_context(|| format!("cannot create {}", image.tag))?;
-            fs::write(&stamp, recipe)
-                .with_context(|| format!("cannot write {}", stamp.display()))?;
-            line(&format!("built {} ({})", image.tag, human(started.elapsed())));
-        }
-        archives.push(archive);
+        archives.push(ensure_archive(work, image, &mut line).await?);
     }
     for archive in &archives {
         line(&archive.strip_prefix(&work.root).unwrap_or(archive).display().to_string());
     }
     Ok(archives)
+}
+
+/// Builds an image if it is missing, and returns its archive.
+async fn ensure_archive(work: &Work, image: &Image, mut line: impl FnMut(&str)) -> Result<PathBuf> {
+    let folder = work.target().join("images");
+    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    let name = image.tag.trim_start_matches("localhost/").replace(':', "-");
+    let archive = folder.join(format!("{name}.tar"));
+    let stamp = archive.with_extension("recipe");
+    let recipe = format!("{RECIPE} {image:?}");
+    let made = fs::read_to_string(&stamp).is_ok_and(|made| made == recipe);
+    if !(made && archive.is_file()) {
+        let started = Instant::now();
+        build_image(work, image, &archive)
+            .await
+            .with_context(|| format!("cannot create {}", image.tag))?;
+        fs::write(&stamp, recipe).with_context(|| format!("cannot write {}", stamp.display()))?;
+        line(&format!("built {} ({})", image.tag, human(started.elapsed())));
+    }
+    Ok(archive)
+}
+
+/// Returns the archive of `localhost/caddy:2`, which is built if it is missing.
+pub(crate) async fn caddy_archive(work: &Work) -> Result<PathBuf> {
+    ensure_archive(work, &CADDY, |line| println!("   {line}")).await
 }
 
 /// Builds missing images, and returns the archive of `localhost/nginx:1.26`.

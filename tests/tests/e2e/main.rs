@@ -33,6 +33,7 @@ mod needs;
 mod outages;
 mod previews;
 mod probe;
+mod production;
 mod recovery;
 mod released;
 mod reliability;
@@ -131,6 +132,9 @@ fn main() -> ExitCode {
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], hosts::{
         a_host_is_taken_over_ssh_and_given_back,
+    }));
+    tests.extend(tests!(&[Engine, DockerCli, Debootstrap], production::{
+        the_page_is_followed_with_two_stores,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Release], installed::{
         from_a_package_on_stable,

@@ -136,7 +136,7 @@ fn is_wanted(path: &str) -> bool {
     let parts: Vec<_> = path.split('/').collect();
     match parts.as_slice() {
         ["bin" | "sbin" | "lib" | "lib64"]
-        | ["usr", "bin", "busybox"]
+        | ["usr", "bin", "busybox" | "caddy" | "pebble"]
         | ["usr", "sbin", "nginx"]
         | ["usr", "lib64", _]
         | ["etc", "nginx", "mime.types"] => true,

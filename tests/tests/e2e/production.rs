@@ -1,0 +1,49 @@
+//! Runs `docs/production.md` on three hosts, with two users and an ACME server, and then their faults.
+
+use skep_tests::{Lab, hosts::Host, session::Session};
+
+use crate::developing::{self, BaseImage};
+
+const PAGE: &str = include_str!("../../../docs/production.md");
+const PRELUDE: &str = include_str!("../../fixtures/sessions/production.sh");
+const TEAM: &str = include_str!("../../fixtures/sessions/team.md");
+const HTTPS: &str = include_str!("../../fixtures/sessions/https.md");
+
+pub(crate) fn the_page_is_followed_with_two_stores() {
+    let ann = Lab::with_machines("prod");
+    let bob = ann.namesake();
+    // The hosts get the label of a store, which any command creates.
+    ann.skep("ls").succeeds();
+    let base = BaseImage::build(&ann);
+    let caddy = BaseImage::import("caddy-2", format!("localhost/{}-caddy:2", ann.cluster()));
+    let web1 = Host::start(&ann);
+    let web2 = web1.beside(&ann);
+    let web3 = web2.beside(&ann);
+    let prelude = format!(
+        "HOSTS=({} {} {}) NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={}\n{PRELUDE}",
+        web1.address,
+        web2.address,
+        web3.address,
+        web1.network,
+        ann.label().unwrap(),
+        base.0,
+        caddy.0,
+        ann.files().display(),
+        bob.files().display(),
+        bob.runtime().display(),
+    );
+    let as_ann = Session::new(&ann, "shop", &prelude);
+    let as_bob = Session::new(&bob, "shop", &prelude);
+    let (application, _) = developing::PAGE.split_once("```console").unwrap();
+    as_ann.follow(&application.replace("FROM busybox", &format!("FROM {}", base.0)));
+    as_ann.follow("## Prepare\n```console\n$ prepare\n```");
+    let (alone, together) = PAGE.split_at(PAGE.find("## Add a colleague").unwrap());
+    as_ann.follow(alone);
+    as_ann.follow("## Share\n```console\n$ share && list_identities >../before\n```");
+    as_bob.follow(together);
+    as_ann.follow(HTTPS);
+    as_ann.follow(TEAM);
+    drop((web3, web2, web1));
+    ann.is_clean();
+    bob.is_clean();
+}
