@@ -12,6 +12,7 @@ mod images;
 mod maintenance;
 mod mesh;
 mod plan;
+mod production;
 mod scale;
 mod services;
 mod view;
@@ -73,6 +74,8 @@ enum Subject {
     Plan,
     /// From changed code to running code, and volumes
     Develop,
+    /// A second store, and updates through the proxy
+    Production,
     /// Backup, restore and recovery
     Recovery,
     /// Requests that an upgrade loses
@@ -122,6 +125,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         Subject::Machines => Some(bench.measure(options.driver, runs).await),
         Subject::Plan => Some(bench.plan(runs).await),
         Subject::Develop => Some(bench.develop(runs).await),
+        Subject::Production => Some(bench.measure_production(runs).await),
         Subject::Recovery => Some(bench.measure_recovery(runs).await),
         Subject::Upgrade => Some(bench.measure_upgrade().await),
         Subject::Scale => Some(bench.scale().await),
@@ -182,6 +186,7 @@ impl Bench<'_> {
         if driver != Driver::Qemu && find_program("docker").is_some() {
             self.remove_all().await?;
             figures.extend(self.develop(runs).await?);
+            figures.extend(self.measure_production(runs).await?);
             figures.extend(self.measure_recovery(runs).await?);
             figures.extend(self.measure_upgrade().await?);
             figures.extend(self.scale().await?);

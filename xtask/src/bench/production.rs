@@ -1,0 +1,55 @@
+//! A second store, and a rolling update through the proxy, on three existing hosts: the steps of `production.sh`.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+use skep_process::Program;
+
+use super::{
+    Bench,
+    figures::{Figure, Unit},
+};
+use crate::images;
+
+/// For the build of the program that starts the hosts, and for the script.
+const TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+impl Bench<'_> {
+    pub(super) async fn measure_production(&self, runs: usize) -> Result<Vec<Figure>> {
+        let work = self.work;
+        images::perform(work).await?;
+        images::caddy_archive(work).await?;
+        let build = work.cargo(["build", "--locked", "--workspace", "--example", "with_hosts"]);
+        work.told(build, TIMEOUT, |line| println!("   {line}")).await?;
+        let script = Program::new(work.target().join("debug/examples/with_hosts"))
+            .arg("sh")
+            .arg(work.root.join("xtask/src/bench/production.sh"))
+            .arg(work.target().join("images"))
+            .arg(runs.to_string())
+            .env("SKEP_BIN", &self.binary);
+        let output = script.deadline(work.deadline(TIMEOUT)).run(&work.cancel).await?.text();
+        let values = |name| output.lines().filter_map(move |line| line.strip_prefix(name));
+        let [first, empty] = ["first ", "empty "].map(|name| {
+            Vec::from_iter(
+                values(name).filter_map(|value| value.parse().ok()).map(Duration::from_millis),
+            )
+        });
+        let probe: Value =
+            serde_json::from_str(values("probe ").next().context("the probe has no result")?)?;
+        let [sent, lost] = ["sent", "lost"].map(|key| probe[key].as_f64().unwrap_or(f64::NAN));
+        println!(
+            "up to date: first store {first:.2?}, empty store {empty:.2?}; {lost} of {sent} requests lost"
+        );
+        ensure!(sent > 0.0, "the probe has sent nothing");
+        Ok(vec![
+            Figure::ratio("skep up on three hosts: empty store / first store", &empty, &first, 2.0),
+            Figure::new(
+                "rolling update through the proxy: requests lost".into(),
+                Unit::Count,
+                lost,
+                0.0,
+            ),
+        ])
+    }
+}
