@@ -28,7 +28,7 @@ pub enum File {
         from_cluster: bool,
         /// Existing host for the cluster of --name (repeatable)
         ///
-        /// [USER@]ADDRESS[:PORT], or a name that ssh knows. The file is skep.CLUSTER.toml, and the keys of the hosts are
+        /// An address, USER@ADDRESS:PORT, or a name that ssh knows. The file is skep.CLUSTER.toml, and the keys of the hosts are
         /// pinned beside it.
         #[arg(long = "host", value_name = "HOST", conflicts_with = "from_cluster")]
         hosts: Vec<Address>,

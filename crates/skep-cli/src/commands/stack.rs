@@ -14,7 +14,7 @@ use skep_model::natural;
 use skep_read::limit;
 use skep_service::{
     Kind, Services,
-    routes::PROXY_SERVICE,
+    routes::Route,
     stack::{self, ComposeFile, NAMESPACE_LABEL, Stacks, Unsupported, Variables, check_name},
 };
 
@@ -193,6 +193,7 @@ async fn roll_back(
     if dry.dry_run {
         return print_lines(due.iter().map(|(name, _)| format!("~ roll back service {name}")));
     }
+    let routes = list_routes(context, &services).await?;
     let mut ids = Vec::new();
     for (name, id) in due {
         print_text(&format!("Rolling back service {name}\n"))?;
@@ -203,12 +204,21 @@ async fn roll_back(
         ids.push(id);
     }
     watch::all_converged(context, &services, &ids, wait).await?;
-    update_proxy(context, &services).await
+    update_proxy(context, &services, &routes).await
 }
 
-/// Gives the proxy the host names that the services have now, if the swarm has one.
-async fn update_proxy(context: &Context, services: &Services) -> Result<(), Failure> {
-    if services.list(&context.cancel).await?.iter().all(|one| one.spec.name != PROXY_SERVICE) {
+async fn list_routes(context: &Context, services: &Services) -> Result<Vec<Route>, Failure> {
+    Ok(services.list(&context.cancel).await?.iter().filter_map(Route::of_service).collect())
+}
+
+/// Gives the proxy the routes that the services have now, if they differ from those `before`. So a proxy that is down
+/// does not block other stacks.
+async fn update_proxy(
+    context: &Context,
+    services: &Services,
+    before: &[Route],
+) -> Result<(), Failure> {
+    if list_routes(context, services).await? == before {
         return Ok(());
     }
     let access = context.reach_nodes().await?;
@@ -267,6 +277,7 @@ async fn remove_stacks(context: &Context, names: &[String], wait: &Wait) -> Resu
     let _lock = lock_cluster(context).await?;
     let stacks = Stacks::new(&context.manager().await?);
     warn_of_removed_services(context, stacks.services(), |one| is_of_stacks(one, names)).await;
+    let routes = list_routes(context, stacks.services()).await?;
     let mut removed = 0;
     let mut failures = Vec::new();
     for name in names {
@@ -289,7 +300,7 @@ async fn remove_stacks(context: &Context, names: &[String], wait: &Wait) -> Resu
     }
     let mut failures = failures.into_iter();
     let Some(mut first) = failures.next() else {
-        return update_proxy(context, stacks.services()).await;
+        return update_proxy(context, stacks.services(), &routes).await;
     };
     for failure in failures {
         first.causes.push(failure.message);
