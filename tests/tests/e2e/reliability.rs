@@ -137,7 +137,7 @@ fn restarts_of_engines_end_no_server(lab: &Lab) {
     let file = lab.file("prod.toml", file);
     let deploy = || lab.skep("stack deploy --resolve-image never s -c").args([&stack]);
     deploy().succeeds();
-    lab.skep("up --yes --file").args([&file]).succeeds();
+    lab.up("--yes --file").args([&file]).succeeds();
     let replicas = || lab.skep("stack services s --format {{.Replicas}}").succeeds().stdout;
     assert_eq!(replicas(), "2/2\n2/2 (max 1 per node)\n");
     // The slot of the task that ends has an older one.
