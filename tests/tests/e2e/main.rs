@@ -136,6 +136,9 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], production::{
         the_page_is_followed_with_two_stores,
     }));
+    tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Time], production::{
+        faults_are_refused_or_survived,
+    }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Release], installed::{
         from_a_package_on_stable,
         from_the_script_on_oldstable,

@@ -8,8 +8,18 @@ const PAGE: &str = include_str!("../../../docs/production.md");
 const PRELUDE: &str = include_str!("../../fixtures/sessions/production.sh");
 const TEAM: &str = include_str!("../../fixtures/sessions/team.md");
 const HTTPS: &str = include_str!("../../fixtures/sessions/https.md");
+const UNCHANGED: &str = include_str!("../../fixtures/sessions/team-unchanged.md");
+const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
 pub(crate) fn the_page_is_followed_with_two_stores() {
+    follow(&[]);
+}
+
+pub(crate) fn faults_are_refused_or_survived() {
+    follow(&[HTTPS, TEAM]);
+}
+
+fn follow(more: &[&str]) {
     let ann = Lab::with_machines("prod");
     let bob = ann.namesake();
     // The hosts get the label of a store, which any command creates.
@@ -41,8 +51,9 @@ pub(crate) fn the_page_is_followed_with_two_stores() {
     as_ann.follow(alone);
     as_ann.follow("## Share\n```console\n$ share && list_identities >../before\n```");
     as_bob.follow(together);
-    as_ann.follow(HTTPS);
-    as_ann.follow(TEAM);
+    as_ann.follow(UNCHANGED);
+    more.iter().for_each(|text| as_ann.follow(text));
+    as_ann.follow(REMOVAL);
     drop((web3, web2, web1));
     ann.is_clean();
     bob.is_clean();
