@@ -29,7 +29,7 @@ pub fn find_environment(directory: &Path, cluster: &ClusterName) -> Option<PathB
     (is_nearest && is_own).then_some(path)
 }
 
-/// Returns the text of a file for existing hosts, with the Compose files of an absolute directory. Files that are meant
+/// Returns the text of a file for existing hosts, with the Compose files of an absolute directory. Files
 /// for development are left out: `compose.override.yaml` and `.env`.
 pub fn describe_hosts(directory: &Path, cluster: &ClusterName, hosts: &[Address]) -> String {
     let mut text = format!(

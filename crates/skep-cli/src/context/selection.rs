@@ -33,7 +33,7 @@ impl Context {
         Ok(name)
     }
 
-    /// The cluster that [`Context::cluster_name`] selects, without its checks; `None` if there is no single one.
+    /// The cluster that [`Context::cluster_name`] selects, without its checks; `None` if that is unknown.
     pub(crate) fn peek_cluster_name(&self) -> Option<ClusterName> {
         if let Some(name) = self.global.name.clone().or(self.cluster_here().ok()?) {
             return Some(name);
