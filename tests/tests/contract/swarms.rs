@@ -76,9 +76,10 @@ async fn history(engines: &impl Engines) -> Vec<String> {
     }
     seen.role("a", "worker").await;
     seen.ask("a", "DELETE /nodes/b", &Value::Null).await;
-    for machine in ["b", "c"] {
-        seen.role(machine, "manager").await;
-    }
+    // One at a time, as skep does. Of two at once, one may not become a manager: moby/swarmkit#2196.
+    seen.role("b", "manager").await;
+    seen.until("a manager a, manager b, ready c").await;
+    seen.role("c", "manager").await;
     seen.until("a manager a, manager b, manager c").await;
     seen.ask("a", "DELETE /nodes/b", &Value::Null).await;
 
