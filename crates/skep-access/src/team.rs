@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::state::lock_cache;
 pub use self::{
-    lock::{SharedLock, check_lock, lock, publish},
+    lock::{SharedLock, check_lock, lock_hosts, publish_state},
     state::SharedState,
 };
 use crate::{Cluster, ClusterError, Home, store::owners::synced};
@@ -54,7 +54,7 @@ fn open_shared(home: &Home, name: &ClusterName) -> Option<Cluster> {
 ///
 /// # Errors
 /// [`ClusterError::Guarded`] if a newer release has changed the cluster; [`ClusterError::Store`].
-pub async fn refresh(
+pub async fn refresh_store(
     home: &Home,
     name: &ClusterName,
     context: Context<'_>,

@@ -164,7 +164,7 @@ async fn recover_and_observe(
     mut spec: ClusterSpec,
     context: Context<'_>,
 ) -> Result<Locked, ClusterError> {
-    let shared = team::lock(home, name, context).await?;
+    let shared = team::lock_hosts(home, name, context).await?;
     spec.replace_swarm |= unfinished::resume(home, name, context).await?;
     let lock_existing = || {
         let exists = home.layout().cluster(name).record().exists();
@@ -218,7 +218,7 @@ async fn execute_plan(
     let assembled = run_each(&executor, first).await;
     // A new cluster of hosts is shared from now on, also after a failure, which another store may have to repair.
     let uncancelled = CancellationToken::new();
-    let shared = team::lock(home, name, context.ended_by(&uncancelled)).await;
+    let shared = team::lock_hosts(home, name, context.ended_by(&uncancelled)).await;
     assembled?;
     let _shared = shared?;
     let _lock = lock.map_or_else(|| locks::plan(home, name), Ok)?;
@@ -258,7 +258,7 @@ async fn execute_plan(
     run_each(&executor, rest).await?;
     let cluster = Cluster::open(home, name)?;
     Box::pin(clear_obsolete_marks(&cluster, context.cancel)).await?;
-    team::publish(home, name).await?;
+    team::publish_state(home, name).await?;
     if assembles && !spec.engine_versions.is_empty() {
         check_engines(&survey(&cluster, context.cancel).await?, &spec.engine_versions, false)?;
     }

@@ -17,7 +17,7 @@ pub fn is_protected(home: &Home, cluster: &ClusterName) -> bool {
 /// Records whether a file protects a cluster, if the file says so and the cluster exists.
 ///
 /// # Errors
-/// [`ClusterError::Store`]; as [`team::lock`].
+/// [`ClusterError::Store`]; as [`team::lock_hosts`].
 pub async fn record_protection(
     home: &Home,
     cluster: &ClusterName,
@@ -30,8 +30,8 @@ pub async fn record_protection(
     else {
         return Ok(());
     };
-    let _lock = team::lock(home, cluster, context).await?;
+    let _lock = team::lock_hosts(home, cluster, context).await?;
     let mark = marks::protection(home, cluster);
     if protects { mark.set(Nothing {}) } else { mark.clear() }?;
-    team::publish(home, cluster).await
+    team::publish_state(home, cluster).await
 }

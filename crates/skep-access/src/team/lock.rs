@@ -68,8 +68,8 @@ fn describe_holder(home: &Home) -> String {
 /// commands have not. Returns `None` for other clusters, and if no host responds.
 ///
 /// # Errors
-/// [`ClusterError::Guarded`] with the holder; as [`refresh`](super::refresh) and [`publish`].
-pub async fn lock(
+/// [`ClusterError::Guarded`] with the holder; as [`refresh_store`](super::refresh_store) and [`publish_state`].
+pub async fn lock_hosts(
     home: &Home,
     name: &ClusterName,
     context: Context<'_>,
@@ -104,7 +104,7 @@ async fn lock_and_refresh(
     HELD.lock()
         .unwrap_or_else(PoisonError::into_inner)
         .insert(home.layout().cluster(name).directory().into(), Arc::downgrade(&held));
-    publish(home, name).await?;
+    publish_state(home, name).await?;
     let has_other_machines = refreshed.record().machines != cluster.record().machines;
     Ok(Some(SharedLock { _held: held, has_other_machines }))
 }
@@ -220,7 +220,7 @@ pub async fn check_lock(home: &Home, name: &ClusterName) -> Result<(), ClusterEr
 ///
 /// # Errors
 /// As [`check_lock`]; [`ClusterError::Guest`] if every host refuses; [`ClusterError::Store`].
-pub async fn publish(home: &Home, name: &ClusterName) -> Result<(), ClusterError> {
+pub async fn publish_state(home: &Home, name: &ClusterName) -> Result<(), ClusterError> {
     let Some(held) = find_held(home, name) else { return Ok(()) };
     let mut hosts = held.hosts.lock().await;
     let Some(cluster) = open_shared(home, name) else { return Ok(()) };

@@ -354,7 +354,8 @@ async fn apply_file(
     let origin = found.warn_of_origin(context, &home, &name)?;
     let operation = context.operation().within(args.timeout);
     // Before the plan, so that it starts from what a colleague has just deployed.
-    let _shared = if args.dry_run { None } else { team::lock(&home, &name, operation).await? };
+    let _shared =
+        if args.dry_run { None } else { team::lock_hosts(&home, &name, operation).await? };
     let mut spec = found.load_spec(context, &home, &name).await?;
     if let Some(watched) = watched {
         watched.files.follow(&spec.deployments, &found.file.list_files())?;

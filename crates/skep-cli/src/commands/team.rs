@@ -48,7 +48,7 @@ pub(super) async fn prepare_store(context: &Context, command: &Command) -> Resul
             if let Some(known_hosts) = file.as_ref().and_then(ClusterFile::known_hosts) {
                 hosts::update_pins(&cluster, &known_hosts, &context.cancel).await?;
             }
-            Ok(team::refresh(&home, &name, context.operation()).await?)
+            Ok(team::refresh_store(&home, &name, context.operation()).await?)
         }
         (Err(ClusterError::NoCluster { .. }), Some(file)) => {
             attach_cluster(context, &home, &name, file, command).await
@@ -164,5 +164,5 @@ async fn confirm_keys(
 /// Takes the lock of the command's cluster, if that is shared: for changes without the executor.
 pub(super) async fn lock_cluster(context: &Context) -> Result<Option<SharedLock>, Failure> {
     let Some(cluster) = context.own_cluster()? else { return Ok(None) };
-    Ok(team::lock(cluster.home(), &cluster.record().name, context.operation()).await?)
+    Ok(team::lock_hosts(cluster.home(), &cluster.record().name, context.operation()).await?)
 }

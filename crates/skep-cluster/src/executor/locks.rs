@@ -65,7 +65,7 @@ impl Executor<'_> {
     /// Takes the lock of a shared cluster. The caller has chosen its machines before, so they must still be the same.
     pub(super) async fn lock_shared(&self) -> Result<Option<SharedLock>, ClusterError> {
         let Some((home, name)) = &self.place else { return Ok(None) };
-        let lock = team::lock(home, name, self.context).await?;
+        let lock = team::lock_hosts(home, name, self.context).await?;
         if lock.as_ref().is_some_and(SharedLock::has_other_machines) {
             let text = format!("another command has changed the machines of cluster {name}");
             return Err(ClusterError::refusal(text, "run this one again"));
@@ -81,7 +81,7 @@ impl Executor<'_> {
         let Some((home, name)) = &self.place else { return operation.await };
         team::check_lock(home, name).await?;
         let ended = operation.await;
-        let published = team::publish(home, name).await;
+        let published = team::publish_state(home, name).await;
         let output = ended?;
         published.map(|()| output)
     }

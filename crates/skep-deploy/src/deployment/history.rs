@@ -71,7 +71,7 @@ pub(crate) async fn record_deployment(
     let replaced = updated.map(|(_, written)| short_digest(written.spec.to_string())).collect();
     let name = &cluster.record().name;
     marks::deployment(cluster.home(), name, &plan.stack).set(Deployed { replaced })?;
-    skep_access::team::publish(cluster.home(), name).await
+    skep_access::team::publish_state(cluster.home(), name).await
 }
 
 /// Returns the services to roll back, with their names: those that the last deployment through `cluster` has updated, and that

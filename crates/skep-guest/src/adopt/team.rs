@@ -17,7 +17,7 @@ use crate::{Command, Guest, GuestError};
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Longer than any command.
-const LONGEST_HOLD: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// Takes the lock in the directory `$1` for the holder `$2`, and keeps it while a line arrives every `$3` seconds. Prints
 /// `locked` or `busy`, and the last holder.
@@ -131,7 +131,7 @@ pub async fn try_lock(guest: &Guest, holder: &str) -> Result<LockAttempt, GuestE
     let lease = (RENEWAL_INTERVAL * 6).as_secs().to_string();
     let command = Command::script("locking the cluster", LOCK)
         .args(["/run", holder, &lease])
-        .exact_deadline(LONGEST_HOLD)
+        .exact_deadline(HOLD_TIMEOUT)
         .as_root();
     let lost = GuestError::Lost { machine: guest.machine().into(), what: command.what().into() };
     let (answer, answered) = oneshot::channel();

@@ -105,7 +105,7 @@ impl ExistingCluster {
     /// Adds the cluster to the store.
     ///
     /// # Errors
-    /// [`ClusterError::Store`], [`ClusterError::Pki`]; as [`team::refresh`].
+    /// [`ClusterError::Store`], [`ClusterError::Pki`]; as [`team::refresh_store`].
     pub async fn attach(self, context: Context<'_>) -> Result<(), ClusterError> {
         let Self { home, record, staged, .. } = self;
         // Machines without a CA in their store mean that it is lost.
@@ -122,7 +122,7 @@ impl ExistingCluster {
             Err(_) if files.record().exists() => {}
             renamed => renamed.map_err(ClusterError::of_file("create", files.directory()))?,
         }
-        team::refresh(&home, &record.name, context).await
+        team::refresh_store(&home, &record.name, context).await
     }
 }
 

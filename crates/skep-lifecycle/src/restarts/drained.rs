@@ -41,7 +41,7 @@ pub(crate) async fn drain_node(
     if *availability != Availability::Drain {
         let availability = availability.clone();
         marks::drained(&cluster.files(&machine.name)).set(Drained { availability })?;
-        skep_access::team::publish(cluster.home(), &cluster.record().name).await?;
+        skep_access::team::publish_state(cluster.home(), &cluster.record().name).await?;
     }
     let step = events.step(&machine.name, "draining");
     step.end_with(Swarm::new(&engine).update(node, &NodeUpdate::drain(), cancel).await)?;
