@@ -11,7 +11,7 @@ use std::{
 use futures_util::future::join_all;
 use skep_context::{Context, Polled, deadline_after, poll_until, scaled};
 use skep_guest::{
-    Guest,
+    Guest, GuestError,
     adopt::team::{HostLock, LockAttempt, read_state, try_lock, write_state},
 };
 use skep_model::{ClusterName, MachineName};
@@ -23,7 +23,10 @@ use super::{
     HOST_TIMEOUT, open_shared,
     state::{SharedState, lock_cache, update_store},
 };
-use crate::{Cluster, ClusterError, Home, MachineRecord, store::locks::wait_for_lock};
+use crate::{
+    Cluster, ClusterError, Home, MachineRecord,
+    store::{locks::wait_for_lock, owners::synced},
+};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -68,7 +71,7 @@ fn describe_holder(home: &Home) -> String {
 /// commands have not. Returns `None` for other clusters, and if no host responds.
 ///
 /// # Errors
-/// [`ClusterError::Guarded`] with the holder; as [`refresh_store`](super::refresh_store) and [`publish_state`].
+/// [`ClusterError::Guarded`] with the holder, or if all hosts refuse the lock; as [`refresh_store`](super::refresh_store) and [`publish_state`].
 pub async fn lock_hosts(
     home: &Home,
     name: &ClusterName,
@@ -88,7 +91,10 @@ async fn lock_and_refresh(
     let home = cluster.home();
     let name = &cluster.record().name;
     let (guests, silent) = connect_hosts(cluster, &BTreeSet::new(), context.cancel).await;
-    let hosts = wait_for_hosts(&guests, name, &describe_holder(home), context).await?;
+    let hosts = match wait_for_hosts(&guests, name, &describe_holder(home), context).await {
+        Err(ClusterError::Guest(error)) => return refuse_or_warn(cluster, &error, context),
+        locked => locked?,
+    };
     // A command of this store may have changed or removed the cluster meanwhile.
     let Some(current) = open_shared(home, name).filter(|_| !hosts.is_empty()) else {
         return Ok(None);
@@ -98,7 +104,8 @@ async fn lock_and_refresh(
     if context.cancel.is_cancelled() {
         return Err(ClusterError::Cancelled);
     }
-    update_store(&current, &Vec::from_iter(answers.into_iter().flatten()), context).await?;
+    // Without any answer, an outdated store would overwrite the hosts' state.
+    update_store(&current, &keep_successes(answers)?, context).await?;
     let Some(refreshed) = open_shared(home, name) else { return Ok(None) };
     let held = Arc::new(Held { hosts: hosts.into(), silent, _cache: cache });
     HELD.lock()
@@ -107,6 +114,36 @@ async fn lock_and_refresh(
     publish_state(home, name).await?;
     let has_other_machines = refreshed.record().machines != cluster.record().machines;
     Ok(Some(SharedLock { _held: held, has_other_machines }))
+}
+
+/// Decides about a command for which no host has granted the lock. Hosts that have stopped responding must not prevent their
+/// own removal, and a cluster that was never shared has only this store's locks to respect.
+fn refuse_or_warn(
+    cluster: &Cluster,
+    error: &GuestError,
+    context: Context<'_>,
+) -> Result<Option<SharedLock>, ClusterError> {
+    let name = &cluster.record().name;
+    if matches!(error, GuestError::Failed { .. }) && synced(cluster.home(), name).is_set() {
+        let text = format!("no host grants the lock of cluster {name}: {error}");
+        return Err(ClusterError::refusal(
+            text,
+            "your login needs `sudo` without a password, and `flock`",
+        ));
+    }
+    context.events.warn("", format!("continuing without the lock of cluster {name}: {error}"));
+    Ok(None)
+}
+
+/// Omits the hosts that have failed, unless all have. Then it prefers the error of one that has responded.
+fn keep_successes<T>(results: Vec<Result<T, GuestError>>) -> Result<Vec<T>, GuestError> {
+    if results.iter().any(Result::is_ok) {
+        return Ok(results.into_iter().flatten().collect());
+    }
+    let errors = results.into_iter().filter_map(Result::err);
+    errors
+        .min_by_key(|error| !matches!(error, GuestError::Failed { .. }))
+        .map_or(Ok(Vec::new()), Err)
 }
 
 /// Returns the hosts that respond, in the same order for every store, and the names of the others.
@@ -131,21 +168,22 @@ async fn connect_hosts(
     (guests, silent)
 }
 
-/// Tries the first host before the others, so that one of two commands that start together gets all. Omits hosts that fail.
-async fn try_hosts(guests: &[Guest], holder: &str) -> Vec<LockAttempt> {
-    let attempt =
-        async |guest: &Guest| match timeout(scaled(HOST_TIMEOUT), try_lock(guest, holder)).await {
-            Ok(Ok(attempt)) => Some(attempt),
-            _ => None,
-        };
-    let Some((first, others)) = guests.split_first() else { return Vec::new() };
-    let mut attempts = Vec::from_iter(attempt(first).await);
-    if attempts.iter().all(|one| one.lock.is_some()) {
-        attempts.extend(
-            join_all(Vec::from_iter(others.iter().map(attempt))).await.into_iter().flatten(),
-        );
+/// Tries the first host before the others, so that one of two commands that start together gets all.
+async fn try_hosts(guests: &[Guest], holder: &str) -> Result<Vec<LockAttempt>, GuestError> {
+    let deadline = scaled(HOST_TIMEOUT);
+    let attempt = async |guest: &Guest| {
+        timeout(deadline, try_lock(guest, holder)).await.unwrap_or_else(|_elapsed| {
+            let machine = guest.machine().into();
+            let what = "locking the cluster".into();
+            Err(GuestError::Deadline { machine, what, deadline, stderr: String::new() })
+        })
+    };
+    let Some((first, others)) = guests.split_first() else { return Ok(Vec::new()) };
+    let mut attempts = vec![attempt(first).await];
+    if attempts.iter().flatten().all(|one| one.lock.is_some()) {
+        attempts.extend(join_all(Vec::from_iter(others.iter().map(attempt))).await);
     }
-    attempts
+    keep_successes(attempts)
 }
 
 async fn wait_for_hosts(
@@ -156,7 +194,7 @@ async fn wait_for_hosts(
 ) -> Result<Vec<HostLock>, ClusterError> {
     let wait_until = |deadline| {
         poll_until(context.cancel, RETRY_INTERVAL, deadline, async || {
-            let attempts = try_hosts(guests, holder).await;
+            let attempts = try_hosts(guests, holder).await?;
             Ok::<_, ClusterError>(match attempts.iter().find(|one| one.lock.is_none()) {
                 Some(busy) => ControlFlow::Continue(busy.last_holder.clone()),
                 None => {
@@ -192,7 +230,11 @@ async fn renew_sessions(
     }
     let (guests, _) = connect_hosts(cluster, &held.silent, &CancellationToken::new()).await;
     let holder = describe_holder(cluster.home());
-    let attempts = try_hosts(&guests, &holder).await;
+    let attempts = match try_hosts(&guests, &holder).await {
+        Err(error @ GuestError::Failed { .. }) => return Err(error.into()),
+        // The hosts may be restarting. The next operation tries again.
+        attempts => attempts.unwrap_or_default(),
+    };
     let mut holders = attempts.iter().map(|attempt| &attempt.last_holder);
     if let Some(other) = holders.find(|last| !last.is_empty() && !last.starts_with(&holder)) {
         let text = format!(
@@ -208,7 +250,7 @@ async fn renew_sessions(
 /// Checks that no other command has had the lock that this process holds, if it holds one.
 ///
 /// # Errors
-/// [`ClusterError::Request`] with that command.
+/// [`ClusterError::Request`] with that command; [`ClusterError::Guest`] if the lock has ended, and all hosts refuse it.
 pub async fn check_lock(home: &Home, name: &ClusterName) -> Result<(), ClusterError> {
     let Some(held) = find_held(home, name) else { return Ok(()) };
     let Some(cluster) = open_shared(home, name) else { return Ok(()) };

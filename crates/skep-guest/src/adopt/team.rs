@@ -24,10 +24,11 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 const LOCK: &str = r#"
 umask 077
 exec 9>>"$1/skep-cluster.lock"
-is_busy=
-flock -n 9 || is_busy=1
+status=0
+flock -n 9 || status=$?
+[ $status -le 1 ] || exit $status
 last=$(cat "$1/skep-cluster.holder" 2>/dev/null || :)
-if [ -n "$is_busy" ]; then printf 'busy %s\n' "$last"; exit 0; fi
+if [ $status = 1 ]; then printf 'busy %s\n' "$last"; exit 0; fi
 printf '%s since %s\n' "$2" "$(date -u '+%Y-%m-%d %H:%M:%S UTC')" >"$1/skep-cluster.holder"
 printf 'locked %s\n' "$last"
 while [ -n "$(timeout "$3" head -n 1)" ]; do :; done
@@ -192,5 +193,14 @@ mod tests {
         let text = sh.run(&CancellationToken::new()).await.unwrap().text();
         let lines = text.lines().map(|line| line.split(" since 2").next().unwrap());
         assert_eq!(Vec::from_iter(lines), ["locked ", r"busy ann\n", r"locked ann\n"]);
+    }
+
+    #[tokio::test]
+    async fn a_missing_flock_is_not_another_holder() {
+        let directory = tempfile::tempdir().unwrap();
+        let script = format!("PATH=$1{LOCK}");
+        let sh = Program::new("sh").args(["-euc", &script, "sh"]).arg(directory.path());
+        let error = sh.args(["ann", "3"]).run(&CancellationToken::new()).await.unwrap_err();
+        assert!(error.to_string().contains("flock"), "{error}");
     }
 }
