@@ -16,7 +16,7 @@ use futures_util::future::{join_all, try_join_all};
 use serde_json::Value;
 use skep_access::{
     ClusterError,
-    connect::nodes::{NodeEngine, Silence, SwarmAccess},
+    connect::nodes::{NodeEngine, SwarmAccess},
 };
 use skep_context::Context;
 use skep_guest::Command;
@@ -180,9 +180,9 @@ pub(super) async fn plan_copies(
     let held = access.ask_nodes(cancel, |node| list_copies(access, node, cancel)).await?;
     for node in &held.silent {
         let text = format!("cannot copy the bound files of stack {stack}: {node}");
-        match node.silence {
-            Silence::Foreign | Silence::Down => warnings.push(text),
-            Silence::Unreachable | Silence::Failed(_) => needs.unanswered.push(text),
+        match node.is_unexpected() {
+            true => needs.unanswered.push(text),
+            false => warnings.push(text),
         }
     }
     let mut services: Vec<Value> = access.manager.get_json("/services", &[], cancel).await?;

@@ -54,7 +54,7 @@ impl Proxy {
                     // Earlier steps may bring it back.
                     Ok(None) | Err(ClusterError::Guarded { .. }) => {
                         return Ok(ProxyPreview {
-                            changes: vec!["compare its routes".into()],
+                            changes: vec!["check its routes once it runs".into()],
                             warnings: Vec::new(),
                         });
                     }

@@ -100,12 +100,18 @@ async fn prepare_https(
             .with_fix(format!("`skep service ps {PROXY_SERVICE}` shows the reason")));
     };
     let access = context.reach_nodes().await?;
-    // Without it, the check below reports an unknown CA.
-    let root = read_local_root(&access, &context.cancel).await.unwrap_or_default();
-    let ask = ask.with_tls(host, &root).map_err(|error| Failure::usage(error.to_string()))?;
+    // Certificates of other CAs are valid without it.
+    let root = read_local_root(&access, &context.cancel).await;
+    let ask = ask.with_tls(host, root.as_deref().unwrap_or_default());
+    let ask = ask.map_err(|error| Failure::usage(error.to_string()))?;
     if let Ok(address) = node_address(cluster, &entrance, 443)
         && let Some(error) = ask.find_tls_error(address).await
     {
+        if let Err(unread) = &root {
+            context
+                .events
+                .warn("", format!("cannot read the proxy's own CA: {}", one_line(unread)));
+        }
         return Err(Failure::new(
             Exit::NotConverged,
             format!("https://{host} at {}: {error}", entrance.node),
