@@ -22,6 +22,7 @@ mod objects;
 mod os;
 mod registry;
 mod rollouts;
+mod routes;
 mod service;
 mod snapshot;
 mod stack;

@@ -154,7 +154,7 @@ impl Rollout {
                 present.iter().filter(|old| (&old.service, old.port) != (&new.service, new.port));
             others.any(|old| old.hosts.iter().any(|host| new.hosts.contains(host)))
         });
-        is_moved.then(|| RouteUpdate { coming, keeps_previous: true, ..RouteUpdate::default() })
+        is_moved.then(|| RouteUpdate::before_change(coming))
     }
 
     /// Returns the update that follows [`prune`](Self::prune), or a [`wait`](Self::wait) that has failed.

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::api::Service;
+use crate::api::{Service, ServiceSpec};
 
 /// The stack of the proxy.
 pub const PROXY_STACK: &str = "skep-proxy";
@@ -30,8 +30,12 @@ pub struct Route {
 impl Route {
     /// Returns the route of a service.
     pub fn of_service(service: &Service) -> Option<Self> {
-        let labels = &service.spec.labels;
-        Self::parse(&service.spec.name, labels.get(HOSTS_LABEL)?, labels.get(PORT_LABEL)?)
+        Self::of_version(&service.spec)
+    }
+
+    /// Returns the route in one version of a service.
+    pub fn of_version(ServiceSpec { name, labels, .. }: &ServiceSpec) -> Option<Self> {
+        Self::parse(name, labels.get(HOSTS_LABEL)?, labels.get(PORT_LABEL)?)
     }
 
     /// Returns the route in a `ServiceSpec`.

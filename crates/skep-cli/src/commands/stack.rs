@@ -9,19 +9,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_cluster::{Cluster, change::update_routes, deployment::plan_rollback, file::ClusterFile};
+use skep_cluster::{Cluster, deployment::plan_rollback, file::ClusterFile};
 use skep_model::natural;
 use skep_read::limit;
 use skep_service::{
     Kind, Services,
-    routes::Route,
     stack::{self, ComposeFile, NAMESPACE_LABEL, Stacks, Unsupported, Variables, check_name},
 };
 
 use super::{
     hand_on,
     interruptions::{is_of_stacks, warn_of_new_tasks, warn_of_removed_services},
-    print_lines, print_list, print_text,
+    print_lines, print_list, print_text, routes,
     service::{logs, view, watch},
     team::lock_cluster,
 };
@@ -193,7 +192,7 @@ async fn roll_back(
     if dry.dry_run {
         return print_lines(due.iter().map(|(name, _)| format!("~ roll back service {name}")));
     }
-    let routes = list_routes(context, &services).await?;
+    let routes = routes::RouteRollback::begin(context, &services, &rolled_back).await?;
     let mut ids = Vec::new();
     for (name, id) in due {
         print_text(&format!("Rolling back service {name}\n"))?;
@@ -204,27 +203,7 @@ async fn roll_back(
         ids.push(id);
     }
     watch::all_converged(context, &services, &ids, wait).await?;
-    update_proxy(context, &services, &routes).await
-}
-
-async fn list_routes(context: &Context, services: &Services) -> Result<Vec<Route>, Failure> {
-    Ok(services.list(&context.cancel).await?.iter().filter_map(Route::of_service).collect())
-}
-
-/// Gives the proxy the routes that the services have now, if they differ from those `before`. So a proxy that is down
-/// does not block other stacks.
-async fn update_proxy(
-    context: &Context,
-    services: &Services,
-    before: &[Route],
-) -> Result<(), Failure> {
-    if list_routes(context, services).await? == before {
-        return Ok(());
-    }
-    let access = context.reach_nodes().await?;
-    let host = skep_environment::host_engine();
-    let change = update_routes(&access, &host, context.now(), context.operation());
-    Box::pin(change.execute()).await.map_err(|error| Failure::partly(error, 1))
+    routes.finish(context, wait).await
 }
 
 async fn list_stacks(context: &Context, how: &TemplateListing) -> Result<(), Failure> {
@@ -277,7 +256,7 @@ async fn remove_stacks(context: &Context, names: &[String], wait: &Wait) -> Resu
     let _lock = lock_cluster(context).await?;
     let stacks = Stacks::new(&context.manager().await?);
     warn_of_removed_services(context, stacks.services(), |one| is_of_stacks(one, names)).await;
-    let routes = list_routes(context, stacks.services()).await?;
+    let all = stacks.services().list(&context.cancel).await?;
     let mut removed = 0;
     let mut failures = Vec::new();
     for name in names {
@@ -300,7 +279,8 @@ async fn remove_stacks(context: &Context, names: &[String], wait: &Wait) -> Resu
     }
     let mut failures = failures.into_iter();
     let Some(mut first) = failures.next() else {
-        return update_proxy(context, stacks.services(), &routes).await;
+        let gone = Vec::from_iter(all.iter().filter(|one| is_of_stacks(one, names)));
+        return routes::finish_removal(context, &gone).await;
     };
     for failure in failures {
         first.causes.push(failure.message);

@@ -6,6 +6,7 @@ use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_deploy::{
     deployment::{Deployment, Preparations},
+    proxy::RouteUpdate,
     rollout::RolloutObserver,
 };
 use skep_machine::HostEngine;
@@ -44,16 +45,18 @@ pub fn deploy_stack<'a>(
     })
 }
 
-/// Gives the proxy the host names that the services have, after a change of them without a deployment. `now` is the current
-/// time.
+/// Updates the proxy for a change of services without a deployment. `now` is the current time.
 pub fn update_routes<'a>(
+    update: &'a RouteUpdate,
     access: &'a SwarmAccess,
     host: &'a HostEngine,
     now: SystemTime,
     context: Context<'a>,
 ) -> Change<'a, ()> {
     let executor = Executor::of_access(access, context).with_host(host, now);
-    Change::new(executor, || async { Ok(vec![Operation::UpdateRoutes(Box::default()).into()]) })
+    Change::new(executor, move || async move {
+        Ok(vec![Operation::UpdateRoutes(update.clone().into()).into()])
+    })
 }
 
 /// Runs all builds of a stack, because only the builder knows whether a base image has changed. Does nothing if neither

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::SystemTime};
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::{Context, Polled, poll_until};
 use skep_service::{
-    api::Service,
+    api::{Service, UpdateState},
     routes::{PROXY_SERVICE, Route},
 };
 
@@ -30,6 +30,11 @@ pub struct RouteUpdate {
 }
 
 impl RouteUpdate {
+    /// Returns the update that precedes a change of services: the proxy tries the `coming` routes beside the present ones.
+    pub fn before_change(coming: Vec<Route>) -> Self {
+        Self { coming, keeps_previous: true, ..Self::default() }
+    }
+
     /// Loads the configuration if it differs. Does nothing in a swarm without a proxy.
     ///
     /// # Errors
@@ -85,6 +90,12 @@ impl RouteUpdate {
     fn plan_config(&self, running: Option<&Config>, services: &[Service]) -> Option<Config> {
         let previous = running.filter(|_| self.keeps_previous);
         let mut upstreams = previous.map_or_else(Upstreams::new, Config::list_upstreams);
+        upstreams.retain(|_, targets| {
+            targets.retain(|(name, _)| {
+                services.iter().any(|one| one.spec.name == *name && may_run_previous(one))
+            });
+            !targets.is_empty()
+        });
         add_upstreams(
             &mut upstreams,
             &Vec::from_iter(services.iter().filter_map(Route::of_service)),
@@ -98,6 +109,12 @@ impl RouteUpdate {
                 .with_upstreams(&upstreams),
         )
     }
+}
+
+/// Returns whether tasks of another version may run. An update has no state until it has begun.
+fn may_run_previous(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|update| &update.state);
+    !matches!(state, Some(UpdateState::Completed | UpdateState::RollbackCompleted))
 }
 
 async fn wait_for_proxy(
@@ -166,5 +183,33 @@ async fn wait_for_certificates(
             Err(ClusterError::Proxy { problem, reasons })
         }
         Polled::Cancelled(_) => Err(ClusterError::Cancelled),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn create_service(port: &str, state: &str) -> Service {
+        let labels = json!({"skep.https.hosts": "a.example", "skep.https.port": port});
+        let service = json!({"ID": "1", "Spec": {"Name": "web", "Labels": labels}, "UpdateStatus": {"State": state}});
+        serde_json::from_value(service).unwrap()
+    }
+
+    #[test]
+    fn a_failed_deployment_keeps_another_port_only_while_tasks_may_need_it() {
+        let first = RouteUpdate { proxy: Some(Arc::default()), ..RouteUpdate::default() };
+        let running = first.plan_config(None, &[create_service("81", "completed")]);
+        let list_ports = |services: &[Service]| {
+            let failed = RouteUpdate { keeps_previous: true, ..RouteUpdate::default() };
+            let upstreams =
+                failed.plan_config(running.as_ref(), services).unwrap().list_upstreams();
+            Vec::from_iter(upstreams.into_values().flatten().map(|(_, port)| port))
+        };
+        assert_eq!(list_ports(&[create_service("80", "paused")]), [80, 81]);
+        assert_eq!(list_ports(&[create_service("80", "rollback_completed")]), [80]);
+        assert!(list_ports(&[]).is_empty());
     }
 }

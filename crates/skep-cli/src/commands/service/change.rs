@@ -19,7 +19,7 @@ use crate::{
     args::service::{CreateArgs, ScaleArgs, ServicesArgs, UpdateArgs, Wait, flags::RegistryFlags},
     commands::{
         interruptions::{warn_of_new_tasks, warn_of_removed_services},
-        print_text,
+        print_text, routes,
     },
     context::{Context, docker_config},
     failure::{Exit, Failure},
@@ -98,11 +98,14 @@ pub(super) async fn roll_back(context: &Context, name: &str, wait: &Wait) -> Res
     if !wait.quiet {
         show_rollback(context, &services, &service).await;
     }
+    let rolled_back = std::slice::from_ref(&service);
+    let routes = routes::RouteRollback::begin(context, &services, rolled_back).await?;
     let made = services.roll_back(&service.id, &context.cancel).await?;
     emit_warnings(context, &made);
     warn_of_update(context, &services, &service).await;
     print_text(&format!("{name}\n"))?;
-    until_converged(context, &services, &service.id, wait).await
+    until_converged(context, &services, &service.id, wait).await?;
+    routes.finish(context, wait).await
 }
 
 pub(super) async fn restart_services(
@@ -172,7 +175,7 @@ pub(super) async fn remove_services(context: &Context, args: &[String]) -> Resul
         removed.map_err(|error| Failure::partly(error, place))?;
         print_text(&format!("{name}\n"))?;
     }
-    Ok(())
+    routes::finish_removal(context, &targets).await
 }
 
 /// Names the data that the new tasks of a changed service lack. Only the engine knows what it has made of the change.
