@@ -12,6 +12,7 @@ mod caddy;
 mod certificates;
 mod config;
 pub(crate) mod entrance;
+mod gate;
 mod preview;
 pub(crate) mod services;
 mod update;

@@ -15,6 +15,7 @@ use super::{
     certificates::{FailedOrder, list_failures},
     config::{Config, Upstreams, add_upstreams},
     entrance::check_hosts,
+    gate::delay_connections,
 };
 
 /// An update of the proxy's configuration. By default, it gets the routes that the services have, and keeps its settings.
@@ -69,7 +70,12 @@ impl RouteUpdate {
             let ca = self.proxy.as_ref().and_then(|proxy| proxy.acme.as_ref()?.ca.as_deref());
             let step =
                 context.events.step(&caddy.container.node.name, "updating the routes of the proxy");
-            step.end_with(caddy.load(&config, ca, context).await)?;
+            let load = Box::pin(caddy.load(&config, ca, context));
+            step.end_with(match caddy.config {
+                Some(_) => delay_connections(access, &caddy.container, load, context).await,
+                // It does not listen yet.
+                None => load.await,
+            })?;
         }
         if lacking.is_empty() {
             return Ok(());
