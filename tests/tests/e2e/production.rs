@@ -8,6 +8,7 @@ const PAGE: &str = include_str!("../../../docs/production.md");
 const PRELUDE: &str = include_str!("../../fixtures/sessions/production.sh");
 const TEAM: &str = include_str!("../../fixtures/sessions/team.md");
 const HTTPS: &str = include_str!("../../fixtures/sessions/https.md");
+const PACKAGE: &str = include_str!("../../fixtures/sessions/newer-package.md");
 const UNCHANGED: &str = include_str!("../../fixtures/sessions/team-unchanged.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
@@ -16,7 +17,7 @@ pub(crate) fn the_page_is_followed_with_two_stores() {
 }
 
 pub(crate) fn faults_are_refused_or_survived() {
-    follow(&[HTTPS, TEAM]);
+    follow(&[HTTPS, PACKAGE, TEAM]);
 }
 
 fn follow(more: &[&str]) {

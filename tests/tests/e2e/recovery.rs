@@ -46,7 +46,9 @@ pub(crate) fn hosts_are_upgraded_and_recovered() {
         );
         lab.skep(&create).args([key]).within(ADOPTION_TIMEOUT).succeeds();
     }
-    open_session(&lab, "").follow(include_str!("../../fixtures/sessions/upgrade-hosts.md"));
+    let session = open_session(&lab, "");
+    session.follow(include_str!("../../fixtures/sessions/newer-package.md"));
+    session.follow(include_str!("../../fixtures/sessions/upgrade-hosts.md"));
     lab.down().succeeds();
     drop((worker, manager));
     lab.is_clean();
