@@ -1,4 +1,4 @@
-//! A second store, and a rolling update through the proxy, on three existing hosts: the steps of `production.sh`.
+//! A second store, and changes behind the proxy, on three existing hosts: the steps of `production.sh`.
 
 use std::time::Duration;
 
@@ -35,21 +35,26 @@ impl Bench<'_> {
                 values(name).filter_map(|value| value.parse().ok()).map(Duration::from_millis),
             )
         });
-        let probe: Value =
-            serde_json::from_str(values("probe ").next().context("the probe has no result")?)?;
-        let [sent, lost] = ["sent", "lost"].map(|key| probe[key].as_f64().unwrap_or(f64::NAN));
-        println!(
-            "up to date: first store {first:.2?}, empty store {empty:.2?}; {lost} of {sent} requests lost"
-        );
-        ensure!(sent > 0.0, "the probe has sent nothing");
-        Ok(vec![
-            Figure::ratio("skep up on three hosts: empty store / first store", &empty, &first, 2.0),
-            Figure::new(
-                "rolling update through the proxy: requests lost".into(),
+        println!("up to date: first store {first:.2?}, empty store {empty:.2?}");
+        let mut figures = vec![Figure::ratio(
+            "skep up on three hosts: empty store / first store",
+            &empty,
+            &first,
+            2.0,
+        )];
+        for (name, change) in [("update ", "rolling update"), ("routes ", "eight changed routes")] {
+            let probe: Value =
+                serde_json::from_str(values(name).next().context("the probe has no result")?)?;
+            let [sent, lost] = ["sent", "lost"].map(|key| probe[key].as_f64().unwrap_or(f64::NAN));
+            println!("{change}: {lost} of {sent} requests lost");
+            ensure!(sent > 0.0, "the probe has sent nothing");
+            figures.push(Figure::new(
+                format!("{change} through the proxy: requests lost"),
                 Unit::Count,
                 lost,
                 0.0,
-            ),
-        ])
+            ));
+        }
+        Ok(figures)
     }
 }

@@ -19,13 +19,13 @@ time_up() {
 }
 
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=shop -out shop.pem -keyout shop.key \
-    -addext subjectAltName=DNS:shop.example -addext basicConstraints=CA:FALSE 2>/dev/null
+    -addext 'subjectAltName=DNS:shop.example,DNS:*.shop.example' -addext basicConstraints=CA:FALSE 2>/dev/null
 cat >compose.yaml <<'END'
 services:
   web:
     image: localhost/nginx:${VERSION}
     deploy: {replicas: 6}
-    x-skep-https: {host: shop.example, port: 80}
+    x-skep-https: {host: [shop.example, "${ALIAS:-www}.shop.example"], port: 80}
 END
 printf 'name = "prod"\ndriver = "ssh"\nknown-hosts = "known_hosts"\n' >skep.prod.toml
 for host in $HOSTS; do
@@ -53,4 +53,11 @@ skep service probe shop_web --watch --rate 50 --format json >probe.json &
 deploy 1.26
 # It fails if a request is lost, which is a figure here.
 wait $! || :
-echo "probe $(tr -d '\n' <probe.json)"
+echo "update $(tr -d '\n' <probe.json)"
+
+skep service probe shop_web --watch --duration 90s --rate 50 --format json >probe.json &
+for alias in a b c d e f g h; do ALIAS=$alias deploy 1.26; done
+# It prints its result at its end, and must have seen all changes.
+[ ! -s probe.json ]
+wait $! || :
+echo "routes $(tr -d '\n' <probe.json)"
