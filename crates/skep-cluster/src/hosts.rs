@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use skep_access::{ClusterError, Home};
+use skep_access::{Cluster, ClusterError, Home};
 use skep_context::Context;
-use skep_lifecycle::machines::host_keys;
+use skep_lifecycle::machines::{attach, host_keys};
 pub use skep_lifecycle::machines::{
-    attach::ExistingCluster,
+    attach::{ExistingCluster, list_foreign_logins},
     host_keys::{HostKeys, update_pins},
 };
 use skep_model::ClusterName;
@@ -28,6 +28,19 @@ pub async fn find_cluster(
 ) -> Result<Option<ExistingCluster>, ClusterError> {
     let home = home.clone().with_known_hosts(spec.known_hosts.clone());
     Box::pin(ExistingCluster::find(&home, name, &list_hosts(name, spec), own_file, context)).await
+}
+
+/// Gives the hosts that colleagues have added the logins that they have in `spec`.
+///
+/// # Errors
+/// As [`attach::replace_logins`].
+pub async fn replace_logins(
+    cluster: &Cluster,
+    spec: &ClusterSpec,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    Box::pin(attach::replace_logins(cluster, &list_hosts(&cluster.record().name, spec), context))
+        .await
 }
 
 /// Returns the keys of the hosts of `spec` that the `known_hosts` file `file` lacks.

@@ -9,6 +9,7 @@
 //! | [`deployment`] | the versions that the last deployment of a stack replaced; it stays | `deployment::history` |
 //! | [`drained`] | the node is drained for a restart, with its previous availability | `restarts::drained` |
 //! | [`engine`] | the engine that a machine gets instead of the default; it stays | `machines::engine_versions` |
+//! | [`foreign_login`] | the host's login is still that of the colleague who has added it | `machines::attach` |
 //! | [`gone`] | the swarm has continued without this manager | `recovery::gone` |
 //! | [`issuer`] | the store whose CA a host's engine trusts; it stays | `machines::adopt` |
 //! | [`last_backup`] | the file and time of the newest backup; it stays | `backup` |
@@ -197,6 +198,11 @@ pub struct Issuer {
 /// The mark of a host whose engine has got a certificate since its cluster is shared.
 pub fn issuer(machine: &MachineLayout) -> Mark<Issuer> {
     Mark::at(machine.directory().join("issuer.json"))
+}
+
+/// The mark of a host that this store only knows from the shared state, which has another user's login.
+pub fn foreign_login(machine: &MachineLayout) -> Mark {
+    Mark::at(machine.directory().join("foreign-login.json"))
 }
 
 /// What another run needs to continue a recovery.

@@ -230,6 +230,11 @@ async fn replace_state(
         }
     }
     let layout = home.layout().cluster(&own.name);
+    for new in
+        record.machines.iter().filter(|one| !own.machines.iter().any(|old| is_same(old, one)))
+    {
+        marks::foreign_login(&layout.machine(&new.name)).set(marks::Nothing {})?;
+    }
     let obsolete =
         read_store(cluster)?.1.into_keys().filter(|path| !state.files.contains_key(path));
     for relative in obsolete.filter(|path| !path.ends_with(PIN)) {

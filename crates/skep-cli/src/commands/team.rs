@@ -48,13 +48,31 @@ pub(super) async fn prepare_store(context: &Context, command: &Command) -> Resul
             if let Some(known_hosts) = file.as_ref().and_then(ClusterFile::known_hosts) {
                 hosts::update_pins(&cluster, &known_hosts, &context.cancel).await?;
             }
-            Ok(team::refresh_store(&home, &name, context.operation()).await?)
+            team::refresh_store(&home, &name, context.operation()).await?;
+            match (Cluster::open(&home, &name), &file) {
+                (Ok(refreshed), Some(file)) => use_own_logins(context, &refreshed, file).await,
+                _ => Ok(()),
+            }
         }
         (Err(ClusterError::NoCluster { .. }), Some(file)) => {
             attach_cluster(context, &home, &name, file, command).await
         }
         (Err(_), _) => Ok(()),
     }
+}
+
+/// Replaces the logins of hosts that a colleague has added.
+async fn use_own_logins(
+    context: &Context,
+    cluster: &Cluster,
+    file: &ClusterFile,
+) -> Result<(), Failure> {
+    if hosts::list_foreign_logins(cluster).is_empty() {
+        return Ok(());
+    }
+    // The command reports a host that it cannot reach, and `up` an invalid one.
+    let Ok(spec) = read_hosts(context, file).await else { return Ok(()) };
+    Ok(hosts::replace_logins(cluster, &spec, context.operation()).await?)
 }
 
 fn uses_cluster(command: &Command) -> bool {

@@ -1,11 +1,12 @@
 //! Adds a [shared](skep_access::team) cluster to a store that does not know it yet. Its hosts keep their keys and
-//! certificates, and nothing restarts.
+//! certificates, and nothing restarts. Hosts that a colleague adds later get this user's login from the file.
 
 use std::path::Path;
 
 use futures_util::future::join_all;
 use skep_access::{
-    ClusterError, ClusterRecord, Home,
+    Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
+    store::{edit::update_record, marks},
     team::{self, SharedState},
 };
 use skep_context::Context;
@@ -18,7 +19,10 @@ use skep_guest::{
 };
 use skep_machine::{DriverOptions, System, first_sight};
 use skep_model::{ClusterName, Events};
-use skep_store::{file, kept, layout::ClusterLayout};
+use skep_store::{
+    file, kept,
+    layout::{ClusterLayout, MachineLayout},
+};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
@@ -82,6 +86,11 @@ impl ExistingCluster {
             Guest::forget(&describe_access(home, name, host)?, &CancellationToken::new()).await?;
             file::remove_dir(layout.machine(&host.name).directory())?;
         }
+        for machine in record.iter().flat_map(|record| &record.machines) {
+            if !hosts.iter().any(|host| is_machine(host, machine)) {
+                marks::foreign_login(&layout.machine(&machine.name)).set(marks::Nothing {})?;
+            }
+        }
         Ok(found?.map(|record| Self { home: home.clone(), record, staged, unverified }))
     }
 
@@ -95,7 +104,7 @@ impl ExistingCluster {
     /// # Errors
     /// [`ClusterError::Guest`].
     pub async fn abandon(self) -> Result<(), ClusterError> {
-        let cluster = skep_access::Cluster::new(&self.home, self.record);
+        let cluster = Cluster::new(&self.home, self.record);
         for machine in &cluster.record().machines {
             Guest::forget(&cluster.login(machine).access(None), &CancellationToken::new()).await?;
         }
@@ -139,10 +148,7 @@ async fn ask_host(
     let files = staged.machine(&host.name);
     let mut access =
         Access { known_hosts: files.known_hosts(), ..describe_access(home, name, host)? };
-    // Without a usable key, the user's own `ssh` logs in: the file may name the key of a colleague.
-    let key = host.key.as_ref().and_then(|path| skep_read::text(path, skep_read::limit::KEY).ok());
-    if let Some(key) = key.filter(|key| skep_guest::check_private_key(key).is_ok()) {
-        kept::write(&files.ssh_key(), key.as_bytes())?;
+    if copy_key(host, &files)? {
         access.key = files.ssh_key();
     }
     let (lines, keys) = match require_keys(home, &access, cancel).await? {
@@ -157,6 +163,47 @@ async fn ask_host(
     Guest::close_master(&access, cancel).await?;
     let guest = first_sight::connect(&access, System::Found, cancel).await?;
     Ok((keys, read_state(&guest, cancel).await?))
+}
+
+/// Returns whether the host has a usable key. Otherwise the user's own `ssh` logs in: the file may name the key of a colleague.
+fn copy_key(host: &NewMachine, files: &MachineLayout) -> Result<bool, ClusterError> {
+    let key = host.key.as_ref().and_then(|path| skep_read::text(path, skep_read::limit::KEY).ok());
+    let Some(key) = key.filter(|key| skep_guest::check_private_key(key).is_ok()) else {
+        return Ok(false);
+    };
+    kept::write(&files.ssh_key(), key.as_bytes())?;
+    Ok(true)
+}
+
+/// Returns the hosts that still have the login of the colleague who has added them.
+pub fn list_foreign_logins(cluster: &Cluster) -> Vec<&MachineRecord> {
+    let machines = cluster.record().machines.iter();
+    machines.filter(|one| marks::foreign_login(&cluster.files(&one.name)).is_set()).collect()
+}
+
+/// Replaces the [foreign logins](list_foreign_logins) by those that `hosts` have.
+///
+/// # Errors
+/// [`ClusterError::Store`], [`ClusterError::Guest`]; as [`team::refresh_store`].
+pub async fn replace_logins(
+    cluster: &Cluster,
+    hosts: &[NewMachine],
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let home = cluster.home();
+    let name = &cluster.record().name;
+    let mut has_changed = false;
+    for machine in list_foreign_logins(cluster) {
+        let Some(host) = hosts.iter().find(|host| is_machine(host, machine)) else { continue };
+        let files = cluster.files(&machine.name);
+        copy_key(host, &files)?;
+        update_record(home, name, context, |record| take_login(record, host)).await?;
+        Guest::close_master(&cluster.login(machine).access(None), context.cancel).await?;
+        marks::foreign_login(&files).clear()?;
+        has_changed = true;
+    }
+    // It also gives the user access to those engines.
+    if has_changed { team::refresh_store(home, name, context).await } else { Ok(()) }
 }
 
 /// The key is from one of the user's files, which has those of other hosts, too.
@@ -176,9 +223,20 @@ fn explain_other_key(error: ClusterError, file: Option<&Path>) -> ClusterError {
     ClusterError::refusal(text, fix)
 }
 
-fn has_host(record: &ClusterRecord, host: &NewMachine) -> bool {
+fn is_machine(host: &NewMachine, machine: &MachineRecord) -> bool {
     let Some(DriverOptions::Ssh(Some(own))) = &host.driver else { return false };
-    record.machines.iter().any(|one| one.name == host.name && one.address == Some(own.address))
+    machine.name == host.name && machine.address == Some(own.address)
+}
+
+fn has_host(record: &ClusterRecord, host: &NewMachine) -> bool {
+    record.machines.iter().any(|machine| is_machine(host, machine))
+}
+
+fn take_login(record: &mut ClusterRecord, host: &NewMachine) {
+    let machine = record.machines.iter_mut().find(|machine| is_machine(host, machine));
+    if let Some((machine, options)) = machine.zip(host.driver.clone()) {
+        machine.options = options;
+    }
 }
 
 /// Returns the record that the hosts have, with the user's own logins.
@@ -208,11 +266,6 @@ fn choose_record(
         return Err(error);
     }
     let mut record = state.record().clone();
-    for host in hosts.iter().filter(|host| has_host(state.record(), host)) {
-        let machine = record.machines.iter_mut().find(|machine| machine.name == host.name);
-        if let Some((machine, options)) = machine.zip(host.driver.clone()) {
-            machine.options = options;
-        }
-    }
+    hosts.iter().for_each(|host| take_login(&mut record, host));
     Ok(Some(record))
 }

@@ -71,6 +71,16 @@ async fn a_store_takes_the_newest_state_and_keeps_its_logins() {
 }
 
 #[tokio::test]
+async fn only_a_new_host_has_a_foreign_login() {
+    for (known_hosts, is_foreign) in [(0, true), (1, false)] {
+        let directory = tempfile::tempdir().unwrap();
+        let bob =
+            update(&open_store(&directory, "bob", known_hosts), &[OF_SCHEMA_1]).await.unwrap();
+        assert_eq!(marks::foreign_login(&bob.files(&"web1".parse().unwrap())).is_set(), is_foreign);
+    }
+}
+
+#[tokio::test]
 async fn unpublished_marks_stay_until_another_store_publishes() {
     let directory = tempfile::tempdir().unwrap();
     let ann = update(&open_store(&directory, "ann", 1), &[OF_SCHEMA_1]).await.unwrap();
