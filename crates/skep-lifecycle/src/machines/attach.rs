@@ -17,10 +17,10 @@ use skep_guest::{
         team::{SharedFacts, read_state},
     },
 };
-use skep_machine::{DriverOptions, System, first_sight};
+use skep_machine::{DriverOptions, System, Work, first_sight, ssh::SshDriver};
 use skep_model::{ClusterName, Events};
 use skep_store::{
-    file, kept,
+    Journal, file, kept,
     layout::{ClusterLayout, MachineLayout},
 };
 use tempfile::TempDir;
@@ -197,6 +197,12 @@ pub async fn replace_logins(
         let Some(host) = hosts.iter().find(|host| is_machine(host, machine)) else { continue };
         let files = cluster.files(&machine.name);
         copy_key(host, &files)?;
+        if let Some(DriverOptions::Ssh(Some(login))) = &host.driver {
+            // The driver probes the host through the port and the jump hosts of its own record.
+            let journal = Journal::open(&home.layout().cluster(name).journal())?;
+            let work = Work { journal: &journal, context };
+            SshDriver::new(home.layout().clone()).record_host(&cluster.id(machine), login, work)?;
+        }
         update_record(home, name, context, |record| take_login(record, host)).await?;
         Guest::close_master(&cluster.login(machine).access(None), context.cancel).await?;
         marks::foreign_login(&files).clear()?;
@@ -268,4 +274,51 @@ fn choose_record(
     let mut record = state.record().clone();
     hosts.iter().for_each(|host| take_login(&mut record, host));
     Ok(Some(record))
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_access::Settings;
+    use skep_machine::{DriverKind, ssh::Host};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_record_and_the_driver_get_the_users_login() {
+        let directory = tempfile::tempdir().unwrap();
+        let home = Home::open(Settings::of_test(directory.path())).unwrap();
+        let name: ClusterName = "prod".parse().unwrap();
+        let address = [127, 0, 0, 1].into();
+        let login = |user: &str, jump: Option<String>| {
+            DriverOptions::Ssh(Some(Host {
+                address,
+                ssh_port: 1,
+                engine_port: 2376,
+                user: user.into(),
+                jump,
+            }))
+        };
+        let foreign = login("bob", Some("localhost:1".into()));
+        let machine = MachineRecord::new("web1".parse().unwrap(), None, 0, foreign);
+        let mut record = ClusterRecord::new(name.clone(), DriverKind::Ssh);
+        record.machines.push(MachineRecord { address: Some(address), ..machine.clone() });
+        record.save(&home).unwrap();
+        let cluster = Cluster::new(&home, record);
+        marks::foreign_login(&cluster.files(&machine.name)).set(marks::Nothing {}).unwrap();
+
+        let own = login("ann", None);
+        let host = NewMachine {
+            driver: Some(own.clone()),
+            ..NewMachine::new(machine.name.clone(), name.clone())
+        };
+        let events = Events::none();
+        let cancel = CancellationToken::new();
+        replace_logins(&cluster, &[host], Context::new(&events, &cancel)).await.unwrap();
+
+        let cluster = Cluster::open(&home, &name).unwrap();
+        assert_eq!(cluster.record().machines[0].options, own);
+        let configured = home.provider(DriverKind::Ssh).configured(&name).unwrap();
+        assert_eq!(configured.get(&machine.name), Some(&own));
+        assert!(list_foreign_logins(&cluster).is_empty());
+    }
 }
