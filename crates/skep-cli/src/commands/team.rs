@@ -49,10 +49,10 @@ pub(super) async fn prepare_store(context: &Context, command: &Command) -> Resul
                 hosts::update_pins(&cluster, &known_hosts, &context.cancel).await?;
             }
             team::refresh_store(&home, &name, context.operation()).await?;
-            match (Cluster::open(&home, &name), &file) {
-                (Ok(refreshed), Some(file)) => use_own_logins(context, &refreshed, file).await,
-                _ => Ok(()),
-            }
+            let Some(file) = &file else { return Ok(()) };
+            // The refresh may have added hosts, or deleted the cluster.
+            let Ok(refreshed) = Cluster::open(&home, &name) else { return Ok(()) };
+            use_own_logins(context, &refreshed, file).await
         }
         (Err(ClusterError::NoCluster { .. }), Some(file)) => {
             attach_cluster(context, &home, &name, file, command).await
