@@ -118,7 +118,7 @@ pub async fn list_missing_keys(
 }
 
 /// Replaces the keys that the store has pinned by those in `file`, so that a reinstalled host needs one commit, and a key
-/// that was removed from the file is no longer trusted. Hosts that the file lacks keep their keys.
+/// that was removed from the file stops being trusted. Hosts that the file lacks keep their keys.
 ///
 /// # Errors
 /// [`ClusterError::Store`], [`ClusterError::Host`].
