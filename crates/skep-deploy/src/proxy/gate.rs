@@ -16,15 +16,17 @@ use crate::tasks::TaskContainer;
 const ENTER: &str = r#"PATH=$PATH:/usr/sbin:/sbin exec nsenter -t "$1" -n sh -euc "$2""#;
 
 /// Prints a line once recent connections have had time for their request. Opens the gate when its input ends, as it does with
-/// a killed client, or after 10 s.
+/// a killed client, or after 10 s. `iptables` exits with 4 while another program has its lock, and the rule must not remain.
 const CLOSE: &str = r#"
 rule() { iptables -w 5 "$1" INPUT ! -i lo -p tcp --syn -j DROP; }
-trap 'while rule -D 2>/dev/null; do :; done' EXIT
+busy=
+trap 'while rule -D 2>/dev/null || [ $? = "$busy" ]; do :; done' EXIT
 trap 'exit 1' HUP INT PIPE TERM
 rule -I
+busy=4
 sleep 0.5
 echo closed
-timeout 10 cat || :
+timeout 10 cat || { echo "the reload has taken more than 10 s" >&2; exit 1; }
 "#;
 
 /// Runs `reload` behind the closed gate. If that cannot be closed, it warns and runs it anyway.
@@ -88,5 +90,17 @@ mod tests {
             let calls = std::fs::read(directory.path().join("calls")).unwrap();
             assert_eq!(calls, b"-I\n-D\n-D\n", "{ending}");
         }
+    }
+
+    #[tokio::test]
+    async fn the_gate_opens_once_iptables_is_free_again() {
+        let iptables = r#"cd "$1"; iptables() {
+            if [ "$3" = -I ]; then touch rule lock; elif rm lock; then return 4; else rm rule; fi
+        }"#;
+        let directory = tempfile::tempdir().unwrap();
+        let script = format!("{iptables}{CLOSE}");
+        let sh = Program::new("sh").args(["-euc", &script, "sh"]).arg(directory.path());
+        sh.run(&CancellationToken::new()).await.unwrap();
+        assert!(!directory.path().join("rule").exists());
     }
 }
