@@ -24,6 +24,7 @@ mod completion;
 pub mod context;
 pub mod failure;
 pub mod input;
+pub mod log;
 pub mod persona;
 mod ports;
 pub mod reference;
@@ -77,6 +78,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     {
         return exit_code(ports::open(words).map_or_else(|failure| failure.exit, |()| Exit::Done));
     }
+    let logged = log::apply_variables();
     let persona = args.first().map(|program| Persona::of_program(program)).unwrap_or_default();
     let mut cli = match parse_command_line(persona, &args) {
         Ok(cli) => cli,
@@ -95,13 +97,14 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let terminal = io::stderr().is_terminal() && !context::is_dumb_terminal();
     let colors = use_colors(cli.global.color, terminal);
     let json = cli.global.progress == Progress::Json;
-    let completed = scaled.and_then(|()| cli.global.complete());
+    let completed = scaled.and(logged).and_then(|()| cli.global.complete());
     let command_line = command_line(persona, &args);
     match completed
         .and_then(|()| run_command(cli, persona, command_line, deprecated, terminal, colors))
     {
         Ok(code) => code,
         Err(failure) => {
+            tracing::info!("the command has failed with exit code {}", failure.exit as u8);
             // If standard error is closed, the exit code still shows it.
             let text = if json { failure.to_json() } else { failure.render(persona, colors) };
             let _ = io::stderr().lock().write_all(text.as_bytes());
@@ -190,6 +193,7 @@ fn parse_with_docker_rules<T: CommandFactory + FromArgMatches>(
         }
     };
     timeouts::apply_option(&matches);
+    log::note_command(&matches);
     T::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command()))
 }
 
@@ -236,6 +240,7 @@ fn run_command(
         Mode::Live | Mode::Plain if persona == Persona::DockerMachine && !on_stdout => Mode::None,
         // The live view would draw over the logs.
         Mode::Live if matches!(&cli.command, Command::Up(up) if up.watch) => Mode::Plain,
+        Mode::Live if log::is_on_stderr() => Mode::Plain,
         mode => mode,
     };
     let mut display = Display::new(mode, look, io::stderr(), Instant::now())

@@ -3,6 +3,7 @@
 //! Opening a connection through a forwarded socket costs a round trip.
 
 use std::{
+    fmt::Display,
     io,
     path::{Path, PathBuf},
     pin::Pin,
@@ -24,6 +25,10 @@ use hyper_util::{
 use skep_read::limit;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
+use tracing::{
+    Span,
+    field::{Empty, display},
+};
 
 use crate::{
     dial::Dial,
@@ -121,7 +126,10 @@ impl Wire {
             let response = self.begin(version, ask, &name).await?;
             self.read_body(response, &name).await
         };
-        self.with_limits(&name, deadline, cancel, work).await
+        let log = self.open_log(&name);
+        let ended = self.with_limits(&name, deadline, cancel, work).await;
+        log_result(&log, ended.as_ref().map(|response| response.head.status()));
+        ended
     }
 
     #[cfg(feature = "fake")]
@@ -162,7 +170,10 @@ impl Wire {
             }
             Err(self.read_body(response, &name).await?.refused(&name))
         };
-        self.with_limits(&name, deadline, cancel, work).await
+        let log = self.open_log(&name);
+        let ended = self.with_limits(&name, deadline, cancel, work).await;
+        log_result(&log, ended.as_ref().map(Response::status));
+        ended
     }
 
     /// Sends a request and reads the response's head.
@@ -217,11 +228,19 @@ impl Wire {
                 self.client.request(request).await.map_err(|error| self.failed(&name, &error))?;
             self.read_body(response, &name).await
         };
-        tokio::select! {
+        let log = self.open_log(&name);
+        let ended = tokio::select! {
             biased;
             () = cancel.cancelled() => Err(EngineError::Cancelled { request: name.clone() }),
             ended = work => ended,
-        }
+        };
+        log_result(&log, ended.as_ref().map(|response| response.head.status()));
+        ended
+    }
+
+    /// Begins the log entry of a request. Queries, headers and bodies can contain secrets, and are not logged.
+    fn open_log(&self, request: impl Display) -> Span {
+        tracing::debug_span!("request", on = %self.socket.display(), what = %request, result = Empty)
     }
 
     /// Runs `work` for a request, with its deadline and cancellation.
@@ -253,10 +272,13 @@ impl Wire {
         request: Request<Body>,
     ) -> Result<Response<Incoming>, ClientError> {
         let (mut parts, body) = request.into_parts();
+        let log = self.open_log(format_args!("{} {}", parts.method, parts.uri.path()));
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
         // A valid path stays valid behind a version.
         parts.uri = request_uri(&format!("/v{version}{path}")).unwrap_or(parts.uri);
-        self.client.request(Request::from_parts(parts, body)).await
+        let ended = self.client.request(Request::from_parts(parts, body)).await;
+        log_result(&log, ended.as_ref().map(Response::status));
+        ended
     }
 
     fn request(
@@ -363,6 +385,13 @@ impl WireResponse {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.head.headers().get(name)?.to_str().ok()
     }
+}
+
+fn log_result(log: &Span, result: Result<hyper::StatusCode, &impl std::error::Error>) {
+    match result {
+        Ok(status) => log.record("result", display(status)),
+        Err(error) => log.record("result", display(error)),
+    };
 }
 
 /// Truncates an engine's message for an error, and adds its full length.

@@ -10,6 +10,7 @@ use std::{
 use openssh::Stdio;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, copy, copy_buf};
 use tokio_util::sync::CancellationToken;
+use tracing::field::{Empty, display};
 
 use crate::{Command, Guest, GuestError, master};
 
@@ -131,13 +132,24 @@ impl Guest {
         stderr: &mut (impl AsyncWrite + Unpin + Send),
         cancel: &CancellationToken,
     ) -> Result<i32, Interruption> {
-        tracing::debug!(machine = self.machine(), what = command.what(), "running");
-        tokio::select! {
+        // Arguments, input and output can contain the user's secrets, and are not logged.
+        let log =
+            tracing::debug_span!("ssh", on = self.machine(), what = command.what(), result = Empty);
+        let ended = tokio::select! {
             () = cancel.cancelled() => Err(Interruption::Cancelled),
             ended = tokio::time::timeout(command.time(), self.drive(command, input, stdout, stderr)) => {
                 ended.unwrap_or(Err(Interruption::Deadline))
             }
-        }
+        };
+        match &ended {
+            Ok(code) => log.record("result", format_args!("exit status: {code}")),
+            Err(Interruption::Lost) => log.record("result", "connection lost"),
+            Err(Interruption::Cancelled) => log.record("result", "canceled"),
+            Err(Interruption::Deadline) => log.record("result", "timed out"),
+            Err(Interruption::Refused(error)) => log.record("result", display(error)),
+            Err(Interruption::Pipe(error)) => log.record("result", display(error)),
+        };
+        ended
     }
 
     async fn drive(

@@ -4,6 +4,8 @@
 //! The receiver (a terminal, JSON lines, a test) decides how to show it. Events contain no time:
 //! the receiver adds it on arrival, so that tests always see the same events.
 //!
+//! Each step is also a span of `tracing`, with its last detail and its outcome.
+//!
 //! Secrets never enter an event. Texts are lower-case fragments.
 
 use std::{
@@ -15,6 +17,7 @@ use std::{
 };
 
 use serde::Serialize;
+use tracing::field::Empty;
 
 use crate::advice::{Advice, Advise, Reason};
 
@@ -109,14 +112,19 @@ impl Events {
     #[must_use = "a span that is dropped at once says that the step was abandoned"]
     pub fn step(&self, subject: impl fmt::Display, step: impl Into<String>) -> Span {
         let id = StepId(self.next.fetch_add(1, Ordering::Relaxed));
-        (self.send)(Event::Started { id, subject: subject.to_string(), step: step.into() });
-        Span { events: self.clone(), id, ended: false }
+        let subject = subject.to_string();
+        let step = step.into();
+        let log =
+            tracing::info_span!("step", on = subject, what = step, last = Empty, result = Empty);
+        (self.send)(Event::Started { id, subject, step });
+        Span { events: self.clone(), id, ended: false, log: Box::new(log) }
     }
 
     /// Sends a warning.
     pub fn warn(&self, subject: impl fmt::Display, what: impl Into<Reason>) {
         let Reason { text, advice } = what.into();
         let advice = advice.map(|advice| *advice);
+        tracing::warn!(on = %subject, "warning: {text}");
         (self.send)(Event::Warning { subject: subject.to_string(), text, advice });
     }
 }
@@ -128,6 +136,8 @@ pub struct Span {
     events: Events,
     id: StepId,
     ended: bool,
+    /// Boxed, because most futures hold a step.
+    log: Box<tracing::Span>,
 }
 
 impl Span {
@@ -167,11 +177,22 @@ impl Span {
     }
 
     fn send_progress(&self, detail: String, done: Option<u64>, total: Option<u64>) {
+        self.log.record("last", &detail);
         (self.events.send)(Event::Progress { id: self.id, detail, done, total });
     }
 
     fn end(mut self, outcome: Outcome) {
         self.ended = true;
+        match &outcome {
+            Outcome::Done => self.log.record("result", "done"),
+            Outcome::Skipped { reason } => {
+                self.log.record("result", format_args!("skipped: {reason}"))
+            }
+            Outcome::Failed { reason, .. } => {
+                self.log.record("result", format_args!("failed: {reason}"))
+            }
+            Outcome::Abandoned => self.log.record("result", "abandoned"),
+        };
         (self.events.send)(Event::Ended { id: self.id, outcome });
     }
 }

@@ -44,6 +44,7 @@ use tokio::{
     process::Child,
 };
 use tokio_util::sync::CancellationToken;
+use tracing::field::{Empty, display};
 
 pub use terminal::{Keys, Terminal};
 
@@ -250,8 +251,10 @@ impl Program {
         cancel: &CancellationToken,
         mut line: impl FnMut(&str),
     ) -> Result<(ExitStatus, Output), ProcessError> {
-        tracing::debug!(command = self.command_line(), "starting");
-        let mut child = GroupGuard(self.spawn()?);
+        let log = tracing::debug_span!("program", what = self.command_line(), result = Empty);
+        let mut child = GroupGuard(self.spawn().inspect_err(|error| {
+            log.record("result", display(error));
+        })?);
         let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
         let ended = {
             // Boxed, because it would enlarge every future that runs a program.
@@ -261,10 +264,17 @@ impl Program {
                 ended = tokio::time::timeout(self.deadline, work) => Some(ended),
             }
         };
+        // The output is not logged: that of a credential helper is a password.
+        match &ended {
+            Some(Ok(Ok(status))) => log.record("result", display(status)),
+            Some(Ok(Err(error))) => log.record("result", display(error)),
+            Some(Err(_)) => log.record("result", "timed out"),
+            None => log.record("result", "canceled"),
+        };
         match ended {
             Some(Ok(Ok(status))) => {
                 child.0.disarm();
-                tracing::debug!(command = self.command_line(), %status, "ended");
+
                 Ok((status, Output { stdout, stderr }))
             }
             Some(Ok(Err(source))) => Err(self.io(source)),

@@ -28,7 +28,7 @@ impl Program {
     /// # Errors
     /// If the program does not exist, or no terminal is available.
     pub fn in_terminal(&self, rows: u16, columns: u16) -> Result<Terminal, ProcessError> {
-        tracing::debug!(command = self.command_line(), "starting in a terminal");
+        tracing::debug!("program {} starts in a terminal", self.command_line());
         let io = |error| match error {
             pty_process::Error::Io(source) if source.kind() == io::ErrorKind::NotFound => {
                 ProcessError::NotFound { program: self.name() }

@@ -71,6 +71,7 @@ pub(in crate::commands) async fn machine_access(
 /// Replaces this process with another program. Returns only if that fails.
 pub(in crate::commands) fn become_program(argv: &[OsString], install: &str) -> Result<(), Failure> {
     let Some((program, arguments)) = argv.split_first() else { return Ok(()) };
+    tracing::debug!("program {} replaces this process", program.display());
     #[expect(clippy::disallowed_methods, reason = "nothing is started here: skep becomes it")]
     let error = std::process::Command::new(program).args(arguments).exec();
     if error.kind() == std::io::ErrorKind::NotFound {
