@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
 use futures_util::future::try_join_all;
 use serde_json::{Map, Value};
-use skep_context::{Context, Polled, poll_until};
+use skep_context::{Context, Polled, poll_for};
 use skep_guest::{Command, Guest, adopt, certificate};
 use skep_machine::{DriverKind, DriverOptions, Inventory, MachineError, Readiness, System, subnet};
 use skep_model::{Advice, ClusterName, MachineName, MachineState, Reason};
@@ -182,20 +182,26 @@ async fn complete_record(
 async fn wait_for_roles(cluster: &Cluster, context: Context<'_>) -> Result<Survey, ClusterError> {
     let record = cluster.record();
     let driver = cluster.home().provider(record.driver);
-    let looked = poll_until(context.cancel, POLL_INTERVAL, context.deadline(), async || {
-        let found =
-            survey_with(cluster, &driver.states(&record.name).await?, context.cancel).await?;
-        let is_known = |machine: &&MachineRecord| {
-            let local = found.local(&machine.name);
-            found.role_of(&machine.name).is_some()
-                || local.is_some_and(|local| local.state == LocalNodeState::Inactive)
-        };
-        let unknown = record.machines.iter().find(|machine| !is_known(machine));
-        Ok::<_, ClusterError>(match unknown {
-            None => ControlFlow::Break(found),
-            Some(machine) => ControlFlow::Continue(machine.name.clone()),
-        })
-    });
+    let looked = poll_for(
+        "the role of each machine",
+        context.cancel,
+        POLL_INTERVAL,
+        context.deadline(),
+        async || {
+            let found =
+                survey_with(cluster, &driver.states(&record.name).await?, context.cancel).await?;
+            let is_known = |machine: &&MachineRecord| {
+                let local = found.local(&machine.name);
+                found.role_of(&machine.name).is_some()
+                    || local.is_some_and(|local| local.state == LocalNodeState::Inactive)
+            };
+            let unknown = record.machines.iter().find(|machine| !is_known(machine));
+            Ok::<_, ClusterError>(match unknown {
+                None => ControlFlow::Break(found),
+                Some(machine) => ControlFlow::Continue(machine.name.clone()),
+            })
+        },
+    );
     match looked.await? {
         Polled::Met(found) => {
             found.only_one_swarm(record)?;

@@ -368,7 +368,8 @@ impl Run<'_> {
         if answers.iter().all(|answer| answer.result.is_ok()) {
             let locked: Vec<_> = locking.iter().flat_map(|one| one.machines()).collect();
             answers.extend(self.run_in_parallel(locking).await);
-            restarts::await_election(&self.cleared.survey, &locked, self.executor.context).await;
+            restarts::require_election(&self.cleared.survey, &locked, self.executor.context)
+                .await?;
         }
         Ok(answers)
     }

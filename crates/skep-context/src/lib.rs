@@ -30,6 +30,7 @@
 //!
 //! - [`Context`]: the receiver of events, the cancellation token, and the time limit for waits.
 //! - [`poll_until`]: polls a condition. Use [`pause`] for loops with varying intervals.
+//! - [`poll_for`]: calls `poll_until`, and logs the wait with its last reason.
 //! - [`scaled`]: extends a fixed limit on a host that [`scale_limits`] has declared slow.
 //! - [`cancellable`]: cancels any future.
 //!
@@ -40,15 +41,19 @@
 //! **Start reading** at [`Context`].
 
 mod cancellable;
+mod poll;
 mod scale;
 
-use std::{ops::ControlFlow, time::Duration};
+use std::time::Duration;
 
 use skep_model::Events;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub use cancellable::{Cancelled, cancellable};
+#[doc(hidden)]
+pub use poll::Unmet;
+pub use poll::{Polled, break_if, pause, poll_for, poll_until};
 pub use scale::{backoff, scale_limits, scaled};
 
 /// The longest wait, because an [`Instant`] has a limit.
@@ -98,76 +103,6 @@ pub fn deadline_after(time: Duration) -> Instant {
     Instant::now() + time.min(MAX_TIMEOUT)
 }
 
-/// The result of a wait.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Polled<T, W> {
-    /// The condition was met.
-    Met(T),
-    /// The deadline passed. Contains the reason why the condition was not met.
-    Late(W),
-    /// The operation was cancelled. Contains the reason why the condition was not met.
-    Cancelled(W),
-}
-
-impl<T, W> Polled<T, W> {
-    /// The value of a met condition.
-    ///
-    /// # Errors
-    /// The reason why the condition was not met.
-    pub fn met(self) -> Result<T, W> {
-        match self {
-            Polled::Met(met) => Ok(met),
-            Polled::Late(missing) | Polled::Cancelled(missing) => Err(missing),
-        }
-    }
-}
-
-/// Calls `look` every `interval` until it returns [`ControlFlow::Break`] or `deadline` has passed.
-/// [`ControlFlow::Continue`] contains the reason why the condition is not met. Calls `look` at
-/// least once. The interval grows with the wait; see [`backoff`].
-///
-/// After a cancellation, calls `look` once more: its request returns the most precise error.
-///
-/// # Errors
-/// An error of `look` ends the wait.
-pub async fn poll_until<T, W, E, L>(
-    cancel: &CancellationToken,
-    interval: Duration,
-    deadline: Instant,
-    mut look: impl FnMut() -> L,
-) -> Result<Polled<T, W>, E>
-where
-    // The compiler does not accept the futures of `AsyncFnMut` as `Send`.
-    L: Future<Output = Result<ControlFlow<T, W>, E>>,
-{
-    let begin = Instant::now();
-    loop {
-        let was_cancelled = cancel.is_cancelled();
-        let missing = match look().await? {
-            ControlFlow::Break(met) => return Ok(Polled::Met(met)),
-            ControlFlow::Continue(missing) => missing,
-        };
-        if was_cancelled {
-            return Ok(Polled::Cancelled(missing));
-        }
-        if Instant::now() >= deadline {
-            return Ok(Polled::Late(missing));
-        }
-        let left = deadline.saturating_duration_since(Instant::now());
-        pause(cancel, backoff(interval, begin.elapsed()).min(left)).await;
-    }
-}
-
-/// Waits for a duration or a cancellation.
-pub async fn pause(cancel: &CancellationToken, time: Duration) {
-    let _ = tokio::time::timeout(time, cancel.cancelled()).await;
-}
-
-/// The result of a poll without a value or reason.
-pub fn break_if(is_met: bool) -> ControlFlow<(), ()> {
-    if is_met { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-}
-
 /// Earlier name of [`deadline_after`].
 #[doc(hidden)]
 #[deprecated(note = "use `deadline_after`")]
@@ -177,59 +112,3 @@ pub use self::deadline_after as after;
 #[doc(hidden)]
 #[deprecated(note = "use `break_if`")]
 pub use self::break_if as when;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const INTERVAL: Duration = Duration::from_millis(50);
-
-    async fn poll(
-        cancel: &CancellationToken,
-        time: Duration,
-        mut look: impl FnMut(u32) -> Result<ControlFlow<u32, u32>, ()>,
-    ) -> (Result<Polled<u32, u32>, ()>, u32) {
-        let mut looks = 0;
-        let polled = poll_until(cancel, INTERVAL, deadline_after(time), || {
-            looks += 1;
-            std::future::ready(look(looks))
-        });
-        let polled = polled.await;
-        (polled, looks)
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_wait_ends_with_the_condition_the_deadline_or_an_error() {
-        let cancel = CancellationToken::new();
-        let third = |looks| match looks {
-            3 => Ok(ControlFlow::Break(looks)),
-            _ => Ok(ControlFlow::Continue(looks)),
-        };
-        assert_eq!(poll(&cancel, Duration::MAX, third).await, (Ok(Polled::Met(3)), 3));
-        let never = |looks| Ok(ControlFlow::Continue(looks));
-        let (late, looks) = poll(&cancel, 2 * INTERVAL, never).await;
-        assert_eq!((late, looks), (Ok(Polled::Late(3)), 3));
-        assert_eq!(poll(&cancel, Duration::ZERO, never).await, (Ok(Polled::Late(1)), 1));
-        assert_eq!(poll(&cancel, Duration::MAX, |_| Err(())).await, (Err(()), 1));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_long_wait_polls_less_often_and_ends_at_its_deadline() {
-        let (begin, time) = (Instant::now(), Duration::from_secs(300));
-        let never = |looks| Ok(ControlFlow::Continue(looks));
-        let (_, looks) = poll(&CancellationToken::new(), time, never).await;
-        // A constant interval would make 6,000.
-        assert!((400..600).contains(&looks), "{looks}");
-        assert_eq!(begin.elapsed().as_secs(), time.as_secs());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_cancelled_wait_polls_once_more() {
-        let cancel = CancellationToken::new();
-        let cancelled = |looks| {
-            cancel.cancel();
-            Ok(ControlFlow::Continue(looks))
-        };
-        assert_eq!(poll(&cancel, Duration::MAX, cancelled).await, (Ok(Polled::Cancelled(2)), 2));
-    }
-}

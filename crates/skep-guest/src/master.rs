@@ -22,7 +22,7 @@ use std::{
 
 use openssh_mux_client::Connection;
 use rustix::process::{Pid, Signal, kill_process};
-use skep_context::{Polled, break_if, deadline_after, poll_until, scaled};
+use skep_context::{Polled, break_if, deadline_after, poll_for, scaled};
 use skep_process::{ProcessError, Program};
 use tokio::{
     net::UnixStream,
@@ -153,12 +153,13 @@ pub(crate) async fn acquire_lock(
     let mut options = OpenOptions::new();
     let options = options.read(true).write(true).create(true).truncate(false).mode(0o600);
     let file = options.open(&path).map_err(failed)?;
-    let polled = poll_until(cancel, POLL_INTERVAL, deadline_after(deadline), || {
-        ready(match file.try_lock() {
-            Err(TryLockError::Error(error)) => Err(failed(error)),
-            tried => Ok(break_if(tried.is_ok())),
-        })
-    });
+    let polled =
+        poll_for("the lock of a login", cancel, POLL_INTERVAL, deadline_after(deadline), || {
+            ready(match file.try_lock() {
+                Err(TryLockError::Error(error)) => Err(failed(error)),
+                tried => Ok(break_if(tried.is_ok())),
+            })
+        });
     match polled.await? {
         Polled::Met(()) => Ok(file),
         Polled::Late(()) => {
@@ -175,8 +176,12 @@ fn cancelled_error(access: &Access) -> GuestError {
 /// Waits until `condition` is true, at most for `time`. Returns whether it is.
 async fn wait_until<F: Future<Output = bool>>(time: Duration, condition: impl Fn() -> F) -> bool {
     let uncancelled = CancellationToken::new();
-    let polled = poll_until(&uncancelled, POLL_INTERVAL, deadline_after(time), async || {
-        Ok::<_, Infallible>(break_if(condition().await))
-    });
+    let polled = poll_for(
+        "the end of an SSH master",
+        &uncancelled,
+        POLL_INTERVAL,
+        deadline_after(time),
+        async || Ok::<_, Infallible>(break_if(condition().await)),
+    );
     matches!(polled.await, Ok(Polled::Met(())))
 }

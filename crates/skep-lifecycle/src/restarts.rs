@@ -24,7 +24,7 @@ use std::{ops::ControlFlow, time::Duration};
 
 use futures_util::future::join_all;
 use skep_access::{Cluster, ClusterError, MachineRecord, connect::answers::Answer};
-use skep_context::{Context, Polled, break_if, deadline_after, poll_until, scaled};
+use skep_context::{Context, Polled, break_if, deadline_after, poll_for, scaled};
 use skep_data::volumes::warn_of_ending_tasks;
 use skep_guest::certificate::restart_engine;
 use skep_model::{MachineName, Reason};
@@ -36,6 +36,8 @@ use tokio_util::sync::CancellationToken;
 #[deprecated]
 pub use self::drained::put_back;
 pub(crate) use self::drained::{drain_node, give_back};
+#[expect(deprecated, reason = "programs for earlier versions use it")]
+pub use self::election::await_election;
 #[doc(hidden)]
 #[expect(deprecated, reason = "programs for earlier versions use it")]
 #[deprecated]
@@ -44,7 +46,7 @@ pub use self::plan::RestartOptions;
 pub use self::stopped_tasks::StoppedTasks;
 pub use self::{
     drained::{restore_availability, try_to_restore},
-    election::await_election,
+    election::require_election,
 };
 use self::{
     plan::{describe_restarts, next_wave},
@@ -274,14 +276,19 @@ impl Restart<'_> {
         }
         self.see_ready(first, first.ready()).await?;
         let cancel = self.context.cancel;
-        let looked =
-            poll_until(cancel, POLL_INTERVAL, deadline_after(scaled(READY_TIMEOUT)), async || {
+        let looked = poll_for(
+            "the tasks of each node",
+            cancel,
+            POLL_INTERVAL,
+            deadline_after(scaled(READY_TIMEOUT)),
+            async || {
                 let world = workload::observe_load(self.cluster, machines, cancel).await?;
                 Ok::<_, ClusterError>(match world {
                     SwarmLoad::Swarm { .. } => ControlFlow::Break(world),
                     SwarmLoad::Silent { .. } | SwarmLoad::None => ControlFlow::Continue(world),
                 })
-            });
+            },
+        );
         let reason = match looked.await? {
             Polled::Met(world) => return Ok(Some(world)),
             Polled::Cancelled(_) => return Err(ClusterError::Cancelled),
@@ -348,12 +355,17 @@ impl Restart<'_> {
         let cancel = self.context.cancel;
         let Ok(engine) = self.cluster.engine(machine, cancel).await else { return };
         let swarm = Swarm::new(&engine);
-        let rejoined =
-            poll_until(cancel, POLL_INTERVAL, deadline_after(scaled(READY_TIMEOUT)), async || {
+        let rejoined = poll_for(
+            "a restarted manager",
+            cancel,
+            POLL_INTERVAL,
+            deadline_after(scaled(READY_TIMEOUT)),
+            async || {
                 let local = swarm.local(cancel).await?;
                 let is_stuck = local.state == LocalNodeState::Locked || local.is_broken();
                 Ok::<_, SwarmError>(break_if(is_stuck || swarm.nodes(cancel).await.is_ok()))
-            });
+            },
+        );
         let _ = rejoined.await;
     }
 

@@ -1,12 +1,15 @@
 //! Files of drivers in the store, and names of their resources in the journal.
 
 use std::{
+    ops::ControlFlow,
     path::{Path, PathBuf},
     time::Duration,
 };
 
+use skep_context::{deadline_after, poll_for};
 use skep_model::{Advice, ClusterName, MachineName, Reason};
 use skep_store::{Layout, Lock, Resource, StoreError};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     MachineError, MachineId, Work,
@@ -222,12 +225,15 @@ impl MachineFiles {
 
 /// Waits for a lock that another process may hold. `holder` describes this program to others.
 pub(crate) async fn lock(path: &Path, holder: &str) -> Result<Lock, StoreError> {
-    loop {
+    let uncancelled = CancellationToken::new();
+    let end = deadline_after(Duration::MAX);
+    let polled = poll_for("a lock", &uncancelled, LOCK_POLL_INTERVAL, end, || async {
         match Lock::try_acquire(path, "", holder) {
-            Err(StoreError::Locked { .. }) => tokio::time::sleep(LOCK_POLL_INTERVAL).await,
-            other => return other,
+            Err(error @ StoreError::Locked { .. }) => Ok(ControlFlow::Continue(error)),
+            other => other.map(ControlFlow::Break),
         }
-    }
+    });
+    polled.await?.met()
 }
 
 /// Kinds of resources, for drivers without their own kinds.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use fs_err as fs;
-use skep_context::{deadline_after, poll_until};
+use skep_context::{deadline_after, poll_for};
 use skep_model::{Check, Events, event::Span};
 use skep_process::Program;
 use skep_store::StoreError;
@@ -244,18 +244,19 @@ impl Builder {
     /// they created files of subordinate users.
     pub(crate) async fn sweep(&self, paths: &BuildPaths) -> Result<(), OsError> {
         let uncancelled = CancellationToken::new();
-        let polled =
-            poll_until(&uncancelled, POLL_INTERVAL, deadline_after(CLEANUP_TIMEOUT), async || {
-                match paths.clear() {
-                    Err(
-                        error @ (OsError::Store(StoreError::Io { .. }) | OsError::Mounted { .. }),
-                    ) => {
-                        self.remove_as_subordinate(paths).await;
-                        Ok(ControlFlow::Continue(error))
-                    }
-                    ended => ended.map(ControlFlow::Break),
+        let polled = poll_for(
+            "the removal of a build",
+            &uncancelled,
+            POLL_INTERVAL,
+            deadline_after(CLEANUP_TIMEOUT),
+            async || match paths.clear() {
+                Err(error @ (OsError::Store(StoreError::Io { .. }) | OsError::Mounted { .. })) => {
+                    self.remove_as_subordinate(paths).await;
+                    Ok(ControlFlow::Continue(error))
                 }
-            });
+                ended => ended.map(ControlFlow::Break),
+            },
+        );
         polled.await?.met()
     }
 

@@ -2,7 +2,7 @@
 
 use std::{future::ready, ops::ControlFlow, path::Path, time::Duration};
 
-use skep_context::{deadline_after, poll_until};
+use skep_context::{deadline_after, poll_for};
 use skep_model::event::Span;
 use skep_store::{Lock, StoreError};
 use tokio_util::sync::CancellationToken;
@@ -27,17 +27,23 @@ pub(crate) async fn acquire_lock(
     cancel: &CancellationToken,
 ) -> Result<Option<Lock>, StoreError> {
     let mut shown = String::new();
-    let polled = poll_until(cancel, POLL_INTERVAL, deadline_after(Duration::MAX), || {
-        ready(match Lock::try_acquire(path, work, &describe_holder()) {
-            Err(StoreError::Locked { holder, .. }) => {
-                if shown != holder {
-                    span.progress(format!("waiting for {work} by {holder}"));
-                    shown = holder;
+    let polled = poll_for(
+        "the lock of a build",
+        cancel,
+        POLL_INTERVAL,
+        deadline_after(Duration::MAX),
+        || {
+            ready(match Lock::try_acquire(path, work, &describe_holder()) {
+                Err(StoreError::Locked { holder, .. }) => {
+                    if shown != holder {
+                        span.progress(format!("waiting for {work} by {holder}"));
+                        shown = holder;
+                    }
+                    Ok(ControlFlow::Continue(()))
                 }
-                Ok(ControlFlow::Continue(()))
-            }
-            ended => ended.map(ControlFlow::Break),
-        })
-    });
+                ended => ended.map(ControlFlow::Break),
+            })
+        },
+    );
     Ok(polled.await?.met().ok())
 }

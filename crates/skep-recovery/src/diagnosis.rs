@@ -14,7 +14,7 @@ use skep_access::{
     state::survey::{ELECTION_TIMEOUT, Part, Survey, survey, survey_once_led},
     store::marks::{self, RecoveryStage},
 };
-use skep_context::{deadline_after, poll_until, scaled};
+use skep_context::{deadline_after, poll_for, scaled};
 use skep_data::manager_state::ManagerState;
 use skep_guest::Command;
 use skep_lifecycle::{
@@ -186,7 +186,8 @@ async fn survey_running(
     cluster: &Cluster,
     cancel: &CancellationToken,
 ) -> Result<Survey, ClusterError> {
-    let polled = poll_until(
+    let polled = poll_for(
+        "the managers' engines",
         cancel,
         POLL_INTERVAL,
         deadline_after(scaled(ELECTION_TIMEOUT)),

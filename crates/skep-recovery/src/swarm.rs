@@ -24,7 +24,7 @@ use skep_access::{
     },
     store::marks::{self, NodeAddresses, Recovering, RecoveryStage, Replaced},
 };
-use skep_context::{Context, Polled, break_if, deadline_after, poll_until, scaled};
+use skep_context::{Context, Polled, break_if, deadline_after, poll_for, scaled};
 use skep_data::{
     manager_state::{ManagerState, NodeLabels},
     volumes::{VolumeFiles, label_node},
@@ -429,7 +429,8 @@ async fn await_valid_certificate(
     step: &Span,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let polled = poll_until(
+    let polled = poll_for(
+        "a valid certificate",
         context.cancel,
         POLL_INTERVAL,
         deadline_after(scaled(RECONNECT_TIMEOUT)),

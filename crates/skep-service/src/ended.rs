@@ -8,7 +8,7 @@
 use std::{collections::BTreeSet, ops::ControlFlow, time::Duration};
 
 use serde_json::Value;
-use skep_context::{Context, poll_until};
+use skep_context::{Context, poll_for};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -24,7 +24,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const ROUNDS: usize = 3;
 
 /// The number of a service's slots by the state of their tasks.
+#[derive(Debug)]
 struct SlotCounts {
+    name: String,
     mode: Mode,
     running: u64,
     ended: u64,
@@ -37,7 +39,7 @@ impl Services {
     /// keep running, except those of a global service, which is updated by its update settings.
     ///
     /// # Errors
-    /// As [`Services::scale`].
+    /// [`ServiceError::Late`] if the replacements do not run in time; as [`Services::scale`].
     pub async fn replace_ended_tasks(
         &self,
         service: &Id,
@@ -72,7 +74,7 @@ impl Services {
         self.change(service, &mut force, context.cancel).await.map(|_| true)
     }
 
-    /// Returns the last count, also if the time is up.
+    /// Returns the first count that meets a condition.
     async fn until_slots(
         &self,
         service: &Id,
@@ -80,15 +82,28 @@ impl Services {
         is_met: impl Fn(&SlotCounts) -> bool,
         context: Context<'_>,
     ) -> Result<SlotCounts, ServiceError> {
-        let polled = poll_until(context.cancel, POLL_INTERVAL, context.deadline(), async || {
-            let now = self.count_slots(service, tasks, context.cancel).await?;
-            Ok::<_, ServiceError>(if is_met(&now) {
-                ControlFlow::Break(now)
-            } else {
-                ControlFlow::Continue(now)
-            })
-        });
-        Ok(polled.await?.met().unwrap_or_else(|late| late))
+        let polled = poll_for(
+            "the slots of a service",
+            context.cancel,
+            POLL_INTERVAL,
+            context.deadline(),
+            async || {
+                let now = self.count_slots(service, tasks, context.cancel).await?;
+                Ok::<_, ServiceError>(if is_met(&now) {
+                    ControlFlow::Break(now)
+                } else {
+                    ControlFlow::Continue(now)
+                })
+            },
+        );
+        polled.await?.met().map_err(|late| ServiceError::Late {
+            service: late.name,
+            waited: context.timeout,
+            reason: format!(
+                "its ended tasks are not replaced ({} running, {} ended)",
+                late.running, late.ended
+            ),
+        })
     }
 
     async fn count_slots(
@@ -105,6 +120,7 @@ impl Services {
         )?;
         tasks.retain(|task| task.desired_state < TaskState::Remove);
         let mut slots = SlotCounts {
+            name: service.spec.name.clone(),
             mode: service.spec.mode.clone(),
             running: 0,
             ended: 0,

@@ -58,6 +58,9 @@ pub enum ServiceError {
     /// The swarm has ended a command, for example because its node went down.
     #[error("the swarm stopped the task on node {node} before its command ended")]
     Stopped { node: String },
+    /// The swarm has not done in time what the next change of a service depends on.
+    #[error("service {service} is not ready after {} s: {reason}", .waited.as_secs())]
+    Late { service: String, waited: std::time::Duration, reason: String },
 }
 
 impl ServiceError {

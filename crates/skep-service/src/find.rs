@@ -1,8 +1,8 @@
 //! Finds objects by ID, name, or ID prefix, in this order, as the engine does.
 
-use std::{ops::ControlFlow, time::Duration};
+use std::time::Duration;
 
-use skep_context::{deadline_after, poll_until, scaled};
+use skep_context::{Unmet, deadline_after, poll_for, scaled};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -101,16 +101,20 @@ impl Services {
         text: &str,
         cancel: &CancellationToken,
     ) -> Result<Service, ServiceError> {
-        let found =
-            poll_until(cancel, POLL_INTERVAL, deadline_after(scaled(PORT_TIMEOUT)), async || {
+        let found = poll_for(
+            "the ports that the swarm chooses",
+            cancel,
+            POLL_INTERVAL,
+            deadline_after(scaled(PORT_TIMEOUT)),
+            async || {
                 let service = self.service(text, cancel).await?;
                 let is_open = |port: &PublishedPort| port.published_port == 0 && port.is_mesh();
-                Ok::<_, ServiceError>(match service.ports().iter().any(is_open) {
-                    true => ControlFlow::Continue(service),
-                    false => ControlFlow::Break(service),
-                })
-            });
-        Ok(found.await?.met().unwrap_or_else(|late| late))
+                let open = service.ports().into_iter().find(is_open);
+                let reason = open.map(|port| format!("port {} has no number", port.target_port));
+                Ok::<_, ServiceError>(Unmet::continue_if(reason, service))
+            },
+        );
+        Ok(found.await?.met().unwrap_or_else(|late| late.seen))
     }
 }
 

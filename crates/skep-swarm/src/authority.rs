@@ -3,12 +3,15 @@
 //! Source: `docker swarm ca` (`cli/command/swarm/ca.go` and `progress/root_rotation.go` of
 //! docker/cli), also for the end of a rotation.
 
-use std::time::Duration;
+use std::{
+    ops::ControlFlow,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
 
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::{Map, Value};
-use skep_context::{pause, scaled};
-use tokio::time::Instant;
+use skep_context::{Polled, deadline_after, poll_for};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -154,34 +157,40 @@ impl Swarm {
         on_look: impl Fn(&Rotation),
         cancel: &CancellationToken,
     ) -> Result<(), SwarmError> {
-        let end = Instant::now() + deadline;
-        let mut waiting = Vec::new();
-        loop {
-            if cancel.is_cancelled() {
-                return Err(SwarmError::Cancelled { waiting });
-            }
+        // The future stays `Send` for a callback that is not `Sync`.
+        let on_look = Mutex::new(on_look);
+        let end = deadline_after(deadline);
+        let polled = poll_for("new certificates", cancel, POLL_INTERVAL, end, || async {
             let looked = async {
                 let swarm = self.swarm_object(LOOK, cancel).await?;
                 Ok::<_, SwarmError>(Rotation::of(&swarm, &self.nodes(cancel).await?))
             };
-            match looked.await {
-                Ok(rotation) => {
-                    on_look(&rotation);
-                    if rotation.is_done {
-                        return Ok(());
-                    }
-                    let is = |node: &String| format!("{node}: still has its old certificate");
-                    waiting = rotation.behind.iter().map(is).collect();
+            let rotation = match looked.await {
+                Err(error) if error.may_pass() || cancel.is_cancelled() => {
+                    return Ok(ControlFlow::Continue(vec![error.to_string()]));
                 }
-                Err(error) if error.may_pass() => {}
-                Err(_) if cancel.is_cancelled() => continue,
-                Err(error) => return Err(error),
-            }
-            if Instant::now() + scaled(POLL_INTERVAL) >= end {
-                return Err(SwarmError::NotReady { deadline, waiting });
-            }
-            pause(cancel, scaled(POLL_INTERVAL)).await;
+                looked => looked?,
+            };
+            on_look.lock().unwrap_or_else(PoisonError::into_inner)(&rotation);
+            let describe = |node: &String| format!("{node}: still has its old certificate");
+            Ok::<_, SwarmError>(match rotation.is_done {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(rotation.behind.iter().map(describe).collect()),
+            })
+        });
+        match polled.await? {
+            Polled::Met(()) => Ok(()),
+            Polled::Late(waiting) => Err(SwarmError::NotReady { deadline, waiting }),
+            Polled::Cancelled(waiting) => Err(SwarmError::Cancelled { waiting }),
         }
+    }
+
+    /// Whether a rotation of the root CA is in progress. Its end replaces the join tokens.
+    ///
+    /// # Errors
+    /// As [`Swarm::trust_root`].
+    pub async fn is_rotating_ca(&self, cancel: &CancellationToken) -> Result<bool, SwarmError> {
+        Ok(self.swarm_object(LOOK, cancel).await?["RootRotationInProgress"] == true)
     }
 }
 

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, ops::ControlFlow, time::Duration};
 
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::{Value, json};
-use skep_context::{Polled, break_if, deadline_after, pause, poll_until, scaled};
+use skep_context::{Polled, Unmet, break_if, deadline_after, pause, poll_for, scaled};
 use skep_model::Role;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -188,25 +188,32 @@ impl Swarm {
         already: bool,
         cancel: &CancellationToken,
     ) -> Result<Joined, SwarmError> {
-        let polled = poll_until(cancel, RETRY_INTERVAL, end - RETRY_INTERVAL, async || {
-            let local = self.local(cancel).await?;
-            match (local.state, local.node.clone()) {
-                (LocalNodeState::Active, Some(node)) => {
-                    if already && !is_same_swarm(&local, &node, options) {
-                        return Err(SwarmError::OtherSwarm { node });
+        let polled = poll_for(
+            "the end of a join",
+            cancel,
+            RETRY_INTERVAL,
+            end - RETRY_INTERVAL,
+            async || {
+                let local = self.local(cancel).await?;
+                match (local.state, local.node.clone()) {
+                    (LocalNodeState::Active, Some(node)) => {
+                        if already && !is_same_swarm(&local, &node, options) {
+                            return Err(SwarmError::OtherSwarm { node });
+                        }
+                        Ok(ControlFlow::Break(Some(Joined { node, already })))
                     }
-                    Ok(ControlFlow::Break(Some(Joined { node, already })))
+                    (LocalNodeState::Locked, _) => Err(join_error(local)),
+                    // The engine has abandoned the join in the meantime.
+                    (LocalNodeState::Inactive, _) => Ok(ControlFlow::Break(None)),
+                    // A member without a connection to its managers reports an error until it has found
+                    // them.
+                    (
+                        LocalNodeState::Error | LocalNodeState::Pending | LocalNodeState::Active,
+                        _,
+                    ) => Ok(ControlFlow::Continue(local)),
                 }
-                (LocalNodeState::Locked, _) => Err(join_error(local)),
-                // The engine has abandoned the join in the meantime.
-                (LocalNodeState::Inactive, _) => Ok(ControlFlow::Break(None)),
-                // A member without a connection to its managers reports an error until it has found
-                // them.
-                (LocalNodeState::Error | LocalNodeState::Pending | LocalNodeState::Active, _) => {
-                    Ok(ControlFlow::Continue(local))
-                }
-            }
-        });
+            },
+        );
         match polled.await?.met() {
             Ok(Some(joined)) => return Ok(joined),
             Err(local) if local.state != LocalNodeState::Pending || !local.has_never_joined() => {
@@ -231,7 +238,8 @@ impl Swarm {
         options: &JoinOptions,
         cancel: &CancellationToken,
     ) -> Result<bool, SwarmError> {
-        let polled = poll_until(
+        let polled = poll_for(
+            "a node ID",
             cancel,
             RETRY_INTERVAL,
             deadline_after(scaled(NODE_ID_TIMEOUT)),
@@ -262,12 +270,13 @@ impl Swarm {
     }
 
     /// The swarm's join tokens. The end of a CA rotation replaces them, so this waits up to 30 s for one that is in
-    /// progress, unless a node is down.
+    /// progress, unless a node is down. If [`Swarm::is_rotating_ca`] afterwards, the tokens only work until its end.
     ///
     /// # Errors
     /// [`SwarmError::Refused`] if the node is not a manager; [`SwarmError::Engine`].
     pub async fn tokens(&self, cancel: &CancellationToken) -> Result<Tokens, SwarmError> {
-        let settled = poll_until(
+        let settled = poll_for(
+            "the end of a CA rotation",
             cancel,
             RETRY_INTERVAL,
             deadline_after(scaled(ROTATION_TIMEOUT)),
@@ -275,14 +284,11 @@ impl Swarm {
                 let swarm = self.swarm_object(TOKENS, cancel).await?;
                 let changes = swarm["RootRotationInProgress"] == true
                     && self.nodes(cancel).await?.iter().all(|node| node.state != NodeState::Down);
-                Ok::<_, SwarmError>(if changes {
-                    ControlFlow::Continue(swarm)
-                } else {
-                    ControlFlow::Break(swarm)
-                })
+                let reason = changes.then_some("some nodes have their old certificates");
+                Ok::<_, SwarmError>(Unmet::continue_if(reason, swarm))
             },
         );
-        let (Polled::Met(swarm) | Polled::Late(swarm) | Polled::Cancelled(swarm)) = settled.await?;
+        let swarm = settled.await?.met().unwrap_or_else(|late| late.seen);
         let token = |field: &'static str| {
             let token = swarm["JoinTokens"][field].as_str();
             token.map(SecretString::from).ok_or(SwarmError::Incomplete { action: TOKENS, field })

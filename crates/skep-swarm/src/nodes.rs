@@ -1,9 +1,9 @@
 //! Queries and updates of nodes through a manager.
 
-use std::{ops::ControlFlow, time::Duration};
+use std::time::Duration;
 
 use serde_json::Value;
-use skep_context::{deadline_after, poll_until};
+use skep_context::{Unmet, deadline_after, poll_for};
 use skep_engine::filters_json;
 use tokio_util::sync::CancellationToken;
 
@@ -59,16 +59,19 @@ impl Swarm {
         patience: Duration,
         cancel: &CancellationToken,
     ) -> Result<Vec<NodeRow>, SwarmError> {
-        let polled = poll_until(cancel, RETRY_INTERVAL, deadline_after(patience), async || {
-            let rows = self.rows(cancel).await?;
-            let is_new = rows.iter().any(|row| row.state == NodeState::Unknown);
-            Ok::<_, SwarmError>(if is_new {
-                ControlFlow::Continue(rows)
-            } else {
-                ControlFlow::Break(rows)
-            })
-        });
-        Ok(polled.await?.met().unwrap_or_else(|rows| rows))
+        let polled = poll_for(
+            "the state of each node",
+            cancel,
+            RETRY_INTERVAL,
+            deadline_after(patience),
+            async || {
+                let rows = self.rows(cancel).await?;
+                let unheard = rows.iter().find(|row| row.state == NodeState::Unknown);
+                let reason = unheard.map(|row| format!("{} has not reported", row.hostname));
+                Ok::<_, SwarmError>(Unmet::continue_if(reason, rows))
+            },
+        );
+        Ok(polled.await?.met().unwrap_or_else(|late| late.seen))
     }
 
     /// As [`Swarm::rows`], for nodes that match `filters` (the API's: `id`, `label`, `membership`,

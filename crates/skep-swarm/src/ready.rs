@@ -2,7 +2,7 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use skep_context::{Polled, deadline_after, poll_until};
+use skep_context::{Polled, deadline_after, poll_for};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -82,20 +82,26 @@ impl Swarm {
     ) -> Result<Vec<Node>, SwarmError> {
         let end = deadline_after(deadline);
         // Another request without time for a response would hide the last result.
-        let polled = poll_until(cancel, POLL_INTERVAL, end - 2 * POLL_INTERVAL, async || {
-            let left = end.saturating_duration_since(Instant::now());
-            match Swarm::new(&self.engine.with_deadline(left)).nodes(cancel).await {
-                Ok(nodes) => Ok(match pending_reasons(expected, &nodes) {
-                    waiting if waiting.is_empty() => ControlFlow::Break(nodes),
-                    waiting => ControlFlow::Continue(waiting),
-                }),
-                Err(error) if error.may_pass() || cancel.is_cancelled() => {
-                    let reason = format!("the manager did not respond: {}", in_full(&error));
-                    Ok(ControlFlow::Continue(vec![reason]))
+        let polled = poll_for(
+            "the list of nodes",
+            cancel,
+            POLL_INTERVAL,
+            end - 2 * POLL_INTERVAL,
+            async || {
+                let left = end.saturating_duration_since(Instant::now());
+                match Swarm::new(&self.engine.with_deadline(left)).nodes(cancel).await {
+                    Ok(nodes) => Ok(match pending_reasons(expected, &nodes) {
+                        waiting if waiting.is_empty() => ControlFlow::Break(nodes),
+                        waiting => ControlFlow::Continue(waiting),
+                    }),
+                    Err(error) if error.may_pass() || cancel.is_cancelled() => {
+                        let reason = format!("the manager did not respond: {}", in_full(&error));
+                        Ok(ControlFlow::Continue(vec![reason]))
+                    }
+                    Err(error) => Err(error),
                 }
-                Err(error) => Err(error),
-            }
-        });
+            },
+        );
         match polled.await? {
             Polled::Met(nodes) => Ok(nodes),
             Polled::Late(waiting) => Err(SwarmError::NotReady { deadline, waiting }),

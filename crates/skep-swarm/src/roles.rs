@@ -7,8 +7,7 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use skep_context::{deadline_after, poll_until, scaled};
-use tokio::time::Instant;
+use skep_context::{Polled, Unmet, deadline_after, poll_for, scaled};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -22,13 +21,14 @@ use crate::{
 /// How long to wait for the managers to remove a node from their group.
 const DEMOTION_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Timeout for a promotion. It takes 0.6 s on an idle host, but up to two rounds of 16 s if the node was demoted just
+/// Timeout for a role change. A promotion takes 0.6 s on an idle host, but rounds of 16 s if the node was demoted just
 /// before. Near its end the node is an unreachable member, and so no other manager can be demoted or stopped.
-const PROMOTION_TIMEOUT: Duration = Duration::from_secs(40);
+const ROLE_CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Whether a promotion is not complete yet, and the node is able to become a manager.
+/// Whether a promotion is not complete yet, and the node is able to become a manager. A new leader lists nodes as
+/// unknown at first.
 fn is_entering_managers(node: &Node) -> bool {
-    node.role == NodeRole::Manager && node.state == NodeState::Ready && !node.is_reachable_manager()
+    node.role == NodeRole::Manager && node.state != NodeState::Down && !node.is_reachable_manager()
 }
 
 /// Whether a query may have failed because the managers change. One that has not missed its leader yet forwards a query
@@ -48,45 +48,49 @@ fn once_settled(nodes: &[Node]) -> Vec<Node> {
 
 impl Swarm {
     /// [`Swarm::nodes`] without pending demotions, as [`quorum::judge`](crate::quorum::judge) needs
-    /// it. Waits only briefly for a demotion that the managers cannot complete without a quorum.
+    /// it. Waits only briefly for a demotion that the managers cannot complete without a quorum;
+    /// [`Node::is_being_demoted`] shows such a node in the result.
     ///
     /// # Errors
     /// As [`Swarm::nodes`].
     pub async fn settled_nodes(&self, cancel: &CancellationToken) -> Result<Vec<Node>, SwarmError> {
-        let polled = poll_until(
+        let polled = poll_for(
+            "the end of demotions",
             cancel,
             RETRY_INTERVAL,
             deadline_after(scaled(DEMOTION_TIMEOUT)),
             async || {
                 let nodes = self.nodes(cancel).await?;
-                Ok::<_, SwarmError>(match nodes.iter().any(Node::is_being_demoted) {
-                    true => ControlFlow::Continue(nodes),
-                    false => ControlFlow::Break(nodes),
-                })
+                let leaving = nodes.iter().find(|node| node.is_being_demoted());
+                let reason = leaving.map(|node| format!("{} is still a manager", node.called()));
+                Ok::<_, SwarmError>(Unmet::continue_if(reason, nodes))
             },
         );
-        Ok(polled.await?.met().unwrap_or_else(|unsettled| unsettled))
+        Ok(polled.await?.met().unwrap_or_else(|late| late.seen))
     }
 
     /// Waits until the managers have completed a role change, before the next one. Does not wait
-    /// for nodes that cannot complete it (a down node does not become a manager), and stops waiting
-    /// after a timeout. The node may be this manager.
+    /// for nodes that cannot complete it (a down node does not become a manager). The node may be this manager.
     ///
     /// # Errors
-    /// As [`Swarm::nodes`], except temporary ones.
+    /// [`SwarmError::NotReady`] after 90 s; as [`Swarm::nodes`], except temporary ones.
     pub async fn until_role_settled(
         &self,
         node: &NodeId,
         cancel: &CancellationToken,
     ) -> Result<(), SwarmError> {
-        let begin = Instant::now();
-        let polled =
-            poll_until(cancel, RETRY_INTERVAL, begin + scaled(PROMOTION_TIMEOUT), async || {
+        let deadline = scaled(ROLE_CHANGE_TIMEOUT);
+        let polled = poll_for(
+            "a role change",
+            cancel,
+            RETRY_INTERVAL,
+            deadline_after(deadline),
+            async || {
                 let nodes = match self.nodes(cancel).await {
                     Ok(nodes) => nodes,
                     // A demoted leader first transfers its leadership.
                     Err(error) if is_transitional(&error) => {
-                        return Ok(ControlFlow::Continue(Some(error)));
+                        return Ok(ControlFlow::Continue(error));
                     }
                     Err(error) if error.cause() == Some(Cause::NotAManager) => {
                         // An engine stops its manager after the others have completed its demotion.
@@ -95,15 +99,24 @@ impl Swarm {
                     }
                     Err(error) => return Err(error),
                 };
-                let waits = nodes.iter().find(|one| one.id == *node).is_some_and(|node| {
-                    is_entering_managers(node)
-                        || node.is_being_demoted() && begin.elapsed() < scaled(DEMOTION_TIMEOUT)
-                });
-                Ok(if waits { ControlFlow::Continue(None) } else { ControlFlow::Break(()) })
-            });
-        match polled.await?.met() {
-            Err(Some(error)) => Err(error),
-            Ok(()) | Err(None) => Ok(()),
+                let waiting = match nodes.iter().find(|one| one.id == *node) {
+                    Some(node) if is_entering_managers(node) => format!(
+                        "{}: it is promoted, but has not joined the managers",
+                        node.called()
+                    ),
+                    Some(node) if node.is_being_demoted() => {
+                        format!("{}: it is demoted, but the managers still count it", node.called())
+                    }
+                    _ => return Ok(ControlFlow::Break(())),
+                };
+                Ok(ControlFlow::Continue(SwarmError::NotReady { deadline, waiting: vec![waiting] }))
+            },
+        );
+        match polled.await? {
+            Polled::Cancelled(SwarmError::NotReady { waiting, .. }) => {
+                Err(SwarmError::Cancelled { waiting })
+            }
+            polled => polled.met(),
         }
     }
 
@@ -117,12 +130,13 @@ impl Swarm {
         patience: Duration,
         cancel: &CancellationToken,
     ) -> Result<Vec<Node>, SwarmError> {
-        let polled = poll_until(cancel, RETRY_INTERVAL, deadline_after(patience), async || {
-            match self.nodes(cancel).await {
-                Err(error) if is_transitional(&error) => Ok(ControlFlow::Continue(error)),
-                ended => ended.map(ControlFlow::Break),
-            }
-        });
+        let polled =
+            poll_for("a leader", cancel, RETRY_INTERVAL, deadline_after(patience), async || {
+                match self.nodes(cancel).await {
+                    Err(error) if is_transitional(&error) => Ok(ControlFlow::Continue(error)),
+                    ended => ended.map(ControlFlow::Break),
+                }
+            });
         polled.await?.met()
     }
 
@@ -164,6 +178,8 @@ mod tests {
     fn a_node_that_is_down_is_not_waited_for() {
         let mut promoted = node("a", "w1", "ready", None);
         promoted.role = NodeRole::Manager;
+        assert!(is_entering_managers(&promoted));
+        promoted.state = NodeState::Unknown;
         assert!(is_entering_managers(&promoted));
         promoted.state = NodeState::Down;
         assert!(!is_entering_managers(&promoted));

@@ -6,12 +6,12 @@
 //! others may not know, and can stay like that permanently. The managers' list does not show that, but the role in the
 //! node's own certificate does.
 
-use std::{convert::Infallible, time::Duration};
+use std::{ops::ControlFlow, time::Duration};
 
 use futures_util::future::join_all;
-use skep_context::{break_if, deadline_after, poll_until, scaled};
-use skep_model::Role;
-use skep_swarm::{Cause, Node, NodeState, Swarm};
+use skep_context::{Context, Polled, deadline_after, poll_for, scaled};
+use skep_model::{Events, MachineState, Role};
+use skep_swarm::{Cause, Node, NodeState, Swarm, SwarmError};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Cluster, ClusterError, MachineRecord};
@@ -42,26 +42,53 @@ impl Cluster {
 
     /// Waits until the nodes that the managers list as workers have a worker's certificate. Skips nodes that are on
     /// none of the cluster's machines, and those whose certificate cannot be read.
+    #[deprecated(note = "use `await_demotion`, which reports a demotion that does not end")]
     pub async fn until_demoted(&self, nodes: &[Node], cancel: &CancellationToken) {
-        // A new leader does not know the state of a node at first, so only those that are down are skipped.
-        let workers =
-            nodes.iter().filter(|node| node.role == Role::Worker && node.state != NodeState::Down);
-        let machines = workers.filter_map(|node| self.machine_of(node));
-        join_all(machines.map(|machine| async move {
-            let Ok(_) = poll_until(
-                cancel,
-                POLL_INTERVAL,
-                deadline_after(scaled(ROLE_CHANGE_TIMEOUT)),
-                async || {
-                    Ok::<_, Infallible>(break_if(!matches!(
-                        self.has_manager_certificate(machine, cancel).await,
-                        Ok(true)
-                    )))
-                },
-            )
+        let events = Events::none();
+        join_all(nodes.iter().map(|node| self.await_demotion(node, Context::new(&events, cancel))))
             .await;
-        }))
-        .await;
+    }
+
+    /// Waits until a node that the managers list as a worker has a worker's certificate. Skips a node that is on none of
+    /// the cluster's running machines, and warns if its certificate cannot be read.
+    ///
+    /// # Errors
+    /// [`SwarmError::NotReady`] if it keeps a manager's certificate; [`ClusterError::Machine`], [`ClusterError::Cancelled`].
+    pub async fn await_demotion(
+        &self,
+        node: &Node,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        // A new leader does not know the state of a node at first, so only one that is down is skipped.
+        let is_worker = node.role == Role::Worker && node.state != NodeState::Down;
+        let Some(machine) = self.machine_of(node).filter(|_| is_worker) else { return Ok(()) };
+        let cancel = context.cancel;
+        let driver = self.home().provider(self.record().driver);
+        let deadline = scaled(2 * ROLE_CHANGE_TIMEOUT);
+        let end = deadline_after(deadline);
+        let polled = poll_for("a worker's certificate", cancel, POLL_INTERVAL, end, || async {
+            Ok::<_, ClusterError>(match self.has_manager_certificate(machine, cancel).await {
+                Ok(false) => ControlFlow::Break(()),
+                Ok(true) => ControlFlow::Continue(Ok("it still has a manager's certificate")),
+                Err(error) => match driver.states(&self.record().name).await?.get(&machine.name) {
+                    Some(MachineState::Running) => ControlFlow::Continue(Err(error)),
+                    _ => ControlFlow::Break(()),
+                },
+            })
+        });
+        match polled.await? {
+            Polled::Met(()) => Ok(()),
+            Polled::Late(Ok(reason)) => {
+                let waiting = vec![format!("{}: {reason}", machine.name)];
+                Err(SwarmError::NotReady { deadline, waiting }.into())
+            }
+            Polled::Late(Err(error)) => {
+                let text = format!("it is unknown whether its engine has become a worker: {error}");
+                context.events.warn(&machine.name, text);
+                Ok(())
+            }
+            Polled::Cancelled(_) => Err(ClusterError::Cancelled),
+        }
     }
 
     /// Returns the machine of a node, if it is one of the cluster's.

@@ -136,6 +136,13 @@ impl Cluster {
         for id in ids {
             // A service that was removed since publishes nothing.
             let service = services.service_with_ports(id.as_str(), context.cancel).await;
+            if let Ok(service) = &service
+                && service.ports().iter().any(|port| port.published_port == 0 && port.is_mesh())
+            {
+                let text =
+                    "the swarm has not chosen its port yet, so that port is not open on this host";
+                context.events.warn(&service.spec.name, text);
+            }
             ports.extend(ports_of(&service));
         }
         let published = self.publish(&ports, context.cancel).await;

@@ -12,7 +12,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use skep_context::{Polled, poll_until};
+use skep_context::{Polled, poll_for};
 use skep_engine::Engine;
 use skep_guest::{Access, Guest};
 use skep_machine::{DriverOptions, Login, MachineId, Reach, System, first_sight};
@@ -313,11 +313,12 @@ impl Cluster {
         end: Instant,
         cancel: &CancellationToken,
     ) -> Result<(), ClusterError> {
-        let found = poll_until(cancel, every, end, async || match self.manager(cancel).await {
-            Ok((engine, _)) => Ok(ControlFlow::Break(engine)),
-            Err(error) if error.is_cancelled() => Err(error),
-            Err(error) => Ok(ControlFlow::Continue(error)),
-        });
+        let found =
+            poll_for("a manager", cancel, every, end, async || match self.manager(cancel).await {
+                Ok((engine, _)) => Ok(ControlFlow::Break(engine)),
+                Err(error) if error.is_cancelled() => Err(error),
+                Err(error) => Ok(ControlFlow::Continue(error)),
+            });
         let engine = match found.await? {
             Polled::Met(engine) => engine,
             Polled::Late(error) => return Err(error),

@@ -1,8 +1,8 @@
 //! A swarm without a leader: whether it will elect one, and whether starting machines can restore its quorum.
 
-use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
-use skep_context::{deadline_after, poll_until, scaled};
+use skep_context::{Unmet, deadline_after, poll_for, scaled};
 use skep_model::{MachineName, MachineState, Role};
 use skep_swarm::{LocalNodeState, quorum::needed};
 use tokio_util::sync::CancellationToken;
@@ -24,8 +24,12 @@ pub async fn survey_after_election(
     cancel: &CancellationToken,
 ) -> Result<Survey, ClusterError> {
     let record = cluster.record();
-    let polled =
-        poll_until(cancel, POLL_INTERVAL, deadline_after(scaled(ELECTION_TIMEOUT)), async || {
+    let polled = poll_for(
+        "an election",
+        cancel,
+        POLL_INTERVAL,
+        deadline_after(scaled(ELECTION_TIMEOUT)),
+        async || {
             let survey = survey_with(cluster, states, cancel).await?;
             let is_electing = survey.parts.iter().all(|(_, part)| part.local().is_some())
                 && survey.locked().is_empty()
@@ -37,12 +41,12 @@ pub async fn survey_after_election(
                         record.machines.iter().any(|machine| is_starting_manager(&survey, machine))
                     }
                 };
-            Ok::<_, ClusterError>(match is_electing {
-                true => ControlFlow::Continue(survey),
-                false => ControlFlow::Break(survey),
-            })
-        });
-    let survey = polled.await?.met().unwrap_or_else(|late| late);
+            let reason = is_electing.then_some("no manager lists the nodes");
+            Ok::<_, ClusterError>(Unmet::continue_if(reason, survey))
+        },
+    );
+    // A late survey has no list of nodes, which its readers report as a swarm without a leader.
+    let survey = polled.await?.met().unwrap_or_else(|late| late.seen);
     if cancel.is_cancelled() { Err(ClusterError::Cancelled) } else { Ok(survey) }
 }
 

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use skep_context::{Polled, break_if, deadline_after, poll_until, scaled};
+use skep_context::{Polled, break_if, deadline_after, poll_for, scaled};
 use skep_machine::{MachineError, Provider, Work};
 use skep_model::ClusterName;
 
@@ -74,7 +74,8 @@ pub async fn await_coming(
         return Ok(());
     }
     let step = work.context.events.step("", "checking for remains of interrupted commands");
-    let looked = poll_until(
+    let looked = poll_for(
+        "objects of interrupted commands",
         work.context.cancel,
         POLL_INTERVAL,
         deadline_after(scaled(GRACE_PERIOD)),

@@ -24,7 +24,7 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use skep_context::{Context, Polled, poll_until};
+use skep_context::{Context, Polled, poll_for};
 use skep_model::{ClusterName, MachineName};
 use skep_store::{Lock, StoreError};
 
@@ -64,11 +64,16 @@ pub(crate) async fn wait_for_lock(
     };
     let step = context.events.step("", "waiting for another command");
     step.progress(held.to_string());
-    let tried =
-        poll_until(context.cancel, RETRY_INTERVAL, context.deadline(), async || match take() {
+    let tried = poll_for(
+        "a lock",
+        context.cancel,
+        RETRY_INTERVAL,
+        context.deadline(),
+        async || match take() {
             Err(error @ StoreError::Locked { .. }) => Ok(ControlFlow::Continue(error)),
             ended => ended.map(ControlFlow::Break),
-        });
+        },
+    );
     let ended = tried.await.map_err(ClusterError::from).and_then(|polled| match polled {
         Polled::Met(lock) => Ok(lock),
         Polled::Late(held) => Err(held.into()),

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use skep_context::{Context, Polled, deadline_after, poll_until, scaled};
+use skep_context::{Context, Polled, deadline_after, poll_for, scaled};
 use skep_guest::{
     Guest, GuestError,
     adopt::team::{HostLock, LockAttempt, read_state, try_lock, write_state},
@@ -193,7 +193,7 @@ async fn wait_for_hosts(
     context: Context<'_>,
 ) -> Result<Vec<HostLock>, ClusterError> {
     let wait_until = |deadline| {
-        poll_until(context.cancel, RETRY_INTERVAL, deadline, async || {
+        poll_for("the lock of the hosts", context.cancel, RETRY_INTERVAL, deadline, async || {
             let attempts = try_hosts(guests, holder).await?;
             Ok::<_, ClusterError>(match attempts.iter().find(|one| one.lock.is_none()) {
                 Some(busy) => ControlFlow::Continue(busy.last_holder.clone()),

@@ -137,6 +137,11 @@ async fn join_token(
         }
         None => swarm.tokens(&context.cancel).await?,
     };
+    if swarm.is_rotating_ca(&context.cancel).await? {
+        context
+            .events
+            .warn("", "the swarm's CA is being rotated: this token only works until that ends");
+    }
     // The only command that prints the token, on request.
     let token = tokens.of(role).expose_secret();
     if quiet {

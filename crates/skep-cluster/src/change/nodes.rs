@@ -59,6 +59,12 @@ impl SelectedNodes {
         names: &[String],
         context: Context<'_>,
     ) -> Result<Self, ClusterError> {
+        for node in self.all.iter().filter(|node| node.is_being_demoted()) {
+            context.events.warn(
+                node.called(),
+                "its demotion has not ended, so it still counts for the quorum",
+            );
+        }
         let own = self.swarm.local(context.cancel).await?.node;
         for name in names {
             let Ok(selector) = name.parse();

@@ -1,7 +1,7 @@
 //! Creates and starts machines, provisions them, and joins them into one swarm: each as soon as
 //! possible.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, net::SocketAddr, time::Duration};
 
 use futures_util::future::join_all;
 use skep_access::{
@@ -9,7 +9,7 @@ use skep_access::{
     certificates::trust::{self, MachineSelection},
     store::{existing, journal, marks},
 };
-use skep_context::{Context, pause, scaled};
+use skep_context::{Context, Polled, break_if, deadline_after, poll_for, scaled};
 use skep_lifecycle::{
     machines::{
         adopt::Allowed,
@@ -27,7 +27,6 @@ use skep_spec::ClusterSpec;
 use skep_store::Journal;
 use skep_swarm::NodeId;
 use tokio::net::TcpStream;
-use tokio_util::sync::CancellationToken;
 
 use super::{
     announce_steps, failed_machines,
@@ -350,7 +349,7 @@ async fn assemble_swarm(
         },
     }
     if failures.is_empty() {
-        wait_for_endpoints(cluster, &machines, cancel).await;
+        wait_for_endpoints(cluster, &machines, context).await;
         clone_secrets::renew_secrets(cluster, engine, context).await?;
         let with = |wanted: fn(Option<&MachineState>) -> bool| {
             let names = machines.iter().map(|machine| &machine.name);
@@ -391,24 +390,31 @@ fn list_unplanned(
 }
 
 /// Waits briefly for the engines' endpoints with TLS, which open after the engines start, because users connect to them
-/// next. Ignores endpoints that do not respond in time.
-async fn wait_for_endpoints(
-    cluster: &Cluster,
-    machines: &[&MachineRecord],
-    cancel: &CancellationToken,
-) {
+/// next. A closed one is a warning: a firewall may close it, and skep itself only needs SSH.
+async fn wait_for_endpoints(cluster: &Cluster, machines: &[&MachineRecord], context: Context<'_>) {
+    let end = deadline_after(scaled(ENDPOINTS_TIMEOUT));
     let answers = async |machine: &MachineRecord| {
         // A port on loopback is forwarded: it accepts connections at once, and one would start an emulated endpoint.
         let Some(reach) = cluster.reach(machine).ok().filter(|reach| !reach.host.is_loopback())
         else {
             return;
         };
-        while TcpStream::connect((reach.host, reach.engine)).await.is_err() {
-            pause(cancel, scaled(ENDPOINT_INTERVAL)).await;
+        let address = SocketAddr::new(reach.host, reach.engine);
+        let polled = poll_for("a TLS port", context.cancel, ENDPOINT_INTERVAL, end, || async {
+            let connected = tokio::time::timeout_at(end, TcpStream::connect(address));
+            Ok::<_, Infallible>(break_if(matches!(
+                context.cancel.run_until_cancelled(connected).await,
+                Some(Ok(Ok(_)))
+            )))
+        });
+        if let Ok(Polled::Late(())) = polled.await {
+            let text = format!(
+                "its engine accepts no connection at {address}, which the docker CLI may need"
+            );
+            context.events.warn(&machine.name, text);
         }
     };
-    let all = join_all(machines.iter().copied().map(answers));
-    let _ = tokio::time::timeout(scaled(ENDPOINTS_TIMEOUT), cancel.run_until_cancelled(all)).await;
+    join_all(machines.iter().copied().map(answers)).await;
 }
 
 /// Records the node of each machine, so that its entry in the swarm's list is known when it leaves or is removed.

@@ -6,7 +6,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
-    ops::ControlFlow,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -22,7 +21,7 @@ use skep_access::{
     },
     swarms::SwarmConflict,
 };
-use skep_context::{Context, Polled, deadline_after, poll_until, scaled};
+use skep_context::{Context, Polled, Unmet, deadline_after, poll_for, scaled};
 use skep_engine::Engine;
 use skep_machine::subnet::overlay_pools;
 use skep_model::{MachineName, Role};
@@ -214,20 +213,21 @@ impl<'a> Membership<'a> {
 
     /// Returns an engine's state in its swarm. An engine that was just started is pending until it finds its managers.
     async fn observe(&self, swarm: &Swarm) -> Result<LocalState, ClusterError> {
-        let polled = poll_until(
+        let polled = poll_for(
+            "a node to find its managers",
             self.context.cancel,
             POLL_INTERVAL,
             deadline_after(scaled(RECONNECT_TIMEOUT)),
             async || {
                 let local = swarm.local(self.context.cancel).await?;
-                Ok::<_, SwarmError>(match is_on_its_way(&local) {
-                    true => ControlFlow::Continue(local),
-                    false => ControlFlow::Break(local),
-                })
+                let reason = is_on_its_way(&local).then(|| format!("it is {}", local.state));
+                Ok::<_, SwarmError>(Unmet::continue_if(reason, local))
             },
         );
         match polled.await? {
-            Polled::Met(local) | Polled::Late(local) => Ok(local),
+            Polled::Met(local) => Ok(local),
+            // Its managers may still be starting. Its join waits again, and reports a node that stays pending.
+            Polled::Late(late) => Ok(late.seen),
             Polled::Cancelled(_) => Err(ClusterError::Cancelled),
         }
     }

@@ -140,7 +140,7 @@ impl Run<'_> {
             _ => self.executor.find_swarm().await?,
         };
         if let (Some(cluster), Some(Role::Manager)) = (&cluster, update.role) {
-            cluster.until_demoted(std::slice::from_ref(node), cancel).await;
+            cluster.await_demotion(node, self.executor.context).await?;
         }
         let has_changed = swarm.update(&node.id, update, cancel).await?;
         if update.role.is_some() {
@@ -150,7 +150,7 @@ impl Run<'_> {
             && node.is_reachable_manager()
         {
             let demoted = Node { role: NodeRole::Worker, ..node.clone() };
-            cluster.until_demoted(&[demoted], cancel).await;
+            cluster.await_demotion(&demoted, self.executor.context).await?;
         }
         Ok(has_changed)
     }

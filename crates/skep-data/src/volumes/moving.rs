@@ -13,7 +13,7 @@ use skep_access::{
     ClusterError,
     connect::nodes::{NodeEngine, SwarmAccess},
 };
-use skep_context::{Context, break_if, poll_until};
+use skep_context::{Context, break_if, poll_for};
 use skep_service::{
     api::{Mode, Service, Task},
     pins::{HERE, MOVING, VolumeGroup, format_label, uses_volume},
@@ -277,10 +277,17 @@ impl VolumeMove {
             format!("stopping the tasks that use {}", self.group.format_volumes()),
         );
         for (source, _) in pairs {
-            let stopped = poll_until(context.cancel, POLL_INTERVAL, context.deadline(), || async {
-                source.is_mounted(context.cancel).await.map(|is_mounted| break_if(!is_mounted))
-            });
-            stopped.await?;
+            let stopped = poll_for(
+                "an unused volume",
+                context.cancel,
+                POLL_INTERVAL,
+                context.deadline(),
+                || async {
+                    source.is_mounted(context.cancel).await.map(|is_mounted| break_if(!is_mounted))
+                },
+            );
+            // The check names the containers that have not stopped in time.
+            let _ = stopped.await?;
             source.check_unused(context.cancel).await?;
         }
         step.done();

@@ -4,7 +4,7 @@ use std::{ops::ControlFlow, time::Duration};
 
 use serde_json::{Value, json};
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
-use skep_context::{Context, Polled, poll_until};
+use skep_context::{Context, Polled, poll_for};
 use skep_service::routes::PROXY_SERVICE;
 use tokio_util::sync::CancellationToken;
 
@@ -70,23 +70,31 @@ impl Caddy {
             .chain([(NEXT_CONFIG.into(), config.to_bytes())]);
         self.container.write_private(files.collect(), cancel).await?;
         let reload = json!({"Cmd": ["caddy", "reload", "--force", "--config", NEXT_CONFIG]});
-        let polled = poll_until(cancel, POLL_INTERVAL, context.deadline(), async || {
-            let exited = tokio::time::timeout_at(
-                context.deadline(),
-                self.container.run_command(reload.clone(), cancel),
-            )
-            .await;
-            let Ok(exited) = exited else {
-                return Ok(ControlFlow::Continue("it has not answered".to_owned()));
-            };
-            let exited = exited?;
-            Ok::<_, ClusterError>(match find_reason(&exited.output) {
-                _ if exited.code == 0 => ControlFlow::Break(None),
-                // A new task does not listen yet.
-                reason if reason.contains("performing request") => ControlFlow::Continue(reason),
-                reason => ControlFlow::Break(Some(reason)),
-            })
-        });
+        let polled = poll_for(
+            "the reload of the proxy",
+            cancel,
+            POLL_INTERVAL,
+            context.deadline(),
+            async || {
+                let exited = tokio::time::timeout_at(
+                    context.deadline(),
+                    self.container.run_command(reload.clone(), cancel),
+                )
+                .await;
+                let Ok(exited) = exited else {
+                    return Ok(ControlFlow::Continue("it has not answered".to_owned()));
+                };
+                let exited = exited?;
+                Ok::<_, ClusterError>(match find_reason(&exited.output) {
+                    _ if exited.code == 0 => ControlFlow::Break(None),
+                    // A new task does not listen yet.
+                    reason if reason.contains("performing request") => {
+                        ControlFlow::Continue(reason)
+                    }
+                    reason => ControlFlow::Break(Some(reason)),
+                })
+            },
+        );
         match polled.await? {
             Polled::Met(refusal) => Ok(refusal),
             Polled::Late(reason) => Ok(Some(reason)),

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::SystemTime};
 
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
-use skep_context::{Context, Polled, poll_until};
+use skep_context::{Context, Polled, poll_for};
 use skep_service::{
     api::{Service, UpdateState},
     routes::{PROXY_SERVICE, Route},
@@ -164,21 +164,28 @@ async fn wait_for_certificates(
     now: SystemTime,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let polled = poll_until(context.cancel, POLL_INTERVAL, context.deadline(), async || {
-        let lacking = list_lacking(caddy, config, now, context).await?;
-        if lacking.is_empty() {
-            return Ok(ControlFlow::Break((lacking, Vec::new())));
-        }
-        let mut failures = list_failures(access, context.cancel).await?;
-        failures.retain(|host, order| lacking.contains(host) && earlier.get(host) != Some(order));
-        let reasons = Vec::from_iter(failures.into_values().map(|order| order.reason));
-        let have_failed = reasons.len() == lacking.len();
-        Ok::<_, ClusterError>(if have_failed {
-            ControlFlow::Break((lacking, reasons))
-        } else {
-            ControlFlow::Continue((lacking, reasons))
-        })
-    });
+    let polled = poll_for(
+        "the certificates of the proxy",
+        context.cancel,
+        POLL_INTERVAL,
+        context.deadline(),
+        async || {
+            let lacking = list_lacking(caddy, config, now, context).await?;
+            if lacking.is_empty() {
+                return Ok(ControlFlow::Break((lacking, Vec::new())));
+            }
+            let mut failures = list_failures(access, context.cancel).await?;
+            failures
+                .retain(|host, order| lacking.contains(host) && earlier.get(host) != Some(order));
+            let reasons = Vec::from_iter(failures.into_values().map(|order| order.reason));
+            let have_failed = reasons.len() == lacking.len();
+            Ok::<_, ClusterError>(if have_failed {
+                ControlFlow::Break((lacking, reasons))
+            } else {
+                ControlFlow::Continue((lacking, reasons))
+            })
+        },
+    );
     match polled.await? {
         Polled::Met((lacking, _)) if lacking.is_empty() => Ok(()),
         Polled::Met((lacking, reasons)) | Polled::Late((lacking, reasons)) => {

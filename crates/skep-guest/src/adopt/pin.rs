@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use skep_context::{Context, poll_until};
+use skep_context::{Context, poll_for};
 use skep_process::{ProcessError, Program};
 use ssh_key::{HashAlg, PublicKey};
 use tokio::time::Instant;
@@ -124,7 +124,7 @@ pub async fn explain(
 
 async fn wait_for_sshd(access: &Access, context: Context<'_>) -> Result<(), GuestError> {
     let (begin, cancel) = (Instant::now(), context.cancel);
-    let polled = poll_until(cancel, RETRY_INTERVAL, context.deadline(), async || {
+    let polled = poll_for("sshd", cancel, RETRY_INTERVAL, context.deadline(), async || {
         let answer = cancel
             .run_until_cancelled(probe_way(access, skep_context::scaled(CONNECT_TIMEOUT)))
             .await;

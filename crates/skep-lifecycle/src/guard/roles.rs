@@ -4,7 +4,7 @@
 //! A demoted node that stops with a manager's certificate joins the group again when it starts, and then ends its
 //! manager: the group has a member that never votes.
 
-use std::{ops::ControlFlow, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use skep_access::{
@@ -12,7 +12,7 @@ use skep_access::{
     connect::demotion::ROLE_CHANGE_TIMEOUT,
     state::survey::{self, Part, Survey},
 };
-use skep_context::{deadline_after, poll_until, scaled};
+use skep_context::{Unmet, deadline_after, poll_for, scaled};
 use skep_model::{MachineName, Role};
 use skep_swarm::NodeState;
 use tokio_util::sync::CancellationToken;
@@ -28,7 +28,8 @@ pub(crate) async fn survey_after_role_changes(
     cancel: &CancellationToken,
 ) -> Result<(Survey, Vec<MachineName>), ClusterError> {
     let machines = cluster.machines(targets)?;
-    let polled = poll_until(
+    let polled = poll_for(
+        "the end of role changes",
         cancel,
         POLL_INTERVAL,
         deadline_after(scaled(ROLE_CHANGE_TIMEOUT)),
@@ -40,13 +41,11 @@ pub(crate) async fn survey_after_role_changes(
                     .then(|| machine.name.clone())
             });
             let changing: Vec<_> = join_all(changing).await.into_iter().flatten().collect();
-            Ok::<_, ClusterError>(match changing.is_empty() {
-                true => ControlFlow::Break((found, changing)),
-                false => ControlFlow::Continue((found, changing)),
-            })
+            let reason = changing.first().map(|name| format!("the role of {name} is changing"));
+            Ok::<_, ClusterError>(Unmet::continue_if(reason, (found, changing)))
         },
     );
-    let ended = polled.await?.met().unwrap_or_else(|late| late);
+    let ended = polled.await?.met().unwrap_or_else(|late| late.seen);
     if cancel.is_cancelled() { Err(ClusterError::Cancelled) } else { Ok(ended) }
 }
 

@@ -16,7 +16,7 @@ use skep_access::{
     certificates::{machine as ca_certificates, tls},
     engine_options,
 };
-use skep_context::{Context, Polled, deadline_after, poll_until, scaled};
+use skep_context::{Context, Polled, Unmet, deadline_after, poll_for, scaled};
 use skep_engine::Engine;
 use skep_guest::{Command, certificate::restart_engine, settings};
 use skep_machine::{MachineError, Provider, Readiness, System, Work};
@@ -205,8 +205,12 @@ pub async fn revive_engine(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let cancel = context.cancel;
-    let looked =
-        poll_until(cancel, POLL_INTERVAL, deadline_after(scaled(START_TIMEOUT)), async || {
+    let looked = poll_for(
+        "a starting engine",
+        cancel,
+        POLL_INTERVAL,
+        deadline_after(scaled(START_TIMEOUT)),
+        async || {
             if let Ok(Ok(_)) = timeout(scaled(QUERY_TIMEOUT), cluster.engine(machine, cancel)).await
             {
                 return Ok::<_, ClusterError>(ControlFlow::Break(None));
@@ -219,14 +223,17 @@ pub async fn revive_engine(
             let runs =
                 Command::script("looking for the engine", RUNS).as_root().deadline(QUERY_TIMEOUT);
             Ok(match guest.run_any(&runs, cancel).await {
-                Ok(output) if output.code == 0 => ControlFlow::Continue(guest),
+                Ok(output) if output.code == 0 => {
+                    ControlFlow::Continue(Unmet::new("it runs, but does not respond", guest))
+                }
                 Ok(_) => ControlFlow::Break(Some(guest)),
                 Err(_) => ControlFlow::Break(None),
             })
-        });
+        },
+    );
     let stopped = match looked.await? {
         Polled::Met(stopped) => stopped,
-        Polled::Late(slow) => is_down(cluster, machine, cancel).await.then_some(slow),
+        Polled::Late(slow) => is_down(cluster, machine, cancel).await.then_some(slow.seen),
         Polled::Cancelled(_) => return Err(ClusterError::Cancelled),
     };
     let Some(guest) = stopped else { return Ok(()) };

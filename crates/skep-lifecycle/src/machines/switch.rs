@@ -1,6 +1,6 @@
 //! Starting, stopping and restarting of machines.
 
-use std::time::Duration;
+use std::{ops::ControlFlow, time::Duration};
 
 use futures_util::future::join_all;
 use skep_access::{
@@ -12,7 +12,7 @@ use skep_access::{
     },
     state::problems::set_clock,
 };
-use skep_context::{Context, pause, scaled};
+use skep_context::{Context, poll_for};
 use skep_guest::{Command, Guest, GuestError, Requirement, wait_until_ready};
 use skep_machine::{DriverKind, MachineError, Provider, Readiness, System};
 use skep_model::{Events, MachineName, MachineState, Reason};
@@ -191,20 +191,26 @@ async fn reboot_host(
         if let Err(error @ GuestError::Failed { .. }) = asked {
             return Err(error);
         }
-        let end = Instant::now() + timeout;
-        loop {
+        let end = context.deadline();
+        let polled = poll_for("a reboot", cancel, POLL_INTERVAL, end, || async {
             // An SSH master whose host is gone would delay the login.
             let _ = Guest::close_master(&access, cancel).await;
             let left = end.saturating_duration_since(Instant::now());
             let guest = Guest::wait(&access, quiet.within(left)).await?;
             match guest.run(&boot_id_command(), cancel).await {
-                Ok(output) if output.text() != before => return Ok(guest),
-                Err(error @ GuestError::Cancelled { .. }) => return Err(error),
-                // The host is still shutting down, or the connection was lost with it.
-                Ok(_) | Err(_) => {}
+                Ok(output) if output.text() != before => Ok(ControlFlow::Break(guest)),
+                Ok(_) => Ok(ControlFlow::Continue("it has not shut down".to_owned())),
+                Err(error @ GuestError::Cancelled { .. }) => Err(error),
+                // The connection was lost with the host.
+                Err(error) => Ok(ControlFlow::Continue(error.to_string())),
             }
-            pause(cancel, scaled(POLL_INTERVAL)).await;
-        }
+        });
+        polled.await?.met().map_err(|stderr| GuestError::Deadline {
+            machine: machine.name.to_string(),
+            what: "`reboot`".into(),
+            deadline: timeout,
+            stderr,
+        })
     };
     let guest = step.end_with(rebooted.await)?;
     wait_until_ready(&guest, &[Requirement::engine()], context).await?;

@@ -3,17 +3,16 @@
 //! The previous availability is in the store while a node is drained. If a command is killed
 //! meanwhile, the next one restores it.
 
-use std::time::Duration;
+use std::{ops::ControlFlow, time::Duration};
 
 use skep_access::{
     Cluster, ClusterError, MachineRecord,
     store::marks::{self, Drained},
 };
-use skep_context::{Context, scaled};
+use skep_context::{Context, Polled, deadline_after, poll_for, scaled};
 use skep_model::{Advice, Events, Reason};
 use skep_service::{Services, api::Id, drain::DrainOutcome};
 use skep_swarm::{Availability, NodeUpdate, Swarm};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::workload::query_error;
@@ -69,9 +68,13 @@ pub(crate) async fn give_back(
     let Some(before) = mark.get()? else { return Ok(()) };
     let cancel = CancellationToken::new();
     let step = events.step(&machine.name, format!("availability {} again", before.availability));
-    let back = async {
-        let end = Instant::now() + scaled(RESTORE_TIMEOUT);
-        loop {
+    let end = deadline_after(scaled(RESTORE_TIMEOUT));
+    let back = poll_for(
+        "the former availability",
+        &cancel,
+        RETRY_INTERVAL,
+        end - RETRY_INTERVAL,
+        || async {
             let tried = async {
                 let (engine, _) = cluster.manager(&cancel).await?;
                 let swarm = Swarm::new(&engine);
@@ -90,20 +93,16 @@ pub(crate) async fn give_back(
                 }
                 Ok::<_, ClusterError>(())
             };
-            let left = end.saturating_duration_since(Instant::now());
-            match tokio::time::timeout(left, tried).await {
-                Ok(Ok(())) => return Ok(()),
-                Ok(Err(error)) if left <= RETRY_INTERVAL => return Err(error),
-                Ok(Err(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
+            match tokio::time::timeout_at(end, tried).await {
+                Ok(tried) => Ok(tried.map_or_else(ControlFlow::Continue, ControlFlow::Break)),
                 Err(_elapsed) => {
                     let reason = Reason::new("no manager responded in time", Advice::Activate);
-                    return Err(ClusterError::Request { reason });
+                    Err(ClusterError::Request { reason })
                 }
             }
-        }
-    };
-    let back = back.await;
-    step.end_with(back)?;
+        },
+    );
+    step.end_with(back.await.and_then(Polled::met))?;
     Ok(mark.clear()?)
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use skep_access::{Cluster, ClusterError, MachineRecord};
-use skep_context::{Context, Polled, deadline_after, poll_until, scaled};
+use skep_context::{Context, Polled, deadline_after, poll_for, scaled};
 use skep_model::{Advice, Reason};
 use skep_service::{
     Services,
@@ -96,17 +96,23 @@ impl StoppedTasks {
         let step = context.events.step("", "waiting for the tasks to run again");
         let replaced = Mutex::default();
         let context = context.within(timeout);
-        let back = poll_until(context.cancel, POLL_INTERVAL, deadline_after(timeout), async || {
-            let missing = match self.start_missing(cluster, &replaced, context).await {
-                Ok(missing) if missing.is_empty() => return Ok(ControlFlow::Break(())),
-                Ok(missing) => missing.join(", "),
-                Err(error) if error.is_cancelled() => return Err(ClusterError::Cancelled),
-                // The manager that was queried may be the one that restarted.
-                Err(error) => error.to_string(),
-            };
-            step.progress(&missing);
-            Ok(ControlFlow::Continue(missing))
-        });
+        let back = poll_for(
+            "stopped tasks",
+            context.cancel,
+            POLL_INTERVAL,
+            deadline_after(timeout),
+            async || {
+                let missing = match self.start_missing(cluster, &replaced, context).await {
+                    Ok(missing) if missing.is_empty() => return Ok(ControlFlow::Break(())),
+                    Ok(missing) => missing.join(", "),
+                    Err(error) if error.is_cancelled() => return Err(ClusterError::Cancelled),
+                    // The manager that was queried may be the one that restarted.
+                    Err(error) => error.to_string(),
+                };
+                step.progress(&missing);
+                Ok(ControlFlow::Continue(missing))
+            },
+        );
         let back = back.await.and_then(|polled| match polled {
             Polled::Met(()) => Ok(()),
             Polled::Cancelled(_) => Err(ClusterError::Cancelled),

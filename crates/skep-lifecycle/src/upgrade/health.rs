@@ -8,7 +8,7 @@ use skep_access::{
     error::UpgradeError,
     state::survey::{ELECTION_TIMEOUT, Survey},
 };
-use skep_context::{Context, deadline_after, poll_until, scaled};
+use skep_context::{Context, deadline_after, poll_for, scaled};
 use skep_model::MachineName;
 use skep_swarm::{LocalNodeState, NodeState, Swarm};
 
@@ -68,7 +68,8 @@ pub(super) async fn await_ready(
     required: Required,
     context: Context<'_>,
 ) -> Result<Survey, ClusterError> {
-    let polled = poll_until(
+    let polled = poll_for(
+        "a swarm that can spare a node",
         context.cancel,
         POLL_INTERVAL,
         deadline_after(2 * scaled(ELECTION_TIMEOUT)),

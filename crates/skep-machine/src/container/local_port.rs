@@ -5,10 +5,12 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use bollard::query_parameters::{
     CreateContainerOptions, InspectContainerOptions, StartContainerOptions,
 };
+use skep_context::{break_if, deadline_after, poll_for, scaled};
 use skep_engine::EngineError;
 use skep_model::Events;
 use skep_store::Journal;
 use tokio::net::TcpStream;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     CONNECT_TIMEOUT, ContainerDriver, POLL_INTERVAL,
@@ -76,15 +78,16 @@ impl ContainerDriver {
             }));
         };
         self.change_forwards(&id.cluster, &events, relayed).await?;
-        let listens = async {
-            while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.is_err() {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
-        let silent = || id.refuse(ACTION, "the forwarding container does not respond");
-        tokio::time::timeout(skep_context::scaled(CONNECT_TIMEOUT), listens)
-            .await
-            .map_err(|_| silent())
+        let uncancelled = CancellationToken::new();
+        let end = deadline_after(scaled(CONNECT_TIMEOUT));
+        let polled = poll_for("a forwarded port", &uncancelled, POLL_INTERVAL, end, || async {
+            let connected = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await;
+            Ok::<_, MachineError>(break_if(connected.is_ok()))
+        });
+        polled
+            .await?
+            .met()
+            .map_err(|()| id.refuse(ACTION, "the forwarding container does not respond"))
     }
 
     /// Returns whether a forwarding container listens on this port.

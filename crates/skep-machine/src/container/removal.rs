@@ -1,7 +1,7 @@
 //! Lists and removes the resources of a cluster. Uses labels and the engine's IDs, because a name
 //! can belong to another owner.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, ops::ControlFlow};
 
 use bollard::{
     Docker,
@@ -12,10 +12,11 @@ use bollard::{
         RemoveVolumeOptions,
     },
 };
+use skep_context::{Polled, deadline_after, poll_for, scaled};
 use skep_engine::EngineError;
 use skep_model::ClusterName;
 use skep_store::{Journal, Resource};
-use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     ContainerDriver, POLL_INTERVAL, REQUEST_TIMEOUT,
@@ -104,15 +105,17 @@ pub(super) async fn remove_container(docker: &Docker, id: &str) -> Result<(), En
 
 /// Retries a removal until it succeeds, fails permanently, or exceeds [`REQUEST_TIMEOUT`].
 async fn remove_with_retries(docker: &Docker, what: &str, id: &str) -> Result<(), EngineError> {
-    let end = Instant::now() + skep_context::scaled(REQUEST_TIMEOUT);
-    loop {
+    let uncancelled = CancellationToken::new();
+    let end = deadline_after(scaled(REQUEST_TIMEOUT));
+    let polled = poll_for("a removal", &uncancelled, POLL_INTERVAL, end, || async {
         match remove_once(docker, what, id).await {
-            Err(error) if Instant::now() < end && is_transient(docker, what, id, &error).await => {
-                tokio::time::sleep(POLL_INTERVAL).await;
+            Err(error) if is_transient(docker, what, id, &error).await => {
+                Ok(ControlFlow::Continue(error))
             }
-            ended => return gone_is_fine(ended).map_err(api_error("remove it")),
+            ended => ended.map(ControlFlow::Break),
         }
-    }
+    });
+    gone_is_fine(polled.await.and_then(Polled::met)).map_err(api_error("remove it"))
 }
 
 async fn remove_once(docker: &Docker, what: &str, id: &str) -> Result<(), ApiError> {

@@ -4,10 +4,11 @@ use std::{path::Path, time::Duration};
 
 use fs_err as fs;
 use ipnet::Ipv4Net;
-use skep_context::{Context, scaled};
+use skep_context::{Context, break_if, deadline_after, poll_for, scaled};
 use skep_model::ClusterName;
 use skep_os::vm;
 use skep_store::{Lock, StoreError};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     DISKS, QemuDriver, Segment,
@@ -360,13 +361,13 @@ async fn end_stray(paths: &MachinePaths, action: &'static str) -> Result<(), Mac
     if monitor::status(&paths.monitor).await.is_err() {
         return Ok(());
     }
-    let gone = async {
-        // It holds no lock to wait for, so wait until its monitor stops responding.
-        while monitor::quit(&paths.monitor).await.is_ok() {
-            tokio::time::sleep(RETRY_INTERVAL).await;
-        }
-    };
-    tokio::time::timeout(scaled(EXIT_TIMEOUT), gone).await.map_err(|_| {
+    // It holds no lock to wait for, so wait until its monitor stops responding.
+    let uncancelled = CancellationToken::new();
+    let end = deadline_after(scaled(EXIT_TIMEOUT));
+    let polled = poll_for("the end of a stray QEMU", &uncancelled, RETRY_INTERVAL, end, || async {
+        Ok::<_, MachineError>(break_if(monitor::quit(&paths.monitor).await.is_err()))
+    });
+    polled.await?.met().map_err(|()| {
         let socket = paths.monitor.display();
         paths.id.refuse(
             action,

@@ -7,7 +7,7 @@ use std::{io, ops::ControlFlow, path::Path, time::Duration};
 
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-use skep_context::{Polled, break_if, deadline_after, poll_until, scaled};
+use skep_context::{Polled, break_if, deadline_after, poll_for, scaled};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use super::qmp::MonitorError;
@@ -135,8 +135,14 @@ pub(super) async fn save(socket: &Path, file: &Path, memory: Memory) -> Result<(
     wait_for_migration(socket).await?;
     let uncancelled = CancellationToken::new();
     let there = async || Ok::<_, MonitorError>(break_if(has_files || file.exists()));
-    match poll_until(&uncancelled, POLL_INTERVAL, deadline_after(scaled(MIGRATION_TIMEOUT)), there)
-        .await?
+    match poll_for(
+        "the file of the saved memory",
+        &uncancelled,
+        POLL_INTERVAL,
+        deadline_after(scaled(MIGRATION_TIMEOUT)),
+        there,
+    )
+    .await?
     {
         Polled::Met(()) => Ok(()),
         _ => Err(MonitorError::Refused(format!("{} was not written", file.display()))),
@@ -145,25 +151,22 @@ pub(super) async fn save(socket: &Path, file: &Path, memory: Memory) -> Result<(
 
 /// Cancels saving a machine, whether or not it has begun, and resumes the machine.
 pub(super) async fn cancel_save(socket: &Path) -> Result<(), MonitorError> {
-    let resumed = async {
-        // QEMU does not respond while it writes the last part of the memory. The machine must resume even if there is
-        // nothing to cancel afterwards.
-        let _ =
-            query_within::<Value>(scaled(MIGRATION_TIMEOUT), socket, "migrate_cancel", json!({}))
-                .await;
-        loop {
-            match resume(socket).await {
-                // QEMU refuses until it has stopped saving.
-                Err(MonitorError::Silent | MonitorError::Refused(_)) => {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                }
-                other => return other,
+    let end = deadline_after(scaled(MIGRATION_TIMEOUT));
+    // QEMU does not respond while it writes the last part of the memory. The machine must resume even if there is
+    // nothing to cancel afterwards.
+    let _ =
+        query_within::<Value>(scaled(MIGRATION_TIMEOUT), socket, "migrate_cancel", json!({})).await;
+    let uncancelled = CancellationToken::new();
+    let polled = poll_for("a resumed machine", &uncancelled, POLL_INTERVAL, end, || async {
+        match resume(socket).await {
+            // QEMU refuses until it has stopped saving.
+            Err(error @ (MonitorError::Silent | MonitorError::Refused(_))) => {
+                Ok(ControlFlow::Continue(error))
             }
+            other => other.map(ControlFlow::Break),
         }
-    };
-    tokio::time::timeout(scaled(MIGRATION_TIMEOUT), resumed)
-        .await
-        .unwrap_or(Err(MonitorError::Silent))
+    });
+    polled.await?.met()
 }
 
 /// Loads a saved state into a machine that waits for it, and is paused afterwards.
@@ -201,7 +204,8 @@ async fn wait_for_migration(socket: &Path) -> Result<(), MonitorError> {
         error_desc: Option<String>,
     }
     let uncancelled = CancellationToken::new();
-    let polled = poll_until(
+    let polled = poll_for(
+        "the end of the migration",
         &uncancelled,
         POLL_INTERVAL,
         deadline_after(scaled(MIGRATION_TIMEOUT)),
@@ -232,10 +236,13 @@ pub(super) async fn until_there(
     socket: &Path,
     cancel: &CancellationToken,
 ) -> Result<(), MonitorError> {
-    let there =
-        poll_until(cancel, POLL_INTERVAL, deadline_after(scaled(RESPONSE_TIMEOUT)), async || {
-            Ok::<_, MonitorError>(break_if(status(socket).await.is_ok()))
-        });
+    let there = poll_for(
+        "QEMU's monitor",
+        cancel,
+        POLL_INTERVAL,
+        deadline_after(scaled(RESPONSE_TIMEOUT)),
+        async || Ok::<_, MonitorError>(break_if(status(socket).await.is_ok())),
+    );
     match there.await? {
         Polled::Met(()) => Ok(()),
         _ => Err(MonitorError::Silent),

@@ -6,7 +6,7 @@
 use std::{io::ErrorKind, time::Duration};
 
 use rustix::process::{Pid, getsid};
-use skep_context::{break_if, deadline_after, poll_until};
+use skep_context::{break_if, deadline_after, poll_for};
 use tokio_util::sync::CancellationToken;
 
 use crate::host::HostRoot;
@@ -29,5 +29,7 @@ pub(super) async fn lower_session(host: &HostRoot, process: Pid, cancel: &Cancel
         let is_early = written.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
         std::future::ready(Ok::<_, ()>(break_if(!is_early)))
     };
-    let _ = poll_until(cancel, RETRY_INTERVAL, deadline_after(RETRY_TIMEOUT), lower).await;
+    let _ =
+        poll_for("a lower priority", cancel, RETRY_INTERVAL, deadline_after(RETRY_TIMEOUT), lower)
+            .await;
 }

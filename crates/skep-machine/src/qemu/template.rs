@@ -10,10 +10,10 @@
 //! A template's key covers all that it depends on, such as the guest system, QEMU's version and arguments, and the
 //! common part of all seeds. If a template cannot be used, the machine boots, with a warning.
 
-use std::{path::Path, time::Duration};
+use std::{ops::ControlFlow, path::Path, time::Duration};
 
 use ipnet::Ipv4Net;
-use skep_context::{Context, break_if, deadline_after, pause, poll_until};
+use skep_context::{Context, Polled, break_if, deadline_after, pause, poll_for};
 use skep_model::{Check, Mount};
 use skep_os::{Entry, Template, TemplateKey, VmImage, vm};
 use skep_process::{ProcessError, Program};
@@ -332,17 +332,16 @@ pub(super) async fn connect_control(
     socket: &Path,
     cancel: &CancellationToken,
 ) -> Result<Control, TemplateError> {
-    let opened = async {
-        loop {
-            match Control::connect(socket).await {
-                Err(_) if !cancel.is_cancelled() => pause(cancel, POLL_INTERVAL).await,
-                other => return other,
-            }
-        }
-    };
-    match tokio::time::timeout(skep_context::scaled(SOCKET_TIMEOUT), opened).await {
-        Ok(control) => Ok(control.map_err(ControlError::Io)?),
-        Err(_) => Err(ControlError::Silent(skep_context::scaled(SOCKET_TIMEOUT)).into()),
+    let limit = skep_context::scaled(SOCKET_TIMEOUT);
+    let polled =
+        poll_for("the control port", cancel, POLL_INTERVAL, deadline_after(limit), || async {
+            let connected = Control::connect(socket).await;
+            Ok::<_, TemplateError>(connected.map_or_else(ControlFlow::Continue, ControlFlow::Break))
+        });
+    match polled.await? {
+        Polled::Met(control) => Ok(control),
+        Polled::Late(_) => Err(ControlError::Silent(limit).into()),
+        Polled::Cancelled(_) => Err(TemplateError::Cancelled),
     }
 }
 
@@ -357,13 +356,18 @@ pub(super) async fn wait_until_idle(
     let used = || host.processor_time_of_all(&threads);
     let mut before = used();
     pause(cancel, IDLE_WINDOW).await;
-    let looked =
-        poll_until(cancel, IDLE_WINDOW, deadline_after(skep_context::scaled(IDLE_TIMEOUT)), || {
+    let looked = poll_for(
+        "idle processors",
+        cancel,
+        IDLE_WINDOW,
+        deadline_after(skep_context::scaled(IDLE_TIMEOUT)),
+        || {
             let now = used();
             let is_quiet = now.saturating_sub(before) < IDLE_WINDOW / 10;
             before = now;
             std::future::ready(Ok::<_, TemplateError>(break_if(is_quiet && !before.is_zero())))
-        });
+        },
+    );
     looked.await.map(drop)
 }
 

@@ -1,9 +1,9 @@
 //! Starts and stops machines.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
 use futures_util::future::try_join_all;
-use skep_context::{Context, scaled};
+use skep_context::{Context, break_if, deadline_after, poll_for, scaled};
 use skep_model::{ClusterName, MachineState};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -143,18 +143,17 @@ impl VirtualBoxDriver {
         action: &'static str,
         cancel: &CancellationToken,
     ) -> Result<Vm, MachineError> {
-        let settled = async {
-            loop {
-                let vm = self.require_vm(paths, record, action, cancel).await?;
-                if vm.power != Power::Changing {
-                    return Ok(vm);
+        let end = deadline_after(scaled(SETTLE_TIMEOUT));
+        let polled = poll_for("a settled machine", cancel, POLL_INTERVAL, end, || async {
+            let vm = self.require_vm(paths, record, action, cancel).await?;
+            Ok::<_, MachineError>(match vm.power {
+                Power::Changing => {
+                    ControlFlow::Continue("VirtualBox does not finish its current operation on it")
                 }
-                tokio::time::sleep(scaled(POLL_INTERVAL)).await;
-            }
-        };
-        let late =
-            || paths.id.refuse(action, "VirtualBox does not finish its current operation on it");
-        tokio::time::timeout(scaled(SETTLE_TIMEOUT), settled).await.map_err(|_| late())?
+                _ => ControlFlow::Break(vm),
+            })
+        });
+        polled.await?.met().map_err(|reason| paths.id.refuse(action, reason))
     }
 
     /// Starts a machine, or resumes a paused one.
@@ -271,6 +270,7 @@ impl VirtualBoxDriver {
         cancel: &CancellationToken,
     ) -> Result<(), MachineError> {
         loop {
+            let asked = Instant::now();
             let call = Call::new(["controlvm", &record.uuid, "acpipowerbutton"]);
             if let Err(error) = self.vbox.run(call, cancel).await {
                 // It may have stopped since the last check.
@@ -279,19 +279,20 @@ impl VirtualBoxDriver {
                     return Err(paths.refuse_vbox("stop", error));
                 }
             }
-            let pressed = Instant::now();
-            while pressed.elapsed() < scaled(POWER_BUTTON_INTERVAL) {
-                let asked = Instant::now();
+            // The guest needs the processors to shut down, so a slow VirtualBox is asked less often.
+            let interval = POLL_INTERVAL.max(2 * asked.elapsed());
+            let end = deadline_after(scaled(POWER_BUTTON_INTERVAL));
+            let polled = poll_for("a shutdown", cancel, interval, end, || async {
                 let listed = self.list_running(cancel).await;
-                if !listed.map_err(|error| paths.refuse_vbox("stop", error))?.contains(&record.uuid)
+                if listed.map_err(|error| paths.refuse_vbox("stop", error))?.contains(&record.uuid)
                 {
-                    let power = self.require_vm(paths, record, "stop", cancel).await?.power;
-                    if !power.is_on() && power != Power::Changing {
-                        return Ok(());
-                    }
+                    return Ok(ControlFlow::Continue(()));
                 }
-                // The guest needs the processors to shut down.
-                tokio::time::sleep(scaled(POLL_INTERVAL).max(2 * asked.elapsed())).await;
+                let power = self.require_vm(paths, record, "stop", cancel).await?.power;
+                Ok::<_, MachineError>(break_if(!power.is_on() && power != Power::Changing))
+            });
+            if polled.await?.met().is_ok() {
+                return Ok(());
             }
         }
     }
@@ -321,27 +322,28 @@ impl VirtualBoxDriver {
         cancel: &CancellationToken,
     ) -> Result<(), MachineError> {
         let refuse = |error| paths.refuse_vbox(action, error);
-        let ended = async {
-            loop {
-                let vm = self.vm(uuid, cancel).await.map_err(refuse)?;
-                match vm.map(|vm| vm.power) {
-                    Some(power) if power.is_on() => {
-                        let call = Call::new(["controlvm", uuid, "poweroff"]);
-                        if let Err(error) = self.vbox.run(call, cancel).await {
-                            // It may have stopped since the last check.
-                            let vm = self.vm(uuid, cancel).await.map_err(refuse)?;
-                            if vm.is_some_and(|vm| vm.power.is_on()) {
-                                return Err(refuse(error));
-                            }
-                        }
-                    }
-                    Some(Power::Changing) => tokio::time::sleep(scaled(POLL_INTERVAL)).await,
-                    _ => return Ok(()),
+        let read_power = || async {
+            self.vm(uuid, cancel).await.map(|vm| vm.map(|vm| vm.power)).map_err(refuse)
+        };
+        let end = deadline_after(scaled(SETTLE_TIMEOUT));
+        let polled = poll_for("a machine without power", cancel, POLL_INTERVAL, end, || async {
+            let mut power = read_power().await?;
+            if power.is_some_and(|power| power.is_on()) {
+                let cut = self.vbox.run(Call::new(["controlvm", uuid, "poweroff"]), cancel).await;
+                power = read_power().await?;
+                // The call also fails for a machine that has stopped since the last check.
+                if power.is_some_and(|power| power.is_on()) {
+                    cut.map_err(refuse)?;
                 }
             }
-        };
-        let late = || paths.id.refuse(action, "VirtualBox does not power it off");
-        tokio::time::timeout(scaled(SETTLE_TIMEOUT), ended).await.map_err(|_| late())?
+            Ok::<_, MachineError>(break_if(
+                power.is_none_or(|power| !power.is_on() && power != Power::Changing),
+            ))
+        });
+        polled
+            .await?
+            .met()
+            .map_err(|()| paths.id.refuse(action, "VirtualBox does not power it off"))
     }
 
     /// Returns the machines of a cluster that VirtualBox still has, as they were created.

@@ -10,7 +10,7 @@ use skep_access::{
     Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAccess, error::RecoveryError,
     store::marks,
 };
-use skep_context::{Context, deadline_after, poll_until, scaled};
+use skep_context::{Context, deadline_after, poll_for, scaled};
 use skep_data::{
     manager_state::ManagerState,
     volumes::{BUFFER, DataKind, Depth, Inventory, VolumePlace, export_volume},
@@ -219,7 +219,8 @@ async fn copy_state(
 ) -> Result<(ManagerState, Objects), ClusterError> {
     let mut objects = list_objects(swarm.engine(), cancel).await?;
     let newest = objects.values().map(|one| one.version).max().unwrap_or_default();
-    let polled = poll_until(
+    let polled = poll_for(
+        "a complete Raft log",
         cancel,
         POLL_INTERVAL,
         deadline_after(scaled(REPLICATION_TIMEOUT)),

@@ -3,21 +3,21 @@
 //! Swarm replaces no task for a placement that its node satisfies. The service's own placement waits in a label, so any
 //! later command can restore it, and a deployment replaces both.
 
-use std::time::Duration;
+use std::{ops::ControlFlow, time::Duration};
 
 use serde_json::Value;
-use skep_context::{break_if, deadline_after, poll_until, scaled};
+use skep_context::{deadline_after, poll_for, scaled};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     ServiceError, Services,
-    api::{Id, Node, ServiceSpec},
+    api::{Id, Node, ServiceSpec, Task},
 };
 
 const LABEL: &str = "skep.placement";
 
-/// A task that gets no node in this time lacks something else.
-const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time limit for the tasks of a held service to return to their nodes.
+const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Whether a service has the placement of [`Services::hold_tasks`] instead of its own.
@@ -53,7 +53,7 @@ impl Services {
                 let others = nodes
                     .iter()
                     .filter(|node| count_tasks(node) == 0)
-                    .map(|node| Value::from(format!("node.id!={}", node.id)));
+                    .map(|node| Value::from(exclude_node(node)));
                 placement["Constraints"] = placement["Constraints"]
                     .as_array()
                     .into_iter()
@@ -71,7 +71,8 @@ impl Services {
     /// Gives all held services their own placement again, once their tasks have nodes.
     ///
     /// # Errors
-    /// As [`Services::hold_tasks`].
+    /// [`ServiceError::Late`] for a service that stays held, because its tasks would start away from their data. The
+    /// other services are released. As [`Services::hold_tasks`].
     pub async fn release_held_tasks(&self, cancel: &CancellationToken) -> Result<(), ServiceError> {
         let mut release = |spec: &mut Value| {
             let saved = spec["Labels"].as_object_mut().and_then(|labels| labels.remove(LABEL));
@@ -80,23 +81,46 @@ impl Services {
             }
             Ok(())
         };
+        let mut released = Ok(());
         for service in self.list(cancel).await? {
-            if is_held(&service.spec) {
-                let own = select_tasks(&service.id);
-                let scheduled = poll_until(
-                    cancel,
-                    POLL_INTERVAL,
-                    deadline_after(scaled(SCHEDULING_TIMEOUT)),
-                    || async {
-                        self.tasks(&own, cancel).await.map(|tasks| {
-                            break_if(tasks.iter().all(|task| !task.node_id.as_str().is_empty()))
-                        })
-                    },
-                );
-                let _ = scheduled.await?;
-                self.change(&service.id, &mut release, cancel).await?;
+            if !is_held(&service.spec) {
+                continue;
+            }
+            let own = select_tasks(&service.id);
+            let waited = scaled(SCHEDULING_TIMEOUT);
+            let end = deadline_after(waited);
+            let polled = poll_for("held tasks", cancel, POLL_INTERVAL, end, || async {
+                let (nodes, tasks) =
+                    tokio::try_join!(self.nodes(cancel), self.tasks(&own, cancel))?;
+                Ok::<_, ServiceError>(match find_vacant_node(&service.spec, &nodes, &tasks) {
+                    Some(node) => ControlFlow::Continue(node.called().to_owned()),
+                    None => ControlFlow::Break(()),
+                })
+            });
+            match polled.await?.met() {
+                Ok(()) => drop(self.change(&service.id, &mut release, cancel).await?),
+                Err(node) => {
+                    let reason = format!(
+                        "no task has returned to its data on {node}, so its placement stays limited"
+                    );
+                    released =
+                        Err(ServiceError::Late { service: service.spec.name, waited, reason });
+                }
             }
         }
-        Ok(())
+        released
     }
+}
+
+fn exclude_node(node: &Node) -> String {
+    format!("node.id!={}", node.id)
+}
+
+/// Returns a node of a held service that has none of its tasks, if a task waits for a node. If each of these nodes has a
+/// task, the waiting one lacks something else.
+fn find_vacant_node<'n>(spec: &ServiceSpec, nodes: &'n [Node], tasks: &[Task]) -> Option<&'n Node> {
+    tasks.iter().find(|task| task.node_id.as_str().is_empty())?;
+    let constraints = &spec.task_template.placement.constraints;
+    let mut held = nodes.iter().filter(|node| !constraints.contains(&exclude_node(node)));
+    held.find(|node| tasks.iter().all(|task| task.node_id != node.id))
 }

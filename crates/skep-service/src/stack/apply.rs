@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
 use serde_json::Value;
-use skep_context::{Polled, break_if, deadline_after, poll_until, scaled};
+use skep_context::{Polled, break_if, deadline_after, poll_for, scaled};
 use skep_engine::{Engine, EngineError, filters_json};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -278,7 +278,7 @@ impl Stacks {
         for (kind, name, id) in parts {
             tell(*kind, name);
             let removed =
-                poll_until(cancel, POLL_INTERVAL, deadline, async || {
+                poll_for("the removal of an object", cancel, POLL_INTERVAL, deadline, async || {
                     match remove_object(self.engine(), *kind, name, id, deadline, cancel).await {
                         Err(error) if is_busy(&error) => Ok(ControlFlow::Continue(error)),
                         ended => ended.map(ControlFlow::Break),
@@ -298,12 +298,18 @@ impl Stacks {
         }
         // Managers still list a network for a moment after its removal.
         if wait.is_some() && left.is_empty() {
-            let polled = poll_until(cancel, POLL_INTERVAL, deadline, async || {
-                let list = || self.parts(stack, cancel);
-                let remaining =
-                    retry_during_election(deadline, cancel, is_interrupted, list).await?;
-                Ok::<_, StackError>(break_if(remaining.is_empty()))
-            });
+            let polled = poll_for(
+                "the end of a stack's objects",
+                cancel,
+                POLL_INTERVAL,
+                deadline,
+                async || {
+                    let list = || self.parts(stack, cancel);
+                    let remaining =
+                        retry_during_election(deadline, cancel, is_interrupted, list).await?;
+                    Ok::<_, StackError>(break_if(remaining.is_empty()))
+                },
+            );
             if polled.await?.met().is_err() {
                 left.push("some of its objects still exist".to_owned());
             }
@@ -324,15 +330,16 @@ impl Stacks {
             return Ok(None);
         }
         let label = format!("{NAMESPACE_LABEL}={stack}");
-        let polled = poll_until(cancel, POLL_INTERVAL, deadline, async || {
-            let running = || self.running_tasks(&label, cancel);
-            Ok::<_, ServiceError>(
-                match retry_during_election(deadline, cancel, may_pass, running).await? {
-                    0 => ControlFlow::Break(()),
-                    running => ControlFlow::Continue(running),
-                },
-            )
-        });
+        let polled =
+            poll_for("the end of a stack's tasks", cancel, POLL_INTERVAL, deadline, async || {
+                let running = || self.running_tasks(&label, cancel);
+                Ok::<_, ServiceError>(
+                    match retry_during_election(deadline, cancel, may_pass, running).await? {
+                        0 => ControlFlow::Break(()),
+                        running => ControlFlow::Continue(running),
+                    },
+                )
+            });
         let running = polled.await?.met().err();
         Ok(running.map(|running| format!("{running} tasks have not ended yet")))
     }
@@ -420,7 +427,7 @@ fn object_error(step: &Step, source: EngineError) -> StackError {
 
 /// Repeats a request that fails because the swarm is electing a leader, until `deadline` and for at
 /// most [`OUTAGE_TIMEOUT`].
-async fn retry_during_election<T, E, L>(
+async fn retry_during_election<T, E: std::fmt::Debug, L>(
     deadline: Instant,
     cancel: &CancellationToken,
     is_interrupted: impl Fn(&E) -> bool,
@@ -430,10 +437,11 @@ where
     L: Future<Output = Result<T, E>>,
 {
     let deadline = deadline.min(deadline_after(scaled(OUTAGE_TIMEOUT)));
-    let polled = poll_until(cancel, POLL_INTERVAL, deadline, async || match request().await {
-        Err(error) if is_interrupted(&error) => Ok(ControlFlow::Continue(error)),
-        ended => ended.map(ControlFlow::Break),
-    });
+    let polled =
+        poll_for("a leader", cancel, POLL_INTERVAL, deadline, async || match request().await {
+            Err(error) if is_interrupted(&error) => Ok(ControlFlow::Continue(error)),
+            ended => ended.map(ControlFlow::Break),
+        });
     polled.await?.met()
 }
 

@@ -7,9 +7,8 @@ use std::{
 
 use futures_util::future::try_join_all;
 use serde_json::Value;
-use skep_context::{Context, pause, scaled};
+use skep_context::{Context, break_if, pause, poll_for, scaled};
 use skep_model::Events;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -193,24 +192,16 @@ impl Stacks {
             },
         );
         let met = async {
-            loop {
-                pause(cancel, scaled(POLL_INTERVAL)).await;
+            // A job that has just been started again still shows its last result.
+            pause(cancel, scaled(POLL_INTERVAL)).await;
+            let polled = poll_for("a dependency", cancel, POLL_INTERVAL, deadline, || async {
                 let Readiness { good, wanted, is_met, .. } =
                     self.check_condition(id, condition, cancel).await?;
-                if is_met {
-                    return Ok::<_, ServiceError>(None);
-                }
-                if Instant::now() >= deadline {
-                    let (service, reason) = (name.clone(), Reason::Late(context.timeout));
-                    return Ok(Some(Box::new(Shortfall {
-                        service,
-                        reason,
-                        good,
-                        wanted,
-                        cause: None,
-                    })));
-                }
-            }
+                let reason = Reason::Late(context.timeout);
+                let short = Shortfall { service: name.clone(), reason, good, wanted, cause: None };
+                Ok::<_, ServiceError>(break_if(is_met).map_continue(|()| Box::new(short)))
+            });
+            polled.await.map(|polled| polled.met().err())
         };
         // Convergence takes longer than the condition, but finds and explains failures.
         let silent = Events::none();
