@@ -4,6 +4,8 @@ pub mod first_manager;
 pub mod participation;
 pub mod problems;
 pub mod quorum;
+#[doc(hidden)]
+pub mod readiness;
 pub mod stale_nodes;
 pub mod status;
 pub mod survey;

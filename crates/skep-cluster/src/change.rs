@@ -43,7 +43,7 @@ pub use self::{
     stacks::{build_images, deploy_stack, prepare_stack, update_routes},
     swarm::{
         init_swarm, join_swarm, leave_swarm, remove_services, rotate_ca, rotate_join_token,
-        rotate_unlock_key, unlock_nodes, update_swarm,
+        rotate_unlock_key, unlock_machines, unlock_nodes, update_swarm,
     },
     upgrade::{Rehearsal, rehearse_upgrade, upgrade},
     volumes::{copy_volume, import_volume, move_volume, move_volumes_from, remove_volumes},

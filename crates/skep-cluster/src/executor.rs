@@ -1,7 +1,7 @@
 //! The executor: runs the phases of a plan, or previews them.
 //!
 //! ```text
-//! locks ──► phases ──► guard ──► copies of images ──► compared with what was shown ──► operations
+//! locks ──► phases ──► guard ──► copies of images ──► compared with what was shown ──► operations ──► ready nodes
 //!           └──── a preview does the same ──────┘
 //! ```
 //!
@@ -20,6 +20,7 @@ mod guests;
 mod locks;
 mod membership;
 mod preview;
+mod readiness;
 pub(crate) mod services;
 mod stacks;
 pub(crate) mod swarm;
@@ -87,6 +88,8 @@ pub(crate) struct Executor<'a> {
     place: Option<(Home, ClusterName)>,
     /// The manager that is queried; without one, any of the cluster.
     swarm: Option<Swarm>,
+    /// The cluster of nodes that are unlocked. It is not the `place`, whose locks a command may hold that waits for them.
+    unlocked: Option<&'a Cluster>,
     /// Whether the guard only warns of what it would refuse.
     force: bool,
     /// `None` without a cluster, unless stacks are deployed.
@@ -124,6 +127,7 @@ impl<'a> Executor<'a> {
         Self {
             place: None,
             swarm: None,
+            unlocked: None,
             force: false,
             host: None,
             on_stage: Box::new(|_| {}),
@@ -138,6 +142,10 @@ impl<'a> Executor<'a> {
 
     pub(crate) fn with_swarm(self, swarm: &Swarm) -> Self {
         Self { swarm: Some(swarm.clone()), ..self }
+    }
+
+    pub(crate) fn unlocking(self, cluster: &'a Cluster) -> Self {
+        Self { unlocked: Some(cluster), ..self }
     }
 
     pub(crate) fn with_force(self, force: bool) -> Self {
@@ -244,6 +252,7 @@ impl<'a> Executor<'a> {
             let run = Run { executor: self, cleared, locks: Mutex::new(locks), observer };
             for phase in [&copies].into_iter().chain(phases) {
                 run.run_phase(phase).await?;
+                run.await_changed_nodes(&phase.operations).await?;
             }
             Ok(())
         })

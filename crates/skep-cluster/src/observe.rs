@@ -17,6 +17,7 @@ use skep_access::{
     drivers::{choose_as_step, require_passed},
     state::{
         quorum,
+        readiness::Obstacle,
         stale_nodes::{former_nodes, orphaned_nodes},
         survey::{Part, Survey},
     },
@@ -36,7 +37,7 @@ use skep_spec::{
     ClusterSpec, Nodes,
     file::{Availability, Settings},
 };
-use skep_swarm::{LocalNodeState, Node, Swarm};
+use skep_swarm::{LocalNodeState, Node, NodeState, Swarm};
 use tokio_util::sync::CancellationToken;
 
 use self::{hosts::check_hosts, logins::Logins};
@@ -166,6 +167,14 @@ pub(crate) async fn observe_cluster(
     // An upgrade needs a working cluster, so a repair comes first.
     if state.machines.values().all(|machine| machine.health == Health::Node) {
         check_engines(&survey, &spec.engine_versions, true)?;
+    }
+    for name in state.machines.keys().filter(|name| !logins.stuck.contains(name)) {
+        if let Some(obstacle @ (Obstacle::Listed(NodeState::Down) | Obstacle::Unreachable)) =
+            Obstacle::find(&survey, name)
+        {
+            let fix = "check its connection to the managers, or restart the machine";
+            checks.push(Check::warn(name.to_string(), obstacle.to_string(), fix));
+        }
     }
     let interrupted =
         state.machines.keys().filter(|name| marks::upgrade(&cluster.files(name)).is_set());

@@ -77,6 +77,10 @@ pub enum Operation {
     Revive {
         machine: MachineName,
     },
+    /// Restarts the engine of a node that is connected to its swarm, and still listed as down.
+    ReconnectNode {
+        machine: MachineName,
+    },
     Provision {
         machine: MachineName,
     },

@@ -11,6 +11,8 @@ use std::{
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 use skep_access::ClusterRecord;
+#[doc(hidden)]
+pub use skep_access::state::readiness;
 pub use skep_access::state::{problems, status, survey};
 use skep_machine::DriverKind;
 use skep_model::{MachineName, Port, Role, Size};

@@ -23,12 +23,17 @@ mod workload;
 use std::{ops::ControlFlow, time::Duration};
 
 use futures_util::future::join_all;
-use skep_access::{Cluster, ClusterError, MachineRecord, connect::answers::Answer};
-use skep_context::{Context, Polled, break_if, deadline_after, poll_for, scaled};
+use skep_access::{
+    Cluster, ClusterError, MachineRecord,
+    connect::answers::Answer,
+    state::readiness::{NodeWait, Obstacle},
+};
+use skep_context::{Context, Polled, deadline_after, poll_for, scaled};
 use skep_data::volumes::warn_of_ending_tasks;
 use skep_guest::certificate::restart_engine;
 use skep_model::{MachineName, Reason};
-use skep_swarm::{Expected, LocalNodeState, Swarm, SwarmError};
+use skep_swarm::{Expected, SwarmError};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 #[doc(hidden)]
@@ -53,8 +58,8 @@ use self::{
     workload::{NodeLoad, SwarmLoad},
 };
 
-/// Timeout for nodes to be ready after their engines have restarted.
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for nodes to be ready after their engines have restarted. It has room for an election and a repair.
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 const READY_STEP: &str = "waiting for all nodes to be ready";
 
@@ -150,9 +155,11 @@ pub async fn in_order<'m, T, F: Future<Output = Result<T, ClusterError>>>(
     if cancel.is_cancelled() {
         return Err(ClusterError::Cancelled);
     }
-    if waves > 1 && answers.iter().all(|answer| answer.result.is_ok()) {
-        // The last manager learns of the other nodes a moment after it is ready itself.
-        restart.see_ready(&first, names.iter().map(|name| name.as_str())).await?;
+    if answers.iter().all(|answer| answer.result.is_ok()) && !matches!(first, SwarmLoad::None) {
+        // The last restart may have caused an election, after which all nodes report again.
+        let was_ready = |name: &&MachineName| expected_node(&first, name.as_str()).is_some();
+        let changed = Vec::from_iter(names.iter().copied().filter(was_ready).cloned());
+        restart.wait_for(&changed).settle(&[]).await?;
     }
     let place = |name: &MachineName| names.iter().position(|other| *other == name);
     answers.sort_by_key(|answer| place(&answer.machine));
@@ -274,7 +281,7 @@ impl Restart<'_> {
         if !matches!(first, SwarmLoad::Swarm { .. }) {
             return Ok(None);
         }
-        self.see_ready(first, first.ready()).await?;
+        self.see_listed(first).await?;
         let cancel = self.context.cancel;
         let looked = poll_for(
             "the tasks of each node",
@@ -300,79 +307,60 @@ impl Restart<'_> {
         Err(ClusterError::Request { reason: reason.into() })
     }
 
-    /// Waits until these nodes are ready again, except those that were not ready before.
-    async fn see_ready<'n>(
-        &self,
-        world: &SwarmLoad,
-        names: impl IntoIterator<Item = &'n str>,
-    ) -> Result<(), ClusterError> {
-        let expected: Vec<_> =
-            names.into_iter().filter_map(|name| expected_node(world, name)).collect();
+    /// Waits until the swarm lists all nodes that it had before, also those of other clusters, so that it can spare the
+    /// next ones.
+    async fn see_listed(&self, world: &SwarmLoad) -> Result<(), ClusterError> {
+        let expected =
+            Vec::from_iter(world.ready().into_iter().filter_map(|name| expected_node(world, name)));
         if expected.is_empty() {
             return Ok(());
         }
         let step = self.context.events.step("", READY_STEP);
-        step.end_with(self.until_ready(&expected).await)
+        let end = deadline_after(scaled(READY_TIMEOUT));
+        step.end_with(
+            self.cluster.wait_until_ready(&expected, POLL_INTERVAL, end, self.context.cancel).await,
+        )
     }
 
-    /// Waits for each machine's node separately, so that a missing node is only that machine's failure.
+    /// Waits for the nodes of a wave that were ready before. A missing node is only its own machine's failure.
     async fn see_each_ready<T>(
         &self,
         wave: &[&MachineRecord],
         world: &SwarmLoad,
         done: &mut [Result<T, ClusterError>],
     ) {
-        let each: Vec<_> = wave
-            .iter()
-            .zip(done)
-            .filter(|(_, done)| done.is_ok())
-            .filter_map(|(machine, done)| {
-                Some((*machine, expected_node(world, machine.name.as_str())?, done))
-            })
-            .collect();
+        let each = wave.iter().map(|machine| &machine.name).zip(done);
+        let each =
+            Vec::from_iter(each.filter(|(name, done)| {
+                done.is_ok() && expected_node(world, name.as_str()).is_some()
+            }));
         if each.is_empty() {
             return;
         }
+        let names = Vec::from_iter(each.iter().map(|(name, _)| (*name).clone()));
         let step = self.context.events.step("", READY_STEP);
-        let each = each.into_iter().map(|(machine, expected, done)| async move {
-            if world.load(&machine.name).is_some_and(|load| load.is_manager) {
-                self.until_manager_rejoins(machine).await;
-            }
-            let error = self.until_ready(&[expected]).await.err()?;
-            let reason = Reason::of(&error);
+        let begin = Instant::now();
+        let polled = self.wait_for(&names).poll().await;
+        let mut first = None;
+        for (name, done) in each {
+            let error = match polled.as_ref().map(|found| Obstacle::find(found, name)) {
+                Ok(None) => continue,
+                Ok(Some(obstacle)) => {
+                    let deadline = Duration::from_secs(begin.elapsed().as_secs() + 1);
+                    SwarmError::NotReady { deadline, waiting: vec![obstacle.to_string()] }.into()
+                }
+                Err(error) => ClusterError::Request { reason: Reason::of(error) },
+            };
+            first.get_or_insert_with(|| Reason::of(&error));
             *done = Err(error);
-            Some(reason)
-        });
-        match join_all(each).await.into_iter().flatten().next() {
+        }
+        match first {
             None => step.done(),
             Some(reason) => step.failed(reason),
         }
     }
 
-    /// Waits until a manager itself lists the nodes. The others notice its absence only after some seconds, and list it
-    /// as reachable until then. If it does not in time, their list decides.
-    async fn until_manager_rejoins(&self, machine: &MachineRecord) {
-        let cancel = self.context.cancel;
-        let Ok(engine) = self.cluster.engine(machine, cancel).await else { return };
-        let swarm = Swarm::new(&engine);
-        let rejoined = poll_for(
-            "a restarted manager",
-            cancel,
-            POLL_INTERVAL,
-            deadline_after(scaled(READY_TIMEOUT)),
-            async || {
-                let local = swarm.local(cancel).await?;
-                let is_stuck = local.state == LocalNodeState::Locked || local.is_broken();
-                Ok::<_, SwarmError>(break_if(is_stuck || swarm.nodes(cancel).await.is_ok()))
-            },
-        );
-        let _ = rejoined.await;
-    }
-
-    async fn until_ready(&self, expected: &[Expected]) -> Result<(), ClusterError> {
-        let end = deadline_after(scaled(READY_TIMEOUT));
-        let cancel = self.context.cancel;
-        // Managers whose engines have just been started elect a leader first.
-        self.cluster.wait_until_ready(expected, POLL_INTERVAL, end, cancel).await
+    fn wait_for<'w>(&'w self, changed: &'w [MachineName]) -> NodeWait<'w> {
+        NodeWait::new(self.cluster, changed, self.context.within(scaled(READY_TIMEOUT)))
     }
 }

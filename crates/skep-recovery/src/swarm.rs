@@ -19,6 +19,7 @@ use skep_access::{
     Cluster, ClusterError, MachineRecord,
     certificates::lifetimes::machine_lifetimes,
     state::{
+        readiness::NodeWait,
         stale_nodes,
         survey::{ELECTION_TIMEOUT, survey},
     },
@@ -32,7 +33,7 @@ use skep_data::{
 use skep_guest::Command;
 use skep_model::{MachineName, Role, Span};
 use skep_service::pins::HERE;
-use skep_swarm::{Expected, NodeId, NodeUpdate, Swarm};
+use skep_swarm::{LocalState, NodeId, NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -334,16 +335,15 @@ impl Recovery {
                 .filter_map(|(_, part)| part.local())
                 .any(|local| local.node.as_ref() == Some(id))
         };
-        let (current, others): (Vec<_>, Vec<_>) =
-            listed.iter().partition(|node| is_current(&node.id));
-        let expected = current.iter().map(|node| match node.role.known() {
-            Some(Role::Manager) => Expected::id(&node.id).as_manager(),
-            _ => Expected::id(&node.id),
-        });
-        let expected = Vec::from_iter(expected);
+        let is_listed =
+            |local: &LocalState| listed.iter().any(|node| local.node.as_ref() == Some(&node.id));
+        let members = found.parts.iter().filter(|(_, part)| part.local().is_some_and(is_listed));
+        let members = members.filter(|(name, _)| !marks::gone(&cluster.files(name)).is_set());
+        let members = Vec::from_iter(members.map(|(name, _)| name.clone()));
         let step = context.events.step("", "waiting for the nodes");
-        step.end_with(swarm.wait_until_ready(&expected, scaled(RECONNECT_TIMEOUT), cancel).await)?;
-        for node in others {
+        let wait = NodeWait::new(cluster, &members, context.within(scaled(RECONNECT_TIMEOUT)));
+        step.end_with(wait.require_ready().await)?;
+        for node in listed.iter().filter(|node| !is_current(&node.id)) {
             if self.joining.iter().any(|(.., former)| former.as_ref() == Some(&node.id)) {
                 stale_nodes::remove(&swarm, node, cancel).await?;
             }

@@ -59,6 +59,8 @@ struct Host {
     since: Instant,
     /// The node on its disk.
     member: Option<Member>,
+    /// Until how many more starts of its engine its node is listed as down.
+    stuck_starts: usize,
     /// The state on the disk of an engine that is in no swarm.
     copy: Option<StateCopy>,
 }
@@ -152,10 +154,12 @@ impl FakeSwarms {
             is_on: false,
             since: now,
             member: None,
+            stuck_starts: 0,
             copy: None,
         });
         if own.is_on != is_on {
             (own.is_on, own.since) = (is_on, now);
+            own.stuck_starts = own.stuck_starts.saturating_sub(is_on.into());
             if let Some(member) = &mut own.member {
                 member.is_ready = false;
                 member.is_locked = member.is_manager && state.swarms[member.swarm].locks_managers();
@@ -167,6 +171,13 @@ impl FakeSwarms {
     /// Lets each new leader list a manager with a worker's hostname for some seconds, as real ones often do.
     pub fn mix_up_names(&self) {
         self.lock().mixes_up = true;
+    }
+
+    /// Lets the managers list the node of the machine `name` as down, until its engine has started so many times.
+    pub fn keep_down(&self, name: &str, starts: usize) {
+        for host in self.lock().hosts.values_mut().filter(|host| host.name == name) {
+            host.stuck_starts = starts;
+        }
     }
 
     /// Deletes a machine with its disk.

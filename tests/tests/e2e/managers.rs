@@ -8,12 +8,6 @@ use crate::seen::{
     Node, all_ready, container, containers, ids, nodes, nodes_in, until, until_within,
 };
 
-/// Time limit for a restarted manager to become reachable: 15 s on an idle host.
-const ENTERED: Duration = Duration::from_secs(240);
-
-/// Time limit for restarting three managers in sequence: 20 s each on a busy host.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(4 * 60);
-
 const THREE: [&str; 3] = ["manager1", "manager2", "manager3"];
 
 pub(crate) fn three_managers_survive_one() {
@@ -50,15 +44,9 @@ pub(crate) fn three_managers_survive_one() {
 
     lab.up("").succeeds();
     assert_eq!(ids(&all_ready(&lab, &THREE)), ids(&before));
-    until("all three managers heard again", || {
-        nodes(&lab)
-            .values()
-            .all(|node| node.manager.as_deref() != Some("unreachable"))
-            .then_some(())
-    });
-    // Managers restart in sequence, which keeps the quorum. An engine that was promoted just now may need over a minute.
-    lab.skep("machine restart").args(THREE).within(RESTART_TIMEOUT).succeeds();
-    assert_eq!(ids(&ready_soon(&lab, &THREE)), ids(&before));
+    // Managers restart in sequence, which keeps the quorum.
+    lab.skep("machine restart").args(THREE).succeeds();
+    assert_eq!(ids(&all_ready(&lab, &THREE)), ids(&before));
     a_locked_swarm_stays_alive(&lab);
     managers_are_removed_one_by_one(&lab);
     lab.finish();
@@ -110,30 +98,15 @@ fn previews_change_nothing(lab: &Lab) {
     assert!(all_ready(lab, &THREE).values().all(|node| node.manager.is_some()));
 }
 
-/// Waits until exactly these nodes are ready: a new leader takes some seconds to hear from all
-/// nodes.
-fn ready_soon(lab: &Lab, names: &[&str]) -> BTreeMap<String, Node> {
-    until("all nodes ready, and no others", || {
-        let ran = lab.skep("node ls --format json").ends();
-        let nodes = (ran.code == Some(0)).then(|| nodes_in(&ran))?;
-        let ready = nodes.values().all(|node| node.state == "ready");
-        (ready && nodes.keys().eq(names)).then_some(nodes)
-    })
-}
-
 /// Removes managers down to one, with a healthy swarm each time. The last one stays.
 fn managers_are_removed_one_by_one(lab: &Lab) {
-    // The second engine may not have noticed the loss, or may wait for the election of a leader:
-    // it is needed in both cases.
     lab.skep("machine stop manager3").succeeds();
-    lab.skep("machine stop manager2").exits(3).says("manager2");
-    until("a leader", || (lab.skep("node ls -q").ends().code == Some(0)).then_some(()));
     lab.skep("machine stop manager2").exits(3).says("leaves 1 of 3 managers");
     lab.skep("machine rm -y manager3").succeeds();
-    let two = ready_soon(lab, &["manager1", "manager2"]);
+    let two = all_ready(lab, &["manager1", "manager2"]);
     assert!(two.values().all(|node| node.manager.is_some()), "{two:?}");
     lab.skep("machine rm -y manager2").succeeds();
-    ready_soon(lab, &["manager1"]);
+    all_ready(lab, &["manager1"]);
     lab.skep("swarm status").succeeds();
     for (verb, text) in [
         ("machine rm -y manager1", "skep down --name"),
@@ -148,7 +121,7 @@ fn managers_are_removed_one_by_one(lab: &Lab) {
     lab.skep("machine rm -y manager1").exits(3).prints_nothing().says(text);
     // Following the advice keeps the swarm.
     lab.skep(text.trim_start_matches("skep ")).succeeds();
-    assert_eq!(ids(&ready_soon(lab, &["manager1"]))["manager1"], two["manager1"].id);
+    assert_eq!(ids(&all_ready(lab, &["manager1"]))["manager1"], two["manager1"].id);
     lab.skep("machine rm -y --force manager1").succeeds();
     assert_eq!(containers(lab).len(), 0);
 }
@@ -214,9 +187,7 @@ fn a_locked_swarm_stays_alive(lab: &Lab) {
         .exits(1)
         .says("invalid key provided");
     lab.skep("swarm unlock").args([one]).stdin(key.as_str()).succeeds();
-    until("the manager that was unlocked heard again", || {
-        (nodes(lab)[one].manager.as_deref() != Some("unreachable")).then_some(())
-    });
+    all_ready(lab, &THREE);
 
     let all: Vec<_> = THREE.iter().map(|name| container(lab, name)).collect();
     host::docker(["restart", "--time", "0"].into_iter().chain(all.iter().map(String::as_str)))
@@ -235,10 +206,8 @@ fn a_locked_swarm_stays_alive(lab: &Lab) {
         }
     }
     lab.skep("swarm unlock").stdin(key.as_str()).succeeds();
-    until("the managers with a leader", || {
-        (lab.skep("swarm status").ends().code == Some(0)).then_some(())
-    });
-    assert_eq!(ids(&ready_soon(lab, &THREE)), ids(&before));
+    lab.skep("swarm status").succeeds();
+    assert_eq!(ids(&all_ready(lab, &THREE)), ids(&before));
     assert!(lab.skep("service ls").succeeds().stdout.contains("kept"));
 
     lab.skep("swarm update --autolock=false").succeeds();
@@ -249,12 +218,8 @@ fn a_locked_swarm_stays_alive(lab: &Lab) {
     lab.skep("node promote").args(&others).succeeds();
     lab.skep("node demote").args([others[0]]).succeeds();
     lab.skep("node promote").args([others[0]]).succeeds();
-    // Engines may reconnect a demoted node as a manager when they restart.
-    until_within(ENTERED, "three managers again", || {
-        let heard = |node: &Node| matches!(node.manager.as_deref(), Some("leader" | "reachable"));
-        nodes(lab).values().all(heard).then_some(())
-    });
-    assert_eq!(ids(&ready_soon(lab, &THREE)), ids(&before));
+    assert!(nodes(lab).values().all(|node| node.manager.is_some()));
+    assert_eq!(ids(&all_ready(lab, &THREE)), ids(&before));
 }
 
 pub(crate) fn a_manager_that_lost_its_disk_is_replaced() {

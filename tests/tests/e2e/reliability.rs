@@ -123,10 +123,8 @@ fn a_demoted_node_can_stop_at_once(lab: &Lab) {
     inside(lab, "manager1", "docker node demote manager2").succeeds();
     lab.skep("machine stop manager2").succeeds();
     lab.skep("machine start manager2").succeeds();
-    until("manager2 is a worker", || {
-        let state = "docker info --format '{{.Swarm.LocalNodeState}} {{.Swarm.ControlAvailable}}'";
-        (inside(lab, "manager2", state).ends().text() == "active false").then_some(())
-    });
+    let state = "docker info --format '{{.Swarm.LocalNodeState}} {{.Swarm.ControlAvailable}}'";
+    assert_eq!(inside(lab, "manager2", state).succeeds().text(), "active false");
     lab.up("").succeeds();
     assert_eq!(all_ready(lab, &ALL[..2])["manager2"].manager, None);
 }

@@ -43,12 +43,14 @@ pub(crate) fn nodes_in(ran: &Ran) -> BTreeMap<String, Node> {
     nodes
 }
 
-/// Asserts that these nodes exist, and that all are ready.
+/// Asserts that these nodes exist, that all are ready, and that all managers are reachable.
 #[track_caller]
 pub(crate) fn all_ready(lab: &Lab, names: &[&str]) -> BTreeMap<String, Node> {
     let nodes = nodes(lab);
     assert_eq!(nodes.keys().collect::<Vec<_>>(), names, "{nodes:?}");
     assert!(nodes.values().all(|node| node.state == "ready"), "{nodes:?}");
+    let mut managers = nodes.values().filter_map(|node| node.manager.as_deref());
+    assert!(managers.all(|status| matches!(status, "leader" | "reachable")), "{nodes:?}");
     nodes
 }
 

@@ -17,6 +17,7 @@ use crate::{
     connect::engines::engine_release,
     state::{
         problems::{MachineProblem, find_problems},
+        readiness::Obstacle,
         survey::{ObservedSwarm, Part, Survey, query_timeout, survey_with},
     },
     swarms::SwarmConflict,
@@ -83,7 +84,9 @@ impl Status {
                     && machine.engine.is_ok()
                     && machine.ailments.is_empty()
                     && machine.other_swarm.is_none()
-                    && machine.node.as_ref().map_or(machine.role.is_none(), is_ready)
+                    && machine.node.as_ref().map_or(machine.role.is_none(), |node| {
+                        Obstacle::of_row(machine.membership, node).is_none()
+                    })
             })
     }
 }
@@ -121,7 +124,7 @@ pub async fn status(cluster: &Cluster, cancel: &CancellationToken) -> Result<Sta
         return Err(ClusterError::Cancelled);
     }
     // If two nodes have the same name, the ready one belongs to the machine.
-    nodes.sort_by_key(|node| !is_ready(node));
+    nodes.sort_by_key(|node| node.state != NodeState::Ready);
     let other = |machine: &MachineRecord| {
         let own = survey.swarm_of(&machine.name)?;
         main.is_some_and(|main| main != own).then(|| own.id.clone().unwrap_or_default())
@@ -212,10 +215,6 @@ fn place_of(nodes: &[NodeRow], machine: &MachineRecord, part: Option<&Part>) -> 
     let by_id = |own: &NodeId| nodes.iter().position(|node| node.id == *own);
     let by_name = || nodes.iter().position(|node| node.hostname == machine.name.as_str());
     machine.node.as_ref().and_then(by_id).or_else(by_name)
-}
-
-fn is_ready(node: &NodeRow) -> bool {
-    node.state == NodeState::Ready
 }
 
 /// Returns the machines of a cluster with their states, without querying the machines themselves.

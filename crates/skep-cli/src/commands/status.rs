@@ -13,6 +13,7 @@ use skep_cluster::{
     },
     state::{
         problems::MachineProblem,
+        readiness::Obstacle,
         status::{MachineStatus, Status, status as look},
         survey::survey,
     },
@@ -162,11 +163,10 @@ fn not_as_desired(
                 (None, _) => {
                     failure.causes.push(format!("{name} is not in the swarm").into());
                 }
-                (Some(node), _) if node.state != skep_swarm::NodeState::Ready => {
-                    let state = &node.state;
-                    failure.causes.push(format!("{name}: its node is {state}").into());
+                (Some(node), membership) => {
+                    let obstacle = Obstacle::of_row(membership, node);
+                    failure.causes.extend(obstacle.map(|one| format!("{name}: {one}").into()));
                 }
-                (Some(_), _) => {}
             }
         }
     }

@@ -145,7 +145,7 @@ impl Session<'_> {
         let context = self.context;
         let started = Instant::now();
         let loaded = self.load(Some(name), &self.of_deployments).await?;
-        let Some(cluster) = self.open_if_ready(name, &loaded).await else { return Ok(None) };
+        let Some(cluster) = self.open_if_deployable(name, &loaded).await else { return Ok(None) };
         if loaded.outline != *outline {
             return Ok(None);
         }
@@ -175,16 +175,16 @@ impl Session<'_> {
     }
 
     /// Returns the cluster if it belongs to the file, has its stacks, and all its nodes answer.
-    async fn open_if_ready(&self, name: &ClusterName, loaded: &Loaded) -> Option<Cluster> {
+    async fn open_if_deployable(&self, name: &ClusterName, loaded: &Loaded) -> Option<Cluster> {
         // A complete `up` meets each of these errors again, and repairs or reports it.
         let home = self.context.home().ok()?;
         let cluster = Cluster::open(&home, name).ok()?;
         let access = SwarmAccess::of_cluster(&cluster, &self.context.cancel).await.ok()?;
         let mut stacks = loaded.spec.stacks.iter().flatten();
-        let is_ready = find_other_origin(&home, name, loaded.file.path()).ok()?.is_none()
+        let is_deployable = find_other_origin(&home, name, loaded.file.path()).ok()?.is_none()
             && stacks.all(|project| cluster.record().stacks.contains(&project.stack))
             && access.list_unreached().iter().all(|node| cluster.machine_of(node).is_none());
-        is_ready.then_some(cluster)
+        is_deployable.then_some(cluster)
     }
 
     /// Waits for the services of a deployment, and reports those that fail.

@@ -87,6 +87,19 @@ pub fn unlock_nodes<'a>(
     )
 }
 
+/// As [`unlock_nodes`], for machines of a cluster. It also waits until their nodes are ready, if they have a quorum.
+pub fn unlock_machines<'a>(
+    cluster: &'a Cluster,
+    nodes: &[(Option<String>, Swarm)],
+    key: SecretString,
+    context: Context<'a>,
+) -> Change<'a, Vec<Result<Unlocked, SwarmError>>> {
+    Change::of_phase(
+        Executor::without_cluster(context).unlocking(cluster),
+        Operation::UnlockNodes { nodes: nodes.to_vec(), key },
+    )
+}
+
 fn change_swarm<'a, T: 'static>(
     swarm: &Swarm,
     phase: impl Into<Phase>,

@@ -334,7 +334,7 @@ async fn assemble_swarm(
         let new = found.filter(|step| !has_leader && template.is_none() && !steps.contains(step));
         announce_steps(&Vec::from_iter(new.map(|step| step.to_line().0)), context);
     };
-    let ready = membership.until_ready(&failures, dropped, announce, context.timeout);
+    let ready = membership.until_ready(&failures, dropped, announce);
     let (manager, engine) = membership.manager().unzip();
     match manager.and_then(|name| cluster.record().machine(name.as_str())) {
         None => ready.await?,

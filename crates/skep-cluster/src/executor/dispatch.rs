@@ -3,7 +3,7 @@
 use skep_access::{
     ClusterError,
     connect::answers::{self, Scope},
-    state::problems::set_clock,
+    state::{problems::set_clock, readiness::NodeWait},
 };
 use skep_data::volumes;
 use skep_deploy::images;
@@ -88,6 +88,12 @@ impl Run<'_> {
                     .map(drop)?)
             }),
             Operation::Revive { machine } => boxed(self.revive(machine)),
+            Operation::ReconnectNode { machine } => boxed(async move {
+                let step = context.events.step(machine, "waiting for its node");
+                step.end_with(
+                    NodeWait::new(&open()?, std::slice::from_ref(machine), context).repair().await,
+                )
+            }),
             Operation::Provision { machine } => boxed(async move {
                 maintenance::provision_machine(&open()?, machine, false, context).await
             }),

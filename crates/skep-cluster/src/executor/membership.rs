@@ -16,6 +16,7 @@ use skep_access::{
         first_manager::{Decision, Part, Seen, choose_swarm},
         participation::{is_on_its_way, membership_of},
         problems::set_clock,
+        readiness::NodeWait,
         stale_nodes::{former_nodes, orphaned_nodes},
         survey::ELECTION_TIMEOUT,
     },
@@ -28,8 +29,8 @@ use skep_model::{MachineName, Role};
 use skep_recovery::addresses;
 use skep_spec::ClusterSpec;
 use skep_swarm::{
-    Cause, Expected, JoinOptions, Joined, LocalNodeState, LocalState, Node, NodeId, NodeState,
-    NodeUpdate, Quorum, Swarm, SwarmError, Tokens, options::MANAGER_PORT,
+    Cause, JoinOptions, Joined, LocalNodeState, LocalState, Node, NodeId, NodeState, NodeUpdate,
+    Quorum, Swarm, SwarmError, Tokens, options::MANAGER_PORT,
 };
 use tokio::sync::watch;
 
@@ -275,7 +276,6 @@ impl<'a> Membership<'a> {
         failed: &[MachineFailure],
         dropped: &[NodeId],
         on_stale: impl FnOnce(Vec<MachineName>),
-        timeout: Duration,
     ) -> Result<(), ClusterError> {
         let JoinState::Ready(entry) = self.standing.borrow().clone() else { return Ok(()) };
         let swarm = Swarm::new(&entry.engine);
@@ -283,13 +283,8 @@ impl<'a> Membership<'a> {
         let expected: Vec<_> = machines
             .filter(|machine| machine.role.and(self.role_of(machine, &self.progress())).is_some())
             .filter(|machine| !failed.iter().any(|failure| failure.machine == machine.name))
-            .map(|machine| match (self.progress().arrivals.get(&machine.name), &machine.node) {
-                // It may still be listed with the name that it was saved with.
-                (Some(Arrival::Resumed), Some(node)) => Expected::id(node),
-                _ => Expected::host(machine.name.as_str()),
-            })
+            .map(|machine| machine.name.clone())
             .collect();
-        // Before the wait, because a machine's old node counts as its new one until it is marked as down.
         let record = self.cluster.record();
         let (_, selves) = self.members();
         let nodes = swarm.nodes(self.context.cancel).await?;
@@ -307,9 +302,8 @@ impl<'a> Membership<'a> {
             self.cluster.forget_node(&swarm, node, self.context).await;
         }
         let step = self.context.events.step("", "waiting for all nodes to be ready");
-        let waited = swarm.wait_until_ready(&expected, timeout, self.context.cancel).await;
-        step.end_with(waited)?;
-        Ok(())
+        let wait = NodeWait::new(self.cluster, &expected, self.context);
+        step.end_with(wait.require_ready().await).map(drop)
     }
 
     /// Returns the machines that have just become nodes, in the record's order.

@@ -264,6 +264,7 @@ impl Executor<'_> {
             }
             Operation::AwaitTasks(_)
             | Operation::AwaitLogin { .. }
+            | Operation::ReconnectNode { .. }
             | Operation::AwaitServices { .. }
             | Operation::RenewStoreCertificates { .. }
             | Operation::PrepareGuestSystem(_)

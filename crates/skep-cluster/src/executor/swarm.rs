@@ -17,7 +17,7 @@ use skep_swarm::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::Run;
+use super::{Run, readiness::await_swarm};
 use crate::operation::{JoinRequest, Operation};
 
 /// The result of a swarm's initialization.
@@ -110,7 +110,14 @@ impl Run<'_> {
         for (_, swarm) in nodes {
             each.push(swarm.unlock(key, scaled(UNLOCK_TIMEOUT), self.executor.context.cancel));
         }
-        Ok(join_all(each).await)
+        let results = join_all(each).await;
+        let accepted = nodes.iter().zip(&results).filter(|(_, result)| result.is_ok());
+        let names = Vec::from_iter(accepted.filter_map(|((name, _), _)| name.clone()));
+        if let Some(cluster) = self.executor.unlocked.filter(|_| !names.is_empty()) {
+            await_swarm(cluster, &cluster.machine_names(&names)?, &[], self.executor.context)
+                .await?;
+        }
+        Ok(results)
     }
 
     /// Returns whether the swarm locks its managers from now on.

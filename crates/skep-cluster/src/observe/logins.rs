@@ -1,10 +1,12 @@
-//! What logins to the running machines of a cluster show: wrong clocks, and machines that only this host cannot reach.
+//! What logins to the running machines of a cluster show: wrong clocks, stuck nodes, and machines that only this host
+//! cannot reach.
 
 use futures_util::future::join_all;
 use skep_access::{
     Cluster, ClusterError, ClusterRecord, MachineRecord,
     state::{
         problems::{MachineProblem, find_problems},
+        readiness::is_stuck,
         survey::{Part, Survey, query_timeout},
     },
 };
@@ -21,6 +23,8 @@ pub(crate) struct Logins {
     pub(crate) wrong_clocks: Vec<MachineName>,
     /// Machines that accept no login, but whose nodes are ready. A restart would stop tasks that work.
     pub(crate) failing: Vec<MachineName>,
+    /// Machines whose nodes are connected, and still listed as down.
+    pub(crate) stuck: Vec<MachineName>,
 }
 
 impl Logins {
@@ -63,11 +67,13 @@ impl Logins {
                         timeout(query_timeout(record), cluster.guest(machine, cancel)).await,
                         Ok(Ok(_))
                     );
-                (&machine.name, has_wrong_clock, is_failing)
+                let is_stuck = is_stuck(cluster, survey, &machine.name, cancel).await;
+                (&machine.name, has_wrong_clock, is_failing, is_stuck)
             });
         }
         let mut logins = Self::default();
-        for (name, has_wrong_clock, is_failing) in join_all(checks).await {
+        for (name, has_wrong_clock, is_failing, is_stuck) in join_all(checks).await {
+            logins.stuck.extend(is_stuck.then(|| name.clone()));
             logins.wrong_clocks.extend(has_wrong_clock.then(|| name.clone()));
             logins.failing.extend(is_failing.then(|| name.clone()));
         }

@@ -1,5 +1,6 @@
 //! What each operation shows in a plan, and what the executor must do before it runs.
 
+use skep_access::state::readiness::describe_reconnection;
 use skep_lifecycle::{
     guard::Loss,
     machines::{switch::Power, switch_all::StandbyMode},
@@ -141,6 +142,11 @@ impl Operation {
             Self::Revive { machine } => {
                 Description::from(Step::Revive { machine: machine.clone() })
                     .for_machine(machine, Locks::Machines)
+            }
+            // It needs more than the guard does, and at a later time: all managers, right before the restart of one.
+            Self::ReconnectNode { machine } => {
+                step(describe_reconnection(machine), "its node is connected, but down")
+                    .for_machine(machine, Locks::Quorum)
             }
             Self::Provision { machine } => {
                 step(format!("~ provision {machine}"), MAY_RESTART).restarting(machine)

@@ -96,6 +96,7 @@ impl Operation {
             Self::BackUpSwarm { manager: machine, .. }
             | Self::AwaitLogin { machine }
             | Self::Revive { machine }
+            | Self::ReconnectNode { machine }
             | Self::Provision { machine }
             | Self::UpgradeEngine { machine }
             | Self::ConfigureEngine { machine, .. }

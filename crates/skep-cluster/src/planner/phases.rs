@@ -1,7 +1,7 @@
 //! The operations for the steps of a plan, and their order.
 //!
 //! ```text
-//!  for the machines:  clocks ─► silent engines ─► hosts ─► assembly: create, start, join
+//!  for the machines:  clocks ─► stuck nodes ─► silent engines ─► hosts ─► assembly: create, start, join
 //!  for the swarm:     certificates ─► mounts ─► scripts ─► engine settings ─► roles, sizes, labels, registry, images
 //!                     ─► stacks ─► services run ─► demotions ─► removals ─► services still run
 //! ```
@@ -173,6 +173,15 @@ impl<'a> Phases<'a> {
             .map(|machine| Operation::SetClock { machine })
     }
 
+    fn reconnect_nodes(&self) -> impl Iterator<Item = Operation> {
+        self.observed
+            .logins
+            .stuck
+            .iter()
+            .cloned()
+            .map(|machine| Operation::ReconnectNode { machine })
+    }
+
     fn await_logins(&self) -> impl Iterator<Item = Operation> {
         self.observed
             .logins
@@ -185,6 +194,7 @@ impl<'a> Phases<'a> {
     /// Returns the operations on machines that have no [`Step`].
     pub(super) fn list_additional(&self) -> Vec<Operation> {
         self.set_clocks()
+            .chain(self.reconnect_nodes())
             .chain(self.await_logins())
             .chain(self.remount_machines(&self.observed.target))
             .collect()
@@ -205,7 +215,10 @@ impl<'a> Phases<'a> {
         name: &ClusterName,
         assembles: bool,
     ) -> Result<Vec<Phase>, ClusterError> {
-        let mut phases = vec![Phase::new(Order::Parallel, self.set_clocks())];
+        let mut phases = vec![
+            Phase::new(Order::Parallel, self.set_clocks()),
+            Phase::new(Order::Sequence, self.reconnect_nodes()),
+        ];
         let renewals = self.renewals.iter().cloned();
         if !assembles {
             let renewals =

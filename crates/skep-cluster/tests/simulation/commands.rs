@@ -205,9 +205,15 @@ impl Player {
                 docker(cluster, machine, change, context.cancel).await
             }
             Command::Damage { damage, .. } => {
+                let swarms = &self.bench.world.swarms;
                 self.bench.world.damage(machine, |guest| match damage {
                     Damage::CrashedEngine => guest.has_crashed_engine = true,
                     Damage::WrongClock => guest.clock_lag = 3600,
+                    Damage::StuckNode(starts) => swarms.keep_down(machine.as_str(), starts),
+                    Damage::CutOff(is_cut_off) => {
+                        guest.is_cut_off = is_cut_off;
+                        swarms.keep_down(machine.as_str(), if is_cut_off { usize::MAX } else { 0 });
+                    }
                 });
                 Ok(())
             }
@@ -241,7 +247,10 @@ impl Player {
             }
             SwarmCommand::Unlock => {
                 let key = self.unlock_key.borrow().clone();
-                runner.execute(change::unlock_nodes(&[(None, swarm)], key, context)).await
+                let name = cluster.record().machines[0].name.to_string();
+                runner
+                    .execute(change::unlock_machines(cluster, &[(Some(name), swarm)], key, context))
+                    .await
             }
             SwarmCommand::RemoveServices => {
                 let services = Services::new(swarm.engine()).list(cancel).await?;

@@ -146,6 +146,8 @@ fn scripts() -> Vec<Vec<Event>> {
             Command::Damage { machine: 1, damage: Damage::CrashedEngine }.into(),
             Command::Edit(Edit::Nothing).into(),
             Command::Edit(Edit::Nothing).with(Fault::Pause(1, Duration::from_secs(70))),
+            Command::Damage { machine: 1, damage: Damage::StuckNode(1) }.into(),
+            Command::Edit(Edit::Nothing).into(),
             Snapshot(SnapshotCommand::Save).into(),
             Snapshot(SnapshotCommand::Restore).into(),
             Snapshot(SnapshotCommand::Remove).into(),

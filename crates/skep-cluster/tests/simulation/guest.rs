@@ -27,6 +27,7 @@ pub(crate) struct Guest {
     /// The process ID of the engine.
     process: usize,
     pub(crate) has_crashed_engine: bool,
+    pub(crate) is_cut_off: bool,
     pub(crate) has_image: bool,
     pub(crate) has_full_disk: bool,
     pub(crate) volumes: Volumes,
@@ -84,6 +85,7 @@ impl Guest {
 
             "checking the running engine" => output.stdout = self.process.to_string(),
             "checking when the engine started" => output.stdout = restart.into(),
+            "looking for a connection to the managers" => output.code = self.is_cut_off.into(),
             "looking for the engine" => output.code = self.has_crashed_engine.into(),
             "restarting the engine" | "upgrading docker" => output.restarts_engine = true,
             "reading /etc/docker/daemon.json" => output.stdout.clone_from(&self.daemon_json),

@@ -178,6 +178,10 @@ pub(crate) enum DataCommand {
 pub(crate) enum Damage {
     CrashedEngine,
     WrongClock,
+    /// Its node is connected, but listed as down until its engine has started so many times.
+    StuckNode(usize),
+    /// Its node is down, because it cannot reach the managers.
+    CutOff(bool),
 }
 
 /// A fault before or during a command.

@@ -31,6 +31,8 @@ pub(crate) struct Before {
     services: Vec<String>,
     /// The services and secrets of a swarm that works.
     objects: Vec<String>,
+    /// The running nodes that are not ready.
+    unready: Vec<String>,
 }
 
 impl Before {
@@ -47,7 +49,14 @@ impl Before {
         let mut names = disks.values().flatten().filter_map(|disk| world.name_of(disk));
         let has_pending_demotion = names.any(|name| !remaining.contains(&name.to_string()));
         let objects = swarms.list_objects();
-        Self { managers: swarms.managers(), disks, has_pending_demotion, services, objects }
+        Self {
+            managers: swarms.managers(),
+            disks,
+            has_pending_demotion,
+            services,
+            objects,
+            unready: swarms.list_unready(),
+        }
     }
 
     pub(crate) fn check_event(
@@ -81,6 +90,13 @@ impl Before {
             self.check_objects(world)?;
         }
         let is_complete = matches!(outcome, Some(Ok(())));
+        if is_complete && event.fault.is_none() && promises_ready_nodes(&event.command) {
+            let mut unready = world.swarms.list_unready();
+            unready.retain(|name| !self.unready.contains(name));
+            if !unready.is_empty() {
+                return Err(format!("has ended before {unready:?} are ready"));
+            }
+        }
         for command in event.commands() {
             match command {
                 Command::Down => excuses.is_abandoned = !is_complete,
@@ -148,6 +164,13 @@ fn ends_swarm(command: &Command) -> bool {
             | Command::Data(DataCommand::Restore)
             | Command::Leave { force: true, .. }
             | Command::Docker { change: Change::Leave, .. }
+    )
+}
+
+fn promises_ready_nodes(command: &Command) -> bool {
+    !matches!(
+        command,
+        Command::Docker { .. } | Command::Damage { .. } | Command::Power { power: Power::Cut, .. }
     )
 }
 

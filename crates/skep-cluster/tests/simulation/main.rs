@@ -23,6 +23,7 @@ mod manager_files;
 mod planned;
 mod player;
 mod random;
+mod readiness;
 mod regressions;
 mod repair;
 mod sizes;

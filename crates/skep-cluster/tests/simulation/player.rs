@@ -43,6 +43,10 @@ pub(crate) struct Played {
     pub(crate) operations: BTreeSet<String>,
     /// The events whose commands have failed, with their errors.
     pub(crate) errors: Vec<String>,
+    /// The warnings before the repair, each after its subject.
+    pub(crate) warnings: Vec<String>,
+    /// The running nodes that are not ready then.
+    pub(crate) unready: Vec<String>,
     /// The kills and missed queries that came before the end of their commands.
     pub(crate) hits: usize,
     /// The volumes of the nodes before the repair, as `NODE:NAME`.
@@ -68,6 +72,7 @@ pub(crate) struct Player {
     /// How a plan has differed from its execution.
     pub(crate) wrong_plan: Cell<Option<String>>,
     pub(crate) played: RefCell<Played>,
+    warnings: Arc<Mutex<Vec<String>>>,
     events: Events,
     is_loud: bool,
 }
@@ -102,6 +107,8 @@ pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<Played, Str
         }
     }
     player.say("## end");
+    player.played.borrow_mut().warnings = player.warnings.lock().unwrap().clone();
+    player.played.borrow_mut().unready = world.swarms.list_unready();
     let systems =
         world.driver.machines().into_iter().filter_map(|(id, ..)| world.driver.system(&id));
     let nodes = world.swarms.node_specs().into_values();
@@ -122,13 +129,16 @@ impl Player {
     fn new(is_loud: bool) -> Self {
         let announced = Arc::<Mutex<Vec<String>>>::default();
         let (steps, start) = (announced.clone(), tokio::time::Instant::now());
+        let warnings = Arc::<Mutex<Vec<String>>>::default();
+        let warned = warnings.clone();
         let bench = Bench::new();
         let world = Arc::downgrade(&bench.world);
         let events = Events::new(move |event| {
             if is_loud {
                 eprintln!("{:?} {event:?}", start.elapsed());
             }
-            let skep_model::Event::Warning { text, .. } = &event else { return };
+            let skep_model::Event::Warning { subject, text, .. } = &event else { return };
+            warned.lock().unwrap().push(format!("{subject}: {text}"));
             world.upgrade().unwrap().with_ledger(|ledger| ledger.note_told(text));
             if let Some(lines) = text.strip_prefix("the plan has changed:\n") {
                 steps.lock().unwrap().extend(lines.lines().map(|line| line.trim().to_owned()));
@@ -140,6 +150,7 @@ impl Player {
             driver: Cell::new(DriverKind::Container),
             unlock_key: RefCell::default(),
             announced,
+            warnings,
             condemned: RefCell::default(),
             left_drained: RefCell::default(),
             wrong_plan: Cell::default(),

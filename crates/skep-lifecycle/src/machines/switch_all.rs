@@ -2,18 +2,14 @@
 //!
 //! This does not protect the quorum, because all machines stop and start together.
 
-use std::time::Duration;
-
 use skep_access::{
     Cluster, ClusterError, ClusterRecord, MachineRecord,
-    state::{status::states, survey::survey},
+    state::{readiness::NodeWait, status::states, survey::Survey},
     store::{locks, marks},
 };
-use skep_context::{Context, deadline_after, scaled};
-use skep_guest::Guest;
+use skep_context::Context;
 use skep_machine::MachineId;
-use skep_model::{Advice, Events, MachineState, Reason, Role};
-use skep_swarm::{Expected, LocalNodeState};
+use skep_model::{Advice, MachineState};
 
 use crate::{
     guard::survey_after_role_changes,
@@ -25,15 +21,6 @@ use crate::{
         switch::{Power, all_at_once, check_node, run_as_step, switch_power},
     },
 };
-
-/// Interval between queries for a manager.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Timeout for the first manager, before all machines are queried.
-const FIRST_MANAGER_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Time to wait for all nodes, before checking which machines are nodes.
-const NODES_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How a cluster is put on standby.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -161,58 +148,18 @@ pub async fn start_all(cluster: &Cluster, context: Context<'_>) -> Result<bool, 
     Ok(rested)
 }
 
-/// Waits for the nodes of the swarm. Only checks which machines are nodes if that takes long,
-/// because the check needs a login to each machine.
+/// Waits for the nodes of all machines that are still in the swarm.
 async fn members_ready(cluster: &Cluster, context: Context<'_>) -> Result<(), ClusterError> {
     let gone = list_gone(cluster)?;
-    let is_member =
-        |machine: &&MachineRecord| machine.role.is_some() && !gone.contains(&machine.name);
-    let machines = cluster.record().machines.iter().filter(is_member);
-    let expected = |machine: &MachineRecord| Expected::host(machine.name.as_str());
-    let all: Vec<_> = machines.clone().map(expected).collect();
-    let first = context.timeout.min(scaled(NODES_TIMEOUT));
-    let late = match wait_for_swarm(cluster, &all, context.within(first)).await {
-        Err(error) if !error.is_cancelled() && context.timeout > first => error,
-        ended => return ended,
-    };
-    let found = survey(cluster, context.cancel).await?;
-    let has_left = |machine: &&MachineRecord| {
-        let local = found.local(&machine.name);
-        local.is_some_and(|local| local.state == LocalNodeState::Inactive)
-    };
-    let (left, members): (Vec<_>, Vec<_>) = machines.partition(has_left);
-    if members.is_empty() {
-        return Err(late);
+    let members = cluster.record().machines.iter().filter(|machine| machine.role.is_some());
+    let members =
+        Vec::from_iter(members.map(|one| one.name.clone()).filter(|name| !gone.contains(name)));
+    let waited = NodeWait::new(cluster, &members, context).require_members().await;
+    if !waited.as_ref().is_ok_and(Survey::has_leader) {
+        // If no machine is a manager, this error says why, for example that they are locked.
+        cluster.manager(context.cancel).await?;
     }
-    for machine in left {
-        let advice = Advice::JoinAgain(cluster.record().name.clone());
-        context.events.warn(&machine.name, Reason::new("it is no longer in a swarm", advice));
-    }
-    let members: Vec<_> = members.into_iter().map(expected).collect();
-    wait_for_swarm(cluster, &members, context.within(context.timeout.saturating_sub(first))).await
-}
-
-/// Waits until a manager responds, and then for the nodes.
-async fn wait_for_swarm(
-    cluster: &Cluster,
-    nodes: &[Expected],
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    let end = deadline_after(context.timeout);
-    let cancel = context.cancel;
-    // A machine that has just resumed rejects logins for a moment. Waiting for one manager avoids
-    // queries to all others: each login to an emulated machine takes a second.
-    let mut machines = cluster.record().machines.iter();
-    let manager = machines.find(|machine| machine.role == Some(Role::Manager));
-    if let Some(Ok(access)) = manager.map(|manager| cluster.access(manager)) {
-        let events = &Events::none();
-        let timeout = context.timeout.min(scaled(FIRST_MANAGER_TIMEOUT));
-        let let_in = Guest::wait(&access, Context { events, timeout, ..context }).await;
-        if let_in.is_err() && cancel.is_cancelled() {
-            return Err(ClusterError::Cancelled);
-        }
-    }
-    cluster.wait_until_ready(nodes, POLL_INTERVAL, end, cancel).await
+    waited.map(drop)
 }
 
 /// Earlier name of [`StandbyMode`].

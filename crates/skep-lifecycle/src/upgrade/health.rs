@@ -1,4 +1,4 @@
-//! Whether a swarm can spare a node, and whether that node is back.
+//! Whether a swarm can spare a node, and the key that the node needs to return.
 
 use std::{ops::ControlFlow, time::Duration};
 
@@ -6,66 +6,49 @@ use secrecy::SecretString;
 use skep_access::{
     Cluster, ClusterError,
     error::UpgradeError,
-    state::survey::{ELECTION_TIMEOUT, Survey},
+    state::{
+        readiness::Obstacle,
+        survey::{ELECTION_TIMEOUT, Survey},
+    },
 };
 use skep_context::{Context, deadline_after, poll_for, scaled};
 use skep_model::MachineName;
-use skep_swarm::{LocalNodeState, NodeState, Swarm};
+use skep_swarm::{LocalNodeState, Swarm};
 
 use crate::guard::survey_after_role_changes;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The nodes that must be ready.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Required {
-    /// Before a restart.
-    NodeAndManagers,
-    /// Afterwards: the loss of another manager must not restart this one again.
-    Node,
-}
-
-/// Returns why a machine's node or a manager of its swarm is not ready. The list of nodes is some seconds behind, so the
-/// engines themselves must agree.
+/// Returns why a machine's node or a manager of its swarm is not ready.
 pub(super) fn find_obstacle(
     cluster: &Cluster,
     survey: &Survey,
     machine: &MachineName,
-    required: Required,
 ) -> Option<String> {
-    let Some(local) = survey.local(machine) else {
-        return Some(format!("the engine of {machine} does not respond"));
-    };
-    match (local.state, survey.node_of(machine)) {
-        (LocalNodeState::Inactive, _) => return None,
-        (LocalNodeState::Active, Some(node)) if node.state == NodeState::Ready => {}
-        (LocalNodeState::Locked, _) => return Some(format!("{machine} is locked")),
-        (LocalNodeState::Error, _) => {
-            return Some(format!("the node of {machine} has failed: {}", local.problem()));
-        }
-        _ => return Some(format!("no manager lists {machine} as ready")),
+    match Obstacle::find(survey, machine) {
+        Some(Obstacle::Outside) => return None,
+        Some(obstacle) => return Some(format!("{machine}: {obstacle}")),
+        None => {}
     }
-    let mut managers = survey.swarm_of(machine)?.nodes.iter().flatten().filter(|node| {
-        node.manager.is_some()
-            && (required == Required::NodeAndManagers || local.node.as_ref() == Some(&node.id))
-    });
-    let missing = managers.find(|node| {
-        let is_silent = |name| {
-            survey.local(name).is_none_or(|local| {
-                !local.answers_for_swarm() || local.node.as_ref() != Some(&node.id)
-            })
+    let mut managers =
+        survey.swarm_of(machine)?.nodes.iter().flatten().filter(|node| node.manager.is_some());
+    managers.find_map(|node| {
+        let obstacle = match cluster.machine_of(node) {
+            _ if !node.is_reachable_manager() => Obstacle::Unreachable,
+            // The machine has joined again, and the list does not show yet that its former node is lost.
+            Some(own) if survey.node_of(&own.name).is_some_and(|now| now.id != node.id) => {
+                Obstacle::Unreachable
+            }
+            own => Obstacle::find(survey, &own?.name)?,
         };
-        !node.is_reachable_manager()
-            || cluster.machine_of(node).is_some_and(|own| is_silent(&own.name))
-    });
-    missing.map(|node| format!("manager {} is unreachable", node.called()))
+        Some(format!("manager {}: {obstacle}", node.called()))
+    })
 }
 
 /// Waits until a machine has no obstacle, and returns the survey that shows it.
 pub(super) async fn await_ready(
     cluster: &Cluster,
     machine: &MachineName,
-    required: Required,
     context: Context<'_>,
 ) -> Result<Survey, ClusterError> {
     let polled = poll_for(
@@ -78,7 +61,7 @@ pub(super) async fn await_ready(
                 survey_after_role_changes(cluster, std::slice::from_ref(machine), context.cancel)
                     .await?;
             let changing = changing.first().map(|name| format!("the role of {name} is changing"));
-            match changing.or_else(|| find_obstacle(cluster, &survey, machine, required)) {
+            match changing.or_else(|| find_obstacle(cluster, &survey, machine)) {
                 None => Ok(ControlFlow::Break(survey)),
                 Some(reason) if survey.locked().is_empty() => Ok(ControlFlow::Continue(reason)),
                 Some(reason) => Err(ClusterError::from(UpgradeError::NotReady { reason })),

@@ -7,10 +7,12 @@ use serde::Serialize;
 use skep_access::{
     Cluster, ClusterError, MachineRecord,
     error::{UpgradeError, with_causes},
+    state::readiness::NodeWait,
+    state::survey::ELECTION_TIMEOUT,
     state::survey::{Survey, survey},
     store::marks::{self, BeforeUpgrade},
 };
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_data::volumes::read_machine;
 use skep_guest::Command;
 use skep_model::{EngineVersion, MachineName, MachineState, Role};
@@ -20,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     evacuation::Evacuation,
-    health::{Required, await_ready, read_unlock_key, unlock_node},
+    health::{await_ready, read_unlock_key, unlock_node},
     requests::{RequestCount, RequestCounter},
     systems::{SystemVersion, install_system, read_guest_system},
 };
@@ -108,7 +110,7 @@ impl NodeUpgrade {
         let is_out = is_resumed
             && found.local(name).is_none_or(|local| local.state != LocalNodeState::Active);
         if !is_out {
-            found = await_ready(cluster, name, Required::NodeAndManagers, context)
+            found = await_ready(cluster, name, context)
                 .await
                 .map_err(|error| self.stopped_by(&error))?;
         }
@@ -323,8 +325,11 @@ impl Attempt {
         let name = &machine.name;
         unlock_node(cluster, name, self.unlock_key.as_ref(), context).await?;
         let step = context.events.step(name, "waiting for its node");
+        // Only its own node counts: the loss of another manager must not restart this one again.
+        let awaited = Vec::from_iter(self.before.is_node.then(|| name.clone()));
+        let limited = context.within(2 * scaled(ELECTION_TIMEOUT));
         let found =
-            step.end_with(Box::pin(await_ready(cluster, name, Required::Node, context)).await)?;
+            step.end_with(NodeWait::new(cluster, &awaited, limited).require_members().await)?;
         let version = read_version(&found, name)?;
         let is_node = found.node_of(name).is_some();
         if to.engine.is_some_and(|expected| expected != version) {

@@ -17,7 +17,7 @@ use skep_swarm::Node;
 
 use super::{
     evacuation::Evacuation,
-    health::{Required, find_obstacle},
+    health::find_obstacle,
     image_store::check_image_store,
     node::{NodeUpgrade, find_node, read_version},
     packages::HostPackages,
@@ -62,9 +62,7 @@ pub async fn plan_upgrades(
             }
             System::Skep | System::Found => {}
         }
-        if let Some(reason) =
-            find_obstacle(cluster, survey, &machine.name, Required::NodeAndManagers)
-                .filter(|_| !is_resumed)
+        if let Some(reason) = find_obstacle(cluster, survey, &machine.name).filter(|_| !is_resumed)
         {
             return Err(UpgradeError::NotReady { reason }.into());
         }

@@ -92,6 +92,27 @@ impl FakeSwarms {
         })
     }
 
+    /// The machines that run in a swarm with a quorum, and whose nodes are not ready yet or are changing their roles.
+    pub fn list_unready(&self) -> Vec<String> {
+        let mut state = self.lock();
+        state.settle();
+        let mut unready = Vec::new();
+        for cluster in &state.swarms {
+            let members = cluster.nodes.iter().filter(|node| node.is_member);
+            let has_quorum =
+                2 * members.clone().filter(|node| state.votes(node)).count() > members.count();
+            for node in cluster.nodes.iter().filter(|node| has_quorum && state.runs(node)) {
+                let own = state.hosts[&node.host].member.as_ref();
+                let is_ready = cluster.leader.is_some()
+                    && !state.is_down(node)
+                    && node.is_member == node.is_meant_to_manage()
+                    && own.is_some_and(|own| own.is_ready && own.is_manager == node.is_member);
+                unready.extend((!is_ready).then(|| node.hostname.clone()));
+            }
+        }
+        unready
+    }
+
     /// Whether any swarm has a leader.
     pub fn has_leader(&self) -> bool {
         let mut state = self.lock();

@@ -32,6 +32,7 @@ impl State {
     /// Whether the managers have noticed that a node's engine is off.
     pub(super) fn is_down(&self, node: &Node) -> bool {
         self.off_for(node).is_some_and(|off| off >= HEARTBEAT_TIMEOUT)
+            || self.hosts.get(&node.host).is_some_and(|host| host.stuck_starts > 0)
     }
 
     /// The worker that a new leader takes a manager for.

@@ -176,6 +176,9 @@ pub fn to_json(Preview { plan, additional, unhealthy, .. }: &Preview) -> serde_j
             Operation::AwaitLogin { machine } => {
                 json!({ "step": "await-login", "machine": machine })
             }
+            Operation::ReconnectNode { machine } => {
+                json!({ "step": "reconnect-node", "machine": machine })
+            }
             Operation::CopyImage { image, to, .. } => {
                 json!({ "step": "copy-image", "image": image, "machines": to })
             }
@@ -192,7 +195,10 @@ pub fn to_json(Preview { plan, additional, unhealthy, .. }: &Preview) -> serde_j
             _ => json!({ "step": "other" }),
         };
         let (line, consequence) = operation.steps().pop().unwrap_or_default();
-        value["cost"] = json!(if matches!(operation, Operation::Remount { .. }) {
+        value["cost"] = json!(if matches!(
+            operation,
+            Operation::Remount { .. } | Operation::ReconnectNode { .. }
+        ) {
             Cost::Tasks
         } else {
             Cost::Nothing

@@ -8,6 +8,8 @@ use super::{escape_first_line, palette::Palette, plain};
 /// The line for an event; empty if docker-machine prints none. For advice, see [`super::append_advice`].
 pub fn event_line(event: &Event) -> String {
     match event {
+        // Scripts read these lines, and docker-machine knows no swarm.
+        Event::Started { step, .. } if step == "waiting for the swarm" => String::new(),
         Event::Started { subject, step, .. } => {
             let who = match escape_first_line(subject) {
                 subject if subject.is_empty() => subject,

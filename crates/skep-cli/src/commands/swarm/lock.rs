@@ -1,7 +1,7 @@
 //! `skep swarm unlock` and `unlock-key`.
 
 use secrecy::{ExposeSecret as _, SecretString};
-use skep_cluster::{change, state::survey::survey};
+use skep_cluster::{Cluster, change, state::survey::survey};
 use skep_swarm::{Cause, LocalNodeState, Swarm, SwarmError, Unlocked};
 
 use super::connect_member;
@@ -55,10 +55,15 @@ pub(super) async fn unlock_nodes(
     names: &[String],
     dry: DryRun,
 ) -> Result<(), Failure> {
-    let targets = locked_nodes(context, names).await?;
+    let is_engine = context.global.engine.is_some() && names.is_empty();
+    let cluster = if is_engine { None } else { Some(super::cluster_of(context, names)?) };
+    let targets = locked_nodes(context, cluster.as_ref(), names).await?;
     // As docker does: do not prompt for an unneeded key.
     let key = if dry.dry_run { SecretString::default() } else { read_key(context).await? };
-    let unlock = change::unlock_nodes(&targets, key, context.operation());
+    let unlock = match &cluster {
+        Some(cluster) => change::unlock_machines(cluster, &targets, key, context.operation()),
+        None => change::unlock_nodes(&targets, key, context.operation()),
+    };
     let Some(ended) = dry_run::execute(context, dry, unlock).await? else { return Ok(()) };
     let (mut failed, mut waiting) = (Vec::new(), false);
     let of = targets.len();
@@ -114,19 +119,22 @@ fn combine_failures(failed: Vec<(Option<String>, SwarmError)>, of: usize) -> Res
 }
 
 /// The locked nodes to unlock.
-async fn locked_nodes(context: &Context, names: &[String]) -> Result<Vec<Target>, Failure> {
-    if context.global.engine.is_some() && names.is_empty() {
+async fn locked_nodes(
+    context: &Context,
+    cluster: Option<&Cluster>,
+    names: &[String],
+) -> Result<Vec<Target>, Failure> {
+    let Some(cluster) = cluster else {
         let swarm = Swarm::new(&context.manager().await?);
         return match swarm.local(&context.cancel).await?.state {
             LocalNodeState::Locked => Ok(vec![(None, swarm)]),
             state => Err(not_locked("", state)),
         };
-    }
-    let cluster = super::cluster_of(context, names)?;
+    };
     let mut targets = Vec::new();
     if !names.is_empty() {
         for name in names {
-            let swarm = connect_member(context, &cluster, cluster.machine(name)?).await?;
+            let swarm = connect_member(context, cluster, cluster.machine(name)?).await?;
             match swarm.local(&context.cancel).await?.state {
                 LocalNodeState::Locked => targets.push((Some(name.clone()), swarm)),
                 // Unlocked nodes do not prevent unlocking others.
@@ -141,7 +149,7 @@ async fn locked_nodes(context: &Context, names: &[String]) -> Result<Vec<Target>
         }
         return Ok(targets);
     }
-    let found = survey(&cluster, &context.cancel).await?;
+    let found = survey(cluster, &context.cancel).await?;
     for name in found.locked() {
         if let Some(engine) = found.engine(&name) {
             targets.push((Some(name.to_string()), Swarm::new(engine)));
