@@ -39,6 +39,8 @@ pub(crate) struct Ledger {
     expendable: BTreeSet<String>,
     /// Whether the user or the host has done something after which Swarm moves a service that has no pin.
     pub(crate) may_drift: bool,
+    /// Whether the current command has announced a restoration, before which tasks can still start on the newest data.
+    pub(crate) is_restoring: bool,
     pub(crate) violation: Option<String>,
 }
 
@@ -53,6 +55,7 @@ struct Newest {
 impl Ledger {
     /// Notes a step or a warning that the user has read.
     pub(crate) fn note_told(&mut self, text: &str) {
+        self.is_restoring |= text.starts_with("~ restore volume ");
         for (volume, newest) in self.newest.iter_mut().filter(|(name, _)| text.contains(*name)) {
             newest.may_be_left |=
                 ANNOUNCEMENTS.iter().any(|one| text.contains(&one.replace('#', volume)));
@@ -96,7 +99,7 @@ impl Ledger {
                 ));
             }
             // The task that runs while a plan is shown does not use up its announcement.
-            let continues = is_current && last.is_some();
+            let continues = is_current && (last.is_some() || self.is_restoring);
             let may_be_left = continues && newest.is_some_and(|newest| newest.may_be_left);
             self.entries += 1;
             log.push(self.entries);

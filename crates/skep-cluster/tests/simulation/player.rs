@@ -95,6 +95,7 @@ pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<Played, Str
         }
         let has_missed = matches!(event.fault, Some(Fault::Miss(_))) && !world.miss_query(None);
         player.note_drained(event, &drained);
+        world.with_ledger(|ledger| ledger.is_restoring = false);
         player.check_data().map_err(|text| format!("{event} {text}"))?;
         if let Some(text) = player.wrong_plan.take() {
             return Err(format!("the plan of {event} {text}"));
