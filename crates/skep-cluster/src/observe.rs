@@ -18,7 +18,7 @@ use skep_access::{
     state::{
         quorum,
         readiness::Obstacle,
-        stale_nodes::{former_nodes, orphaned_nodes},
+        stale_nodes::{former_nodes, handed_over, orphaned_nodes},
         survey::{Part, Survey},
     },
     store::{existing, marks},
@@ -375,7 +375,18 @@ fn machine_state(
     nodes: Option<&[Node]>,
 ) -> Machine {
     let listed = nodes.iter().copied().flatten().find(|node| Some(&node.id) == own.node.as_ref());
-    let node = survey.node_of(&own.name).or(listed);
+    let now = survey.local(&own.name).and_then(|local| local.node.as_ref());
+    let former = now
+        .zip(nodes)
+        .map(|(now, nodes)| former_nodes(record, own, nodes, now))
+        .unwrap_or_default();
+    // The removal of stale entries is the first change of a node, so the others start from what it inherits.
+    let node = survey.node_of(&own.name).or(listed).cloned().map(|mut node| {
+        let inherited = handed_over(&node, &former);
+        node.labels.extend(inherited.label_add);
+        Node { availability: inherited.availability.unwrap_or(node.availability), ..node }
+    });
+    let node = node.as_ref();
     let availability = node.and_then(|node| match &node.availability {
         skep_swarm::Availability::Active => Some(Availability::Active),
         skep_swarm::Availability::Pause => Some(Availability::Pause),
@@ -397,15 +408,13 @@ fn machine_state(
         Some(Part::Known(local)) if local.state == LocalNodeState::Inactive => Health::Outside,
         Some(Part::Known(_)) => Health::Node,
     };
-    let now = survey.local(&own.name).and_then(|local| local.node.as_ref());
-    let former = now.zip(nodes).map(|(now, nodes)| former_nodes(record, own, nodes, now));
     let script = own.script.clone().map(|digest| Script { name: String::new(), digest });
     // For a machine that is off, the list is newer than the record.
     let role = survey.role_of(&own.name).or_else(|| node?.role.known()).or(own.role);
     Machine {
         health,
         is_due: false,
-        has_former: former.is_some_and(|former| !former.is_empty()),
+        has_former: !former.is_empty(),
         role: role.unwrap_or(Role::Worker),
         availability,
         // Pins belong to the stacks.

@@ -159,7 +159,12 @@ pub async fn plan_recovery(
             // The manager that a restoration has started may have been a worker before.
             let mut gone = as_recorded.check_missing_managers(options.managers_are_gone).await?;
             if mark.is_some() {
-                gone.extend(examination.check_missing_managers(options.managers_are_gone).await?);
+                // The user has confirmed these for the restoration, and no command starts them since.
+                let confirmed = list_gone(as_recorded.cluster)?;
+                let missing = examination.check_missing_managers(true).await?;
+                let are_gone = options.managers_are_gone
+                    || !missing.is_empty() && missing.iter().all(|name| confirmed.contains(name));
+                gone.extend(examination.check_missing_managers(are_gone).await?);
                 gone.sort_unstable();
                 gone.dedup();
             }

@@ -137,7 +137,8 @@ fn is_at(node: &Node, address: Ipv4Addr) -> bool {
 
 /// Returns the settings of former nodes that the new one lacks: labels, and an availability other than active, which is
 /// the default of a node that joins. The newest node takes precedence. Settings of the new node stay.
-fn handed_over(own: &Node, former: &[&Node]) -> NodeUpdate {
+#[doc(hidden)]
+pub fn handed_over(own: &Node, former: &[&Node]) -> NodeUpdate {
     let mut labels = BTreeMap::new();
     for node in former.iter().rev() {
         labels.extend(node.labels.clone());

@@ -409,3 +409,23 @@ fn a_stale_node_that_no_manager_could_list_is_announced() {
         Command::Edit(Edit::Certificate(true)).into(),
     ]]);
 }
+
+#[test]
+fn seeds_that_have_failed_end_well() {
+    let seeds = [921_653, 907_596, 908_479, 908_186].into_iter();
+    let failures = Vec::from_iter(seeds.filter_map(|seed| crate::failure(seed, false)));
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}
+
+#[test]
+fn one_up_undoes_a_drain_that_a_node_inherits_from_its_stale_entry() {
+    let history = |steps| {
+        vec![
+            Command::Up { managers: 2, workers: 1 }.into(),
+            Command::Node { machine: 2, change: Change::Drain }.into(),
+            Command::Docker { machine: 2, change: Change::Leave }.into(),
+            Command::Join { machine: 2, role: skep_model::Role::Worker }.with(Fault::Kill(steps)),
+        ]
+    };
+    check_histories(&Vec::from_iter((1..30).map(history)));
+}

@@ -12,7 +12,6 @@ use skep_model::{Advice, MachineName, MachineState, Reason, Role};
 use skep_swarm::{Node, NodeState};
 use tokio_util::sync::CancellationToken;
 
-use super::pruned::recreate_if_pruned;
 use crate::machines::reset::{reset_node, save_state};
 
 /// Returns the managers that the swarm has continued without, which do not start with their cluster. There are none
@@ -133,7 +132,6 @@ pub(crate) async fn start_alone(
 ) -> Result<(), ClusterError> {
     if list_gone(cluster)?.contains(name) {
         let _lock = locks::quorum(cluster.home(), &cluster.record().name, context).await?;
-        recreate_if_pruned(cluster, name, context).await?;
         start.await?;
         clear_returned(cluster, &survey(cluster, context.cancel).await?)?;
         if marks::gone(&cluster.files(name)).is_set() {

@@ -1,6 +1,7 @@
 //! Machines of which only the disk is left, as after `docker system prune`.
 //!
-//! `up` recreates them, but it refuses during a recovery and for managers that are gone. So in those states, `start` does.
+//! `up` recreates them, but it can refuse and advise to start them: during a recovery, or if the quorum needs a manager
+//! that its plan removes. So `start` recreates them, too.
 
 use skep_access::{Cluster, ClusterError};
 use skep_context::Context;
@@ -25,6 +26,9 @@ pub(crate) async fn recreate_if_pruned(
     {
         return Ok(());
     }
+    context
+        .events
+        .warn(name, "it is recreated from its disk; files outside /var/lib/docker are lost");
     let journal = &Journal::open(&home.layout().cluster(&record.name).journal())?;
     // Its network and its image may be pruned, too.
     driver.prepare(&record.name, record.subnet, Work { journal, context }).await?;

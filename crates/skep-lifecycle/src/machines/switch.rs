@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use crate::{
     guard::Loss,
-    machines::{gone, incomplete, registry},
+    machines::{gone, incomplete, pruned::recreate_if_pruned, registry},
 };
 
 /// Interval between checks whether a host has rebooted.
@@ -64,7 +64,12 @@ pub async fn switch_and_check(
 ) -> Result<(), ClusterError> {
     let machine = cluster.machine(name.as_str())?;
     let driver = cluster.home().provider(cluster.record().driver);
-    let switch = Box::pin(switch_power(cluster, machine, power, from, driver.as_ref(), context));
+    let switch = Box::pin(async {
+        if power == Power::On && !from.exists() {
+            recreate_if_pruned(cluster, name, context).await?;
+        }
+        switch_power(cluster, machine, power, from, driver.as_ref(), context).await
+    });
     match power {
         Power::On => Box::pin(gone::start_alone(cluster, name, switch, context)).await?,
         Power::Off | Power::Cut | Power::Again => switch.await?,

@@ -108,10 +108,8 @@ pub async fn start_all(cluster: &Cluster, context: Context<'_>) -> Result<bool, 
     for name in &gone {
         context.events.warn(name, "it is not started, because the swarm has continued without it");
     }
-    if marks::recovery(home, &record.name).is_set() {
-        for (machine, _) in found.iter().filter(|(_, state)| !state.exists()) {
-            Box::pin(recreate_if_pruned(cluster, &machine.name, context)).await?;
-        }
+    for (machine, _) in found.iter().filter(|(_, state)| !state.exists()) {
+        Box::pin(recreate_if_pruned(cluster, &machine.name, context)).await?;
     }
     let rested = found.iter().any(|(_, state)| *state != MachineState::Running);
     // A machine that was saved in VirtualBox's window needs its clock set, which requires a login.
