@@ -22,7 +22,7 @@ impl Run<'_> {
         for operation in operations {
             match operation {
                 Operation::Power { power: Power::On, from: MachineState::Running, .. } => {
-                    needs_check = true
+                    needs_check = true;
                 }
                 Operation::Power { machine, power: Power::On, .. }
                 | Operation::InitSwarm { machine, .. }

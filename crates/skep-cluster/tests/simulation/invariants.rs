@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use skep_cluster::{machines::power::Power, plan::MachineAction};
 
 use crate::{
-    history::{Change, Command, DataCommand, Edit, Event, Fault},
+    history::{Change, Command, DataCommand, Edit, Event, Fault, SnapshotCommand},
     player::Outcome,
     world::World,
 };
@@ -168,10 +168,14 @@ fn ends_swarm(command: &Command) -> bool {
 }
 
 fn promises_ready_nodes(command: &Command) -> bool {
-    !matches!(
-        command,
-        Command::Docker { .. } | Command::Damage { .. } | Command::Power { power: Power::Cut, .. }
-    )
+    // A snapshot only pauses real machines, but restarts the engines of simulated ones.
+    *command != Command::Snapshot(SnapshotCommand::Save)
+        && !matches!(
+            command,
+            Command::Docker { .. }
+                | Command::Damage { .. }
+                | Command::Power { power: Power::Cut, .. }
+        )
 }
 
 fn is_repair(command: &Command) -> bool {

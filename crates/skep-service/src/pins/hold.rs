@@ -124,3 +124,49 @@ fn find_vacant_node<'n>(spec: &ServiceSpec, nodes: &'n [Node], tasks: &[Task]) -
     let mut held = nodes.iter().filter(|node| !constraints.contains(&exclude_node(node)));
     held.find(|node| tasks.iter().all(|task| task.node_id != node.id))
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use skep_engine::fake::FakeEngine;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_service_stays_held_while_a_task_waits_and_its_node_is_vacant() {
+        let placement = json!({"Constraints": ["node.id!=other"]});
+        let spec = json!({"Name": "db", "Labels": {LABEL: "{}"}, "TaskTemplate": {"Placement": placement}});
+        let service = json!({"ID": "s", "Version": {"Index": 1}, "Spec": spec});
+        let nodes = json!([{"ID": "other"}, {"ID": "own", "Description": {"Hostname": "worker1"}}]);
+        let hour = Duration::from_secs(3600);
+        for (places, is_released) in [(&[""][..], false), (&["own"], true), (&["own", ""], true)] {
+            let tasks =
+                Value::from_iter(places.iter().map(|node| json!({"ID": "t", "NodeID": node})));
+            let script = [
+                ("GET /services", json!([service])),
+                ("GET /services/s", service.clone()),
+                ("POST /services/s/update", json!({})),
+                ("GET /nodes", nodes.clone()),
+                ("GET /tasks", tasks),
+            ];
+            let manager =
+                FakeEngine::start(script.map(|(request, body)| (request, vec![(200, body)]))).await;
+            let services = Services::new(&manager.engine.with_deadline(2 * hour));
+            let skip = async {
+                while !manager.requests().concat().contains("/tasks") {
+                    tokio::task::yield_now().await;
+                }
+                tokio::time::pause();
+                tokio::time::advance(hour).await;
+                tokio::time::resume();
+            };
+            let cancel = CancellationToken::new();
+            let (released, ()) = tokio::join!(services.release_held_tasks(&cancel), skip);
+            assert_eq!(manager.requests().concat().contains("POST"), is_released, "{released:?}");
+            assert_eq!(
+                released.is_err_and(|error| error.to_string().contains("on worker1")),
+                !is_released
+            );
+        }
+    }
+}

@@ -120,3 +120,23 @@ async fn a_slow_promotion_is_awaited_until_the_node_is_reachable() {
     fake.swarm.until_role_settled(&NodeId::new("m3"), &cancel()).await.unwrap();
     assert_eq!(fake.asked().len(), answers.len());
 }
+
+#[tokio::test]
+async fn a_role_change_that_does_not_end_is_an_error() {
+    let hour = std::time::Duration::from_secs(3600);
+    for (role, member, reason) in [
+        ("manager", None, "has not joined the managers"),
+        ("worker", Some("reachable"), "the managers still count it"),
+    ] {
+        let fake = Fake::start(&[("GET /nodes", &[(200, three(node("m3", role, member)))])]).await;
+        let swarm = skep_swarm::Swarm::new(&fake.swarm.engine().with_deadline(2 * hour));
+        let settled = async { swarm.until_role_settled(&NodeId::new("m3"), &cancel()).await };
+        let skip = async {
+            tokio::time::pause();
+            tokio::time::advance(hour).await;
+            tokio::time::resume();
+        };
+        let error = tokio::join!(settled, skip).0.unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+}
