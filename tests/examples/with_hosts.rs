@@ -15,7 +15,7 @@ fn main() -> std::io::Result<()> {
     let hosts = [&first, &second, &third].map(|host| host.address.as_str()).join(" ");
     let command = Run::program("env").args(std::env::args().skip(1)).directory(lab.files());
     let command =
-        lab.environment().into_iter().fold(command, |run, (name, value)| run.env(name, value));
+        lab.directories().into_iter().fold(command, |run, (name, value)| run.env(name, value));
     let ran = command
         .env("HOSTS", hosts)
         .env("HOST_KEY", &first.key)

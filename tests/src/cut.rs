@@ -15,9 +15,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Lab, lab, run};
 
-/// Time limit for a command, interrupted or not.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
-
 /// When to send the signal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Moment {
@@ -95,7 +92,7 @@ pub fn cut(lab: &Lab, words: &str, cut: &Cut) -> Ended {
         .args(&words)
         .args(lab::driver(&words))
         .args(["--progress", "json", "--name", lab.cluster()])
-        .deadline(COMMAND_TIMEOUT);
+        .deadline(run::COMMAND_TIMEOUT);
     for (name, value) in lab.environment() {
         program = program.env(name, value);
     }

@@ -110,11 +110,12 @@ fn matches(shown: &str, line: &str) -> bool {
 pub fn script(steps: &[Step]) -> String {
     let mut script = "exec 2>&1\n".to_owned();
     for step in steps {
-        let _ = writeln!(
-            script,
-            "echo \"{MARK} $EPOCHREALTIME\"\n{}\necho \"{MARK} $? $EPOCHREALTIME\"",
-            step.command
-        );
+        let expected = if step.fails() { "-ne" } else { "-eq" };
+        let _ =
+            writeln!(script, "echo \"{MARK} $EPOCHREALTIME\"\n{}\nstep_status=$?", step.command);
+        let _ = writeln!(script, "echo \"{MARK} $step_status $EPOCHREALTIME\"");
+        // The cluster stays as the failed step has left it.
+        let _ = writeln!(script, "[ $step_status {expected} 0 ] || exit");
     }
     script
 }

@@ -10,6 +10,13 @@ pub fn docker<'a>(args: impl IntoIterator<Item = &'a str>) -> Run {
     Run::program("docker").args(args)
 }
 
+/// The label of all objects of a store; `None` if the store does not exist.
+pub fn read_label(store: &Path) -> Option<String> {
+    let text = fs_err::read_to_string(store.join("store.json")).ok()?;
+    let (_, rest) = text.split_once("\"id\"")?;
+    Some(format!("skep={}", rest.split('"').nth(1)?))
+}
+
 /// All objects of the host's engine with a label (`skep`, or `skep=ID`), one line each: `container
 /// NAME`, `volume NAME`, `network NAME`, containers first.
 ///

@@ -4,17 +4,16 @@ use std::{
     path::{Path, PathBuf},
     process,
     sync::atomic::{AtomicU32, Ordering},
-    time::Duration,
 };
 
 use tempfile::TempDir;
 
-use crate::{Run, host, run};
-
-/// Time limit for `skep up`. The first run builds the guest system.
-const UP_TIMEOUT: Duration = Duration::from_secs(420);
-/// Time limit for `skep down`.
-const DOWN_TIMEOUT: Duration = Duration::from_secs(90);
+pub use crate::run::target;
+use crate::{
+    Run,
+    evidence::{Evidence, Source},
+    host, run,
+};
 
 /// Number of labs that this process has created.
 static LABS: AtomicU32 = AtomicU32::new(0);
@@ -28,7 +27,8 @@ pub struct Lab {
     store: TempDir,
     runtime: TempDir,
     cluster: String,
-    touches_machines: bool,
+    /// `None` without machines.
+    evidence: Option<Evidence>,
 }
 
 impl Lab {
@@ -37,7 +37,7 @@ impl Lab {
     /// # Panics
     /// If there is no temporary directory.
     pub fn without_machines() -> Self {
-        Self::new("nothing", false)
+        Self::new("nothing")
     }
 
     /// A lab for tests with machines on the host's engine. `subject` becomes part of the cluster's
@@ -46,7 +46,11 @@ impl Lab {
     /// # Panics
     /// If there is no temporary directory.
     pub fn with_machines(subject: &str) -> Self {
-        let lab = Self::new(subject, true);
+        let mut lab = Self::new(subject);
+        lab.evidence = Some(Evidence::watch(
+            &lab.cluster,
+            Source::Store(lab.store(), lab.runtime().to_owned()),
+        ));
         fs_err::create_dir_all(lab.store()).expect("a directory can be made");
         let guests = guest_systems();
         fs_err::os::unix::fs::symlink(guests, lab.store().join("os")).expect("a link can be made");
@@ -63,7 +67,7 @@ impl Lab {
         lab
     }
 
-    fn new(subject: &str, touches_machines: bool) -> Self {
+    fn new(subject: &str) -> Self {
         let temporary = || {
             // Socket paths must be short.
             let made = tempfile::Builder::new().prefix("skt").tempdir_in("/tmp");
@@ -71,7 +75,7 @@ impl Lab {
         };
         let number = LABS.fetch_add(1, Ordering::Relaxed);
         let cluster = format!("t-{subject}-{}-{number}", process::id());
-        Self { store: temporary(), runtime: temporary(), cluster, touches_machines }
+        Self { store: temporary(), runtime: temporary(), cluster, evidence: None }
     }
 
     /// The store's directory, which skep or the test creates.
@@ -115,7 +119,7 @@ impl Lab {
         let skep = Run::program(run::skep()).args(&args).args(driver(&args));
         let skep =
             self.environment().into_iter().fold(skep, |skep, (name, value)| skep.env(name, value));
-        if self.touches_machines {
+        if self.evidence.is_some() {
             return skep;
         }
         let nowhere = format!("unix://{}", self.runtime().join("no-docker.sock").display());
@@ -132,8 +136,22 @@ impl Lab {
         run.env("SKEP_CLUSTER", &self.cluster).env("TERM", "xterm").stdin(keys)
     }
 
-    /// Environment variables that select this lab.
-    pub fn environment(&self) -> [(&'static str, PathBuf); 3] {
+    /// Environment variables that select this lab. With machines, they also turn on skep's log.
+    pub fn environment(&self) -> Vec<(&'static str, PathBuf)> {
+        let log = self
+            .evidence
+            .iter()
+            .flat_map(|evidence| [("SKEP_LOG", "debug".into()), ("SKEP_LOG_FILE", evidence.log())]);
+        self.directories().into_iter().chain(log).collect()
+    }
+
+    /// What a failure of the test leaves; `None` without machines.
+    pub fn evidence(&self) -> Option<&Evidence> {
+        self.evidence.as_ref()
+    }
+
+    /// The variables without the log, for a container that only has the lab's directories.
+    pub fn directories(&self) -> [(&'static str, PathBuf); 3] {
         [
             ("SKEP_HOME", self.store()),
             ("XDG_RUNTIME_DIR", self.runtime().to_owned()),
@@ -141,21 +159,19 @@ impl Lab {
         ]
     }
 
-    /// Runs `skep up` with its time limit.
+    /// Runs `skep up`.
     pub fn up(&self, words: &str) -> Run {
-        self.skep(&format!("up {words}")).within(UP_TIMEOUT)
+        self.skep(&format!("up {words}"))
     }
 
-    /// Runs `skep down` with its time limit.
+    /// Runs `skep down`.
     pub fn down(&self) -> Run {
-        self.skep("down").within(DOWN_TIMEOUT)
+        self.skep("down")
     }
 
     /// Label of all objects of this store; `None` if the store does not exist.
     pub fn label(&self) -> Option<String> {
-        let text = fs_err::read_to_string(self.store().join("store.json")).ok()?;
-        let (_, rest) = text.split_once("\"id\"")?;
-        Some(format!("skep={}", rest.split('"').nth(1)?))
+        host::read_label(&self.store())
     }
 
     /// All containers, volumes, networks, processes and sockets of this lab, one line each.
@@ -202,28 +218,12 @@ impl Lab {
     }
 }
 
-impl Lab {
-    /// Saves the machines' consoles, including the engines' logs, in `target/e2e/logs`.
-    fn keep_logs(&self) {
-        let directory = target().join("e2e/logs").join(&self.cluster);
-        for machine in self.skep("machine ls -q").ends().lines() {
-            let log = self.skep("logs").args([machine]).ends();
-            let written = fs_err::create_dir_all(&directory)
-                .and_then(|()| fs_err::write(directory.join(format!("{machine}.log")), log.stdout));
-            // Also show the cause in the test's output.
-            drop(written);
-        }
-    }
-}
-
 impl Drop for Lab {
     fn drop(&mut self) {
-        if !self.touches_machines || self.label().is_none() {
+        if self.evidence.is_none() || self.label().is_none() {
             return;
         }
-        if std::thread::panicking() {
-            self.keep_logs();
-        }
+
         if !self.traces().is_empty() {
             // The test failed, or tests the removal itself. Try skep first, because it closes its
             // SSH connections, then remove everything else.
@@ -232,7 +232,7 @@ impl Drop for Lab {
             let clusters = fs_err::read_dir(self.store().join("clusters")).into_iter().flatten();
             for cluster in clusters.filter_map(Result::ok) {
                 let name = cluster.file_name().to_string_lossy().into_owned();
-                self.skep("down").args(["--name", &name]).within(DOWN_TIMEOUT).ends();
+                self.skep("down").args(["--name", &name]).ends();
             }
         }
         if let Some(label) = self.label() {
@@ -249,15 +249,6 @@ pub(crate) fn driver(words: &[&str]) -> &'static [&'static str] {
     } else {
         &[]
     }
-}
-
-/// Cargo's target directory.
-///
-/// # Panics
-/// If the path of this program is unknown.
-pub fn target() -> PathBuf {
-    let own = std::env::current_exe().expect("a program has a path");
-    own.ancestors().nth(3).expect("a test is in target/PROFILE/deps").to_path_buf()
 }
 
 /// Directory for the guest systems of all labs, in the target directory.

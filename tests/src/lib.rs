@@ -12,6 +12,7 @@ pub mod cut;
 pub mod debian;
 pub mod docker_help;
 pub mod document;
+pub mod evidence;
 pub mod file_server;
 pub mod flags;
 pub mod host;

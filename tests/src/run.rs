@@ -10,16 +10,22 @@ use std::{
 
 use assert_cmd::Command;
 
-/// Default time limit.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time limit for a program. skep's longest own limit is ten minutes, so a test shows skep's reason instead of a
+/// kill. `.config/nextest.toml` allows more than this for each test on machines.
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(12 * 60);
+
+/// The time limit for a shell that runs several commands.
+pub const SCRIPT_TIMEOUT: Duration = COMMAND_TIMEOUT.saturating_mul(2);
 
 /// Variables that would make tests depend on the user's session.
-const FOREIGN: [&str; 14] = [
+const FOREIGN: [&str; 16] = [
     "NO_COLOR",
     "CLICOLOR_FORCE",
     "COLUMNS",
     "SKEP_CLUSTER",
     "SKEP_TIMEOUT",
+    "SKEP_LOG",
+    "SKEP_LOG_FILE",
     "DOCKER_HOST",
     "DOCKER_CONTEXT",
     "DOCKER_TLS_VERIFY",
@@ -88,7 +94,7 @@ impl Run {
     }
 
     fn new(program: &OsStr, mut command: Command) -> Self {
-        command.timeout(DEFAULT_TIMEOUT);
+        command.timeout(COMMAND_TIMEOUT);
         for name in FOREIGN {
             command.env_remove(name);
         }
@@ -128,7 +134,7 @@ impl Run {
         self
     }
 
-    /// Sets the time limit; the default is a minute.
+    /// Sets the time limit; the default is [`COMMAND_TIMEOUT`].
     #[must_use]
     pub fn within(mut self, deadline: Duration) -> Self {
         self.command.timeout(deadline);
@@ -228,4 +234,13 @@ impl fmt::Display for Ran {
             self.command, self.stdout, self.stderr
         )
     }
+}
+
+/// Cargo's target directory.
+///
+/// # Panics
+/// If the path of this program is unknown.
+pub fn target() -> PathBuf {
+    let own = std::env::current_exe().expect("a program has a path");
+    own.ancestors().nth(3).expect("a test is in target/PROFILE/deps").to_path_buf()
 }

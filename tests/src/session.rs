@@ -1,15 +1,12 @@
 //! A user's shell, which follows [documents](crate::document).
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use crate::{
     Lab, Run,
     document::{chapters, parse_output, script},
     run,
 };
-
-/// Time limit for a chapter with emulated machines.
-const CHAPTER_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// `await COMMAND` repeats a command until it succeeds. `kill_at TEXT ARGUMENTS` kills skep when it prints a text.
 const FUNCTIONS: &str = r#"
@@ -65,7 +62,7 @@ impl<'a> Session<'a> {
             let bash = Run::program("bash")
                 .args(["-c", &typed])
                 .directory(&self.directory)
-                .within(CHAPTER_TIMEOUT);
+                .within(run::SCRIPT_TIMEOUT);
             let ran = self
                 .lab
                 .environment()

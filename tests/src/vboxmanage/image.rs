@@ -1,15 +1,8 @@
 //! The guest system of a fake VirtualBox's machines, as an image in the host's engine.
 
-use std::time::Duration;
-
 use skep_os::container::{image_changes, image_reference};
 
 use crate::{Lab, host, lab};
-
-/// Time limit for a build.
-const BUILD_TIMEOUT: Duration = Duration::from_secs(420);
-/// Time limit for loading the image.
-const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The image of skep's guest system, built and loaded into the host's engine if necessary.
 /// Concurrent tests wait for the first one, as the driver `container` does.
@@ -17,7 +10,7 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
 /// # Panics
 /// If the image cannot be built or loaded.
 pub fn guest_image(of: &Lab) -> String {
-    let digest = of.bare(["os", "build"]).within(BUILD_TIMEOUT).succeeds().text().to_owned();
+    let digest = of.bare(["os", "build"]).succeeds().text().to_owned();
     let image = image_reference(&digest);
     let systems = lab::guest_systems();
     let lock = systems.join(format!("{digest}.import.lock"));
@@ -32,6 +25,6 @@ pub fn guest_image(of: &Lab) -> String {
     let mut words = vec!["import"];
     words.extend(changes.lines().flat_map(|change| ["--change", change]));
     words.extend([&*rootfs, &*image]);
-    host::docker(words).within(IMPORT_TIMEOUT).succeeds();
+    host::docker(words).succeeds();
     image
 }

@@ -16,6 +16,7 @@ mod images;
 mod import;
 mod imports;
 mod installer;
+mod log;
 mod machines;
 mod names;
 mod partial;

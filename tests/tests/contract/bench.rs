@@ -16,6 +16,7 @@ use skep_machine::{
 use skep_model::{ClusterName, Events, MachineState, Mount, Size, Verdict};
 use skep_os::Seed;
 use skep_store::{Journal, Resource};
+use skep_tests::evidence::{Evidence, Source};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
@@ -43,6 +44,10 @@ pub(crate) trait World: std::fmt::Debug {
     /// Removes the memory state that a new machine should start from. Only for terms that need it.
     fn forget_beginning(&self, _: &MachineId) {
         panic!("this driver's terms do not ask for it")
+    }
+    /// Where a failed term finds the logs of its machines.
+    fn logs(&self) -> Option<Source> {
+        None
     }
     /// Removes all objects of the bench's drivers, in any state.
     fn clear(&self);
@@ -74,6 +79,7 @@ pub(crate) struct Bench {
     patience: Duration,
     options: DriverOptions,
     files: TempDir,
+    evidence: Option<Evidence>,
 }
 
 impl Bench {
@@ -93,11 +99,16 @@ impl Bench {
             patience: PATIENCE,
             options: DriverOptions::Container,
             files,
+            evidence: None,
         }
     }
 
     /// Enables changes from outside.
     pub(crate) fn with_world(mut self, world: impl World + 'static) -> Self {
+        self.evidence = world.logs().map(|source| Evidence::watch(&self.name, source));
+        if let Some(evidence) = &self.evidence {
+            skep_cli::log::start("debug", Some(&evidence.log())).unwrap();
+        }
         self.world = Some(Box::new(world));
         self
     }

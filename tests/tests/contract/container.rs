@@ -7,7 +7,7 @@ use skep_machine::{MachineId, Provider, container::ContainerDriver};
 use skep_model::ClusterName;
 use skep_os::{Builder, Source};
 use skep_store::Resource;
-use skep_tests::{host, lab};
+use skep_tests::{evidence, host, lab};
 
 use crate::{
     Needs,
@@ -65,6 +65,10 @@ impl World for Host {
 
     fn remove_network(&self, cluster: &ClusterName) {
         host::docker(["network", "rm", &format!("skep-{cluster}")]).succeeds();
+    }
+
+    fn logs(&self) -> Option<evidence::Source> {
+        Some(evidence::Source::Containers(format!("skep={}", self.own)))
     }
 
     fn clear(&self) {

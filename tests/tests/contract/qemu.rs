@@ -19,7 +19,7 @@ use skep_machine::{
 };
 use skep_os::{Builder, Source};
 use skep_store::Layout;
-use skep_tests::lab;
+use skep_tests::{evidence, lab};
 use tempfile::TempDir;
 
 use crate::{
@@ -116,6 +116,10 @@ impl World for Host {
         assert!(record["template"].is_string(), "a new machine starts warm: {record}");
         record["template"] = "00".repeat(32).into();
         fs_err::write(&path, record.to_string()).unwrap();
+    }
+
+    fn logs(&self) -> Option<evidence::Source> {
+        Some(evidence::Source::Files(self.home.path().to_owned()))
     }
 
     fn clear(&self) {

@@ -16,7 +16,7 @@ use skep_model::{Size, Verdict};
 use skep_os::{Builder, Source};
 use skep_store::Layout;
 use skep_tests::{
-    Lab, host, lab,
+    Lab, evidence, host, lab,
     vboxmanage::{Failure, Fault, Script, Settings, guest_image},
 };
 
@@ -121,6 +121,10 @@ impl World for FakeVirtualBox {
             }
             machine.state = "aborted".into();
         });
+    }
+
+    fn logs(&self) -> Option<evidence::Source> {
+        Some(evidence::Source::Files(self.script.directory().to_owned()))
     }
 
     fn clear(&self) {

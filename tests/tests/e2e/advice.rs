@@ -209,7 +209,6 @@ impl Bench {
                 .bare(words)
                 .env("SKEP_CLUSTER", self.lab.cluster())
                 .stdin(format!("{answer}\n"))
-                .within(std::time::Duration::from_secs(300))
                 .ends();
             let _ = writeln!(came, "{ran}");
         }

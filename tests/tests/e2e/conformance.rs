@@ -65,7 +65,7 @@ pub(crate) fn the_docker_cli_and_skep_print_the_same() {
 fn the_engine_refuses_what_is_on_the_list(lab: &Lab) {
     let run = |line: &str| format!("docker {line} >/dev/null 2>&1 </dev/null && echo \"{line}\"\n");
     let script: String = REFUSED.lines().map(run).collect();
-    let ssh = lab.skep("machine ssh manager1 sh").stdin(script + "true\n").within(CONVERGENCE);
+    let ssh = lab.skep("machine ssh manager1 sh").stdin(script + "true\n");
     assert_eq!(ssh.succeeds().stdout, "", "the engine takes these");
 }
 
@@ -108,7 +108,7 @@ fn a_dead_node(lab: &Lab, stage: &Stage) {
 
 fn in_guest(lab: &Lab, machine: &str, script: &str) {
     let ssh = lab.skep(&format!("machine ssh {machine} sh -eu"));
-    ssh.stdin(script).within(CONVERGENCE).succeeds();
+    ssh.stdin(script).succeeds();
 }
 
 /// The environment of both programs.

@@ -143,14 +143,14 @@ pub(crate) fn a_node_dies_while_skep_waits() {
 }
 
 fn moves(lab: &Lab) {
-    let drained = lab.skep("node drain worker1 --wait").within(Duration::from_secs(120));
+    let drained = lab.skep("node drain worker1 --wait");
     drained.succeeds();
     let left = docker(lab, "node ps --filter desired-state=running --quiet worker1").succeeds();
     assert_eq!(left.text(), "", "{left}");
     assert_eq!(spread(lab).iter().sum::<usize>(), 3);
 
     lab.skep("node activate worker1").succeeds();
-    let table = lab.skep("service rebalance talk").within(Duration::from_secs(120)).succeeds();
+    let table = lab.skep("service rebalance talk").succeeds();
     assert!(table.stdout.starts_with("SERVICE   NODE       BEFORE    AFTER\n"), "{table}");
     assert_eq!(spread(lab), [1, 1, 1], "{table}");
     lab.skep("service rebalance talk").succeeds().prints_nothing().says("is balanced");

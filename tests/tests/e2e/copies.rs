@@ -29,18 +29,18 @@ pub(crate) fn clones_are_isolated_on_qemu() {
     inside(&lab, lab.cluster(), "manager1", create).succeeds();
     answers(&lab, lab.cluster());
 
-    lab.skep("clone lesson --count 3").within(LONG).succeeds();
+    lab.skep("clone lesson --count 3").succeeds();
     let swarms = [lab.cluster(), "lesson1", "lesson2", "lesson3"];
     for swarm in swarms {
         // Clones stay suspended while other tests use the processors.
-        lab.skep("resume").args(["--name", swarm]).within(LONG).succeeds();
+        lab.skep("resume").args(["--name", swarm]).succeeds();
         answers(&lab, swarm);
     }
     nothing_is_shared(&swarms.map(|swarm| identity(&lab, swarm, &MACHINES)));
     assert_eq!(swarms.map(|swarm| priority(&lab, swarm)), [0, 5, 5, 5]);
 
     // Changes in one swarm do not affect the others.
-    let of = |swarm: &str, words: &str| lab.skep(words).args(["--name", swarm]).within(LONG);
+    let of = |swarm: &str, words: &str| lab.skep(words).args(["--name", swarm]);
     of("lesson1", "service rm web").succeeds();
     of("lesson2", "machine rm --force worker1").succeeds();
     for (swarm, services, nodes) in [("lesson1", 0, 2), ("lesson2", 1, 1), ("lesson3", 1, 2)] {
@@ -85,7 +85,7 @@ fn identity(lab: &Lab, swarm: &str, machines: &[&str]) -> Vec<String> {
     // The first waits for the end of the CA's rotation.
     let commands =
         ["swarm join-token --quiet worker", "swarm join-token --quiet manager", "swarm ca"];
-    let of_swarm = |words| lab.skep(words).args(["--name", swarm]).within(LONG).succeeds().stdout;
+    let of_swarm = |words| lab.skep(words).args(["--name", swarm]).succeeds().stdout;
     let mut values = Vec::from(commands.map(of_swarm));
     for machine in machines {
         let ran = inside(lab, swarm, machine, IDENTITY).succeeds();
@@ -150,7 +150,7 @@ fn engines_answer_over_tls(lab: &Lab) {
         let curl = Run::program("curl").directory(&certificates).args(tls);
         let curl =
             curl.args(["--silent", "--show-error", "--noproxy", "*", &format!("{url}/_ping")]);
-        assert_eq!(curl.within(LONG).succeeds().text(), "OK");
+        assert_eq!(curl.succeeds().text(), "OK");
     };
     thread::scope(|scope| {
         for machine in MACHINES.repeat(3) {
@@ -203,13 +203,13 @@ pub(crate) fn swarm_templates_survive_kills_and_grow_on_qemu() {
     }
     a_stalled_copy_is_waited_for(&lab, &up);
     lab.up(&format!("{SHAPE} --workers 5")).succeeds().says(COPIED).says("worker5: joining");
-    lab.skep("status").within(LONG).succeeds();
+    lab.skep("status").succeeds();
     lab.finish();
 }
 
 /// A swarm's certificates are valid for 90 days, and its nodes renew them while they are awake.
 fn expired_certificates_are_reported(lab: &Lab) {
-    let of = |words: &str| lab.skep(words).args(["--name", "aged"]).within(LONG);
+    let of = |words: &str| lab.skep(words).args(["--name", "aged"]);
     of("machine create --driver qemu old").succeeds();
     let begin = "sudo sv down clock && sudo date -s '100 days ago' && docker swarm init --advertise-addr eth1";
     inside(lab, "aged", "old", begin).succeeds();
@@ -223,7 +223,7 @@ fn expired_certificates_are_reported(lab: &Lab) {
 }
 
 fn inside(lab: &Lab, swarm: &str, machine: &str, script: &str) -> Run {
-    lab.bare(["machine", "ssh", "--name", swarm, machine, script]).within(LONG)
+    lab.bare(["machine", "ssh", "--name", swarm, machine, script])
 }
 
 /// Both machines of a swarm must respond, with both tasks.

@@ -4,7 +4,7 @@ mod beside;
 pub(crate) mod browser;
 mod window;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use skep_tests::{Lab, Run, host, images::archive};
@@ -196,7 +196,7 @@ fn a_terminal_shows_it(lab: &Lab) {
 /// The deployed dashboard, which needs a password.
 fn one_is_deployed(lab: &Lab) {
     let deploy = || {
-        let ran = lab.skep("dashboard --deploy --port 8444").within(LONG).succeeds();
+        let ran = lab.skep("dashboard --deploy --port 8444").succeeds();
         let lines: Vec<String> = ran.lines().into_iter().map(str::to_owned).collect();
         let password = lines.last().unwrap().strip_prefix("Password: ").unwrap().to_owned();
         (lines[0].clone(), password)
@@ -220,9 +220,6 @@ fn one_is_deployed(lab: &Lab) {
     assert_eq!(lab.skep("secret ls -q").succeeds().stdout, "");
     assert!(!lab.skep("service ls").succeeds().stdout.contains("skep-dashboard"));
 }
-
-/// Time limit for deploying skep to three managers.
-const LONG: Duration = Duration::from_secs(180);
 
 fn a_crash_loop_leads_to_its_log(lab: &Lab, browser: &Browser) {
     let create = "service create --detach --quiet --no-resolve-image --name broken \

@@ -36,7 +36,7 @@ struct Project<'a> {
 
 impl Project<'_> {
     fn types(&self, words: &str) -> Run {
-        self.lab.bare(words.split(' ')).directory(self.lab.files()).within(LONG)
+        self.lab.bare(words.split(' ')).directory(self.lab.files())
     }
 
     /// Edits and applies the file, and checks the planned steps.
@@ -63,8 +63,6 @@ impl Project<'_> {
         plan["steps"].as_array().unwrap().iter().map(text).collect()
     }
 }
-
-const LONG: std::time::Duration = std::time::Duration::from_secs(300);
 
 pub(crate) fn a_file_is_edited_and_the_cluster_follows() {
     let lab = Lab::with_machines("file");

@@ -3,7 +3,7 @@
 //!
 //! `-d virtualbox` uses a fake VirtualBox with real guests; `-d qemu` uses real virtual machines.
 
-use std::{net::Ipv4Addr, path::PathBuf, time::Duration};
+use std::net::Ipv4Addr;
 
 use skep_tests::{
     Lab, Run,
@@ -15,10 +15,6 @@ use skep_tests::{
 const CREATE: &str = include_str!("../../fixtures/walkthrough/multi-create.sh");
 const JOIN: &str = include_str!("../../fixtures/walkthrough/multi-worker-join.sh");
 const MACHINES: [&str; 4] = ["manager1", "worker1", "worker2", "worker3"];
-
-/// Time limit for the scripts with emulated machines, which are created, started twice and joined
-/// in sequence.
-const PATIENCE: Duration = Duration::from_secs(900);
 
 /// A working directory as in the walkthrough, with `root.crt`, and `docker-machine` first on the
 /// PATH.
@@ -43,9 +39,9 @@ impl<'a> Desk<'a> {
     /// Runs a command line there.
     fn types(&self, line: &str) -> Run {
         let line = format!("cd '{}' && {line}", self.lab.files().display());
-        let shell = Run::program("bash").args(["-c", &line]).within(PATIENCE);
+        let shell = Run::program("bash").args(["-c", &line]).within(run::SCRIPT_TIMEOUT);
         let shell = shell.env("PATH", &self.path);
-        let named: [(&str, PathBuf); 3] = self.lab.environment();
+        let named = self.lab.environment();
         named.into_iter().fold(shell, |shell, (name, value)| shell.env(name, value))
     }
 

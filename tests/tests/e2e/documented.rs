@@ -1,7 +1,7 @@
 //! Runs the commands of `docs/tutorial.md` behind a TLS-inspecting proxy, with skep and with
 //! docker-machine and the docker CLI.
 
-use std::{fmt::Write as _, path::Path, time::Duration};
+use std::{fmt::Write as _, path::Path};
 
 use serde_json::json;
 use skep_tests::{
@@ -16,9 +16,6 @@ const SKEPS: &str = include_str!("../../../docs/tutorial.md");
 const DOCKERS: &str = include_str!("../../fixtures/walkthrough/docker.md");
 
 const FOUR: [&str; 4] = ["manager1", "worker1", "worker2", "worker3"];
-
-/// Time limit for a chapter with emulated machines.
-const PATIENCE: Duration = Duration::from_secs(600);
 
 pub(crate) fn in_skeps_words_on_containers() {
     follow("container", "skep", SKEPS);
@@ -117,14 +114,15 @@ fn type_in(lab: &Lab, programs: &Path, driver: &str, steps: &[Step]) -> (f64, St
         script(steps)
     );
     let path = format!("{}:{}", programs.display(), run::search_path());
-    let session = Run::program("bash").args(["-c", &typed]).within(PATIENCE).env("PATH", path);
+    let session =
+        Run::program("bash").args(["-c", &typed]).within(run::SCRIPT_TIMEOUT).env("PATH", path);
     let session = session.env("SKEP_CLUSTER", lab.cluster()).env("MACHINE_DRIVER", driver);
     let named = lab.environment();
     let ran = named.into_iter().fold(session, |run, (name, value)| run.env(name, value)).ends();
     let ended = parse_output(&ran.stdout);
     let mut wrong: String =
         steps.iter().zip(&ended).filter_map(|(step, ended)| step.wrong(ended)).collect();
-    if let Some(step) = steps.get(ended.len()) {
+    if let Some(step) = steps.get(ended.len()).filter(|_| wrong.is_empty()) {
         let _ = writeln!(wrong, "it did not end: $ {}\n{ran}", step.command);
     }
     (ended.iter().map(|ended| ended.seconds).sum(), wrong)

@@ -1,11 +1,6 @@
 //! Builds a guest system twice, as two hosts would.
 
-use std::time::Duration;
-
 use skep_tests::Lab;
-
-/// Time limit for a build and its export.
-const EXPORT: Duration = Duration::from_secs(900);
 
 /// The same package versions give the same archive, which is small enough for a release.
 pub(crate) fn two_builds_give_the_same_archives() {
@@ -14,7 +9,7 @@ pub(crate) fn two_builds_give_the_same_archives() {
         let lab = Lab::without_machines();
         let file = lab.files().join("guest.tar.zst").display().to_string();
         let words = ["os", "export"].into_iter().chain(words.iter().copied()).chain([&*file]);
-        let ran = lab.bare(words).within(EXPORT).succeeds();
+        let ran = lab.bare(words).within(skep_tests::run::SCRIPT_TIMEOUT).succeeds();
         (ran.stdout, fs_err::metadata(file).unwrap().len())
     };
     for (words, most) in [(&[][..], 100_000_000), (&["--vm"][..], 150_000_000)] {

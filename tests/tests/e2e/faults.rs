@@ -6,9 +6,6 @@ use skep_tests::{Lab, host};
 
 use crate::seen::{all_ready, container, containers, ids, inside, nodes};
 
-/// Time limit for a whole cluster.
-const UP: std::time::Duration = std::time::Duration::from_secs(120);
-
 const THREE: [&str; 3] = ["manager1", "worker1", "worker2"];
 
 pub(crate) fn machines_removed_without_skep_are_recreated() {
@@ -65,14 +62,14 @@ fn a_swarm_is_only_dissolved_on_request(lab: &Lab) {
 
     // `start` does not wait for a machine that left the swarm on purpose.
     lab.skep("swarm leave worker2").succeeds();
-    lab.skep("stop").within(UP).succeeds().says("Start it before:");
+    lab.skep("stop").succeeds().says("Start it before:");
     for command in ["down --keep-machines --dry-run", "down --keep-machines"] {
         lab.skep(command).exits(2).says("would return as a node of a deleted swarm");
     }
-    lab.skep("start").within(UP).succeeds().says("worker2: it is no longer in a swarm");
+    lab.skep("start").succeeds().says("worker2: it is no longer in a swarm");
 
     let machines = containers(lab);
-    lab.skep("down --keep-machines").within(UP).succeeds();
+    lab.skep("down --keep-machines").succeeds();
     assert_eq!(containers(lab), machines);
     let local = "docker info --format {{.Swarm.LocalNodeState}}";
     assert_eq!(inside(lab, "worker2", local).succeeds().text(), "inactive");
@@ -105,6 +102,24 @@ pub(crate) fn machines_stopped_without_skep_are_started() {
     lab.up("").succeeds().says("worker2: restarting its engine");
     assert_eq!(ids(&all_ready(&lab, &THREE)), ids(&before));
     assert_eq!(containers(&lab), machines);
+    lab.finish();
+}
+
+/// The race that leaves a connected node down cannot be forced. A rule that drops the data of connections to the manager,
+/// but not their handshakes, has the same signs. The next start of the engine removes it.
+pub(crate) fn a_connected_node_that_stays_down_is_repaired() {
+    let lab = Lab::with_machines("stuck");
+    lab.up("--workers 1").succeeds();
+    let rule = "OUTPUT -p tcp --dport 2377 --tcp-flags PSH PSH -j DROP";
+    let block = format!(
+        "sudo iptables -I {rule} && sudo sed -i '1a iptables -D {rule}' /etc/sv/docker/run"
+    );
+    inside(&lab, "worker1", &block).succeeds();
+    crate::seen::until_says(&lab, "status", "worker1: its node is down");
+    let plan = lab.up("--dry-run").succeeds();
+    assert!(plan.stdout.contains("~ restart the engine of worker1"), "{plan}");
+    lab.up("").succeeds().says("worker1: restarting its engine, because its node stays down");
+    all_ready(&lab, &["manager1", "worker1"]);
     lab.finish();
 }
 

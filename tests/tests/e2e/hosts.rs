@@ -6,7 +6,6 @@ use std::{
     net::{IpAddr, Ipv4Addr},
     os::unix::fs::PermissionsExt,
     path::Path,
-    time::Duration,
 };
 
 use serde_json::Value;
@@ -17,9 +16,6 @@ use skep_tests::{
     hosts::{Host, USER},
     server::Server,
 };
-
-/// Time limit for adopting a host, including the installation of an engine.
-const ADOPTION: Duration = Duration::from_secs(300);
 
 /// `skep machine create` for the host, with the name `box` and its own key.
 fn create(lab: &Lab, host: &Host, more: &[&str]) -> Run {
@@ -32,7 +28,6 @@ fn create_with(lab: &Lab, host: &Host, key: &Path, more: &[&str]) -> Run {
         .args(more)
         .args(["box"])
         .env("SKEP_CLUSTER", lab.cluster())
-        .within(ADOPTION)
 }
 
 /// Everything that skep may change on a host, as text.
@@ -101,7 +96,7 @@ fn taken(lab: &Lab, host: &Host) {
 
     // An up-to-date host: no file is written, and nothing restarts.
     let (before, old) = (state(host), engine(host));
-    lab.bare(["machine", "provision", "box"]).within(ADOPTION).succeeds();
+    lab.bare(["machine", "provision", "box"]).succeeds();
     assert_eq!((state(host), engine(host)), (before, old), "provisioning changed something");
     assert_eq!(lab.bare(["machine", "ssh", "box", "id", "-un"]).succeeds().text(), USER);
 }
@@ -125,14 +120,14 @@ fn another_key(lab: &Lab, host: &Host) {
     // An existing connection does not check the key again.
     let masters = ["-name", "*.ssh", "-exec", "ssh", "-O", "exit", "-S", "{}", "any", ";"];
     Run::program("find").args([lab.runtime()]).args(masters).succeeds();
-    let ran = lab.bare(["machine", "provision", "box"]).within(ADOPTION).ends();
+    let ran = lab.bare(["machine", "provision", "box"]).ends();
     assert_ne!(ran.code, Some(0), "{ran}");
     ran.says("has the host key ED25519 SHA256:").says("but ED25519 SHA256:");
     host.sh(&format!("mv -f /etc/ssh/old/* /etc/ssh/; {restart}")).succeeds();
 }
 
 fn given_back(lab: &Lab, host: &Host) {
-    lab.bare(["machine", "rm", "-y", "box"]).within(ADOPTION).succeeds();
+    lab.bare(["machine", "rm", "-y", "box"]).succeeds();
     let after = state(host);
     assert!(after.starts_with("old-name\n"), "{after}");
     for trace in ["box", "(docker)", "tlsverify", "owner.json", "skep-"] {
@@ -153,7 +148,7 @@ fn in_another_swarm(lab: &Lab, host: &Host) {
     host.sh("gpasswd -d ann docker >/dev/null").succeeds();
     assert_eq!(state(host), before);
     create(lab, host, &["--force"]).succeeds();
-    lab.bare(["machine", "rm", "-y", "box"]).within(ADOPTION).succeeds();
+    lab.bare(["machine", "rm", "-y", "box"]).succeeds();
     host.sh("docker node ls >/dev/null").succeeds();
 }
 
@@ -173,15 +168,15 @@ fn in_a_file(lab: &Lab, host: &Host) {
     let skep = |words: &[&str]| {
         lab.bare(words.iter().copied()).env("PATH", &path).env("SKEP_CLUSTER", lab.cluster())
     };
-    skep(&["up", "-f", &file]).within(ADOPTION).succeeds();
+    skep(&["up", "-f", &file]).succeeds();
     skep(&["plan", "--detailed-exitcode", "-f", &file]).succeeds();
     let columns = "{{.Hostname}} {{.Status}} {{.ManagerStatus}}";
     let listed = host.sh(&format!("docker node ls --format '{columns}'")).succeeds();
     let mut nodes = listed.lines();
     nodes.sort_unstable();
     assert_eq!(nodes, ["box Ready Leader", "inside Ready "]);
-    a_lost_record_is_rebuilt(lab, || skep(&["up", "-f", &file]).within(ADOPTION));
-    skep(&["down"]).within(ADOPTION).succeeds();
+    a_lost_record_is_rebuilt(lab, || skep(&["up", "-f", &file]));
+    skep(&["down"]).succeeds();
 }
 
 /// Both copies of the cluster's record are lost.

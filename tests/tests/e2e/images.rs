@@ -100,7 +100,7 @@ pub(crate) fn from_the_hosts_engine_and_only_where_a_machine_answers() {
     lab.skep("machine stop worker1").succeeds();
     let partly = lab.skep("image load").args([&name]).exits(5);
     partly.says("loaded on manager1").says("images are missing on worker1");
-    lab.skep("machine start worker1").within(std::time::Duration::from_secs(120)).succeeds();
+    lab.skep("machine start worker1").succeeds();
     lab.skep("image load").args([&name]).succeeds().says("loaded on worker1; present on manager1");
     let named = listed(&lab).into_iter().filter(|(image, _, _)| *image == name);
     let named: Vec<_> = named.collect();

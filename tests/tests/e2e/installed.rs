@@ -1,7 +1,7 @@
 //! Installs a release on bare Debian systems without Rust: the package on stable, and `install.sh`
 //! on oldstable. Both then create a cluster from the release's guest system.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use skep_tests::{
     Lab, Run,
@@ -20,9 +20,6 @@ const STABLE: Image = Image {
 };
 
 const OLDSTABLE: Image = Image { name: "skep-test-bare-oldstable:1", suite: "oldstable", ..STABLE };
-
-/// Time limit for a command in the system.
-const COMMAND: Duration = Duration::from_secs(300);
 
 /// The files of `cargo xtask dist`, if it ran before the tests.
 #[expect(clippy::disallowed_methods, reason = "a test program is configured by its environment")]
@@ -55,7 +52,7 @@ impl System {
         for directory in shared {
             run = run.args(["--volume", &format!("{directory}:{directory}")]);
         }
-        for (name, value) in lab.environment() {
+        for (name, value) in lab.directories() {
             run = run.args(["--env", &format!("{name}={}", value.display())]);
         }
         // A debug build does not contain the digests.
@@ -71,7 +68,7 @@ impl System {
 
     /// Runs a script as root.
     fn sh(&self, script: &str) -> Run {
-        docker(["exec", &self.name, "sh", "-euc", script]).within(COMMAND)
+        docker(["exec", &self.name, "sh", "-euc", script])
     }
 
     /// Creates a cluster of one machine from the release's guest system, and removes it.

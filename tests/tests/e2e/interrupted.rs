@@ -27,9 +27,6 @@ const SIGNALS: [Signal; 4] = [Signal::INT, Signal::TERM, Signal::HUP, Signal::KI
 /// Steps of a sequence that soon comes close to every fraction.
 const GOLDEN: f64 = 0.618_033_988_749_895;
 
-/// Time limit for a repair.
-const HEAL: Duration = Duration::from_secs(180);
-
 /// The points to test: a quarter of them, or all.
 fn points(all: Range<u32>) -> Range<u32> {
     if is_long() { all } else { all.start..all.start + (all.end - all.start) / 4 }
@@ -142,7 +139,7 @@ impl Matrix {
         if same && (ended.code == Some(0) || is_done(lab)) {
             self.in_time += 1;
         } else {
-            let ran = lab.skep(heal).within(HEAL).ends();
+            let ran = lab.skep(heal).ends();
             if ran.code != Some(0) {
                 let _ = writeln!(faults, "`{heal}` did not heal it");
             }

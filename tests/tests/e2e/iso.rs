@@ -10,9 +10,6 @@ use std::{
 use serde_json::{Value, json};
 use skep_tests::{Lab, Run};
 
-/// Time limit for building the ISO and its guest system.
-const BUILD: Duration = Duration::from_secs(600);
-
 /// Time limit between two lines of the console: emulation is slow beside other tests.
 const SILENCE: Duration = Duration::from_secs(150);
 
@@ -23,7 +20,7 @@ const DISK: u64 = 4 << 30;
 /// key, runs an engine, and reacts to its power button.
 pub(crate) fn a_disk_of_docker_machines_is_taken_over() {
     let lab = Lab::with_machines("iso");
-    lab.bare(["os", "build", "--iso"]).within(BUILD).succeeds();
+    lab.bare(["os", "build", "--iso"]).succeeds();
     let listed = lab.bare(["os", "ls", "--format", "json"]).succeeds();
     let listed: Value = serde_json::from_str(&listed.stdout).unwrap();
     let mut systems = listed["systems"].as_array().unwrap().iter();

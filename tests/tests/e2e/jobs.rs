@@ -23,7 +23,7 @@ pub(crate) fn a_job_creates_machines_and_reports_them_without_secrets() {
             let path = path.canonicalize().unwrap();
             job = job.args(["--volume", &format!("{0}:{0}", path.display())]);
         }
-        for (name, value) in lab.environment() {
+        for (name, value) in lab.directories() {
             job = job.args(["--env", &format!("{name}={}", value.display())]);
         }
         let skep = run::skep().canonicalize().unwrap();
@@ -71,14 +71,7 @@ fn has_everything_but_secrets(lab: &Lab, report: &Path) {
         assert!(!text.contains("[exit status: 1"), "{expected}:\n{text}");
     }
 
-    let mut secrets: Vec<String> = ["worker", "manager"]
-        .map(|role| lab.skep("swarm join-token -q").args([role]).succeeds().text().to_owned())
-        .into();
-    let keys = files(&lab.store()).into_iter().filter(|(_, text)| text.contains("PRIVATE KEY"));
-    secrets.extend(keys.flat_map(|(_, text)| {
-        text.lines().filter(|line| !line.starts_with('-')).map(str::to_owned).collect::<Vec<_>>()
-    }));
-    assert!(secrets.len() > 10, "{} secrets", secrets.len());
+    let secrets = list_secrets(lab);
     for (name, text) in &found {
         assert!(
             !secrets.iter().any(|secret| text.contains(secret)),
@@ -104,4 +97,17 @@ fn files(directory: &Path) -> Vec<(String, String)> {
         }
     }
     found
+}
+
+/// The swarm's join tokens, and each line of the store's keys.
+pub(crate) fn list_secrets(lab: &Lab) -> Vec<String> {
+    let mut secrets: Vec<String> = ["worker", "manager"]
+        .map(|role| lab.skep("swarm join-token -q").args([role]).succeeds().text().to_owned())
+        .into();
+    let keys = files(&lab.store()).into_iter().filter(|(_, text)| text.contains("PRIVATE KEY"));
+    secrets.extend(keys.flat_map(|(_, text)| {
+        text.lines().filter(|line| !line.starts_with('-')).map(str::to_owned).collect::<Vec<_>>()
+    }));
+    assert!(secrets.len() > 10, "{} secrets", secrets.len());
+    secrets
 }

@@ -1,7 +1,5 @@
 //! Programs that use the crate `skep`: its examples.
 
-use std::time::Duration;
-
 use skep_tests::{Lab, Run, certificates::Root, images::archive};
 
 use crate::{developing::BaseImage, seen::until};
@@ -23,11 +21,8 @@ services:
     deploy: {endpoint_mode: dnsrr, update_config: {monitor: 1s}}
 "#;
 
-/// Time limit for one program with its cluster.
-const PROGRAM: Duration = Duration::from_secs(240);
-
 fn example(lab: &Lab, name: &str) -> Run {
-    let run = Run::example(name).within(PROGRAM);
+    let run = Run::example(name);
     lab.environment().into_iter().fold(run, |run, (name, value)| run.env(name, value))
 }
 
@@ -37,7 +32,7 @@ pub(crate) fn programs_use_clusters() {
     let root = lab.file("root.pem", Root::new("Library").pem());
     let image = archive("ping-latest");
     // The first cluster builds the guest system.
-    lab.skep("up --managers 1 --workers 0").within(Duration::from_secs(420)).succeeds();
+    lab.skep("up --managers 1 --workers 0").succeeds();
 
     let ran = example(&lab, "tasks").args([&file, &image, &root]).succeeds();
     for line in [

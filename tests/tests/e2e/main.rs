@@ -28,6 +28,7 @@ mod interrupted;
 mod iso;
 mod jobs;
 mod library;
+mod logs;
 mod managers;
 mod needs;
 mod outages;
@@ -124,6 +125,7 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, DockerCli], faults::{
         machines_removed_without_skep_are_recreated,
         machines_stopped_without_skep_are_started,
+        a_connected_node_that_stays_down_is_repaired,
         machines_are_switched_by_name,
         a_machine_with_another_host_key_is_rejected,
     }));
@@ -213,6 +215,7 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Qemu, Time], docker_machine::{the_walkthroughs_scripts_on_qemu}));
     tests.extend(tests!(&[Qemu, Pc, Time], iso::{a_disk_of_docker_machines_is_taken_over}));
     tests.extend(tests!(&[Debootstrap, Time], exports::{two_builds_give_the_same_archives}));
+    tests.extend(tests!(&[Engine, DockerCli], logs::{they_have_the_work_but_no_secret}));
     tests.extend(interrupted::tests());
     let trials = needs::trials(tests);
     libtest_mimic::run(&arguments, trials).exit_code()

@@ -1,12 +1,10 @@
 //! A swarm with three managers.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use skep_tests::{Lab, host, images};
 
-use crate::seen::{
-    Node, all_ready, container, containers, ids, nodes, nodes_in, until, until_within,
-};
+use crate::seen::{Node, all_ready, container, containers, ids, nodes, nodes_in, until};
 
 const THREE: [&str; 3] = ["manager1", "manager2", "manager3"];
 

@@ -1,10 +1,7 @@
 //! Machines fail one after the other: measures when all tasks of a service run again, checks
 //! `status`, and counts failed requests at the other machines.
 
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
+use std::{thread, time::Instant};
 
 use serde_json::{Value, json};
 use skep_tests::{Lab, host, images::archive, lab::report};
@@ -67,7 +64,7 @@ fn a_worker_dies(lab: &Lab) -> Value {
         "service probe hosted --watch --rate 20 --timeout 1s --duration {WATCHED} --format json"
     );
     thread::scope(|scope| {
-        let probing = scope.spawn(|| lab.skep(&probe).within(Duration::from_secs(90)).exits(4));
+        let probing = scope.spawn(|| lab.skep(&probe).exits(4));
         let since = Instant::now();
         host::docker(["kill", &container(lab, "worker1")]).succeeds();
         let seconds = healed(lab, since, "worker1", "1.22");
@@ -104,7 +101,7 @@ fn the_leader_dies_in_an_update(lab: &Lab) -> Value {
     });
     let led = since.elapsed().as_secs_f64();
     lab.skep("status").exits(4).says(&leader);
-    lab.skep("service watch web").within(Duration::from_secs(120)).succeeds();
+    lab.skep("service watch web").succeeds();
     json!({"led_after": led, "updated_after": healed(lab, since, &leader, "1.26")})
 }
 

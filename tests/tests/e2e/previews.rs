@@ -1,15 +1,10 @@
 //! A preview has the refusals and the exit codes of its command.
 
-use std::time::Duration;
-
 use clap::{Command, CommandFactory as _};
 use skep_cli::args::Cli;
 use skep_tests::{Lab, certificates::Root, images::archive};
 
 const CASES: &str = include_str!("../../fixtures/refusals.txt");
-
-/// Time limit for a command that leads to the next state.
-const SETUP_TIMEOUT: Duration = Duration::from_secs(240);
 
 const COMPOSE: &str = "services:\n  work:\n    image: ping:latest\n";
 const EXTERNAL_NETWORK: &str = "    networks: [out]\nnetworks:\n  out: {external: true}\n";
@@ -58,7 +53,7 @@ pub(crate) fn refuse_what_their_commands_refuse(lab: &Lab) {
         let line = &insert_image_id(lab, line);
         let skep = |words: &str| lab.skep(words).directory(lab.files());
         if let Some(words) = line.strip_prefix("> ") {
-            skep(words).within(SETUP_TIMEOUT).succeeds();
+            skep(words).succeeds();
             continue;
         }
         if let Some(case) = line.strip_prefix("? ") {

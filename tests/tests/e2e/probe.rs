@@ -95,9 +95,7 @@ fn an_update_is_watched(lab: &Lab) {
     let update = "docker service update --quiet --detach --no-resolve-image --image localhost/nginx:1.26 hosted";
     let watched = thread::scope(|scope| {
         let watching = scope.spawn(|| {
-            lab.skep("service probe hosted --watch --rate 40 --duration 90s --format json")
-                .within(std::time::Duration::from_secs(120))
-                .exits(4)
+            lab.skep("service probe hosted --watch --rate 40 --duration 90s --format json").exits(4)
         });
         inside(lab, "manager1", update).succeeds();
         watching.join().unwrap()

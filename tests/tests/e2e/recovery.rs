@@ -1,7 +1,5 @@
 //! Swarms in each condition that `skep swarm recover` repairs or `status --check` finds, their backups and their upgrades.
 
-use std::time::Duration;
-
 use skep_tests::{
     Lab,
     hosts::{Host, USER},
@@ -11,9 +9,6 @@ use skep_tests::{
 
 const FUNCTIONS: &str = include_str!("../../fixtures/sessions/functions.sh");
 const BASIC: &str = include_str!("../../fixtures/sessions/recovery.md");
-
-/// Includes the installation of an engine.
-const ADOPTION_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) fn the_same_swarm_returns() {
     follow_on_four_nodes(&[BASIC]);
@@ -44,7 +39,7 @@ pub(crate) fn hosts_are_upgraded_and_recovered() {
         let create = format!(
             "machine create {name} -d ssh --install-engine --ssh-host {address} --ssh-user {USER} --ssh-key"
         );
-        lab.skep(&create).args([key]).within(ADOPTION_TIMEOUT).succeeds();
+        lab.skep(&create).args([key]).succeeds();
     }
     let session = open_session(&lab, "");
     session.follow(include_str!("../../fixtures/sessions/newer-package.md"));

@@ -1,7 +1,5 @@
 //! Programs that were written for a release.
 
-use std::time::Duration;
-
 use skep_tests::{Lab, Run};
 
 /// The first example of `skep-cluster` makes a cluster, reads its status, and removes it. It gives
@@ -12,7 +10,7 @@ pub(crate) fn a_program_makes_a_cluster() {
     fs_err::create_dir(&directory).unwrap();
     fs_err::os::unix::fs::symlink(lab.store(), directory.join("store")).unwrap();
     let build = Run::released("os_build").args([lab.store().join("os")]);
-    build.within(Duration::from_secs(420)).succeeds();
+    build.succeeds();
     let ran = Run::released("cluster_cluster").env("TMPDIR", lab.files()).succeeds();
     let lines = ran.lines();
     assert_eq!(lines.len(), 2, "{ran}");

@@ -34,7 +34,7 @@ fn assert_nginx_answers(port: u16) {
 pub(crate) fn a_cluster_needs_only_ssh_and_busybox() {
     let lab = Lab::with_machines("remote");
     Run::program("sh").args(["-ec", PREPARE]).directory(lab.files()).succeeds();
-    lab.skep("os build").within(std::time::Duration::from_secs(600)).succeeds();
+    lab.skep("os build").succeeds();
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
 
     skep(&lab, "doctor --driver container").succeeds();

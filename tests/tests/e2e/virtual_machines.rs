@@ -42,11 +42,11 @@ pub(crate) fn a_mesh_over_all_machines() {
 
     for machine in machines() {
         let image = "sudo tar -C / -c bin/busybox | docker import - web";
-        inside(&lab, machine, image).within(Duration::from_secs(120)).succeeds();
+        inside(&lab, machine, image).succeeds();
     }
     // An engine with an open request would take 5 s longer, and say so.
     let restart = "sudo sv -w 60 restart docker && sudo cat /var/log/docker/current";
-    let log = inside(&lab, "worker1", restart).within(UP).succeeds();
+    let log = inside(&lab, "worker1", restart).succeeds();
     assert!(!log.stdout.contains("Error shutting down http server"), "{log}");
     let create = "docker service create --name web --replicas 2 --publish 8080:80 --detach \
                   --no-resolve-image web /bin/busybox sh -c '/bin/busybox hostname >/index.html; \
@@ -81,7 +81,7 @@ pub(crate) fn a_mesh_over_all_machines() {
 /// Suspends and resumes the swarm. Then saves a snapshot, removes the service, a manager and the
 /// certificates, and restores the snapshot.
 fn a_snapshot_is_restored(lab: &Lab) {
-    let skep = |line: &str| lab.skep(line).within(UP);
+    let skep = |line: &str| lab.skep(line);
     let boots = boots(lab);
     records_of_release(lab, "5d01b9b");
     an_hour_of_suspension(lab);
@@ -188,7 +188,7 @@ fn which_qemu() -> String {
 pub(crate) fn a_program_creates_one_without_a_cluster() {
     let lab = Lab::with_machines("example");
     let example = skep_tests::run::skep().with_file_name("examples").join("virtual_machine");
-    let ran = Run::program(example).args([lab.store()]).within(Duration::from_secs(400));
+    let ran = Run::program(example).args([lab.store()]);
     assert!(ran.succeeds().text().starts_with("one ran Docker "));
     assert_eq!(host::processes_with(&lab.store().display().to_string()), [""; 0]);
     lab.is_clean();
@@ -242,12 +242,12 @@ pub(crate) fn obstacles_to_a_start_are_reported() {
     drop(ssh);
 
     // A second cluster of the same store.
-    let second = lab.skep("up --driver qemu --workers 0 --name beside").within(UP).succeeds();
+    let second = lab.skep("up --driver qemu --workers 0 --name beside").succeeds();
     second.prints_nothing();
     lab.up("--driver qemu").succeeds();
     let beside = lab.skep("machine ip --name beside manager1").succeeds().text().to_owned();
     assert_ne!(beside, address.to_string());
-    lab.skep("down --name beside").within(UP).succeeds();
+    lab.skep("down --name beside").succeeds();
 
     a_clock_and_a_disk_are_seen(&lab);
 
@@ -281,7 +281,7 @@ fn a_clock_and_a_disk_are_seen(lab: &Lab) {
     full.says("worker1: its disk is full").says("skep image ls");
     inside(lab, "worker1", "sudo rm /var/lib/docker/fill").succeeds();
     lab.skep("status").succeeds();
-    lab.skep("machine rm -y worker1").within(UP).succeeds();
+    lab.skep("machine rm -y worker1").succeeds();
 }
 
 /// Time limit for creating another machine.
