@@ -21,6 +21,11 @@ jobs:
         with:
           persist-credentials: false
       - run: .github/in-debian .ci/run --keep-going
+      - if: ${{ !success() }}
+        uses: actions/upload-artifact@v6
+        with:
+          name: logs
+          path: target/e2e/
 
   cross:
     runs-on: ubuntu-24.04

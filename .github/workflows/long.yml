@@ -2,7 +2,7 @@ name: long
 
 on:
   schedule:
-    - cron: "0 3 * * 0"
+    - cron: "0 3 * * *"
   workflow_dispatch:
 
 permissions:
@@ -12,11 +12,20 @@ jobs:
   everything:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [1, 2, 3, 4]
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: .github/in-debian sh -ec 'cargo xtask setup; cargo xtask e2e --long'
+      - run: .github/in-debian sh -ec 'cargo xtask setup; cargo xtask e2e --long --part ${{ matrix.part }}/4'
+      - if: ${{ !success() }}
+        uses: actions/upload-artifact@v6
+        with:
+          name: logs-${{ matrix.part }}
+          path: target/e2e/
 
   # The newest docker CLI, which Debian does not have.
   docker-cli:
@@ -30,6 +39,11 @@ jobs:
       - run: >-
           .github/in-debian sh -ec 'cargo xtask setup; ln -s "$PWD/target/docker-cli/bin/docker" /usr/local/bin;
           for test in docker_cli:: the_oldest_engine; do cargo xtask e2e --long $test; done'
+      - if: ${{ !success() }}
+        uses: actions/upload-artifact@v6
+        with:
+          name: logs-docker-cli
+          path: target/e2e/
 
   # Other hosts, each in a virtual machine.
   lab:

@@ -12,6 +12,9 @@ use crate::{
     stages::{self, Selection},
 };
 
+/// Lines of a test and its crates.
+const LONG_TESTS: &str = include_str!("../../tests/long.txt");
+
 /// Options of `cargo xtask check`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -29,6 +32,11 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     };
     let paths = changed_paths(work, since).await?;
     println!("changed files since {since}: {}", paths.len());
+    let long = select_long_tests(LONG_TESTS, &paths);
+    if !long.is_empty() {
+        println!("long tests of the changed crates, which `cargo xtask test` does not run:");
+    }
+    long.iter().for_each(|name| println!("   cargo xtask e2e {name}"));
     stages::perform(work, &stages::Options::quick(select_tests(&paths))).await
 }
 
@@ -79,6 +87,18 @@ fn select_tests(paths: &[String]) -> Selection {
     Selection::Filter(Vec::from_iter(filters).join(" | "))
 }
 
+/// Selects the long tests that belong to the crates of these files.
+fn select_long_tests<'a>(list: &'a str, paths: &[String]) -> Vec<&'a str> {
+    let is_changed =
+        |name: &str| paths.iter().any(|path| path.starts_with(&format!("crates/skep-{name}/")));
+    let tests =
+        list.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(' '));
+    tests
+        .filter(|(_, crates)| crates.split_whitespace().any(is_changed))
+        .map(|(test, _)| test)
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -102,6 +122,19 @@ mod tests {
     fn shared_and_unknown_files_select_everything() {
         for path in ["Cargo.lock", "crates/gone/Cargo.toml", ".config/nextest.toml", "new/file"] {
             assert_eq!(selected(&["docs/cli.md", path]), Selection::All, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_crate_selects_its_long_tests() {
+        let list = "# for os\na::one  os guest\nb::two  machine\n";
+        assert_eq!(select_long_tests(list, &["crates/skep-os/src/lib.rs".into()]), ["a::one"]);
+        assert_eq!(select_long_tests(list, &["docs/machine.md".into()]), [""; 0]);
+        let crates = Work::new().unwrap().root.join("crates");
+        for line in LONG_TESTS.lines().filter(|line| !line.starts_with('#')) {
+            let names = Vec::from_iter(line.split_whitespace().skip(1));
+            let exists = |name: &&str| crates.join(format!("skep-{name}")).is_dir();
+            assert!(!names.is_empty() && names.iter().all(exists), "{line}");
         }
     }
 

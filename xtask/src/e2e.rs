@@ -10,10 +10,11 @@ use std::{
 use anyhow::{Result, bail};
 
 use crate::{
-    counts::{Counts, Runner},
+    counts::Runner,
     dist, images, leftovers, nextest,
     run::{TASK_TIMEOUT, Work},
     skep,
+    summary::Done,
 };
 
 /// Time limit for the tests without `--long`.
@@ -28,7 +29,7 @@ const LONG_SLOTS: usize = 5;
 /// Options to select tests.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
-    /// Run only tests whose name contains this text, also weekly ones
+    /// Run only tests whose name contains this text, also long ones
     #[arg(value_name = "TEST")]
     pub(crate) names: Vec<String>,
     /// Run only the documented walkthrough, with this driver
@@ -43,10 +44,13 @@ pub(crate) struct Options {
     /// Keep the walkthrough's cluster
     #[arg(long)]
     pub(crate) keep: bool,
-    /// Add the weekly tests, and run all cases of the others
+    /// Add the tests of tests/long.txt, and run all cases of the others
     #[arg(long)]
     pub(crate) long: bool,
-    /// Slots for tests; most take two [default: 8, or 5 with --long]
+    /// Run only one of several parts of the tests, such as 2/6
+    #[arg(long, value_name = "N/M")]
+    pub(crate) part: Option<String>,
+    /// Slots for tests; most take two [default: 6, or 5 with --long]
     #[arg(long, short, value_name = "N")]
     pub(crate) jobs: Option<usize>,
 }
@@ -92,6 +96,7 @@ impl Options {
             let filter = format!("test(/^documented::in_{voice}_words_on_{driver}$/)");
             arguments.extend(["--filterset".into(), filter]);
         }
+        arguments.extend(self.part.iter().map(|part| format!("--partition=count:{part}")));
         arguments.extend(self.names.iter().cloned());
         arguments
     }
@@ -111,8 +116,8 @@ impl Options {
     }
 }
 
-/// Runs the tests of `options`, and prints their durations.
-pub(crate) async fn perform(work: &Work, options: &Options, counts: &mut Counts) -> Result<()> {
+/// Runs the tests of `options`.
+pub(crate) async fn perform(work: &Work, options: &Options, done: &mut Done) -> Result<()> {
     let binary = skep::build(work, skep::Profile::Tests).await?;
     let mut program = nextest::run(work, &TARGETS)?.args(options.filter());
     program = program.args(options.slots().map(|slots| format!("--test-threads={slots}")));
@@ -124,15 +129,11 @@ pub(crate) async fn perform(work: &Work, options: &Options, counts: &mut Counts)
         program = program.env(name, value);
     }
     report::remove_reports(work);
-    let mut tests = Vec::new();
-    let line = |line: &str| {
-        tests.extend(report::Test::in_line(line));
-        *counts = *counts + Counts::in_line(Runner::Nextest, line).unwrap_or_default();
-    };
+    let line = |line: &str| done.note_line(Runner::Nextest, line);
     let running =
         work.shown(program, if options.long { TASK_TIMEOUT } else { TESTS_TIMEOUT }, line);
     let tested = if options.keep { running.await } else { without_leftovers(work, running).await };
-    report::print_report(work, tests)?;
+    report::print_report(work)?;
     tested
 }
 

@@ -35,6 +35,7 @@ mod snapshots;
 mod stages;
 mod summary;
 mod tidy;
+mod times;
 
 use std::process::ExitCode;
 

@@ -17,7 +17,7 @@ use crate::{
     setup::{self, Tool},
     skep, snapshots,
     summary::{self, Done, Row},
-    tidy,
+    tidy, times,
 };
 
 /// Options of the test run.
@@ -115,6 +115,8 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         }
     }
     let not_run: Vec<_> = stages.iter().skip(rows.len()).map(|stage| stage.name()).collect();
+    let distinct = rows.iter().filter(|row| !row.done.is_repetition);
+    times::report(work, distinct.flat_map(|row| &row.done.tests))?;
     print!("{}", summary::format(&rows, &not_run));
     if rows.iter().any(|row| row.is_failed) { Err(Failed.into()) } else { Ok(()) }
 }
@@ -144,7 +146,6 @@ impl Stage {
     }
 
     async fn run(self, work: &Work, options: &Options, done: &mut Done) -> Result<()> {
-        let counts = &mut done.counts;
         match self {
             Self::Setup => setup::perform(work, &setup::Options::default()).await,
             Self::Fmt => run_cargo(work, &["fmt", "--all", "--check"], MINUTE).await,
@@ -164,9 +165,9 @@ impl Stage {
             Self::Unit => run_unit(work, &options.unit, done).await,
             Self::Fuzz => run_fuzz(work, done).await,
             Self::Snapshots => snapshots::check(work),
-            Self::Docs => run_docs(work, counts).await,
+            Self::Docs => run_docs(work, done).await,
             Self::Package => run_package(work).await,
-            Self::E2e => e2e::perform(work, &options.e2e, counts).await,
+            Self::E2e => e2e::perform(work, &options.e2e, done).await,
         }
     }
 }
@@ -187,7 +188,7 @@ async fn run_unit(work: &Work, selection: &Selection, done: &mut Done) -> Result
     };
     // Cargo builds a binary only for tests of its own package.
     let program = program.env("SKEP_BIN", skep::build(work, skep::Profile::Tests).await?);
-    run_counted(work, Runner::Nextest, program, 30 * MINUTE, &mut done.counts).await
+    run_counted(work, Runner::Nextest, program, 30 * MINUTE, done).await
 }
 
 /// Runs the property tests of parsers and the planner with new input for a minute.
@@ -199,8 +200,7 @@ async fn run_fuzz(work: &Work, done: &mut Done) -> Result<()> {
         let program = nextest::run(work, &["--tests", "-E", tests])?.env("PROPTEST_CASES", "5000");
         // Each round runs the same tests.
         done.counts = Counts::default();
-        let round =
-            run_counted(work, Runner::Nextest, program, 10 * MINUTE, &mut done.counts).await;
+        let round = run_counted(work, Runner::Nextest, program, 10 * MINUTE, done).await;
         // nextest counts the tests outside the filter as skipped.
         done.counts.skipped = 0;
         round?;
@@ -217,14 +217,9 @@ async fn run_counted(
     runner: Runner,
     program: Program,
     deadline: Duration,
-    counts: &mut Counts,
+    done: &mut Done,
 ) -> Result<()> {
-    let line = |line: &str| {
-        if let Some(more) = Counts::in_line(runner, line) {
-            *counts = *counts + more;
-        }
-    };
-    work.shown(program, deadline, line).await
+    work.shown(program, deadline, |line| done.note_line(runner, line)).await
 }
 
 async fn run_deny(work: &Work, done: &mut Done) -> Result<()> {
@@ -254,9 +249,9 @@ fn database_unreachable(said: &str) -> bool {
         .any(|text| said.contains(text))
 }
 
-async fn run_docs(work: &Work, counts: &mut Counts) -> Result<()> {
+async fn run_docs(work: &Work, done: &mut Done) -> Result<()> {
     let tested = work.cargo(["test", "--doc", "--workspace", "--locked"]);
-    run_counted(work, Runner::Libtest, tested, 20 * MINUTE, counts).await?;
+    run_counted(work, Runner::Libtest, tested, 20 * MINUTE, done).await?;
     let built = work.cargo(["doc", "--workspace", "--no-deps", "--locked"]);
     let strict = built.env("RUSTDOCFLAGS", "-D warnings");
     work.shown(strict, 10 * MINUTE, |_| {}).await

@@ -2,12 +2,17 @@
 
 use std::time::Duration;
 
-use crate::{counts::Counts, run::human};
+use crate::{
+    counts::{Counts, Runner},
+    run::human,
+    times::Test,
+};
 
 /// What a stage did.
 #[derive(Debug, Default)]
 pub(crate) struct Done {
     pub(crate) counts: Counts,
+    pub(crate) tests: Vec<Test>,
     /// Whether its tests are among those of another stage.
     pub(crate) is_repetition: bool,
     /// Whether it checked nothing.
@@ -17,6 +22,12 @@ pub(crate) struct Done {
 }
 
 impl Done {
+    /// Notes the results in a line of a test runner.
+    pub(crate) fn note_line(&mut self, runner: Runner, line: &str) {
+        self.counts = self.counts + Counts::in_line(runner, line).unwrap_or_default();
+        self.tests.extend(Test::in_line(line));
+    }
+
     /// Reports a part that is not checked, now and in the table.
     pub(crate) fn skip(&mut self, part: &'static str, reason: &str) {
         println!("   skipped {part}: {reason}");

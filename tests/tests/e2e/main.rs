@@ -76,9 +76,7 @@ macro_rules! tests {
 }
 
 fn main() -> ExitCode {
-    use Need::{
-        Browser, Compose, Debootstrap, DockerCli, Engine, Pc, Qemu, Release, Time, VirtualBox,
-    };
+    use Need::{Browser, Compose, Debootstrap, DockerCli, Engine, Pc, Qemu, Release, VirtualBox};
     let arguments = Arguments::from_args();
     let mut tests = Vec::new();
     tests.extend(tests!(&[Engine], walkthrough::{four_nodes_from_nothing_to_nothing}));
@@ -86,13 +84,12 @@ fn main() -> ExitCode {
         the_merged_files_mean_what_they_do_for_compose,
     }));
     tests.extend(tests!(&[Engine], services_made::{
-        the_same_words_make_the_same_service,
-        an_update_loses_nothing_that_it_does_not_name,
+        they_are_created_and_updated_as_docker_does,
     }));
     tests.extend(tests!(&[Engine, DockerCli], docker_cli::{
         the_real_cli_speaks_to_a_machine,
     }));
-    tests.extend(tests!(&[Engine, DockerCli, Time], conformance::{
+    tests.extend(tests!(&[Engine, DockerCli], conformance::{
         the_docker_cli_and_skep_print_the_same,
     }));
     tests.extend(tests!(&[Engine, DockerCli], intercepted::{
@@ -106,17 +103,15 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, DockerCli], documented::{
         in_skeps_words_on_containers,
     }));
-    tests.extend(tests!(&[Engine, DockerCli, Time], documented::{
+    tests.extend(tests!(&[Engine, DockerCli], documented::{
         in_dockers_words_on_containers,
     }));
-    tests.extend(tests!(&[Engine, DockerCli, Qemu, Time], documented::{
+    tests.extend(tests!(&[Engine, DockerCli, Qemu], documented::{
         in_skeps_words_on_qemu,
     }));
     tests.extend(tests!(&[Engine, DockerCli], developing::{the_page_is_followed_on_containers}));
-    tests.extend(
-        tests!(&[Engine, DockerCli, Qemu, Time], developing::{the_page_is_followed_on_qemu}),
-    );
-    tests.extend(tests!(&[Engine, DockerCli, Time], developing::{faults_cost_no_data}));
+    tests.extend(tests!(&[Engine, DockerCli, Qemu], developing::{the_page_is_followed_on_qemu}));
+    tests.extend(tests!(&[Engine, DockerCli], developing::{faults_cost_no_data}));
     tests.extend(tests!(&[Engine], certificates::{
         installed_on_machines_that_run,
         given_at_creation,
@@ -129,7 +124,7 @@ fn main() -> ExitCode {
         machines_are_switched_by_name,
         a_machine_with_another_host_key_is_rejected,
     }));
-    tests.extend(tests!(&[Engine, DockerCli, Time], faults::{
+    tests.extend(tests!(&[Engine, DockerCli], faults::{
         damaged_and_lost_store_files_are_restored,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], hosts::{
@@ -138,7 +133,7 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], production::{
         the_page_is_followed_with_two_stores,
     }));
-    tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Time], production::{
+    tests.extend(tests!(&[Engine, DockerCli, Debootstrap], production::{
         faults_are_refused_or_survived,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Release], installed::{
@@ -155,16 +150,14 @@ fn main() -> ExitCode {
         a_node_dies_while_skep_waits,
     }));
     tests.extend(tests!(&[Engine], stacks::{
-        a_stack_is_what_docker_makes_of_it,
-        pruning_comes_last_and_nothing_changes_what_cannot_be,
+        they_are_deployed_and_pruned_as_docker_does,
     }));
     tests.extend(tests!(&[Engine, DockerCli], managers::{
         three_managers_survive_one,
         a_manager_that_lost_its_disk_is_replaced,
         removed_workers_leave_no_node,
     }));
-    tests
-        .extend(tests!(&[Engine, DockerCli, Time], outages::{a_service_survives_machine_failures}));
+    tests.extend(tests!(&[Engine, DockerCli], outages::{a_service_survives_machine_failures}));
     tests.extend(tests!(&[Engine, DockerCli], jobs::{
         a_job_creates_machines_and_reports_them_without_secrets,
     }));
@@ -172,20 +165,16 @@ fn main() -> ExitCode {
         tests!(&[Engine, DockerCli], reliability::{commands_keep_the_quorum_and_the_services}),
     );
     tests.extend(tests!(&[Engine, Debootstrap], recovery::{the_same_swarm_returns}));
-    tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Time], recovery::{
+    tests.extend(tests!(&[Engine, DockerCli, Debootstrap], recovery::{
         faults_cost_no_swarm,
         checks_find_each_problem,
         the_oldest_engine_is_upgraded_to_the_newest,
         hosts_are_upgraded_and_recovered,
     }));
-    tests.extend(
-        tests!(&[Engine, Qemu, Debootstrap, Time], recovery::{an_upgrade_is_rehearsed_on_qemu}),
-    );
+    tests.extend(tests!(&[Engine, Qemu, Debootstrap], recovery::{an_upgrade_is_rehearsed_on_qemu}));
     tests.extend(tests!(&[Engine], released::{a_program_makes_a_cluster}));
     tests.extend(tests!(&[Engine], by_hand::{a_swarm_made_by_hand_is_the_clusters}));
-    tests.extend(
-        tests!(&[Engine, DockerCli, Time], advice::{followed_to_the_letter_it_costs_no_swarm}),
-    );
+    tests.extend(tests!(&[Engine, DockerCli], advice::{followed_to_the_letter_it_costs_no_swarm}));
     tests.extend(tests!(&[Engine, DockerCli], images::{
         loaded_once_and_run_without_a_registry,
         from_the_hosts_engine_and_only_where_a_machine_answers,
@@ -197,24 +186,24 @@ fn main() -> ExitCode {
         a_mesh_over_all_machines,
         a_program_creates_one_without_a_cluster,
     }));
-    tests.extend(tests!(&[Qemu, Time], virtual_machines::{
+    tests.extend(tests!(&[Qemu], virtual_machines::{
         power_that_fails_on_the_way_up,
         obstacles_to_a_start_are_reported,
     }));
-    tests.extend(tests!(&[Qemu, Time], copies::{
+    tests.extend(tests!(&[Qemu], copies::{
         clones_are_isolated_on_qemu,
         swarm_templates_survive_kills_and_grow_on_qemu,
     }));
     tests.extend(tests!(&[Qemu], copies::{clusters_start_from_a_swarm_template_on_qemu}));
-    tests.extend(tests!(&[Engine, DockerCli, Time], docker_machine::{
+    tests.extend(tests!(&[Engine, DockerCli], docker_machine::{
         the_walkthroughs_scripts_on_virtualbox,
     }));
     tests.extend(tests!(&[VirtualBox], virtualbox::{
         the_real_vboxmanage_makes_and_removes_a_machine,
     }));
-    tests.extend(tests!(&[Qemu, Time], docker_machine::{the_walkthroughs_scripts_on_qemu}));
-    tests.extend(tests!(&[Qemu, Pc, Time], iso::{a_disk_of_docker_machines_is_taken_over}));
-    tests.extend(tests!(&[Debootstrap, Time], exports::{two_builds_give_the_same_archives}));
+    tests.extend(tests!(&[Qemu], docker_machine::{the_walkthroughs_scripts_on_qemu}));
+    tests.extend(tests!(&[Qemu, Pc], iso::{a_disk_of_docker_machines_is_taken_over}));
+    tests.extend(tests!(&[Debootstrap], exports::{two_builds_give_the_same_archives}));
     tests.extend(tests!(&[Engine, DockerCli], logs::{they_have_the_work_but_no_secret}));
     tests.extend(interrupted::tests());
     let trials = needs::trials(tests);

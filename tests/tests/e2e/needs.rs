@@ -7,6 +7,8 @@ use skep_tests::Run;
 
 use crate::{Test, trial};
 
+const LONG_TESTS: &str = include_str!("../../long.txt");
+
 /// A requirement of a test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Need {
@@ -24,8 +26,6 @@ pub(crate) enum Need {
     VirtualBox,
     /// Chromium, its driver, and the script that checks accessibility.
     Browser,
-    /// Time for long tests that other tests cover in part.
-    Time,
     /// Tools to create a root file system from Debian packages.
     Debootstrap,
     /// The files of `cargo xtask dist`.
@@ -62,14 +62,12 @@ impl Need {
             Need::Release => crate::installed::release()
                 .is_none()
                 .then_some("no release to install: `cargo xtask e2e installed` builds one"),
-            Need::Time => (!is_long() && !is_set("SKEP_NAMED"))
-                .then_some("it runs weekly, by its name, or with `--long`"),
             Need::Pc => (std::env::consts::ARCH != "x86_64").then_some("this is not a PC"),
         }
     }
 }
 
-/// Whether to run the weekly tests, and all cases of the others.
+/// Whether to run the long tests, and all cases of the others.
 pub(crate) fn is_long() -> bool {
     is_set("SKEP_LONG")
 }
@@ -95,13 +93,20 @@ pub(crate) fn trials(tests: Vec<Test>) -> Vec<Trial> {
         Need::Debootstrap,
         Need::VirtualBox,
         Need::Browser,
-        Need::Time,
         Need::Release,
     ]
     .map(|need| (need, need.missing()))
     .into_iter()
     .collect();
+    let long = LONG_TESTS.lines().filter(|line| !line.starts_with('#'));
+    let long = Vec::from_iter(long.filter_map(|line| line.split(' ').next()));
+    for name in &long {
+        assert!(tests.iter().any(|test| test.name == *name), "long.txt: unknown test {name}");
+    }
     let reason = |test: &Test| {
+        if long.contains(&test.name.as_str()) && !is_long() && !is_set("SKEP_NAMED") {
+            return Some("it runs by its name, or with `--long`");
+        }
         let missing = met.iter().filter(|(need, _)| test.needs.contains(need));
         missing.filter_map(|(_, reason)| *reason).next()
     };

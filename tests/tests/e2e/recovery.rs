@@ -11,7 +11,7 @@ const FUNCTIONS: &str = include_str!("../../fixtures/sessions/functions.sh");
 const BASIC: &str = include_str!("../../fixtures/sessions/recovery.md");
 
 pub(crate) fn the_same_swarm_returns() {
-    follow_on_four_nodes(&[BASIC]);
+    follow_on_four_nodes(&[BASIC, include_str!("../../fixtures/sessions/restoration.md")]);
 }
 
 pub(crate) fn faults_cost_no_swarm() {

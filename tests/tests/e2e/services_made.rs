@@ -75,8 +75,8 @@ fn spec(lab: &Lab, service: &str) -> Value {
     spec
 }
 
-fn lab_with_objects(subject: &str) -> Lab {
-    let lab = Lab::with_machines(subject);
+pub(crate) fn they_are_created_and_updated_as_docker_does() {
+    let lab = Lab::with_machines("services");
     lab.up("--managers 1 --workers 0").succeeds();
     for (kind, name) in [("secret", "s1"), ("secret", "s2"), ("config", "c1"), ("config", "c2")] {
         let made = lab.skep(&format!("{kind} create {name} -")).stdin("content").succeeds();
@@ -88,24 +88,24 @@ fn lab_with_objects(subject: &str) -> Lab {
     for name in ["n1", "n2"] {
         lab.skep(&format!("network create -d overlay --attachable {name}")).succeeds();
     }
-    lab
+    the_same_words_make_the_same_service(&lab);
+    an_update_loses_nothing_that_it_does_not_name(&lab);
+    lab.finish();
 }
 
-pub(crate) fn the_same_words_make_the_same_service() {
-    let lab = lab_with_objects("same-service");
+fn the_same_words_make_the_same_service(lab: &Lab) {
     for words in SERVICES {
-        docker(&lab, &format!("service create --name one {words}"));
-        let expected = spec(&lab, "one");
-        docker(&lab, "service rm one");
+        docker(lab, &format!("service create --name one {words}"));
+        let expected = spec(lab, "one");
+        docker(lab, "service rm one");
         let made = lab.skep(&format!("service create --name one {words}")).succeeds();
-        assert_eq!(made.text(), docker(&lab, "service inspect --format {{.ID}} one"));
-        assert_eq!(spec(&lab, "one"), expected, "{words}");
+        assert_eq!(made.text(), docker(lab, "service inspect --format {{.ID}} one"));
+        assert_eq!(spec(lab, "one"), expected, "{words}");
         let removed = lab.skep("service rm one").succeeds();
         assert_eq!(removed.text(), "one");
     }
-    what_is_refused(&lab);
-    lists_are_dockers(&lab);
-    lab.finish();
+    what_is_refused(lab);
+    lists_are_dockers(lab);
 }
 
 fn what_is_refused(lab: &Lab) {
@@ -166,18 +166,16 @@ fn lists_are_dockers(lab: &Lab) {
     assert_eq!(lab.skep("network rm n1 n2").succeeds().lines(), ["n1", "n2"]);
 }
 
-pub(crate) fn an_update_loses_nothing_that_it_does_not_name() {
-    let lab = lab_with_objects("lossless");
-    docker(&lab, &format!("service create --name one {EVERYTHING}"));
+fn an_update_loses_nothing_that_it_does_not_name(lab: &Lab) {
+    docker(lab, &format!("service create --name one {EVERYTHING}"));
     for (words, place) in CHANGES {
-        let before = spec(&lab, "one");
+        let before = spec(lab, "one");
         let updated = lab.skep(&format!("service update -d {words} one")).succeeds();
         assert_eq!(updated.text(), "one");
-        let mut after = spec(&lab, "one");
+        let mut after = spec(lab, "one");
         let (was, is) = (before.pointer(place), after.pointer_mut(place).unwrap());
         assert_ne!(was, Some(&*is), "{words} changes {place}");
         *is = was.unwrap().clone();
         assert_eq!(after, before, "{words} changes more than {place}");
     }
-    lab.finish();
 }

@@ -18,14 +18,16 @@ const IMAGES: &str = "cd / && for tag in 1 2; do tar -ch bin/sh bin/sleep \
     $(for program in sh sleep; do ldd /bin/$program | grep -o '/[^ ]*' | grep -v :; done | sort -u) \
     2>/dev/null | docker import - web:$tag; done";
 
-fn lab(subject: &str) -> Lab {
-    let lab = Lab::with_machines(subject);
+pub(crate) fn they_are_deployed_and_pruned_as_docker_does() {
+    let lab = Lab::with_machines("stacks");
     lab.up("--workers 0").succeeds();
     inside(&lab, "manager1", IMAGES).succeeds();
     for (name, text) in FILES {
         lab.file(name, text);
     }
-    lab
+    a_stack_is_what_docker_makes_of_it(&lab);
+    pruning_comes_last_and_nothing_changes_what_cannot_be(&lab);
+    lab.finish();
 }
 
 /// Deploys a stack from this text.
@@ -86,37 +88,35 @@ fn only(ran: &Ran, sign: &str) {
     assert_eq!(other, None, "{ran}");
 }
 
-pub(crate) fn a_stack_is_what_docker_makes_of_it() {
-    let lab = lab("same");
+fn a_stack_is_what_docker_makes_of_it(lab: &Lab) {
     for (name, text) in FILES.into_iter().chain([("stack.yaml", EVERYTHING)]) {
-        inside(&lab, "manager1", &format!("cat > {name}")).stdin(text).succeeds();
+        inside(lab, "manager1", &format!("cat > {name}")).stdin(text).succeeds();
     }
     let dockers = "FROM_ENV=here docker stack deploy --detach=true -c stack.yaml s";
-    inside(&lab, "manager1", dockers).succeeds();
-    let (expected, expected_others) = (specs(&lab), others(&lab));
+    inside(lab, "manager1", dockers).succeeds();
+    let (expected, expected_others) = (specs(lab), others(lab));
     assert_eq!(expected.len(), 3);
 
     // skep must not change a stack that docker has deployed.
-    only(&deploy(&lab, EVERYTHING, "--dry-run").succeeds(), "= ");
+    only(&deploy(lab, EVERYTHING, "--dry-run").succeeds(), "= ");
     lab.skep("stack rm s").succeeds();
     lab.skep("stack rm s").succeeds().prints_nothing().says("Nothing found in stack: s");
     assert_eq!(lab.skep("stack ls").succeeds().text(), "NAME      SERVICES");
 
-    only(&deploy(&lab, EVERYTHING, "").succeeds(), "Creating ");
-    let (made, made_others) = (specs(&lab), others(&lab));
+    only(&deploy(lab, EVERYTHING, "").succeeds(), "Creating ");
+    let (made, made_others) = (specs(lab), others(lab));
     for (name, spec) in &expected {
         assert_eq!(format!("{:#}", made[name]), format!("{spec:#}"));
     }
     assert_eq!(made_others, expected_others);
     assert_eq!(lab.skep("stack ls").succeeds().lines()[1], "s         3");
 
-    let before = versions(&lab);
-    only(&deploy(&lab, EVERYTHING, "").succeeds(), "Unchanged ");
-    assert_eq!(versions(&lab), before);
+    let before = versions(lab);
+    only(&deploy(lab, EVERYTHING, "").succeeds(), "Unchanged ");
+    assert_eq!(versions(lab), before);
     lab.skep("stack rm s").succeeds();
 
-    previews::refuse_what_their_commands_refuse(&lab);
-    lab.finish();
+    previews::refuse_what_their_commands_refuse(lab);
 }
 
 /// A stack with a service that runs this script, and an optional second one.
@@ -130,34 +130,33 @@ fn small(script: &str, more: bool) -> String {
     )
 }
 
-pub(crate) fn pruning_comes_last_and_nothing_changes_what_cannot_be() {
-    let lab = lab("prune");
-    deploy(&lab, &small("sleep 1000", true), "").succeeds();
+fn pruning_comes_last_and_nothing_changes_what_cannot_be(lab: &Lab) {
+    deploy(lab, &small("sleep 1000", true), "").succeeds();
     let services = || lab.skep("stack services s").succeeds().stdout;
     assert!(services().contains("s_more"));
 
     // A busy node reports the failure after a short monitor window.
     let failing = small("exit 7", false).replace("monitor: 1s", "monitor: 30s");
-    let broken = deploy(&lab, &failing, "--prune").exits(4);
+    let broken = deploy(lab, &failing, "--prune").exits(4);
     broken.says("s_front").says("nothing was pruned; s_more still running");
     assert!(services().contains("s_more"));
 
-    let before = versions(&lab);
+    let before = versions(lab);
     lab.file("pw.txt", "other\n");
     let global = small("sleep 1000", false).replace("deploy: {", "deploy: {mode: global, ");
-    deploy(&lab, &global, "--prune")
+    deploy(lab, &global, "--prune")
         .exits(3)
         .prints_nothing()
         .says("service s_front has another mode")
         .says("nothing was changed");
-    assert_eq!(versions(&lab), before);
+    assert_eq!(versions(lab), before);
     lab.file("pw.txt", "hush\n");
 
-    let plan = deploy(&lab, &small("sleep 2000", false), "--prune --dry-run").succeeds();
+    let plan = deploy(lab, &small("sleep 2000", false), "--prune --dry-run").succeeds();
     assert!(plan.stdout.contains("~ service s_front\n"), "{plan}");
     assert!(plan.stdout.contains("- service s_more\n"), "{plan}");
-    assert_eq!(versions(&lab), before);
-    let done = deploy(&lab, &small("sleep 2000", false), "--prune").succeeds();
+    assert_eq!(versions(lab), before);
+    let done = deploy(lab, &small("sleep 2000", false), "--prune").succeeds();
     assert_eq!(done.lines().last(), Some(&"Removing service s_more"), "{done}");
     assert!(!services().contains("s_more"));
     let tasks = lab.skep("stack ps s").succeeds();
@@ -169,8 +168,7 @@ pub(crate) fn pruning_comes_last_and_nothing_changes_what_cannot_be() {
         removed.stdout,
         "Removing service s_front\nRemoving secret s_pw\nRemoving network s_default\n"
     );
-    a_large_stack_is_summarized_on_a_terminal(&lab);
-    lab.finish();
+    a_large_stack_is_summarized_on_a_terminal(lab);
 }
 
 fn a_large_stack_is_summarized_on_a_terminal(lab: &Lab) {

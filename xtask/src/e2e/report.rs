@@ -1,34 +1,11 @@
-//! Reports of a run on real machines: the tutorial's chapters, and the slowest tests.
+//! Reports of a run on real machines: the tutorial's chapters, and JUnit XML.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
 use anyhow::{Context as _, Result};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::run::Work;
-
-/// A test's line: `PASS [  12.345s] (3/46) skep-tests::e2e images::loaded_once`.
-#[derive(Debug, PartialEq, Serialize)]
-pub(super) struct Test {
-    name: String,
-    passed: bool,
-    seconds: f64,
-}
-
-impl Test {
-    /// Parses a line of nextest with a test's result.
-    pub(super) fn in_line(line: &str) -> Option<Self> {
-        let (verdict, rest) = line.trim().split_once('[')?;
-        let passed = match verdict.trim() {
-            "PASS" => true,
-            "FAIL" | "TIMEOUT" | "SIGKILL" | "ABORT" => false,
-            _ => return None,
-        };
-        let (seconds, rest) = rest.split_once("s]")?;
-        let name = rest.split_whitespace().last()?.to_owned();
-        Some(Self { name, passed, seconds: seconds.trim().parse().ok()? })
-    }
-}
 
 /// The result of a run through the document, as written by the test.
 #[derive(Debug, Deserialize)]
@@ -52,22 +29,11 @@ pub(super) fn remove_reports(work: &Work) {
     let _ = fs::remove_dir_all(work.target().join("e2e"));
 }
 
-/// Prints the walkthrough's chapters by driver and program, and the slowest tests. Also writes
-/// them as JSON; nextest writes JUnit XML.
-pub(super) fn print_report(work: &Work, mut tests: Vec<Test>) -> Result<()> {
+/// Prints the walkthrough's chapters by driver and program, and saves nextest's JUnit XML.
+pub(super) fn print_report(work: &Work) -> Result<()> {
     let directory = work.target().join("e2e");
     fs::create_dir_all(&directory).context("cannot make the reports' directory")?;
     print!("{}", format_table(&read_walks(&directory)?));
-    tests.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
-    // nextest lists failed tests again at the end.
-    tests.dedup_by(|one, other| one.name == other.name);
-    println!("\nwhere the time went, in seconds");
-    for test in tests.iter().take(12) {
-        println!("{:>7.1}  {}", test.seconds, test.name);
-    }
-    let report = directory.join("tests.json");
-    let text = serde_json::to_string_pretty(&tests).context("cannot write the report")?;
-    fs::write(&report, text).context("cannot write the report")?;
     let junit = work.target().join("nextest/machines/junit.xml");
     // The directory does not exist if no test began.
     let _ = fs::copy(junit, directory.join("junit.xml"));
@@ -151,14 +117,5 @@ mod tests {
         ];
         assert_eq!(text.lines().collect::<Vec<_>>(), expected);
         assert_eq!(format_table(&[]), "");
-    }
-
-    #[test]
-    fn a_test_is_known_by_its_line() {
-        let line = "        PASS [  88.009s] (1/46) skep-tests::e2e images::loaded_once";
-        let test = Test { name: "images::loaded_once".into(), passed: true, seconds: 88.009 };
-        assert_eq!(Test::in_line(line), Some(test));
-        assert!(!Test::in_line("FAIL [   1.0s] (2/2) skep-tests::e2e a::b").unwrap().passed);
-        assert_eq!(Test::in_line("     Summary [  95.417s] 1 test run: 0 passed"), None);
     }
 }
