@@ -127,7 +127,7 @@ jobs:
           --workspace --exclude skep --exclude skep-environment --exclude skep-terminal
           --exclude skep-access --exclude skep-data --exclude skep-deploy --exclude skep-spec
           --exclude skep-lifecycle --exclude skep-recovery
-          --exclude skep-cluster --exclude skep-cli --exclude skep-tests --exclude xtask
+          --exclude skep-cluster --exclude skep-cli --exclude skep-tests --exclude xtask --exclude xtask-launcher
       # cargo-semver-checks does not see what `skep-cluster` re-exports from other crates. Its largest users are the
       # released command lines.
       - run: |

@@ -8,7 +8,6 @@ mod server;
 mod services;
 
 use std::{
-    cell::RefCell,
     ffi::OsString,
     fs,
     net::{IpAddr, Ipv4Addr, TcpListener},
@@ -43,12 +42,41 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Folder of the root certificate.
 const FOLDER: &str = "target/demo";
 
+/// The chapters, in their order.
+#[derive(Clone, Copy)]
+enum Chapter {
+    Preparation,
+    Machines,
+    Certificate,
+    Swarm,
+    Images,
+    Scaling,
+    Mesh,
+    Update,
+}
+
+impl Chapter {
+    fn begin(self) {
+        let title = match self {
+            Self::Preparation => "Requirements, and skep itself",
+            Self::Machines => "Four machines, one swarm",
+            Self::Certificate => "A root certificate that only this network knows",
+            Self::Swarm => "The swarm, from skep, from inside a machine, and from the docker CLI",
+            Self::Images => "Images without a registry",
+            Self::Scaling => "Scale a service from one task to ten, and drain a node",
+            Self::Mesh => "A web server on three of four machines, probed on all four",
+            Self::Update => "A rolling update, with requests meanwhile",
+        };
+        println!("\n== {} of {}. {title}", self as u8 + 1, Self::Update as u8 + 1);
+    }
+}
+
 /// Runs the walkthrough.
 pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     let (binary, images) = set_up(work, options).await?;
     let show = Presenter { work, path: path_with(&binary)? };
 
-    println!("\n== Four machines, one swarm");
+    Chapter::Machines.begin();
     let driver = options.driver.as_ref().map(|name| format!(" --driver {name}"));
     let driver = driver.unwrap_or_default();
     let up = format!("skep up{driver} --publish {}", services::PORT);
@@ -56,19 +84,18 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     show.step("skep machine ls").await?;
     show.step("skep machine ip manager1").await?;
 
-    println!("\n== A root certificate that only this network knows");
+    Chapter::Certificate.begin();
     intercepted_network(&show).await?;
 
-    println!("\n== The swarm, from skep, from inside a machine, and from the docker CLI");
+    Chapter::Swarm.begin();
     show.step("skep node ls").await?;
     show.step("skep machine ssh manager1 docker info 2>&1 | sed -n '/Swarm:/,/Managers:/p'")
         .await?;
     if crate::run::find_program("docker").is_some() {
         show.step("eval \"$(skep env --shell bash manager1)\"; docker node ls").await?;
     }
-    show.step("skep node ls").await?;
 
-    println!("\n== Images without a registry");
+    Chapter::Images.begin();
     services::show(&show, &images).await?;
     println!(
         "\nThe cluster is up and stays so. skep is {}; to type it as below:\n\n  \
@@ -87,31 +114,24 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
 /// Installs missing requirements and builds the images while skep compiles, with the tests' profile, which
 /// compiles in half the time of a release build.
 async fn set_up(work: &Work, options: &Options) -> Result<(PathBuf, services::Images)> {
-    // sudo may ask for a password during the installation, so cargo's output is shown afterwards.
-    let held = RefCell::new(Some(Vec::new()));
-    let show = || held.take().into_iter().flatten().for_each(|line: String| println!("   {line}"));
+    let started = Instant::now();
+    Chapter::Preparation.begin();
+    println!("   cargo: compiling skep, which takes 3 to 7 minutes the first time");
     let building = async {
-        let line = |line: &str| match &mut *held.borrow_mut() {
-            Some(held) => held.push(line.to_owned()),
-            None => println!("   {line}"),
-        };
-        let built = skep::build_with(work, Profile::Dev, line).await;
-        if built.is_err() {
-            show();
-        }
-        built
+        let mut output = Vec::new();
+        let built = skep::build_with(work, Profile::Dev, |line| output.push(line.to_owned())).await;
+        built.inspect_err(|_| println!("{}", output.join("\n")))
     };
     let installing = async {
         if !options.no_setup {
-            println!("== Requirements");
             let needs = setup::Options { only_to_run: true, ..Default::default() };
             setup::perform(work, &needs).await?;
         }
-        println!("\n== Compiling skep");
-        show();
+
         services::build_images(work).await
     };
     let (images, binary) = tokio::try_join!(installing, building)?;
+    println!("   ({})", human(started.elapsed()));
     Ok((binary, images))
 }
 

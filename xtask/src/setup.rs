@@ -123,7 +123,6 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     }
     if !packages.is_empty() {
         apt::install(work, &packages, QEMU.package).await?;
-        done.push(format!("installed {}", packages.join(", ")));
     }
     if matches!(state, engine::State::Silent) {
         done.push(engine::start(work).await?);
@@ -135,7 +134,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         done.extend(tools::install_axe(work).await?);
         done.extend(tools::install_compose(work).await?);
     }
-    if done.is_empty() {
+    if done.is_empty() && packages.is_empty() {
         println!("   all requirements are installed");
     }
     for line in done {

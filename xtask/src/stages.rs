@@ -264,7 +264,7 @@ async fn run_package(work: &Work) -> Result<()> {
     // Without `--offline`, Cargo queries the registry for each package.
     let mut args =
         vec!["package", "--workspace", "--no-verify", "--allow-dirty", "--locked", "--offline"];
-    for unpublished in ["xtask", "skep-tests"] {
+    for unpublished in ["xtask", "xtask-launcher", "skep-tests"] {
         args.extend(["--exclude", unpublished]);
     }
     run_cargo(work, &args, 5 * MINUTE).await

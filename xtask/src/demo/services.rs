@@ -5,7 +5,7 @@
 
 use anyhow::{Context as _, Result, bail};
 
-use super::Presenter;
+use super::{Chapter, Presenter};
 use crate::{images, run::Work};
 
 /// nginx's published port; [`super::perform`] forwards it.
@@ -14,24 +14,23 @@ pub(super) const PORT: u16 = 8080;
 /// Image archives, by their paths in the project.
 pub(super) struct Images {
     archives: Vec<String>,
-    /// Output of the build, held back because cargo uses the terminal.
-    output: Vec<String>,
 }
 
 /// Builds the images.
 pub(super) async fn build_images(work: &Work) -> Result<Images> {
-    let (mut archives, mut output) = (Vec::new(), Vec::new());
-    for archive in images::perform_with(work, |line| output.push(line.to_owned())).await? {
+    let mut output = Vec::new();
+    let built = images::perform_with(work, |line| output.push(line.to_owned())).await;
+    let mut archives = Vec::new();
+    for archive in built.inspect_err(|_| println!("{}", output.join("\n")))? {
         let path = archive.strip_prefix(&work.root).unwrap_or(&archive);
         archives.push(path.to_str().context("path is not UTF-8")?.to_owned());
     }
-    Ok(Images { archives, output })
+    Ok(Images { archives })
 }
 
 /// Shows services on the cluster, which may have some of an earlier demo.
 pub(super) async fn show(show: &Presenter<'_>, images: &Images) -> Result<()> {
     println!("   images were built from Debian packages while skep compiled");
-    images.output.iter().for_each(|line| println!("   {line}"));
     show.step(&format!("skep image load {}", images.archives.join(" "))).await?;
     show.step("skep image ls").await?;
     for earlier in ["helloping", "nginx"] {
@@ -50,11 +49,11 @@ async fn has_ipvs(show: &Presenter<'_>) -> Result<bool> {
 }
 
 async fn show_helloping(show: &Presenter<'_>) -> Result<()> {
-    println!("\n== Scale a service from one task to ten, and drain a node");
+    Chapter::Scaling.begin();
     // The task pings itself, not docker.com: machines need no outbound network.
     show.step(
         "skep service create --detach --replicas 1 --name helloping --host docker.com:127.0.0.1 \
-         --stop-grace-period 1s ping ping docker.com",
+         --stop-grace-period 1s --update-monitor 1s --restart-delay 1s ping ping docker.com",
     )
     .await?;
     show.step("skep service ls").await?;
@@ -67,9 +66,9 @@ async fn show_helloping(show: &Presenter<'_>) -> Result<()> {
 }
 
 async fn show_nginx(show: &Presenter<'_>) -> Result<()> {
-    println!("\n== A web server on three of four machines, probed on all four");
+    Chapter::Mesh.begin();
     show.step(&format!(
-        "skep service create --replicas 3 --name nginx --update-delay 1s \
+        "skep service create --replicas 3 --name nginx --update-delay 1s --update-monitor 1s \
          --update-order start-first --publish {PORT}:80 localhost/nginx:1.22"
     ))
     .await?;
@@ -88,7 +87,7 @@ async fn show_nginx(show: &Presenter<'_>) -> Result<()> {
     }
     show.step("skep service logs --tail 2 nginx").await?;
 
-    println!("\n== A rolling update, with requests meanwhile");
+    Chapter::Update.begin();
     let update = "skep service update --image localhost/nginx:1.26 nginx";
     if has_ipvs {
         let both = format!("skep service probe nginx --watch --rate 2 & {update} && wait $!");

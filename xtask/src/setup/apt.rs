@@ -47,6 +47,7 @@ pub(super) async fn install(work: &Work, packages: &[&str], careful: &str) -> Re
             packages.join(" ")
         );
     }
+    println!("   apt: installing {}", packages.join(", "));
     if with_candidates(work, packages).await?.len() < packages.len() {
         as_root(work, &["apt-get", "update"]).await?;
     }

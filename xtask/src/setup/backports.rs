@@ -24,8 +24,6 @@ pub(super) async fn target_release(work: &Work, package: &str) -> Result<Option<
     let os = fs::read_to_string("/etc/os-release").context("cannot read /etc/os-release")?;
     let Some(codename) = parse_codename(&os) else { bail!("{refusal}") };
     let backports = format!("{codename}-backports");
-    println!("   {package} of {codename} conflicts with installed packages:");
-    println!("   {}", refusal.trim().replace('\n', "\n   "));
     if sources_of(work, &backports).await?.is_empty() {
         add_backports(work, &codename, &backports).await?;
     }
@@ -71,6 +69,7 @@ async fn add_backports(work: &Work, codename: &str, backports: &str) -> Result<(
         fs::create_dir_all(work.target()).context("cannot create the target directory")?;
         fs::write(&draft, added).with_context(|| format!("cannot write {}", draft.display()))?;
         let draft = draft.display().to_string();
+        println!("   adding {backports} to {ADDED}.{end}, to match the installed packages");
         as_root(work, &["install", "-m", "644", &draft, &format!("{ADDED}.{end}")]).await?;
         return as_root(work, &["apt-get", "update"]).await;
     }

@@ -19,7 +19,7 @@ pub(super) fn is_root() -> Result<bool> {
     Ok(own.uid() == 0)
 }
 
-/// Runs a command as root on this terminal, through sudo if necessary.
+/// Runs a command as root, through sudo if necessary. Its output is only shown if it fails.
 pub(super) async fn as_root(work: &Work, command: &[&str]) -> Result<()> {
     let line = command.join(" ");
     let proxy = keep_proxy(|name| std::env::var_os(name).is_some());
@@ -30,11 +30,18 @@ pub(super) async fn as_root(work: &Work, command: &[&str]) -> Result<()> {
         }
         let sudo = std::iter::once("sudo").chain(proxy.as_deref());
         words = sudo.chain(command.iter().copied()).collect();
+        // The user must know what the password is for. sudo asks for it on the terminal itself.
+        println!("   $ {}", words.join(" "));
     }
-    println!("   $ {}", words.join(" "));
-    let status = work.watched(words[0], &words[1..], INSTALL_TIMEOUT).await?;
+    fs::create_dir_all(work.target()).context("cannot create the target directory")?;
+    let log = work.target().join(format!("setup-{}.log", std::process::id())).display().to_string();
+    let redirected = ["-c", r#"exec "$@" >"$0" 2>&1"#, &log].into_iter().chain(words);
+    let status = work.watched("sh", redirected, INSTALL_TIMEOUT).await;
+    let output = String::from_utf8_lossy(&fs::read(&log).unwrap_or_default()).into_owned();
+    let _ = fs::remove_file(&log);
+    let status = status.with_context(|| format!("`{line}` has printed:\n{output}"))?;
     if !status.success() {
-        bail!("`{line}` ended with {status}");
+        bail!("`{line}` ended with {status}:\n{output}");
     }
     Ok(())
 }
