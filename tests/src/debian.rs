@@ -48,14 +48,17 @@ impl Image {
     /// If the packages cannot be downloaded or installed.
     #[track_caller]
     pub fn import(&self) {
-        if engine::has("image", self.name) {
-            return;
-        }
         let folder = lab::target().join("images");
         fs_err::create_dir_all(&folder).expect("a directory can be made");
         let archive = folder.join(format!("{}.tar", self.name.replace(':', "-")));
+        // Tests that start together wait for one build.
+        let lock =
+            std::fs::File::create(archive.with_extension("lock")).expect("a file can be made");
+        lock.lock().expect("a file can be locked");
+        if engine::has("image", self.name) {
+            return;
+        }
         if !archive.is_file() {
-            // Concurrent builds produce equal images, so the last one can win.
             let new = archive.with_extension(format!("{}.new", process::id()));
             self.build(&new);
             fs_err::rename(&new, &archive).expect("a file can be renamed");
