@@ -29,5 +29,7 @@ pub mod addresses;
 pub mod backup;
 pub mod diagnosis;
 mod pins;
+#[doc(hidden)]
+pub mod redirect;
 pub mod rejoin;
 pub mod swarm;

@@ -39,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     addresses,
     pins::{Corrections, Successors, compare_pins, read_disks},
+    redirect::with_redirected_workers,
 };
 use crate::backup::Backup;
 
@@ -265,7 +266,9 @@ impl Recovery {
                 state.write_to(cluster, machine, cancel).await?;
             }
             if !matches!(self.source, Source::Restarted) {
-                swarm.restart_alone_at(&addresses::load(cluster, machine)?, cancel).await?;
+                let addresses = addresses::load(cluster, machine)?;
+                let restart = swarm.restart_alone_at(&addresses, cancel);
+                with_redirected_workers(cluster, machine, restart, context).await?;
             }
             swarm.nodes_once_led(scaled(ELECTION_TIMEOUT), cancel).await?;
             self.inherit_settings(&swarm, cancel).await?;

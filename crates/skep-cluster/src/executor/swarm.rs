@@ -11,6 +11,7 @@ use skep_access::{
 use skep_context::scaled;
 use skep_lifecycle::{guard::enforce, machines::gone};
 use skep_model::{Advice, MachineName, Reason, Role};
+use skep_recovery::redirect::with_redirected_workers;
 use skep_swarm::{
     Change, InitOptions, JoinOptions, Node, NodeId, NodeRole, NodeUpdate, Swarm, SwarmError,
     SwarmUpdate, Unlocked, lock::UNLOCK_TIMEOUT, options::MANAGER_PORT, quorum::judge,
@@ -51,7 +52,19 @@ impl Run<'_> {
         let cluster = self.executor.open_cluster()?;
         let cancel = self.executor.context.cancel;
         let swarm = self.connect(&cluster, machine).await?;
-        let joined = swarm.init(options, cancel).await?;
+        let init = swarm.init(options, cancel);
+        let joined = match options.force_new_cluster {
+            true => {
+                with_redirected_workers(
+                    &cluster,
+                    cluster.machine(machine.as_str())?,
+                    init,
+                    self.executor.context,
+                )
+                .await?
+            }
+            false => init.await?,
+        };
         if options.force_new_cluster {
             gone::mark_missing(&cluster, &self.cleared.survey)?;
         }

@@ -124,6 +124,7 @@ impl Guest {
             | "saving the swarm's state"
             | "comparing the swarm's state"
             | "waiting for a Raft snapshot"
+            | "redirecting to the remaining manager"
             | "diagnosing: the engine"
             | "watching the engine start"
             | "reading the registry's configuration"
