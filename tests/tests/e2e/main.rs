@@ -167,6 +167,7 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, Debootstrap], recovery::{the_same_swarm_returns}));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], recovery::{
         faults_cost_no_swarm,
+        an_old_worker_is_backed_up_and_upgraded,
         checks_find_each_problem,
         the_oldest_engine_is_upgraded_to_the_newest,
         hosts_are_upgraded_and_recovered,

@@ -11,11 +11,17 @@ const FUNCTIONS: &str = include_str!("../../fixtures/sessions/functions.sh");
 const BASIC: &str = include_str!("../../fixtures/sessions/recovery.md");
 
 pub(crate) fn the_same_swarm_returns() {
-    follow_on_four_nodes(&[BASIC, include_str!("../../fixtures/sessions/restoration.md")]);
+    follow_on_four_nodes("", &[BASIC, include_str!("../../fixtures/sessions/restoration.md")]);
 }
 
 pub(crate) fn faults_cost_no_swarm() {
-    follow_on_four_nodes(&[BASIC, include_str!("../../fixtures/sessions/recovery-faults.md")]);
+    follow_on_four_nodes("", &[BASIC, include_str!("../../fixtures/sessions/recovery-faults.md")]);
+}
+
+pub(crate) fn an_old_worker_is_backed_up_and_upgraded() {
+    let (backup, _) = BASIC.split_once("## A lost quorum").unwrap();
+    let upgrade = include_str!("../../fixtures/sessions/old-worker.md");
+    follow_on_four_nodes("--engine-version worker1=20.10", &[backup, upgrade]);
 }
 
 pub(crate) fn checks_find_each_problem() {
@@ -49,9 +55,9 @@ pub(crate) fn hosts_are_upgraded_and_recovered() {
     lab.is_clean();
 }
 
-fn follow_on_four_nodes(sessions: &[&str]) {
+fn follow_on_four_nodes(options: &str, sessions: &[&str]) {
     let lab = Lab::with_machines("rec");
-    lab.up("--driver container --managers 3 --workers 1 --engine-version worker1=20.10").succeeds();
+    lab.up(&format!("--driver container --managers 3 --workers 1 {options}")).succeeds();
     let session = open_session(&lab, "");
     sessions.iter().for_each(|text| session.follow(text));
     lab.finish();

@@ -88,8 +88,9 @@ pub(crate) fn they_are_created_and_updated_as_docker_does() {
     for name in ["n1", "n2"] {
         lab.skep(&format!("network create -d overlay --attachable {name}")).succeeds();
     }
-    the_same_words_make_the_same_service(&lab);
     an_update_loses_nothing_that_it_does_not_name(&lab);
+    docker(&lab, "service rm one");
+    the_same_words_make_the_same_service(&lab);
     lab.finish();
 }
 

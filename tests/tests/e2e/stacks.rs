@@ -27,6 +27,9 @@ pub(crate) fn they_are_deployed_and_pruned_as_docker_does() {
     }
     a_stack_is_what_docker_makes_of_it(&lab);
     pruning_comes_last_and_nothing_changes_what_cannot_be(&lab);
+    lab.skep("stack rm large").succeeds();
+    // It dissolves the swarm.
+    previews::refuse_what_their_commands_refuse(&lab);
     lab.finish();
 }
 
@@ -115,8 +118,6 @@ fn a_stack_is_what_docker_makes_of_it(lab: &Lab) {
     only(&deploy(lab, EVERYTHING, "").succeeds(), "Unchanged ");
     assert_eq!(versions(lab), before);
     lab.skep("stack rm s").succeeds();
-
-    previews::refuse_what_their_commands_refuse(lab);
 }
 
 /// A stack with a service that runs this script, and an optional second one.
