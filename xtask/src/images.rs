@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `localhost/nginx:1.22` | nginx of Debian 12, and busybox |
 //! | `localhost/nginx:1.26` | nginx of Debian 13, and busybox |
-//! | `ping:latest` | busybox: a shell, `ping`, `wget` and the like |
+//! | `ping:latest` | busybox: a shell, `ping`, `wget` and the like; `localhost/ping:1` in the demo |
 //! | `localhost/caddy:2` | Caddy and the ACME server Pebble of Debian unstable, and busybox; only for tests and benchmarks |
 //!
 //! With `localhost/`, an engine cannot pull Docker Hub's nginx instead.
@@ -84,17 +84,22 @@ const RECIPE: u32 = 7;
 
 /// Builds missing images and returns all archives, in the table's order.
 pub(crate) async fn perform(work: &Work) -> Result<Vec<PathBuf>> {
-    perform_with(work, |line| println!("   {line}")).await
-}
-
-/// As [`perform`], with progress lines passed to `line`.
-pub(crate) async fn perform_with(work: &Work, mut line: impl FnMut(&str)) -> Result<Vec<PathBuf>> {
     let mut archives = Vec::new();
     for image in &IMAGES {
-        archives.push(ensure_archive(work, image, &mut line).await?);
+        let archive = ensure_archive(work, image, |line| println!("   {line}")).await?;
+        println!("   {}", archive.strip_prefix(&work.root).unwrap_or(&archive).display());
+        archives.push(archive);
     }
-    for archive in &archives {
-        line(&archive.strip_prefix(&work.root).unwrap_or(archive).display().to_string());
+    Ok(archives)
+}
+
+/// Builds the missing images of the demo without output, and returns their archives.
+pub(crate) async fn demo_archives(work: &Work) -> Result<Vec<PathBuf>> {
+    let [old, new, ping] = IMAGES;
+    let mut archives = Vec::new();
+    // For `ping:latest`, each task would first wait for a public registry.
+    for image in [old, new, Image { tag: "localhost/ping:1", ..ping }] {
+        archives.push(ensure_archive(work, &image, |_| {}).await?);
     }
     Ok(archives)
 }

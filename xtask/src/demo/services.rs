@@ -18,10 +18,8 @@ pub(super) struct Images {
 
 /// Builds the images.
 pub(super) async fn build_images(work: &Work) -> Result<Images> {
-    let mut output = Vec::new();
-    let built = images::perform_with(work, |line| output.push(line.to_owned())).await;
     let mut archives = Vec::new();
-    for archive in built.inspect_err(|_| println!("{}", output.join("\n")))? {
+    for archive in images::demo_archives(work).await? {
         let path = archive.strip_prefix(&work.root).unwrap_or(&archive);
         archives.push(path.to_str().context("path is not UTF-8")?.to_owned());
     }
@@ -53,7 +51,7 @@ async fn show_helloping(show: &Presenter<'_>) -> Result<()> {
     // The task pings itself, not docker.com: machines need no outbound network.
     show.step(
         "skep service create --detach --replicas 1 --name helloping --host docker.com:127.0.0.1 \
-         --stop-grace-period 1s --update-monitor 1s --restart-delay 1s ping ping docker.com",
+         --stop-grace-period 1s --update-monitor 1s --restart-delay 1s localhost/ping:1 ping docker.com",
     )
     .await?;
     show.step("skep service ls").await?;
