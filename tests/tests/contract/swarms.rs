@@ -121,8 +121,18 @@ impl<E: Engines> Seen<'_, E> {
         self.lines.push(format!("{machine}: {request}: {status} {named}"));
     }
 
-    /// Changes a node's role.
+    /// Changes a node's role. A new leader also writes to the nodes, and the API then requires a client to read the
+    /// node's version again, as `Swarm::update` does.
     async fn role(&mut self, node: &str, role: &str) {
+        let end = deadline_after(PATIENCE);
+        self.update_role(node, role).await;
+        while self.lines.pop_if(|line| line.ends_with("update out of sequence")).is_some() {
+            assert!(tokio::time::Instant::now() < end, "the version of {node} keeps changing");
+            self.update_role(node, role).await;
+        }
+    }
+
+    async fn update_role(&mut self, node: &str, role: &str) {
         let (_, nodes) = self.engines.ask("a", "GET /nodes", &Value::Null).await;
         let nodes = nodes.as_array().unwrap();
         let own = nodes.iter().find(|one| one["Description"]["Hostname"] == node).unwrap();
