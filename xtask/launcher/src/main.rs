@@ -9,7 +9,7 @@ use std::{env, io, os::unix::process::CommandExt as _, process::Command};
 const DEMO: &str = "\
 The demo installs missing Debian packages, compiles skep, and creates a swarm of four machines. It then
 installs a root certificate, scales a service, drains a node, and updates a web server under load.
-The first run takes 6 to 14 minutes on two cores. The cluster keeps running afterwards.
+The first run takes 6 to 20 minutes on two cores. The cluster keeps running afterwards.
 ";
 
 fn main() -> io::Result<()> {
