@@ -97,7 +97,8 @@ fn a_stack_is_what_docker_makes_of_it(lab: &Lab) {
     }
     let dockers = "FROM_ENV=here docker stack deploy --detach=true -c stack.yaml s";
     inside(lab, "manager1", dockers).succeeds();
-    let (expected, expected_others) = (specs(lab), others(lab));
+    let expected = specs(lab);
+    let expected_others = others(lab);
     assert_eq!(expected.len(), 3);
 
     // skep must not change a stack that docker has deployed.
@@ -107,7 +108,8 @@ fn a_stack_is_what_docker_makes_of_it(lab: &Lab) {
     assert_eq!(lab.skep("stack ls").succeeds().text(), "NAME      SERVICES");
 
     only(&deploy(lab, EVERYTHING, "").succeeds(), "Creating ");
-    let (made, made_others) = (specs(lab), others(lab));
+    let made = specs(lab);
+    let made_others = others(lab);
     for (name, spec) in &expected {
         assert_eq!(format!("{:#}", made[name]), format!("{spec:#}"));
     }

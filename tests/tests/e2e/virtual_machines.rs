@@ -81,21 +81,20 @@ pub(crate) fn a_mesh_over_all_machines() {
 /// Suspends and resumes the swarm. Then saves a snapshot, removes the service, a manager and the
 /// certificates, and restores the snapshot.
 fn a_snapshot_is_restored(lab: &Lab) {
-    let skep = |line: &str| lab.skep(line);
     let boots = boots(lab);
     records_of_release(lab, "5d01b9b");
     an_hour_of_suspension(lab);
-    skep("suspend").succeeds();
+    lab.skep("suspend").succeeds();
     assert_eq!(host::processes_with(&format!("guest={}/", lab.cluster())), [""; 0]);
     assert_eq!(lab.skep("machine ls").succeeds().stdout.matches("Saved").count(), machines().len());
-    skep("resume").succeeds();
+    lab.skep("resume").succeeds();
     assert_eq!(self::boots(lab), boots, "a machine lost its memory");
     every_machine_answers(lab, 8080);
     clocks_are_right(lab);
 
     records_of_release(lab, "74f3903");
     an_hour_of_suspension(lab);
-    skep("snapshot save good").succeeds();
+    lab.skep("snapshot save good").succeeds();
     assert_eq!(self::boots(lab), boots, "a machine lost its memory");
     every_machine_answers(lab, 8080);
     clocks_are_right(lab);
@@ -103,10 +102,10 @@ fn a_snapshot_is_restored(lab: &Lab) {
     inside(lab, "worker1", "sudo rm -r /var/lib/docker/swarm/certificates").succeeds();
     lab.skep("node ls").exits(1);
     // The machines run, and there is no confirmation.
-    let plan = skep("snapshot restore good --dry-run").succeeds();
+    let plan = lab.skep("snapshot restore good --dry-run").succeeds();
     assert!(plan.stdout.contains("~ restore snapshot good"), "{plan}");
-    skep("snapshot restore good").exits(1).says("nothing was restored");
-    skep("snapshot restore good --yes").succeeds();
+    lab.skep("snapshot restore good").exits(1).says("nothing was restored");
+    lab.skep("snapshot restore good --yes").succeeds();
     every_machine_answers(lab, 8080);
     let kept = lab.skep("snapshot ls -q").succeeds();
     assert_eq!(kept.text(), "good\nbefore-restore");
