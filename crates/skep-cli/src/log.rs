@@ -193,6 +193,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_output_of_a_script_is_not_logged() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        start("trace", Some(file.path())).unwrap();
+        let step = skep_model::Events::none().step("worker1", "running setup.sh");
+        step.progress("connected");
+        step.show_output("token=correct-horse");
+        step.done();
+        let log = io::read_to_string(file).unwrap();
+        assert!(log.contains("last: connected") && !log.contains("correct-horse"), "{log}");
+    }
+
+    #[test]
     fn logins_in_urls_are_masked() {
         let text =
             "a@b http://ann:p@ß@proxy:3128 https://token@git/x@v1 unix:///run/a@b http://h c@d";

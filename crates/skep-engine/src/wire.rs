@@ -128,7 +128,7 @@ impl Wire {
         };
         let log = self.open_log(&name);
         let ended = self.with_limits(&name, deadline, cancel, work).await;
-        log_result(&log, ended.as_ref().map(|response| response.head.status()));
+        log_response(&log, &name, ended.as_ref());
         ended
     }
 
@@ -234,7 +234,7 @@ impl Wire {
             () = cancel.cancelled() => Err(EngineError::Cancelled { request: name.clone() }),
             ended = work => ended,
         };
-        log_result(&log, ended.as_ref().map(|response| response.head.status()));
+        log_response(&log, &name, ended.as_ref());
         ended
     }
 
@@ -384,6 +384,16 @@ impl WireResponse {
     /// A header's value, if it exists and is text.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.head.headers().get(name)?.to_str().ok()
+    }
+}
+
+/// Logs the status of a response, and the engine's reason for a refusal.
+fn log_response(log: &Span, request: &str, result: Result<&WireResponse, &EngineError>) {
+    match result {
+        Ok(response) if response.head.status() >= hyper::StatusCode::BAD_REQUEST => {
+            log_result(log, Err(&response.refused(request)));
+        }
+        _ => log_result(log, result.map(|response| response.head.status())),
     }
 }
 

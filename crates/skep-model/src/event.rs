@@ -21,6 +21,10 @@ use tracing::field::Empty;
 
 use crate::advice::{Advice, Advise, Reason};
 
+/// The step in which a command on single machines waits for their swarm.
+#[doc(hidden)]
+pub const SWARM_STEP: &str = "waiting for the swarm";
+
 /// Identifies one step from its start to its end within one stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 #[serde(transparent)]
@@ -127,6 +131,14 @@ impl Events {
         tracing::warn!(on = %subject, "warning: {text}");
         (self.send)(Event::Warning { subject: subject.to_string(), text, advice });
     }
+
+    /// Warns of steps that run although the plan did not show them.
+    #[doc(hidden)]
+    pub fn announce_steps(&self, steps: &[String]) {
+        if !steps.is_empty() {
+            self.warn("", format!("the plan has changed:\n  {}", steps.join("\n  ")));
+        }
+    }
 }
 
 /// A running step. If it is dropped without an outcome, it is reported as abandoned, so that every
@@ -144,6 +156,13 @@ impl Span {
     /// Reports the step's current detail.
     pub fn progress(&self, detail: impl Into<String>) {
         self.send_progress(detail.into(), None, None);
+    }
+
+    /// Reports a line of a user's script or build as the detail. The line may contain a secret, and is not logged.
+    #[doc(hidden)]
+    pub fn show_output(&self, line: &str) {
+        let detail = line.to_owned();
+        (self.events.send)(Event::Progress { id: self.id, detail, done: None, total: None });
     }
 
     /// Reports the step's progress.

@@ -21,6 +21,7 @@ pub(crate) fn they_have_the_work_but_no_secret() {
     };
     skep("up --workers 1").succeeds();
     skep("secret create token -").stdin(SECRET).succeeds();
+    skep("secret create token -").stdin(SECRET).exits(1);
     let create = "service create -d --name app --with-registry-auth --constraint node.labels.a==b";
     skep(&format!("{create} --secret token --env A={SECRET} localhost:1/app:1 {SECRET}"))
         .succeeds();
@@ -41,6 +42,7 @@ pub(crate) fn they_have_the_work_but_no_secret() {
         ("program ssh ", ": exit status: 0 ("),
         ("ssh reading the swarm's state [manager1]", ": exit status: 0 ("),
         ("request POST /swarm/join", ": 200 OK ("),
+        ("request POST /secrets/create", "already exists"),
         ("request POST /swarm/unlock", ": started"),
         ("request POST /containers/create", ": 201 Created ("),
         ("wait for ready nodes", ": met ("),

@@ -158,7 +158,7 @@ impl Run<'_> {
         let text = skep_read::plain(text.to_vec());
         let command = Command::script(what, RUN).arg(&script.name).stdin(text).as_root();
         let command = command.exact_deadline(context.timeout);
-        let ran = guest.run_with(&command, context.cancel, |line| step.progress(line)).await;
+        let ran = guest.run_with(&command, context.cancel, |line| step.show_output(line)).await;
         step.end_with(ran)?;
         update_record(cluster.home(), &cluster.record().name, context, |record| {
             let own = record.machines.iter_mut().find(|own| own.name == *name);

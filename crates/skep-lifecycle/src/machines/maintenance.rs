@@ -135,7 +135,7 @@ pub async fn upgrade_engine(
     let script = Command::packages("upgrading docker", UPGRADE_SCRIPT)
         .args(packages.split_whitespace())
         .deadline(UPGRADE_TIMEOUT);
-    let ran = guest.run_with(&script, cancel, |line| step.progress(line)).await;
+    let ran = guest.run_with(&script, cancel, |line| step.show_output(line)).await;
     if step.end_with(ran)?.text().contains("the old engine still runs") || !packages.is_empty() {
         let step = events.step(name, "restarting the engine");
         step.end_with(restart_engine(&guest, cancel).await)?;

@@ -98,7 +98,7 @@ impl ImageBuild {
         let mut last = VecDeque::new();
         let ran = docker.deadline(BUILD_TIMEOUT).run_with(cancel, |line| {
             if !line.trim().is_empty() {
-                step.progress(line);
+                step.show_output(line);
                 last.push_back(line.to_owned());
                 last.drain(..last.len().saturating_sub(SHOWN));
             }
