@@ -205,7 +205,7 @@ impl<'a> Executor<'a> {
         if !unconfirmed.is_empty() {
             return Err(ClusterError::PlanChanged { unconfirmed });
         }
-        announce_steps(&added, self.context);
+        self.context.events.announce_steps(&added);
         shown.extend(all);
         Ok(())
     }
@@ -302,13 +302,6 @@ impl<'a> Executor<'a> {
     }
 }
 
-/// Reports steps that run although the plan did not show them.
-fn announce_steps(steps: &[String], context: Context<'_>) {
-    if !steps.is_empty() {
-        context.events.warn("", format!("the plan has changed:\n  {}", steps.join("\n  ")));
-    }
-}
-
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -379,6 +372,9 @@ impl Run<'_> {
             answers.extend(self.run_in_parallel(locking).await);
             restarts::require_election(&self.cleared.survey, &locked, self.executor.context)
                 .await?;
+            if self.had_leader(&locked) {
+                self.await_swarm(&cluster, &[], &locked).await?;
+            }
         }
         Ok(answers)
     }

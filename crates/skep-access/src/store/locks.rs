@@ -48,10 +48,15 @@ pub async fn quorum(
     name: &ClusterName,
     context: Context<'_>,
 ) -> Result<Lock, ClusterError> {
+    wait_for_lock(|| try_quorum(home, name), context).await
+}
+
+/// Takes the lock of a swarm's quorum, without waiting.
+pub(crate) fn try_quorum(home: &Home, name: &ClusterName) -> Result<Lock, StoreError> {
     // No machine has a name that begins with a dot.
     let path = home.layout().cluster(name).directory().join("locks/.quorum");
     let what = format!("the swarm of cluster {name}");
-    wait_for_lock(|| Lock::try_acquire(&path, &what, &home.settings().holder), context).await
+    Lock::try_acquire(&path, &what, &home.settings().holder)
 }
 
 pub(crate) async fn wait_for_lock(

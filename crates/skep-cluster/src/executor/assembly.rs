@@ -29,7 +29,7 @@ use skep_swarm::NodeId;
 use tokio::net::TcpStream;
 
 use super::{
-    announce_steps, failed_machines,
+    failed_machines,
     membership::Membership,
     template::{SwarmTemplate, TemplateCopy},
 };
@@ -240,7 +240,7 @@ async fn assemble_swarm(
     };
     let (idle, machines): (Vec<_>, Vec<_>) = cluster.record().machines.iter().partition(is_idle);
     states.retain(|name, _| idle.iter().all(|one| one.name != *name));
-    announce_steps(&list_unplanned(&machines, &states, steps), context);
+    context.events.announce_steps(&list_unplanned(&machines, &states, steps));
     // A machine of which only the disk is left returns with its swarm state.
     let has_state = |name: &MachineName| states.contains_key(name) || disks.contains(name);
     let existed = machines.iter().map(|machine| machine.name.clone()).filter(has_state);
@@ -332,7 +332,7 @@ async fn assemble_swarm(
     let announce = |machines: Vec<MachineName>| {
         let found = machines.into_iter().map(|machine| Step::ForgetFormer { machine });
         let new = found.filter(|step| !has_leader && template.is_none() && !steps.contains(step));
-        announce_steps(&Vec::from_iter(new.map(|step| step.to_line().0)), context);
+        context.events.announce_steps(&Vec::from_iter(new.map(|step| step.to_line().0)));
     };
     let ready = membership.until_ready(&failures, dropped, announce);
     let (manager, engine) = membership.manager().unzip();

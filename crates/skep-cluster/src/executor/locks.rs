@@ -43,6 +43,11 @@ impl HeldLocks {
         Self { names: self.names.clone(), ..Self::default() }
     }
 
+    /// Whether no other command can stop a manager of this cluster.
+    pub(super) fn holds_quorum(&self, record: &ClusterRecord) -> bool {
+        self.quorum.is_some() || record.machines.iter().all(|one| self.names.contains(&one.name))
+    }
+
     pub(super) fn release_quorum(&mut self) {
         self.quorum = None;
     }

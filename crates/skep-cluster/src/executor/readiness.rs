@@ -2,12 +2,11 @@
 //! clusters wait themselves, because their next steps depend on it.
 
 use skep_access::{Cluster, ClusterError, ClusterRecord, state::readiness::NodeWait};
-use skep_context::Context;
 use skep_lifecycle::machines::switch::Power;
 use skep_model::{MachineName, MachineState};
 use skep_swarm::{Node, NodeState};
 
-use super::Run;
+use super::{Run, lock};
 use crate::operation::Operation;
 
 impl Run<'_> {
@@ -38,26 +37,31 @@ impl Run<'_> {
                 _ => {}
             }
         }
-        let was_leader = |name| self.cleared.survey.node_of(name).is_some_and(Node::is_leader);
-        if changed.is_empty() && !needs_check && !stopped.iter().any(was_leader) {
+        if changed.is_empty() && !needs_check && !self.had_leader(&stopped) {
             return Ok(());
         }
         let Some((home, name)) = &self.executor.place else { return Ok(()) };
         // The cluster ends with its last machine.
         let Some(record) = ClusterRecord::load(home, name)? else { return Ok(()) };
-        await_swarm(&Cluster::new(home, record), &changed, &stopped, self.executor.context).await
+        self.await_swarm(&Cluster::new(home, record), &changed, &stopped).await
     }
-}
 
-pub(super) async fn await_swarm(
-    cluster: &Cluster,
-    changed: &[MachineName],
-    stopped: &[MachineName],
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    if cluster.record().machines.iter().all(|machine| machine.node.is_none()) {
-        return Ok(());
+    /// Whether one of these machines was the leader before this run.
+    pub(super) fn had_leader(&self, machines: &[MachineName]) -> bool {
+        machines.iter().filter_map(|name| self.cleared.survey.node_of(name)).any(Node::is_leader)
     }
-    let step = context.events.step("", "waiting for the swarm");
-    step.end_with(NodeWait::new(cluster, changed, context).settle(stopped).await)
+
+    pub(super) async fn await_swarm(
+        &self,
+        cluster: &Cluster,
+        changed: &[MachineName],
+        stopped: &[MachineName],
+    ) -> Result<(), ClusterError> {
+        if cluster.record().machines.iter().all(|machine| machine.node.is_none()) {
+            return Ok(());
+        }
+        let holds_quorum = lock(&self.locks).holds_quorum(cluster.record());
+        let wait = NodeWait::new(cluster, changed, self.executor.context);
+        wait.with_quorum_held(holds_quorum).settle(stopped).await
+    }
 }

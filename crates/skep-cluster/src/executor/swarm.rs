@@ -18,7 +18,7 @@ use skep_swarm::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Run, readiness::await_swarm};
+use super::Run;
 use crate::operation::{JoinRequest, Operation};
 
 /// The result of a swarm's initialization.
@@ -127,8 +127,7 @@ impl Run<'_> {
         let accepted = nodes.iter().zip(&results).filter(|(_, result)| result.is_ok());
         let names = Vec::from_iter(accepted.filter_map(|((name, _), _)| name.clone()));
         if let Some(cluster) = self.executor.unlocked.filter(|_| !names.is_empty()) {
-            await_swarm(cluster, &cluster.machine_names(&names)?, &[], self.executor.context)
-                .await?;
+            self.await_swarm(cluster, &cluster.machine_names(&names)?, &[]).await?;
         }
         Ok(results)
     }

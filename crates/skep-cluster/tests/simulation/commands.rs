@@ -210,6 +210,7 @@ impl Player {
                     Damage::CrashedEngine => guest.has_crashed_engine = true,
                     Damage::WrongClock => guest.clock_lag = 3600,
                     Damage::StuckNode(starts) => swarms.keep_down(machine.as_str(), starts),
+                    Damage::StaleCertificate(is_stale) => guest.has_stale_certificate = is_stale,
                     Damage::CutOff(is_cut_off) => {
                         guest.is_cut_off = is_cut_off;
                         swarms.keep_down(machine.as_str(), if is_cut_off { usize::MAX } else { 0 });

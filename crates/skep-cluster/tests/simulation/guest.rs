@@ -28,6 +28,7 @@ pub(crate) struct Guest {
     process: usize,
     pub(crate) has_crashed_engine: bool,
     pub(crate) is_cut_off: bool,
+    pub(crate) has_stale_certificate: bool,
     pub(crate) has_image: bool,
     pub(crate) has_full_disk: bool,
     pub(crate) volumes: Volumes,
@@ -77,7 +78,7 @@ impl Guest {
                 output.stdout = format!("{}\nnone 40000000 0 40000000 0% /", NOW - self.clock_lag);
             }
             "`date`" => self.clock_lag = 0,
-            "`openssl`" if role == Some(Role::Manager) => {
+            "`openssl`" if role == Some(Role::Manager) || self.has_stale_certificate => {
                 output.stdout = "OU = swarm-manager".into();
             }
             "`openssl`" => output.stdout = "OU = swarm-worker".into(),

@@ -182,6 +182,8 @@ pub(crate) enum Damage {
     StuckNode(usize),
     /// Its node is down, because it cannot reach the managers.
     CutOff(bool),
+    /// Its node keeps a manager's certificate after a demotion.
+    StaleCertificate(bool),
 }
 
 /// A fault before or during a command.
@@ -209,6 +211,8 @@ pub(crate) enum Fault {
     Full(usize),
     /// The tasks of a machine have just failed, so their successors are in their restart delay.
     Crash(usize),
+    /// Another command holds the quorum's lock.
+    LockQuorum,
     /// A second command begins after some time.
     Beside(Command, Duration),
 }

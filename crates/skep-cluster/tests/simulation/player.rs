@@ -11,6 +11,7 @@ use std::{
 };
 
 use secrecy::SecretString;
+use skep_access::store::locks;
 use skep_cluster::{Cluster, ClusterError};
 use skep_context::Context;
 use skep_machine::{DriverKind, MachineId, roles::PowerControl as _};
@@ -232,7 +233,7 @@ impl Player {
             Fault::Silence(number) => find(number).inspect(|id| world.silence(id, HISTORY_TIMEOUT)),
             Fault::Pause(number, time) => find(number).inspect(|id| world.silence(id, *time)),
             Fault::Delay(number, time) => find(number).inspect(|id| world.delay(id, *time)),
-            Fault::Kill(_) | Fault::Interrupt(_) | Fault::Beside(..) => None,
+            Fault::Kill(_) | Fault::Interrupt(_) | Fault::LockQuorum | Fault::Beside(..) => None,
         }
     }
 
@@ -268,6 +269,12 @@ impl Player {
                 let (first, second) = tokio::join!(command, second);
                 self.say(&format!("## the second ended: {second:?}"));
                 Some(first.and(second))
+            }
+            Some(Fault::LockQuorum) => {
+                let _held = locks::quorum(&self.bench.home, &self.name, self.context(&cancel))
+                    .await
+                    .unwrap();
+                Some(command.await)
             }
             _ => Some(command.await),
         }

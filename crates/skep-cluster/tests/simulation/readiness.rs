@@ -63,6 +63,54 @@ fn a_stuck_manager_that_would_return_locked_is_not_restarted() {
 }
 
 #[test]
+fn a_started_manager_is_only_repaired_under_the_lock_of_the_quorum() {
+    for fault in [Fault::Cut(1), Fault::LockQuorum] {
+        let before =
+            [CLUSTER, power(1, Power::Off), damage(1, Damage::StuckNode(2))].map(Event::from);
+        let start = power(1, Power::On).with(fault.clone());
+        let played = run(&[&before[..], &[start]].concat(), false).unwrap();
+        let is_restarted = played.warnings.concat().contains("~ restart the engine of manager2");
+        assert_eq!(is_restarted, fault != Fault::LockQuorum, "{played:?}");
+        assert_eq!(played.errors.is_empty(), is_restarted, "{played:?}");
+    }
+}
+
+#[test]
+fn the_repair_of_a_manager_that_the_quorum_needs_has_a_warning() {
+    for managers in 1..=3 {
+        let up = Command::Up { managers, workers: 0 };
+        let history = [up.clone(), damage(0, Damage::StuckNode(1)), up].map(Event::from);
+        let played = run(&history, false).unwrap();
+        let is_warned = played.warnings.concat().contains("manager1: the swarm cannot be changed");
+        assert_eq!(is_warned, managers < 3, "{played:?}");
+    }
+}
+
+#[test]
+fn a_demotion_that_does_not_reach_its_engine_is_an_error() {
+    let played = play([
+        damage(1, Damage::StaleCertificate(true)),
+        Command::Node { machine: 1, change: Change::Demote },
+        damage(1, Damage::StaleCertificate(false)),
+    ]);
+    assert!(played.errors.concat().contains("still has a manager's certificate"), "{played:?}");
+}
+
+#[test]
+fn the_restart_of_a_leader_that_returns_locked_checks_the_other_nodes() {
+    let played = play([
+        Command::Swarm(SwarmCommand::Autolock(true)),
+        Command::Swarm(SwarmCommand::RotateUnlockKey),
+        damage(WORKER, Damage::CutOff(true)),
+        power(0, Power::Again),
+        damage(WORKER, Damage::CutOff(false)),
+        Command::Swarm(SwarmCommand::Unlock),
+        Command::Swarm(SwarmCommand::Autolock(false)),
+    ]);
+    assert_warned(&played, "worker1: its node is down");
+}
+
+#[test]
 fn a_node_that_was_down_before_is_a_warning() {
     let commands = [
         Command::Edit(Edit::Nothing),

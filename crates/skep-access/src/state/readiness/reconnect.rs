@@ -6,11 +6,16 @@
 use skep_context::Context;
 use skep_guest::{Command, certificate::restart_engine};
 use skep_model::MachineName;
-use skep_swarm::NodeState;
+use skep_store::{Lock, StoreError};
+use skep_swarm::{NodeState, quorum::needed};
 use tokio_util::sync::CancellationToken;
 
 use super::obstacle::Obstacle;
-use crate::{Cluster, ClusterError, state::survey::Survey};
+use crate::{
+    Cluster, ClusterError,
+    state::survey::{Survey, survey},
+    store::locks,
+};
 
 /// `$1` matches remote ports in hexadecimal. The state 01 is `ESTABLISHED`.
 const IS_CONNECTED: &str = r#"grep -qsE ":($1) 01 " /proc/net/tcp /proc/net/tcp6"#;
@@ -53,11 +58,33 @@ pub async fn is_stuck(
     checked.await.is_ok()
 }
 
+/// Takes the quorum's lock for the restart of a manager. Returns `None` if another command holds the lock, or has
+/// stopped a manager since the last survey.
+pub(super) async fn lock_if_stuck(
+    cluster: &Cluster,
+    manager: &MachineName,
+    cancel: &CancellationToken,
+) -> Result<Option<Lock>, ClusterError> {
+    let lock = match locks::try_quorum(cluster.home(), &cluster.record().name) {
+        Err(StoreError::Locked { .. }) => return Ok(None),
+        taken => taken?,
+    };
+    let found = survey(cluster, cancel).await?;
+    Ok(is_stuck(cluster, &found, manager, cancel).await.then_some(lock))
+}
+
+/// Restarts the engine of a stuck node. As the guard does, it warns if the quorum needs that engine.
 pub(super) async fn reconnect_node(
     cluster: &Cluster,
+    survey: &Survey,
     machine: &MachineName,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
+    let managed = survey.swarm_of(machine).filter(|swarm| swarm.managers.contains(machine));
+    if managed.map(|swarm| swarm.quorum().members).is_some_and(|all| needed(all) == all) {
+        let text = "the swarm cannot be changed while its engine restarts; tasks on other nodes keep running";
+        context.events.warn(machine, text);
+    }
     let guest = cluster.guest(cluster.machine(machine.as_str())?, context.cancel).await?;
     let step = context.events.step(machine, "restarting its engine, because its node stays down");
     Ok(step.end_with(restart_engine(&guest, context.cancel).await)?)

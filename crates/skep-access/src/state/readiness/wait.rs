@@ -7,13 +7,13 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use skep_context::{Context, Polled, Unmet, deadline_after, poll_for, scaled};
-use skep_model::{Advice, MachineName, Reason, Role};
+use skep_model::{Advice, MachineName, Reason, Role, event::SWARM_STEP};
 use skep_swarm::{LocalNodeState, NodeState, SwarmError, quorum::needed};
 use tokio::{sync::Mutex, time::Instant};
 
 use super::{
     obstacle::Obstacle,
-    reconnect::{describe_reconnection, is_stuck, reconnect_node},
+    reconnect::{describe_reconnection, is_stuck, lock_if_stuck, reconnect_node},
 };
 use crate::{
     Cluster, ClusterError, MachineRecord,
@@ -45,6 +45,8 @@ pub struct NodeWait<'a> {
     is_for_single_machines: bool,
     /// Whether a plan has shown the repair of the changed nodes.
     is_repair_shown: bool,
+    /// Whether the caller's locks keep other commands from stopping a manager.
+    holds_quorum: bool,
     context: Context<'a>,
 }
 
@@ -82,8 +84,16 @@ impl<'a> NodeWait<'a> {
             others: Vec::new(),
             is_for_single_machines: false,
             is_repair_shown: false,
+            holds_quorum: true,
             context,
         }
+    }
+
+    /// Sets whether the caller holds the lock of the quorum or those of all machines, as it does by default. Otherwise
+    /// the repair of a manager takes the quorum's lock itself.
+    #[must_use]
+    pub fn with_quorum_held(self, holds_quorum: bool) -> Self {
+        Self { holds_quorum, ..self }
     }
 
     /// Waits for a command that promises ready nodes, such as `up`. Returns the survey that shows them.
@@ -110,9 +120,9 @@ impl<'a> NodeWait<'a> {
         self.others =
             others.filter(|name| !self.changed.contains(name) && !stopped.contains(name)).collect();
         self.is_for_single_machines = true;
-        self.require_all_but(|obstacle| obstacle.is_lasting() || *obstacle == Obstacle::NoLeader)
-            .await
-            .map(drop)
+        let step = self.context.events.step("", SWARM_STEP);
+        let needs_command = |one: &Obstacle| one.is_lasting() || *one == Obstacle::NoLeader;
+        step.end_with(self.require_all_but(needs_command).await).map(drop)
     }
 
     /// Repairs nodes that a plan has shown as stuck. They were down before, so one that stays down is a warning.
@@ -229,18 +239,27 @@ impl<'a> NodeWait<'a> {
 
     /// Repairs the first stuck node. Only the next survey tells whether the swarm can spare another one.
     async fn repair_one(&self, found: &Survey, history: &mut History) -> Result<(), ClusterError> {
+        let Self { cluster, context, .. } = *self;
         for name in self.changed {
-            if history.has_lasted(name, RECONNECT_TIMEOUT)
-                && !history.repaired.contains(name)
-                && is_stuck(self.cluster, found, name, self.context.cancel).await
-            {
-                history.repaired.insert(name.clone());
-                if !self.is_repair_shown {
-                    let step = describe_reconnection(name);
-                    self.context.events.warn("", format!("the plan has changed:\n  {step}"));
-                }
-                return reconnect_node(self.cluster, name, self.context).await;
+            let is_due =
+                history.has_lasted(name, RECONNECT_TIMEOUT) && !history.repaired.contains(name);
+            if !is_due || !is_stuck(cluster, found, name, context.cancel).await {
+                continue;
             }
+            let is_manager = found.local(name).is_some_and(|local| local.is_manager);
+            let _quorum = if is_manager && !self.holds_quorum {
+                let Some(lock) = lock_if_stuck(cluster, name, context.cancel).await? else {
+                    continue;
+                };
+                Some(lock)
+            } else {
+                None
+            };
+            history.repaired.insert(name.clone());
+            if !self.is_repair_shown {
+                context.events.announce_steps(&[describe_reconnection(name)]);
+            }
+            return reconnect_node(cluster, found, name, context).await;
         }
         Ok(())
     }
