@@ -42,7 +42,7 @@ use std::{
 };
 
 use clap::{CommandFactory, FromArgMatches, error::ErrorKind};
-use skep_model::{ClusterName, Events};
+use skep_model::{ClusterName, Event, Events};
 use skep_store::Layout;
 pub use skep_terminal::{filters, progress, screens, table, visible};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -249,17 +249,7 @@ fn run_command(
         display = display.with_times(Layout::new(root).times());
     }
     let shown = show(display)?;
-    let events = if on_stdout {
-        Events::new(|event| {
-            let event = progress::append_advice(&event, |text, advice| {
-                advice::append_advice(text, advice, Persona::DockerMachine)
-            });
-            // A closed standard output must not stop the work.
-            let _ = io::stdout().write_all(docker_machine::event_line(&event).as_bytes());
-        })
-    } else {
-        shown.events()
-    };
+    let events = if on_stdout { print_as_docker_machine() } else { shown.events() };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let cancel = CancellationToken::new();
     let mut context = Context::new(persona, cli.global, events, cancel.clone(), command_line)
@@ -284,6 +274,22 @@ fn run_command(
     shown.finish();
     let _ = io::stderr().lock().write_all(context.closing().as_bytes());
     ended.map(|()| context.exit_code.into_inner().into())
+}
+
+/// Returns events that are printed on standard output. Only warnings about the swarm go to standard error.
+fn print_as_docker_machine() -> Events {
+    let waits = docker_machine::SwarmWaits::default();
+    Events::new(move |event| {
+        let line = docker_machine::event_line(&progress::append_advice(&event, |text, advice| {
+            advice::append_advice(text, advice, Persona::DockerMachine)
+        }));
+        // A closed stream must not stop the work.
+        let _ = match (waits.note(&event), event) {
+            (false, _) => io::stdout().write_all(line.as_bytes()),
+            (true, Event::Warning { .. }) => io::stderr().write_all(line.as_bytes()),
+            (true, _) => Ok(()),
+        };
+    })
 }
 
 /// The first signal requests a clean shutdown, the second exits immediately.

@@ -159,6 +159,10 @@ pub async fn in_order<'m, T, F: Future<Output = Result<T, ClusterError>>>(
         // The last restart may have caused an election, after which all nodes report again.
         let was_ready = |name: &&MachineName| expected_node(&first, name.as_str()).is_some();
         let changed = Vec::from_iter(names.iter().copied().filter(was_ready).cloned());
+        if waves > 1 && !changed.is_empty() {
+            let step = events.step("", READY_STEP);
+            step.end_with(restart.wait_for(&changed).require_ready().await)?;
+        }
         restart.wait_for(&changed).settle(&[]).await?;
     }
     let place = |name: &MachineName| names.iter().position(|other| *other == name);

@@ -116,6 +116,10 @@ pub(crate) fn a_connected_node_that_stays_down_is_repaired() {
     );
     inside(&lab, "worker1", &block).succeeds();
     crate::seen::until_says(&lab, "status", "worker1: its node is down");
+    // Unlike the engine of a stuck node, this one closes its connection between its attempts.
+    let manager = inside(&lab, "manager1", "docker info --format '{{.Swarm.NodeAddr}}'").succeeds();
+    let hold = format!("exec 3<>/dev/tcp/{}/2377; setsid -f cat <&3 &>/dev/null", manager.text());
+    inside(&lab, "worker1", &format!("bash -c '{hold}'")).succeeds();
     let plan = lab.up("--dry-run").succeeds();
     assert!(plan.stdout.contains("~ restart the engine of worker1"), "{plan}");
     lab.up("").succeeds().says("worker1: restarting its engine, because its node stays down");
@@ -137,6 +141,19 @@ pub(crate) fn machines_are_switched_by_name() {
     assert_eq!(lab.skep("machine stop worker1").succeeds().text(), "worker1");
     assert_eq!(state("worker1"), "Stopped");
     lab.skep("machine stop worker1").succeeds();
+    let link = lab.files().join("docker-machine");
+    fs_err::os::unix::fs::symlink(skep_tests::run::skep(), &link).unwrap();
+    let restart = skep_tests::Run::program(link).args(["restart", "manager1"]);
+    let restart = lab
+        .environment()
+        .into_iter()
+        .fold(restart, |run, (name, value)| run.env(name, value))
+        .succeeds();
+    assert!(
+        !restart.stdout.contains("worker1") && !restart.stdout.contains("for the swarm"),
+        "{restart}"
+    );
+    restart.says("warning: worker1: it is not running");
     lab.skep("machine start worker1").succeeds();
     inside(&lab, "worker1", "docker version").succeeds();
     lab.skep("machine kill worker1").succeeds();

@@ -1,15 +1,15 @@
 //! docker-machine's display: one line when a step starts, such as `(worker1) Starting the VM...`,
 //! and none when it ends.
 
-use skep_model::Event;
+use std::sync::{Mutex, PoisonError};
+
+use skep_model::{Event, StepId, event::SWARM_STEP};
 
 use super::{escape_first_line, palette::Palette, plain};
 
 /// The line for an event; empty if docker-machine prints none. For advice, see [`super::append_advice`].
 pub fn event_line(event: &Event) -> String {
     match event {
-        // Scripts read these lines, and docker-machine knows no swarm.
-        Event::Started { step, .. } if step == "waiting for the swarm" => String::new(),
         Event::Started { subject, step, .. } => {
             let who = match escape_first_line(subject) {
                 subject if subject.is_empty() => subject,
@@ -19,6 +19,24 @@ pub fn event_line(event: &Event) -> String {
         }
         Event::Warning { .. } => plain::render_warning(event, Palette::new(false)),
         Event::Progress { .. } | Event::Ended { .. } => String::new(),
+    }
+}
+
+/// Follows the waits for a swarm. docker-machine has none, so their events must stay out of the lines that scripts read.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct SwarmWaits(Mutex<Vec<StepId>>);
+
+impl SwarmWaits {
+    /// Notes the next event, and returns whether it happens during such a wait.
+    pub fn note(&self, event: &Event) -> bool {
+        let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match event {
+            Event::Started { id, step, .. } if step == SWARM_STEP => open.push(*id),
+            Event::Ended { id, .. } => open.retain(|other| other != id),
+            _ => {}
+        }
+        !open.is_empty()
     }
 }
 
@@ -33,7 +51,7 @@ fn capitalize(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use skep_model::{StepId, event::Outcome};
+    use skep_model::event::Outcome;
 
     use super::*;
 
