@@ -7,9 +7,10 @@ use serde::Serialize;
 use skep_access::{
     Cluster, ClusterError, MachineRecord,
     error::{UpgradeError, with_causes},
-    state::readiness::NodeWait,
-    state::survey::ELECTION_TIMEOUT,
-    state::survey::{Survey, survey},
+    state::{
+        readiness::NodeWait,
+        survey::{ELECTION_TIMEOUT, Survey, survey},
+    },
     store::marks::{self, BeforeUpgrade},
 };
 use skep_context::{Context, scaled};
@@ -326,10 +327,12 @@ impl Attempt {
         unlock_node(cluster, name, self.unlock_key.as_ref(), context).await?;
         let step = context.events.step(name, "waiting for its node");
         // Only its own node counts: the loss of another manager must not restart this one again.
-        let awaited = Vec::from_iter(self.before.is_node.then(|| name.clone()));
         let limited = context.within(2 * scaled(ELECTION_TIMEOUT));
-        let found =
-            step.end_with(NodeWait::new(cluster, &awaited, limited).require_members().await)?;
+        let wait = NodeWait::new(cluster, std::slice::from_ref(name), limited);
+        // A machine that is in no swarm only needs an engine that responds.
+        let waited =
+            if self.before.is_node { wait.require_members().await } else { wait.poll().await };
+        let found = step.end_with(waited)?;
         let version = read_version(&found, name)?;
         let is_node = found.node_of(name).is_some();
         if to.engine.is_some_and(|expected| expected != version) {
