@@ -159,6 +159,8 @@ impl Swarm {
     ) -> Result<(), SwarmError> {
         // The future stays `Send` for a callback that is not `Sync`.
         let on_look = Mutex::new(on_look);
+        // A query that fails, as the last one after a cancellation does, changes nothing about these nodes.
+        let behind = Mutex::new(None);
         let end = deadline_after(deadline);
         let polled = poll_for("new certificates", cancel, POLL_INTERVAL, end, || async {
             let looked = async {
@@ -167,15 +169,20 @@ impl Swarm {
             };
             let rotation = match looked.await {
                 Err(error) if error.may_pass() || cancel.is_cancelled() => {
-                    return Ok(ControlFlow::Continue(vec![error.to_string()]));
+                    let known = behind.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                    return Ok(ControlFlow::Continue(
+                        known.unwrap_or_else(|| vec![error.to_string()]),
+                    ));
                 }
                 looked => looked?,
             };
             on_look.lock().unwrap_or_else(PoisonError::into_inner)(&rotation);
             let describe = |node: &String| format!("{node}: still has its old certificate");
+            let waiting = Vec::from_iter(rotation.behind.iter().map(describe));
+            *behind.lock().unwrap_or_else(PoisonError::into_inner) = Some(waiting.clone());
             Ok::<_, SwarmError>(match rotation.is_done {
                 true => ControlFlow::Break(()),
-                false => ControlFlow::Continue(rotation.behind.iter().map(describe).collect()),
+                false => ControlFlow::Continue(waiting),
             })
         });
         match polled.await? {

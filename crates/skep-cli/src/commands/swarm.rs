@@ -137,10 +137,14 @@ async fn join_token(
         }
         None => swarm.tokens(&context.cancel).await?,
     };
-    if swarm.is_rotating_ca(&context.cancel).await? {
-        context
-            .events
-            .warn("", "the swarm's CA is being rotated: this token only works until that ends");
+    let warn = |text: &str| context.events.warn("", text.to_owned());
+    match swarm.is_rotating_ca(&context.cancel).await {
+        Ok(false) => {}
+        Ok(true) => warn("the swarm's CA is being rotated: this token only works until that ends"),
+        Err(error) if context.cancel.is_cancelled() => return Err(error.into()),
+        Err(error) => {
+            warn(&format!("it is unknown whether a CA rotation replaces this token: {error}"));
+        }
     }
     // The only command that prints the token, on request.
     let token = tokens.of(role).expose_secret();

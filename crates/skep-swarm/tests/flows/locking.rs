@@ -127,6 +127,10 @@ async fn a_rotated_ca_is_waited_for_until_every_node_has_it() {
         Fake::start(&[("GET /swarm", &[root("new", true)]), ("GET /nodes", &[node("old")])]).await;
     let error = fake.swarm.until_rotated(SHORT, |_| {}, &cancel()).await.unwrap_err();
     assert!(error.to_string().contains("worker1: still has its old certificate"), "{error}");
+    let interrupt = cancel();
+    let error =
+        fake.swarm.until_rotated(SOON, |_| interrupt.cancel(), &interrupt).await.unwrap_err();
+    assert!(format!("{error:?}").starts_with(r#"Cancelled { waiting: ["worker1"#), "{error:?}");
 }
 
 #[tokio::test]
