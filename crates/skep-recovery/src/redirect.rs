@@ -13,14 +13,14 @@ use skep_guest::Command;
 use skep_model::Role;
 use skep_swarm::LocalNodeState;
 
-/// The rules end after this time in any case, also without skep.
+/// The rules end after this time in any case, also if the connection hangs.
 const RULES_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The time that a new leader allows a worker.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Takes the engine's directory, the manager's address, and the addresses of the other managers. A worker removes these
-/// from `state.json` once it has connected.
+/// from `state.json` once it has connected. The `echo` ends the script as soon as skep no longer reads its output.
 const REDIRECT: &str = r#"
 state=$1/swarm/state.json to=$2
 shift 2
@@ -30,7 +30,7 @@ rule() { iptables -w -t nat "$1" OUTPUT -p tcp -d "${2%:*}" --dport "${2##*:}" -
 trap 'for other in $others; do rule -D "$other" 2>/dev/null || :; done' EXIT
 trap 'exit 1' HUP INT PIPE TERM
 for other in $others; do rule -I "$other"; done
-while grep -qsF "\"$1\"" "$state"; do sleep 0.2; done
+while grep -qsF "\"$1\"" "$state"; do echo; sleep 0.2; done
 "#;
 
 /// Runs `restart`, which makes `manager` the only manager, and redirects the workers to it meanwhile.
