@@ -186,7 +186,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_long_wait_polls_less_often_and_ends_at_its_deadline() {
-        let (begin, time) = (Instant::now(), Duration::from_secs(300));
+        let begin = Instant::now();
+        let time = Duration::from_secs(300);
         let never = |looks| Ok(ControlFlow::Continue(looks));
         let (_, looks) = poll(&CancellationToken::new(), time, never).await;
         // A constant interval would make 6,000.

@@ -138,3 +138,42 @@ impl Services {
         Ok(slots)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use skep_engine::fake::FakeEngine;
+    use skep_model::Events;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn replacements_that_do_not_start_are_an_error() {
+        let spec = json!({"Name": "web", "Mode": {"Replicated": {"Replicas": 2}}});
+        let task = |slot: u8, desired, state| {
+            json!({
+                "ID": state, "ServiceID": "s", "Slot": slot, "NodeID": "n",
+                "DesiredState": desired, "Status": {"State": state},
+            })
+        };
+        let service = json!({"ID": "s", "Version": {"Index": 1}, "Spec": spec});
+        let script = [
+            ("GET /services", json!([service])),
+            ("GET /services/s", service),
+            ("POST /services/s/update", json!({})),
+            ("GET /nodes", json!([{"ID": "n", "Status": {"State": "ready"}}])),
+            ("GET /tasks", json!([task(1, "running", "running"), task(2, "shutdown", "complete")])),
+        ];
+        let manager =
+            FakeEngine::start(script.map(|(request, body)| (request, vec![(200, body)]))).await;
+        let events = Events::none();
+        let cancel = CancellationToken::new();
+        let context = Context::new(&events, &cancel).within(Duration::ZERO);
+        let services = Services::new(&manager.engine);
+        let replaced = services
+            .replace_ended_tasks(&Id::new("s"), &[Id::new("complete")].into(), context)
+            .await;
+        let error = replaced.unwrap_err().to_string();
+        assert!(error.contains("not replaced (1 running, 1 ended)"), "{error}");
+    }
+}

@@ -98,6 +98,10 @@ fn previews_change_nothing(lab: &Lab) {
 
 /// Removes managers down to one, with a healthy swarm each time. The last one stays.
 fn managers_are_removed_one_by_one(lab: &Lab) {
+    // The managers have not noticed this loss yet, or have no leader. The quorum needs manager2 in both cases.
+    lab.skep("machine kill manager3").succeeds();
+    lab.skep("machine stop manager2").exits(3).says("manager2");
+    lab.skep("machine start manager3").succeeds();
     lab.skep("machine stop manager3").succeeds();
     lab.skep("machine stop manager2").exits(3).says("leaves 1 of 3 managers");
     lab.skep("machine rm -y manager3").succeeds();

@@ -9,19 +9,20 @@ use skep_tests::{
 
 const FUNCTIONS: &str = include_str!("../../fixtures/sessions/functions.sh");
 const BASIC: &str = include_str!("../../fixtures/sessions/recovery.md");
+const FAULTS: &str = include_str!("../../fixtures/sessions/recovery-faults.md");
 
 pub(crate) fn the_same_swarm_returns() {
     follow_on_four_nodes("", &[BASIC, include_str!("../../fixtures/sessions/restoration.md")]);
 }
 
 pub(crate) fn faults_cost_no_swarm() {
-    follow_on_four_nodes("", &[BASIC, include_str!("../../fixtures/sessions/recovery-faults.md")]);
+    follow_on_four_nodes("", &[BASIC, FAULTS]);
 }
 
 pub(crate) fn an_old_worker_is_backed_up_and_upgraded() {
-    let (backup, _) = BASIC.split_once("## A lost quorum").unwrap();
+    let (backup, recovery) = BASIC.split_at(BASIC.find("## A lost quorum").unwrap());
     let upgrade = include_str!("../../fixtures/sessions/old-worker.md");
-    follow_on_four_nodes("--engine-version worker1=20.10", &[backup, upgrade]);
+    follow_on_four_nodes("--engine-version worker1=20.10", &[backup, upgrade, recovery, FAULTS]);
 }
 
 pub(crate) fn checks_find_each_problem() {
