@@ -113,7 +113,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
 
 /// Installs missing requirements and builds the images while skep compiles, with the tests' profile, which
 /// compiles in half the time of a release build.
-async fn set_up(work: &Work, options: &Options) -> Result<(PathBuf, services::Images)> {
+async fn set_up(work: &Work, options: &Options) -> Result<(PathBuf, Vec<String>)> {
     let started = Instant::now();
     Chapter::Preparation.begin();
     println!("   cargo: compiling skep, which takes 3 to 7 minutes the first time");

@@ -11,25 +11,20 @@ use crate::{images, run::Work};
 /// nginx's published port; [`super::perform`] forwards it.
 pub(super) const PORT: u16 = 8080;
 
-/// Image archives, by their paths in the project.
-pub(super) struct Images {
-    archives: Vec<String>,
-}
-
-/// Builds the images.
-pub(super) async fn build_images(work: &Work) -> Result<Images> {
+/// Builds the images, and returns the paths of their archives in the project.
+pub(super) async fn build_images(work: &Work) -> Result<Vec<String>> {
     let mut archives = Vec::new();
     for archive in images::demo_archives(work).await? {
         let path = archive.strip_prefix(&work.root).unwrap_or(&archive);
         archives.push(path.to_str().context("path is not UTF-8")?.to_owned());
     }
-    Ok(Images { archives })
+    Ok(archives)
 }
 
 /// Shows services on the cluster, which may have some of an earlier demo.
-pub(super) async fn show(show: &Presenter<'_>, images: &Images) -> Result<()> {
+pub(super) async fn show(show: &Presenter<'_>, archives: &[String]) -> Result<()> {
     println!("   images were built from Debian packages while skep compiled");
-    show.step(&format!("skep image load {}", images.archives.join(" "))).await?;
+    show.step(&format!("skep image load {}", archives.join(" "))).await?;
     show.step("skep image ls").await?;
     for earlier in ["helloping", "nginx"] {
         if show.ask(&["service", "inspect", earlier]).await?.is_some() {

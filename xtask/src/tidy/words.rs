@@ -169,7 +169,8 @@ fn normalize_words(text: &str) -> String {
 
 fn has_word(line: &str, word: &str) -> bool {
     let is_part = |c: char| c.is_alphanumeric() || c == '_';
-    line.split(|c| !is_part(c)).any(|part| part == word)
+    // The search is many times quicker than the split, which hardly any line needs.
+    line.contains(word) && line.split(|c| !is_part(c)).any(|part| part == word)
 }
 
 #[cfg(test)]
