@@ -196,6 +196,7 @@ pub(crate) fn a_machine_with_another_host_key_is_rejected() {
     for file in ["id_ed25519", ".kept/id_ed25519"] {
         fs_err::remove_file(machine.join(file)).unwrap();
     }
+    lab.skep("status").exits(4).says("the private key of machine manager1 is lost");
     end_masters(&lab);
     for words in ["up --dry-run", "up"] {
         lab.skep(words)
