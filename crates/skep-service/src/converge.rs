@@ -218,13 +218,13 @@ impl Services {
                     let show =
                         show.get_or_insert_with(|| ServiceProgress::new(events, &now.service));
                     let judged = self.step(&mut memory, &now, show, cancel).await;
-                    judged.map(|judged| Some((now, judged, show)))
+                    judged.map(|judged| Some((now, judged)))
                 }
                 Ok(None) => Ok(None),
                 Err(error) => Err(error),
             };
             match looked {
-                Ok(Some((now, judged, show))) => {
+                Ok(Some((now, judged))) => {
                     heard = Instant::now();
                     self.warn_of_slow_pulls(&mut pulls, &now, events, cancel).await;
                     let late = Instant::now() >= deadline;
@@ -234,12 +234,16 @@ impl Services {
                             if let Some(cause) = why_nowhere(&now) {
                                 events.warn("", cause.to_string());
                             }
-                            show.end(Ok(()));
+                            if let Some(show) = show {
+                                show.end(Ok(()));
+                            }
                             return Ok(Convergence::Converged);
                         }
                         Some(Err(reason)) => {
                             let short = self.shortfall(&memory, &now, reason, cancel).await?;
-                            show.end(Err(&short));
+                            if let Some(show) = show {
+                                show.end(Err(&short));
+                            }
                             return Ok(Convergence::NotConverged(Box::new(short)));
                         }
                         None => known = Some(now),

@@ -143,7 +143,7 @@ impl ServiceProgress {
         }
     }
 
-    pub(super) fn end(&mut self, outcome: Result<(), &Shortfall>) {
+    pub(super) fn end(mut self, outcome: Result<(), &Shortfall>) {
         for line in self.lines.values_mut() {
             line.span = None;
         }
@@ -152,8 +152,7 @@ impl ServiceProgress {
         {
             span.done();
         }
-        let name = &self.name;
-        let whole = std::mem::replace(&mut self.whole, Events::none().step("", ""));
+        let Self { name, whole, .. } = self;
         match outcome {
             Ok(()) => {
                 whole.progress(format!("service {name} has converged"));
