@@ -208,6 +208,7 @@ impl Player {
                 let swarms = &self.bench.world.swarms;
                 self.bench.world.damage(machine, |guest| match damage {
                     Damage::CrashedEngine => guest.has_crashed_engine = true,
+                    Damage::BrokenLog => guest.has_broken_log = true,
                     Damage::WrongClock => guest.clock_lag = 3600,
                     Damage::StuckNode(starts) => swarms.keep_down(machine.as_str(), starts),
                     Damage::StaleCertificate(is_stale) => guest.has_stale_certificate = is_stale,

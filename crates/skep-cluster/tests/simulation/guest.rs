@@ -27,6 +27,7 @@ pub(crate) struct Guest {
     /// The process ID of the engine.
     process: usize,
     pub(crate) has_crashed_engine: bool,
+    pub(crate) has_broken_log: bool,
     pub(crate) is_cut_off: bool,
     pub(crate) has_stale_certificate: bool,
     pub(crate) has_image: bool,

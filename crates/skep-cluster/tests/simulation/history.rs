@@ -178,6 +178,8 @@ pub(crate) enum DataCommand {
 pub(crate) enum Damage {
     CrashedEngine,
     WrongClock,
+    /// A manager's node cannot start until it has left its swarm.
+    BrokenLog,
     /// Its node is connected, but listed as down until its engine has started so many times.
     StuckNode(usize),
     /// Its node is down, because it cannot reach the managers.

@@ -7,6 +7,7 @@
 
 #![expect(clippy::print_stderr, reason = "a failed history is shown with its events")]
 
+mod broken_log;
 mod commands;
 mod concurrency;
 mod coverage;

@@ -25,6 +25,7 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 
 use crate::{
+    broken_log,
     effect::{Effect, EffectKind, compare_nodes},
     guest::{Guest, NOW, Output},
     images,
@@ -233,7 +234,8 @@ impl World {
     }
 
     fn power_engine(&self, host: &str, machine: &Machine, is_on: bool) {
-        self.swarms.power(host, machine.id.machine.as_str(), &machine.address, is_on);
+        let runs_node = is_on && !machine.guest.has_broken_log;
+        self.swarms.power(host, machine.id.machine.as_str(), &machine.address, runs_node);
     }
 
     /// Tells the guests and the swarms which machines exist, and which run.
@@ -313,6 +315,12 @@ impl World {
 
     /// Answers a request about a swarm, and notes what it has changed.
     fn ask_swarm(&self, host: &str, Asked { request, body }: &Asked) -> (u16, Value) {
+        if self.lock().machines[host].guest.has_broken_log {
+            if request != "POST /swarm/leave?force=true" {
+                return broken_log::answer(request);
+            }
+            self.damage(&self.name_of(host).unwrap(), |guest| guest.has_broken_log = false);
+        }
         if request.starts_with("GET ") {
             return self.swarms.answer(host, request, body);
         }
@@ -413,6 +421,11 @@ impl Machines for World {
             "writing the swarm's state" => {
                 self.swarms.write_state(&host, manager_files.unpack(input_of(command)));
                 Output::default()
+            }
+            "`openssl`" if machine.guest.has_broken_log => {
+                let mut swarms = self.swarms.manager_hosts().into_iter();
+                let (id, _) = swarms.find(|(_, hosts)| hosts.contains(&host)).unwrap();
+                Output { stdout: format!("O = {id}, OU = swarm-manager"), ..Output::default() }
             }
             _ => machine.guest.run(command, self.swarms.role(&host)),
         };
