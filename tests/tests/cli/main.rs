@@ -23,6 +23,7 @@ mod partial;
 mod paths;
 mod releases;
 mod selection;
+mod signals;
 mod stacks;
 mod store_files;
 mod streams;

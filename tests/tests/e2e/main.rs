@@ -19,6 +19,7 @@ mod docker_cli;
 mod docker_machine;
 mod documented;
 mod exports;
+mod failing_services;
 mod faults;
 mod hosts;
 mod images;

@@ -1,7 +1,4 @@
-//! skep's own commands cost neither the quorum nor a service, and its reports have the causes that the nodes know. One
-//! cluster shrinks from three managers to one.
-
-use std::path::Path;
+//! skep's own commands cost neither the quorum nor a service. One cluster shrinks from three managers to one.
 
 use skep_tests::{Lab, host, images::archive};
 
@@ -30,38 +27,6 @@ services:
     deploy: {endpoint_mode: dnsrr, mode: global, update_config: {monitor: 1s, parallelism: 2}}
 "#;
 
-const FAILING: &str = r#"
-x-failing: &failing
-  image: localhost/ping:latest
-  stop_grace_period: 1s
-  networks: [private]
-services:
-  unhealthy:
-    <<: *failing
-    command: sleep 600
-    healthcheck: {test: "echo db unreachable; false", interval: 1s, retries: 1}
-    deploy: {restart_policy: {condition: none}}
-  hungry:
-    <<: *failing
-    command: [awk, 'BEGIN { s = "x"; while (1) s = s s }']
-    deploy: {restart_policy: {condition: none}, resources: {limits: {memory: 16M}}}
-networks:
-  private: {driver_opts: {encrypted: "true"}}
-"#;
-
-const RELEASES: &str = r#"
-x-release: &release
-  image: localhost/ping:latest
-  stop_grace_period: 1s
-  deploy: {endpoint_mode: dnsrr, update_config: {failure_action: rollback, monitor: 2s}}
-services:
-  api:
-    <<: *release
-    command: "sh -c 'test $RELEASE = 1 && exec sleep 600'"
-    deploy: {endpoint_mode: dnsrr, update_config: {failure_action: rollback, monitor: "${MONITOR:-2s}"}}
-  web: {<<: *release, command: "sleep 60$RELEASE"}
-"#;
-
 pub(crate) fn commands_keep_the_quorum_and_the_services() {
     let lab = Lab::with_machines("reliable");
     lab.up("--managers 3 --workers 0").succeeds();
@@ -77,7 +42,6 @@ pub(crate) fn commands_keep_the_quorum_and_the_services() {
     a_demoted_node_can_stop_at_once(&lab);
     restarts_of_engines_end_no_server(&lab);
     images_of_services_are_where_tasks_move(&lab);
-    failures_have_their_causes(&lab);
     a_lost_quorum_is_not_up_to_date(&lab);
     a_broken_swarm_is_replaced(&lab);
     lab.finish();
@@ -174,33 +138,6 @@ fn images_of_services_are_where_tasks_move(lab: &Lab) {
     lab.skep(&format!("node drain --wait {node}")).succeeds();
     lab.skep(&format!("node activate {node}")).succeeds();
     lab.skep("service rm app").succeeds();
-}
-
-fn failures_have_their_causes(lab: &Lab) {
-    let deploy = |name: &str, text: &str| {
-        let file = lab.file("stack.yml", text);
-        lab.skep(&format!("stack deploy --resolve-image never {name} -c")).args([file])
-    };
-    let failed = deploy("f", FAILING).exits(4);
-    let doctor = lab.skep("doctor --driver container").ends();
-    let lacks_esp = doctor.stdout.contains("ESP in the kernel");
-    assert!(!lacks_esp || failed.stderr.contains("the kernel has no ESP"), "{failed}");
-    let lacks_ipvs = !Path::new("/proc/net/ip_vs").exists();
-    assert_eq!(failed.stderr.contains("the kernel has no IPVS"), lacks_ipvs, "{failed}");
-    for ran in [failed, lab.skep("status").succeeds()] {
-        ran.says("its health check printed \"db unreachable\"")
-            .says("killed at its memory limit of 16M");
-    }
-    lab.skep("stack rm f").succeeds();
-
-    deploy("r", RELEASES).env("RELEASE", "1").succeeds();
-    deploy("r", RELEASES)
-        .env("RELEASE", "2")
-        // A busy node reports the failure after a short monitor window.
-        .env("MONITOR", "30s")
-        .exits(4)
-        .says("the new version stays deployed for r_web;");
-    lab.skep("stack rm r").succeeds();
 }
 
 fn a_lost_quorum_is_not_up_to_date(lab: &Lab) {

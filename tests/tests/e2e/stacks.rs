@@ -28,6 +28,7 @@ pub(crate) fn they_are_deployed_and_pruned_as_docker_does() {
     a_stack_is_what_docker_makes_of_it(&lab);
     pruning_comes_last_and_nothing_changes_what_cannot_be(&lab);
     lab.skep("stack rm large").succeeds();
+    crate::failing_services::have_their_causes(&lab);
     // It dissolves the swarm.
     previews::refuse_what_their_commands_refuse(&lab);
     lab.finish();
