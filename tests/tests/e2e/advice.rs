@@ -142,7 +142,7 @@ const CASES: &[Case] = &[
 pub(crate) fn followed_to_the_letter_it_costs_no_swarm() {
     let lab = Lab::with_machines("advice");
     lab.up("--managers 3 --workers 1").succeeds();
-    lab.skep("service create --detach --no-resolve-image --name web busybox").succeeds();
+    lab.skep("service create --detach --no-resolve-image --name web localhost/web").succeeds();
     lab.skep("node update --label-add kept=yes worker1").succeeds();
     let service = service(&lab).expect("a service was made");
     inside(&lab, "manager1", "docker swarm update --autolock=true").succeeds();

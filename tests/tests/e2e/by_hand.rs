@@ -51,7 +51,7 @@ pub(crate) fn a_swarm_made_by_hand_is_the_clusters() {
     swarm_init(&lab, "manager1");
     swarm_join(&lab, "worker1", "manager1");
     assert_eq!(roles(&lab), ["manager1 manager", "worker1 worker", "worker2 -"]);
-    inside(&lab, "manager1", "docker service create --detach --name web --quiet busybox")
+    inside(&lab, "manager1", "docker service create --detach --name web --quiet localhost/web")
         .succeeds();
     let before = services(&lab, "manager1");
 

@@ -20,11 +20,11 @@ pub(crate) fn clones_are_isolated_on_qemu() {
     let lab = Lab::with_machines("copies");
     lab.up("--driver qemu --workers 1 --publish 8080").succeeds();
     for machine in MACHINES {
-        let image = "sudo tar -C / -c bin/busybox | docker import - web";
+        let image = "sudo tar -C / -c bin/busybox | docker import - localhost/web";
         inside(&lab, lab.cluster(), machine, image).succeeds();
     }
     let create = "docker service create --name web --mode global --publish 8080:80 --detach \
-                  --no-resolve-image web /bin/busybox sh -c '/bin/busybox hostname >/index.html; \
+                  --no-resolve-image localhost/web /bin/busybox sh -c '/bin/busybox hostname >/index.html; \
                   exec /bin/busybox httpd -f -p 80'";
     inside(&lab, lab.cluster(), "manager1", create).succeeds();
     answers(&lab, lab.cluster());

@@ -41,7 +41,7 @@ pub(crate) fn a_mesh_over_all_machines() {
     disks_are_small(&lab);
 
     for machine in machines() {
-        let image = "sudo tar -C / -c bin/busybox | docker import - web";
+        let image = "sudo tar -C / -c bin/busybox | docker import - localhost/web";
         inside(&lab, machine, image).succeeds();
     }
     // An engine with an open request would take 5 s longer, and say so.
@@ -49,7 +49,7 @@ pub(crate) fn a_mesh_over_all_machines() {
     let log = inside(&lab, "worker1", restart).succeeds();
     assert!(!log.stdout.contains("Error shutting down http server"), "{log}");
     let create = "docker service create --name web --replicas 2 --publish 8080:80 --detach \
-                  --no-resolve-image web /bin/busybox sh -c '/bin/busybox hostname >/index.html; \
+                  --no-resolve-image localhost/web /bin/busybox sh -c '/bin/busybox hostname >/index.html; \
                   exec /bin/busybox httpd -f -p 80'";
     let addresses: Vec<_> = machines().iter().map(|machine| address(&lab, machine)).collect();
     inside(&lab, "manager1", create).succeeds();
