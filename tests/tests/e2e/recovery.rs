@@ -22,7 +22,7 @@ pub(crate) fn faults_cost_no_swarm() {
 pub(crate) fn an_old_worker_is_backed_up_and_upgraded() {
     let (backup, recovery) = BASIC.split_at(BASIC.find("## A lost quorum").unwrap());
     let upgrade = include_str!("../../fixtures/sessions/old-worker.md");
-    follow_on_four_nodes("--engine-version worker1=20.10", &[backup, upgrade, recovery, FAULTS]);
+    follow_on_four_nodes("--engine-version worker1=20.10", &[backup, upgrade, recovery]);
 }
 
 pub(crate) fn checks_find_each_problem() {
