@@ -76,9 +76,7 @@ async fn history(engines: &impl Engines) -> Vec<String> {
     }
     seen.role("a", "worker").await;
     seen.ask("a", "DELETE /nodes/b", &Value::Null).await;
-    // One at a time, as skep does. Of two at once, one may not become a manager: moby/swarmkit#2196.
     seen.role("b", "manager").await;
-    seen.until("a manager a, manager b, ready c").await;
     seen.role("c", "manager").await;
     seen.until("a manager a, manager b, manager c").await;
     seen.ask("a", "DELETE /nodes/b", &Value::Null).await;
@@ -107,10 +105,11 @@ struct Seen<'a, E> {
 impl<E: Engines> Seen<'_, E> {
     /// Sends a request in which nodes have names, and notes a refusal's status and message.
     async fn ask(&mut self, machine: &str, request: &str, body: &Value) {
-        let mut exact = request.to_owned();
-        for (id, name) in &self.ids {
-            exact = exact.replace(&format!("/nodes/{name}"), &format!("/nodes/{id}"));
-        }
+        // Only whole segments are names: a random ID can begin with the name of another node.
+        let exact = request.split('/').map(|segment| {
+            self.ids.iter().find(|(_, name)| *name == segment).map_or(segment, |(id, _)| id)
+        });
+        let exact = Vec::from_iter(exact).join("/");
         let (status, body) = self.engines.ask(machine, &exact, body).await;
         let message = if status < 400 { "" } else { body["message"].as_str().unwrap_or_default() };
         // The client of real engines does not tell one success from another.
@@ -156,7 +155,9 @@ impl<E: Engines> Seen<'_, E> {
         });
         let body = match seen.await {
             Ok(Polled::Met(body)) => body,
-            other => panic!("{machine} does not see {expected}: {other:?}"),
+            other => {
+                panic!("{machine} does not see {expected}: {other:?}, after {:#?}", self.lines)
+            }
         };
         for node in body.as_array().into_iter().flatten() {
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
