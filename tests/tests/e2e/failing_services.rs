@@ -4,7 +4,7 @@ use std::path::Path;
 
 use skep_tests::{Lab, images::archive};
 
-use crate::seen::{inside, until_says};
+use crate::seen::{inside, until, until_says};
 
 const FAILING: &str = r#"
 x-failing: &failing
@@ -79,8 +79,14 @@ pub(crate) fn have_their_causes(lab: &Lab) {
     deploy("e", SERVER).succeeds();
     lab.skep("machine restart manager1").succeeds();
     assert_eq!(lab.skep("stack services e --format {{.Replicas}}").succeeds().text(), "2/2");
+    // An update has replaced the tasks. Swarm pauses it if one of them ends during its monitor window.
+    until("the end of the update", || {
+        (!lab.skep("service inspect e_server").succeeds().stdout.contains("\"updating\""))
+            .then_some(())
+    });
     let stop = "docker kill --signal TERM $(docker ps --quiet --filter name=e_server.1)";
     inside(lab, "manager1", stop).succeeds();
     until_says(lab, "status", "e_server: 1 out of 2 tasks; the others have ended");
     lab.skep("stack rm e").succeeds();
+    lab.skep("image rm --force localhost/ping:latest ping:latest").succeeds();
 }
