@@ -25,6 +25,10 @@ use crate::advice::{Advice, Advise, Reason};
 #[doc(hidden)]
 pub const SWARM_STEP: &str = "waiting for the swarm";
 
+/// The step that repairs a stuck node during a wait. It encloses the warnings about that repair.
+#[doc(hidden)]
+pub const RECONNECT_STEP: &str = "restarting its engine, because its node stays down";
+
 /// Identifies one step from its start to its end within one stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 #[serde(transparent)]

@@ -44,7 +44,7 @@ pub(crate) struct Played {
     pub(crate) operations: BTreeSet<String>,
     /// The events whose commands have failed, with their errors.
     pub(crate) errors: Vec<String>,
-    /// The warnings before the repair, each after its subject.
+    /// The warnings before the repair, and the starts of the steps that reconnect nodes, each after its subject.
     pub(crate) warnings: Vec<String>,
     /// The running nodes that are not ready then.
     pub(crate) unready: Vec<String>,
@@ -138,6 +138,11 @@ impl Player {
         let events = Events::new(move |event| {
             if is_loud {
                 eprintln!("{:?} {event:?}", start.elapsed());
+            }
+            if let skep_model::Event::Started { subject, step, .. } = &event
+                && step == skep_model::event::RECONNECT_STEP
+            {
+                warned.lock().unwrap().push(format!("{subject}: {step}"));
             }
             let skep_model::Event::Warning { subject, text, .. } = &event else { return };
             warned.lock().unwrap().push(format!("{subject}: {text}"));

@@ -1,6 +1,7 @@
 //! Commands end when their nodes are ready, repair those that are stuck, and warn of the others.
 
 use skep_cluster::{machines::power::Power, plan::MachineAction};
+use skep_model::event::RECONNECT_STEP;
 
 use crate::{
     history::{Change, Command, Damage, Edit, Event, Fault, SwarmCommand},
@@ -45,7 +46,14 @@ fn a_node_that_gets_stuck_at_its_start_is_repaired_by_an_announced_step() {
         let before = [CLUSTER, damage(WORKER, Damage::StuckNode(2))].map(Event::from);
         let played =
             run(&[&before[..], &[start.with(Fault::Cut(WORKER))]].concat(), false).unwrap();
-        assert_warned(&played, "the plan has changed:\n  ~ restart the engine of worker1");
+        // docker-machine's display knows the warning by the step around it.
+        let repair = format!(
+            "worker1: {RECONNECT_STEP}: the plan has changed:\n  ~ restart the engine of worker1"
+        );
+        assert!(
+            played.errors.is_empty() && played.warnings.concat().contains(&repair),
+            "{played:?}"
+        );
         assert_eq!(played.unready, [""; 0]);
     }
 }

@@ -3,7 +3,10 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use skep_model::{Event, StepId, event::SWARM_STEP};
+use skep_model::{
+    Event, StepId,
+    event::{RECONNECT_STEP, SWARM_STEP},
+};
 
 use super::{escape_first_line, palette::Palette, plain};
 
@@ -22,17 +25,20 @@ pub fn event_line(event: &Event) -> String {
     }
 }
 
-/// Follows the waits for a swarm. docker-machine has none, so their events must stay out of the lines that scripts read.
+/// Follows the waits for a swarm, and the repairs of its nodes. docker-machine has neither, so their events must stay out of
+/// the lines that scripts read.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct SwarmWaits(Mutex<Vec<StepId>>);
 
 impl SwarmWaits {
-    /// Notes the next event, and returns whether it happens during such a wait.
+    /// Notes the next event, and returns whether it happens during such a step.
     pub fn note(&self, event: &Event) -> bool {
         let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match event {
-            Event::Started { id, step, .. } if step == SWARM_STEP => open.push(*id),
+            Event::Started { id, step, .. } if step == SWARM_STEP || step == RECONNECT_STEP => {
+                open.push(*id);
+            }
             Event::Ended { id, .. } => open.retain(|other| other != id),
             _ => {}
         }
@@ -67,6 +73,26 @@ mod tests {
         assert_eq!(started("vb1", "starting the VM"), "(vb1) Starting the VM...\n");
         assert_eq!(started("", "building the guest..."), "Building the guest...\n");
         assert_eq!(event_line(&Event::Ended { id: StepId(1), outcome: Outcome::Done }), "");
+    }
+
+    #[test]
+    fn a_repair_is_hidden_during_any_wait() {
+        let started = |id, step: &str| Event::Started {
+            id: StepId(id),
+            subject: String::new(),
+            step: step.into(),
+        };
+        let ended = |id| Event::Ended { id: StepId(id), outcome: Outcome::Done };
+        let warning = Event::Warning { subject: String::new(), text: "text".into(), advice: None };
+        for (wait, is_hidden) in [(SWARM_STEP, true), ("waiting for its node", false)] {
+            let waits = SwarmWaits::default();
+            assert_eq!(waits.note(&started(1, wait)), is_hidden);
+            assert!(waits.note(&started(2, RECONNECT_STEP)) && waits.note(&warning));
+            waits.note(&ended(2));
+            assert_eq!(waits.note(&warning), is_hidden);
+            waits.note(&ended(1));
+            assert!(!waits.note(&warning));
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use skep_context::Context;
 use skep_guest::{Command, certificate::restart_engine};
-use skep_model::MachineName;
+use skep_model::{MachineName, event::RECONNECT_STEP};
 use skep_store::{Lock, StoreError};
 use skep_swarm::{NodeState, quorum::needed};
 use tokio_util::sync::CancellationToken;
@@ -73,19 +73,24 @@ pub(super) async fn lock_if_stuck(
     Ok(is_stuck(cluster, &found, manager, cancel).await.then_some(lock))
 }
 
-/// Restarts the engine of a stuck node. As the guard does, it warns if the quorum needs that engine.
+/// Restarts the engine of a stuck node. It first announces the restart unless a plan has shown it, and warns if the quorum
+/// needs that engine.
 pub(super) async fn reconnect_node(
     cluster: &Cluster,
     survey: &Survey,
     machine: &MachineName,
+    is_shown: bool,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
+    let guest = cluster.guest(cluster.machine(machine.as_str())?, context.cancel).await?;
+    let step = context.events.step(machine, RECONNECT_STEP);
+    if !is_shown {
+        context.events.announce_steps(&[describe_reconnection(machine)]);
+    }
     let managed = survey.swarm_of(machine).filter(|swarm| swarm.managers.contains(machine));
     if managed.map(|swarm| swarm.quorum().members).is_some_and(|all| needed(all) == all) {
         let text = "the swarm cannot be changed while its engine restarts; tasks on other nodes keep running";
         context.events.warn(machine, text);
     }
-    let guest = cluster.guest(cluster.machine(machine.as_str())?, context.cancel).await?;
-    let step = context.events.step(machine, "restarting its engine, because its node stays down");
     Ok(step.end_with(restart_engine(&guest, context.cancel).await)?)
 }

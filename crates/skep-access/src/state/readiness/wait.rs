@@ -13,7 +13,7 @@ use tokio::{sync::Mutex, time::Instant};
 
 use super::{
     obstacle::Obstacle,
-    reconnect::{describe_reconnection, is_stuck, lock_if_stuck, reconnect_node},
+    reconnect::{is_stuck, lock_if_stuck, reconnect_node},
 };
 use crate::{
     Cluster, ClusterError, MachineRecord,
@@ -256,10 +256,7 @@ impl<'a> NodeWait<'a> {
                 None
             };
             history.repaired.insert(name.clone());
-            if !self.is_repair_shown {
-                context.events.announce_steps(&[describe_reconnection(name)]);
-            }
-            return reconnect_node(cluster, found, name, context).await;
+            return reconnect_node(cluster, found, name, self.is_repair_shown, context).await;
         }
         Ok(())
     }
