@@ -150,7 +150,8 @@ impl Swarm {
     ///
     /// # Errors
     /// [`SwarmError::NotReady`] at the deadline and [`SwarmError::Cancelled`], with the pending
-    /// nodes: the managers continue in the background. As [`Swarm::trust_root`].
+    /// nodes: the managers continue in the background. If the last query has failed, its error follows these nodes.
+    /// As [`Swarm::trust_root`].
     pub async fn until_rotated(
         &self,
         deadline: Duration,
@@ -160,7 +161,7 @@ impl Swarm {
         // The future stays `Send` for a callback that is not `Sync`.
         let on_look = Mutex::new(on_look);
         // A query that fails, as the last one after a cancellation does, changes nothing about these nodes.
-        let behind = Mutex::new(None);
+        let behind = Mutex::new(Vec::new());
         let end = deadline_after(deadline);
         let polled = poll_for("new certificates", cancel, POLL_INTERVAL, end, || async {
             let looked = async {
@@ -169,17 +170,18 @@ impl Swarm {
             };
             let rotation = match looked.await {
                 Err(error) if error.may_pass() || cancel.is_cancelled() => {
-                    let known = behind.lock().unwrap_or_else(PoisonError::into_inner).clone();
-                    return Ok(ControlFlow::Continue(
-                        known.unwrap_or_else(|| vec![error.to_string()]),
-                    ));
+                    let mut waiting = behind.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                    if waiting.is_empty() || !cancel.is_cancelled() {
+                        waiting.push(error.to_string());
+                    }
+                    return Ok(ControlFlow::Continue(waiting));
                 }
                 looked => looked?,
             };
             on_look.lock().unwrap_or_else(PoisonError::into_inner)(&rotation);
             let describe = |node: &String| format!("{node}: still has its old certificate");
             let waiting = Vec::from_iter(rotation.behind.iter().map(describe));
-            *behind.lock().unwrap_or_else(PoisonError::into_inner) = Some(waiting.clone());
+            behind.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&waiting);
             Ok::<_, SwarmError>(match rotation.is_done {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(waiting),

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use skep_swarm::{CaRotation, Cause, SwarmError, SwarmUpdate, Unlocked};
 use tokio_util::sync::CancellationToken;
 
-use crate::{OUT_OF_SEQUENCE, SHORT, SOON, cancel, done, fake::Fake, info, refusal};
+use crate::{NO_LEADER, OUT_OF_SEQUENCE, SHORT, SOON, cancel, done, fake::Fake, info, refusal};
 
 const NO_KEY: &str = "swarm could not be unlocked: invalid key provided";
 
@@ -131,6 +131,11 @@ async fn a_rotated_ca_is_waited_for_until_every_node_has_it() {
     let error =
         fake.swarm.until_rotated(SOON, |_| interrupt.cancel(), &interrupt).await.unwrap_err();
     assert!(format!("{error:?}").starts_with(r#"Cancelled { waiting: ["worker1"#), "{error:?}");
+
+    let lost = [root("new", true), refusal(500, NO_LEADER)];
+    let fake = Fake::start(&[("GET /swarm", &lost), ("GET /nodes", &[node("old")])]).await;
+    let error = fake.swarm.until_rotated(SOON, |_| {}, &cancel()).await.unwrap_err().to_string();
+    assert!(error.contains("worker1: still has") && error.contains("leader"), "{error}");
 }
 
 #[tokio::test]
