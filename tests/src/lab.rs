@@ -117,8 +117,7 @@ impl Lab {
     pub fn bare<'a>(&self, args: impl IntoIterator<Item = &'a str>) -> Run {
         let args: Vec<_> = args.into_iter().collect();
         let skep = Run::program(run::skep()).args(&args).args(driver(&args));
-        let skep =
-            self.environment().into_iter().fold(skep, |skep, (name, value)| skep.env(name, value));
+        let skep = self.select_in(skep);
         if self.evidence.is_some() {
             return skep;
         }
@@ -131,9 +130,13 @@ impl Lab {
         let command = format!("stty cols 80 rows 24; exec '{}' {words}", run::skep().display());
         // `script` provides the terminal.
         let run = Run::program("script").args(["-qefc", &command, "/dev/null"]);
-        let run =
-            self.environment().into_iter().fold(run, |run, (name, value)| run.env(name, value));
+        let run = self.select_in(run);
         run.env("SKEP_CLUSTER", &self.cluster).env("TERM", "xterm").stdin(keys)
+    }
+
+    /// Gives a program the [environment](Lab::environment) of this lab.
+    pub fn select_in(&self, run: Run) -> Run {
+        self.environment().into_iter().fold(run, |run, (name, value)| run.env(name, value))
     }
 
     /// Environment variables that select this lab. With machines, they also turn on skep's log.

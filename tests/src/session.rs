@@ -63,12 +63,7 @@ impl<'a> Session<'a> {
                 .args(["-c", &typed])
                 .directory(&self.directory)
                 .within(run::SCRIPT_TIMEOUT);
-            let ran = self
-                .lab
-                .environment()
-                .into_iter()
-                .fold(bash, |run, (name, value)| run.env(name, value))
-                .ends();
+            let ran = self.lab.select_in(bash).ends();
             let ended = parse_output(&ran.stdout);
             let wrong: String =
                 steps.iter().zip(&ended).filter_map(|(step, ended)| step.wrong(ended)).collect();

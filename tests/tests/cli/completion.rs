@@ -31,7 +31,7 @@ fn typed(lab: &Lab, command: &str, lines: &[&str]) -> String {
     let path = format!("{}:{}", programs.display(), search_path());
     // `script` provides the terminal.
     let run = Run::program("script").args(["-qefc", command, "/dev/null"]);
-    let run = lab.environment().into_iter().fold(run, |run, (name, value)| run.env(name, value));
+    let run = lab.select_in(run);
     let run = run.env("PATH", path).env("TERM", "dumb").stdin(lines.join("\n") + "\nexit\n");
     run.ends().stdout
 }

@@ -28,7 +28,7 @@ fn nothing_is_half_made_on_a_disk_that_takes_no_more() {
     let run =
         Run::program("unshare").args(["--mount", "--map-root-user", "sh", "-c", SCRIPT, "sh"]);
     let run = run.args([disk.as_os_str(), skep.as_os_str()]);
-    let run = lab.environment().into_iter().fold(run, |run, (name, value)| run.env(name, value));
+    let run = lab.select_in(run);
     let ran = run.ends();
     if ran.code != Some(0) && !ran.stdout.contains("there:") {
         eprintln!("skipped: this user may mount nothing: {ran}");

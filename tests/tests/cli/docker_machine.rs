@@ -17,7 +17,7 @@ fn docker_machine(lab: &Lab, words: &[&str]) -> Run {
     }
     let run = Run::program(link).args(words).env("PATH", programs);
     let nowhere = format!("unix://{}", lab.runtime().join("no-docker.sock").display());
-    let run = lab.environment().into_iter().fold(run, |run, (name, value)| run.env(name, value));
+    let run = lab.select_in(run);
     run.env("DOCKER_HOST", nowhere)
 }
 

@@ -17,7 +17,7 @@ pub(crate) fn docker_machine<'a>(lab: &Lab, args: impl IntoIterator<Item = &'a s
         fs_err::os::unix::fs::symlink(skep(), &link).expect("a link can be made");
     }
     let run = Run::program(&link).args(args);
-    lab.environment().into_iter().fold(run, |run, (name, value)| run.env(name, value))
+    lab.select_in(run)
 }
 
 fn create(lab: &Lab, name: &str) {
@@ -209,7 +209,7 @@ fn single_machines_need_no_swarm() {
     create(&lab, "web1");
     lab.bare(["up"]).exits(2).says("created individually (web1)").prints_nothing();
     let up = Run::program(skep()).args(["up"]);
-    let up = lab.environment().into_iter().fold(up, |up, (name, value)| up.env(name, value));
+    let up = lab.select_in(up);
     up.exits(2).says("driver none does not create machines");
     // The error is the unreachable engine, not a missing swarm.
     let status = lab.bare(["status"]).exits(4);

@@ -25,8 +25,7 @@ fn each_signal_cancels_a_request_that_waits() {
             kill_process(Pid::from_raw(pid).unwrap(), signal).unwrap();
             connection
         });
-        let skep =
-            lab.environment().into_iter().fold(skep, |skep, (name, value)| skep.env(name, value));
+        let skep = lab.select_in(skep);
         skep.exits(130).prints_nothing();
         sender.join().unwrap();
     }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use skep_tests::{Lab, host};
+use skep_tests::{Lab, Run, host, run};
 
 use crate::seen::{all_ready, container, containers, ids, inside, nodes};
 
@@ -142,13 +142,8 @@ pub(crate) fn machines_are_switched_by_name() {
     assert_eq!(state("worker1"), "Stopped");
     lab.skep("machine stop worker1").succeeds();
     let link = lab.files().join("docker-machine");
-    fs_err::os::unix::fs::symlink(skep_tests::run::skep(), &link).unwrap();
-    let restart = skep_tests::Run::program(link).args(["restart", "manager1"]);
-    let restart = lab
-        .environment()
-        .into_iter()
-        .fold(restart, |run, (name, value)| run.env(name, value))
-        .succeeds();
+    fs_err::os::unix::fs::symlink(run::skep(), &link).unwrap();
+    let restart = lab.select_in(Run::program(link).args(["restart", "manager1"])).succeeds();
     assert!(
         !restart.stdout.contains("worker1") && !restart.stdout.contains("for the swarm"),
         "{restart}"
@@ -196,14 +191,20 @@ pub(crate) fn a_machine_with_another_host_key_is_rejected() {
     for file in ["id_ed25519", ".kept/id_ed25519"] {
         fs_err::remove_file(machine.join(file)).unwrap();
     }
-    lab.skep("status").exits(4).says("the private key of machine manager1 is lost");
+    let lost = "the private key of machine manager1 is lost";
+    let report_loss = || {
+        for words in ["status", "status --check"] {
+            let ran = lab.skep(words).exits(4);
+            assert!(ran.to_string().contains(lost), "{ran}");
+        }
+        for words in ["up --dry-run", "up", &format!("plan -f {}", file.display())] {
+            lab.skep(words).exits(3).prints_nothing().says(lost);
+        }
+    };
+    // The connection that is still open needs no key.
+    report_loss();
     end_masters(&lab);
-    for words in ["up --dry-run", "up"] {
-        lab.skep(words)
-            .exits(3)
-            .prints_nothing()
-            .says("the private key of machine manager1 is lost");
-    }
+    report_loss();
     assert_eq!(begun(), before);
     lab.finish();
 }

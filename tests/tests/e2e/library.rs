@@ -23,7 +23,7 @@ services:
 
 fn example(lab: &Lab, name: &str) -> Run {
     let run = Run::example(name);
-    lab.environment().into_iter().fold(run, |run, (name, value)| run.env(name, value))
+    lab.select_in(run)
 }
 
 pub(crate) fn programs_use_clusters() {

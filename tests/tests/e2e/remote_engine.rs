@@ -21,7 +21,7 @@ const HIDE: &str = r#"mount -t tmpfs none /proc; mount -t tmpfs none /sys; PATH=
 fn skep(lab: &Lab, words: &str) -> Run {
     let hidden = Run::program("unshare").args(["--mount", "sh", "-ec", HIDE]);
     let run = hidden.args([lab.files().join("bin"), run::skep()]).args(words.split_whitespace());
-    let run = lab.environment().into_iter().fold(run, |run, (name, value)| run.env(name, value));
+    let run = lab.select_in(run);
     run.env("SKEP_CLUSTER", lab.cluster()).env("DOCKER_HOST", "ssh://engine")
 }
 

@@ -15,7 +15,7 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use skep_context::{Polled, poll_for};
 use skep_engine::Engine;
 use skep_guest::{Access, Guest};
-use skep_machine::{DriverOptions, Login, MachineId, Reach, System, first_sight};
+use skep_machine::{DriverOptions, Login, MachineError, MachineId, Reach, System, first_sight};
 use skep_model::{ClusterName, MachineName, Role};
 use skep_store::layout::MachineLayout;
 use skep_swarm::{Expected, Swarm};
@@ -149,6 +149,15 @@ impl Cluster {
         };
         let driver = self.home.provider(self.record.driver);
         Ok(driver.reach(&self.id(machine), address, &machine.options)?)
+    }
+
+    /// Returns the error of a machine whose private key is lost. Queries do not show that loss while they can use the
+    /// connection of an earlier login.
+    #[doc(hidden)]
+    pub fn find_lost_key(&self, machine: &MachineRecord) -> Option<ClusterError> {
+        let is_lost =
+            |error: &_| matches!(error, ClusterError::Machine(MachineError::KeyLost { .. }));
+        self.access(machine).err().filter(is_lost)
     }
 
     /// Returns how to log in to a machine.

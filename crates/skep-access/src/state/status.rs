@@ -8,7 +8,6 @@ use std::{
 
 use futures_util::future::join_all;
 use skep_context::scaled;
-use skep_machine::MachineError;
 use skep_model::{MachineName, MachineState, Role};
 use skep_swarm::{LocalNodeState, NodeId, NodeRow, NodeState, Swarm};
 use tokio_util::sync::CancellationToken;
@@ -154,10 +153,9 @@ pub async fn status(cluster: &Cluster, cancel: &CancellationToken) -> Result<Sta
             ailments: ailments.remove(&machine.name).unwrap_or_default(),
             engine: match (releases.remove(&machine.name), engine, part) {
                 (Some(asked), _, _) => asked,
-                // A connection that is still open hides the loss of its key.
-                (None, Some(engine), _) => match cluster.access(machine) {
-                    Err(lost @ ClusterError::Machine(MachineError::KeyLost { .. })) => Err(lost),
-                    _ => Ok(engine.release().to_owned()),
+                (None, Some(engine), _) => match cluster.find_lost_key(machine) {
+                    Some(lost) => Err(lost),
+                    None => Ok(engine.release().to_owned()),
                 },
                 (None, None, Some(Part::Silent(error))) => Err(*error),
                 (None, None, Some(Part::Off(state))) => Err(ClusterError::Off { state }),

@@ -10,7 +10,6 @@ use skep_access::{
         survey::{Part, Survey, query_timeout},
     },
 };
-use skep_machine::MachineError;
 use skep_model::{Advice, MachineName};
 use skep_spec::{ClusterSpec, Nodes};
 use skep_swarm::NodeState;
@@ -51,8 +50,11 @@ impl Logins {
                 Some(&node.id) == machine.node.as_ref() && node.state == NodeState::Ready
             });
             let part = survey.part(&machine.name);
-            if let Some(Part::Silent(error)) = part {
-                refuse_lost_keys(machine, error)?;
+            if matches!(part, Some(Part::Known(_) | Part::Silent(_)))
+                && let Some(lost) = cluster.find_lost_key(machine)
+            {
+                let fix = Advice::RemoveMachine(machine.name.clone());
+                return Err(ClusterError::Guarded { reason: lost.to_string().into(), fix });
             }
             checks.push(async move {
                 let has_wrong_clock = matches!(part, Some(Part::Known(_)))
@@ -79,12 +81,4 @@ impl Logins {
         }
         Ok(logins)
     }
-}
-
-fn refuse_lost_keys(machine: &MachineRecord, error: &ClusterError) -> Result<(), ClusterError> {
-    if !matches!(error, ClusterError::Machine(MachineError::KeyLost { .. })) {
-        return Ok(());
-    }
-    let fix = Advice::RemoveMachine(machine.name.clone());
-    Err(ClusterError::Guarded { reason: error.to_string().into(), fix })
 }
