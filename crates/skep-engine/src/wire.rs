@@ -390,6 +390,7 @@ impl WireResponse {
 /// Logs the status of a response, and the engine's reason for a refusal.
 fn log_response(log: &Span, request: &str, result: Result<&WireResponse, &EngineError>) {
     match result {
+        _ if log.is_disabled() => {}
         Ok(response) if response.head.status() >= hyper::StatusCode::BAD_REQUEST => {
             log_result(log, Err(&response.refused(request)));
         }
