@@ -1,6 +1,6 @@
 //! Nodes that cannot start, because their certificates have expired or their Raft logs are damaged.
 
-use skep_access::{Cluster, ClusterError, MachineRecord};
+use skep_access::{Cluster, ClusterError, MachineRecord, state::readiness::describe_reconnection};
 use skep_context::Context;
 use skep_lifecycle::machines::reset::reset_node;
 use skep_recovery::addresses;
@@ -38,6 +38,10 @@ impl BrokenNode<'_> {
 
     async fn leave(&self, warning: String) -> Result<(), ClusterError> {
         self.context.events.warn(&self.machine.name, warning);
+        if !self.local.has_expired() {
+            // Only a restart closes the swarm's port, which a manager with a damaged log keeps open.
+            self.context.events.announce_steps(&[describe_reconnection(&self.machine.name)]);
+        }
         reset_node(self.cluster, &self.machine.name, self.context).await
     }
 }

@@ -1,6 +1,6 @@
 //! Saves a node's state on its disk, and makes it leave its swarm by force.
 
-use skep_access::{Cluster, ClusterError, state::readiness::describe_reconnection};
+use skep_access::{Cluster, ClusterError};
 use skep_context::Context;
 use skep_guest::{Command, certificate::restart_engine};
 use skep_model::MachineName;
@@ -23,7 +23,7 @@ pub async fn save_state(
     )
 }
 
-/// Makes a machine leave its swarm, in any state of its node. Announces a restart of its engine if that is needed.
+/// Makes a machine leave its swarm, in any state of its node.
 pub async fn reset_node(
     cluster: &Cluster,
     machine: &MachineName,
@@ -46,7 +46,6 @@ pub async fn reset_node(
     if local.state == LocalNodeState::Error && !local.has_expired()
         || guest.run_any(&listens, cancel).await?.code == 0
     {
-        context.events.announce_steps(&[describe_reconnection(&machine.name)]);
         let step = context.events.step(&machine.name, "restarting the engine");
         step.end_with(restart_engine(&guest, cancel).await)?;
     }
