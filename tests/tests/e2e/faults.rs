@@ -193,10 +193,9 @@ pub(crate) fn a_machine_with_another_host_key_is_rejected() {
     }
     let lost = "the private key of machine manager1 is lost";
     let report_loss = || {
-        for words in ["status", "status --check"] {
-            let ran = lab.skep(words).exits(4);
-            assert!(ran.to_string().contains(lost), "{ran}");
-        }
+        lab.skep("status").exits(4).says(lost);
+        let check = lab.skep("status --check").exits(4);
+        assert!(check.to_string().contains(lost), "{check}");
         for words in ["up --dry-run", "up", &format!("plan -f {}", file.display())] {
             lab.skep(words).exits(3).prints_nothing().says(lost);
         }
