@@ -89,11 +89,8 @@ fn one_that_may_not_be_used() {
     if !root {
         open(&lab.runtime().join("fake.sock"), 0o000);
     }
-    let mut run =
-        Run::program(program).args(words).args([&skep]).args(["up", "--driver", "container"]);
-    for (name, value) in lab.environment() {
-        run = run.env(name, value);
-    }
+    let run = Run::program(program).args(words).args([&skep]).args(["up", "--driver", "container"]);
+    let run = lab.select_in(run);
     let ran = run.env("DOCKER_HOST", engine.docker_host()).exits(3).prints_nothing();
     ran.says("permission").says("docker");
 }

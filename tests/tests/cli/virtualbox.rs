@@ -183,12 +183,10 @@ fn as_docker_machine_the_words_are_its_own() {
     let (lab, script) = (Lab::without_machines(), Script::new(&Settings::default()));
     let link = lab.files().join("docker-machine");
     fs_err::os::unix::fs::symlink(run::skep(), &link).unwrap();
-    let mut run = Run::program(&link)
+    let run = Run::program(&link)
         .args(["create", "-d", "virtualbox", "--virtualbox-nat-nictype", "nosuch", "m1"])
         .env("PATH", script.search_path());
-    for (name, value) in lab.environment() {
-        run = run.env(name, value);
-    }
+    let run = lab.select_in(run);
     let ran = run.exits(3);
     assert!(ran.stdout.starts_with("Running pre-create checks...\n"), "{ran}");
     ran.says("Error with pre-create check: \"type of the NAT card: unknown value `nosuch`\"");

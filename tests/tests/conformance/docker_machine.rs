@@ -295,13 +295,11 @@ impl Stage {
         let mut words = shlex::split(&command).unwrap();
         let program = words.iter().position(|word| word == "docker-machine").unwrap();
         let arguments = words.split_off(program + 1);
-        let mut run = Run::program(self.programs.join("docker-machine"))
+        let run = Run::program(self.programs.join("docker-machine"))
             .args(arguments)
             .env("PATH", &self.programs)
             .env("SHELL", shell);
-        for (name, value) in self.lab.environment() {
-            run = run.env(name, value);
-        }
+        let mut run = self.lab.select_in(run);
         for (name, value) in words.iter().filter_map(|word| word.split_once('=')) {
             run = run.env(name, value);
         }

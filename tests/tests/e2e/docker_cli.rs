@@ -7,10 +7,8 @@ pub(crate) fn the_real_cli_speaks_to_a_machine() {
     lab.up("--managers 1 --workers 1").succeeds();
     let skep = run::skep().display().to_string();
     let bash = |script: &str| {
-        let mut run = Run::program("bash").args(["-euc", script]);
-        for (name, value) in lab.environment() {
-            run = run.env(name, value);
-        }
+        let run = Run::program("bash").args(["-euc", script]);
+        let run = lab.select_in(run);
         run.env("SKEP_CLUSTER", lab.cluster()).env("SKEP", &skep)
     };
     let eval = "eval \"$($SKEP env --shell bash manager1)\";";
