@@ -33,9 +33,11 @@ mod terminal;
 
 use std::{
     ffi::{OsStr, OsString},
+    fs::File,
     io,
     path::PathBuf,
     process::{ExitStatus, Stdio},
+    sync::Arc,
     time::Duration,
 };
 
@@ -60,6 +62,9 @@ const LARGEST_OUTPUT: usize = 64 << 20;
 const WATCH_PARENT: &str = r#"exec 3<&0 </dev/null
 { read -r _ <&3; kill -KILL 0; } >/dev/null 2>&1 &
 exec "$@" 3<&-"#;
+
+/// Runs its arguments with standard input moved to descriptor 3. Passing that descriptor directly would need unsafe code.
+const KEEP_OPEN: &str = r#"exec "$@" 3<&0 </dev/null"#;
 
 /// Why a program failed.
 #[derive(Debug, thiserror::Error)]
@@ -121,7 +126,23 @@ pub struct Program {
     stdin: Option<Vec<u8>>,
     deadline: Duration,
     secrets: Vec<String>,
-    is_tied: bool,
+    wrapper: Option<Wrapper>,
+}
+
+/// A shell script that starts a program, and takes over its standard input.
+#[derive(Debug, Clone)]
+enum Wrapper {
+    WatchParent,
+    KeepOpen(Arc<File>),
+}
+
+impl Wrapper {
+    fn script(&self) -> &'static str {
+        match self {
+            Self::WatchParent => WATCH_PARENT,
+            Self::KeepOpen(_) => KEEP_OPEN,
+        }
+    }
 }
 
 impl Program {
@@ -135,7 +156,7 @@ impl Program {
             stdin: None,
             deadline: Duration::from_secs(60),
             secrets: Vec::new(),
-            is_tied: false,
+            wrapper: None,
         }
     }
 
@@ -192,7 +213,17 @@ impl Program {
     /// and fails with exit status 127 if it is missing.
     #[must_use]
     pub fn tie_to_parent(mut self) -> Self {
-        self.is_tied = true;
+        self.wrapper = Some(Wrapper::WatchParent);
+        self
+    }
+
+    /// Lets the program and its children inherit `file` as descriptor 3, so that a lock on the file lasts until all of
+    /// them have exited. The program gets no standard input, and fails with exit status 127 if it is missing. This
+    /// replaces [`Program::tie_to_parent`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keep_open(mut self, file: File) -> Self {
+        self.wrapper = Some(Wrapper::KeepOpen(Arc::new(file)));
         self
     }
 
@@ -295,7 +326,7 @@ impl Program {
         line: &mut impl FnMut(&str),
     ) -> io::Result<ExitStatus> {
         // The watcher's pipe stays open until the program has ended.
-        let _watched = child.child.stdin.take_if(|_| self.is_tied);
+        let _watched = child.child.stdin.take_if(|_| self.wrapper.is_some());
         let mut input = child.child.stdin.take();
         let (out, err) = (child.child.stdout.take(), child.child.stderr.take());
         let feed = async {
@@ -329,11 +360,11 @@ impl Program {
     }
 
     fn spawn(&self) -> Result<GuardedChild, ProcessError> {
-        let first = if self.is_tied { OsStr::new("/bin/sh") } else { &self.program };
+        let first = if self.wrapper.is_some() { OsStr::new("/bin/sh") } else { &self.program };
         #[expect(clippy::disallowed_methods, reason = "this crate is where programs are started")]
         let mut command = tokio::process::Command::new(first);
-        if self.is_tied {
-            command.args(["-c", WATCH_PARENT, "sh"]).arg(&self.program);
+        if let Some(wrapper) = &self.wrapper {
+            command.args(["-c", wrapper.script(), "sh"]).arg(&self.program);
         }
         command.args(&self.args);
         for (name, value) in &self.env {
@@ -345,8 +376,13 @@ impl Program {
         if let Some(directory) = &self.directory {
             command.current_dir(directory);
         }
-        let stdin =
-            if self.stdin.is_some() || self.is_tied { Stdio::piped() } else { Stdio::null() };
+        let stdin = match (&self.wrapper, &self.stdin) {
+            (Some(Wrapper::KeepOpen(file)), _) => {
+                file.try_clone().map_err(|source| self.io(source))?.into()
+            }
+            (Some(Wrapper::WatchParent), _) | (None, Some(_)) => Stdio::piped(),
+            (None, None) => Stdio::null(),
+        };
         command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
         // With its own process group, the program does not receive Ctrl-C from the terminal: skep
         // handles that. And its children can be killed with it.

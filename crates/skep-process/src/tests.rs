@@ -98,3 +98,20 @@ async fn a_tied_program_is_killed_when_its_parent_is_gone() {
     let status = tokio::time::timeout(Duration::from_secs(60), child.0.child.wait()).await;
     assert_eq!(std::os::unix::process::ExitStatusExt::signal(&status.unwrap().unwrap()), Some(9));
 }
+
+#[tokio::test]
+async fn a_lock_lasts_as_long_as_the_children_that_keep_its_file_open() {
+    let home = tempfile::tempdir().unwrap();
+    let path = home.path().join("lock");
+    std::fs::write(&path, "no input\n").unwrap();
+    let open = || File::open(&path).unwrap();
+    let locked = open();
+    locked.lock().unwrap();
+    let daemon = sh("cat; tail -f /dev/null >/dev/null 2>&1 & echo $!").keep_open(locked);
+    let output = daemon.run(&CancellationToken::new()).await.unwrap();
+    let child = rustix::process::Pid::from_raw(output.text().parse().unwrap()).unwrap();
+    let while_running = open().try_lock();
+    rustix::process::kill_process(child, rustix::process::Signal::KILL).unwrap();
+    assert!(matches!(while_running, Err(std::fs::TryLockError::WouldBlock)), "{while_running:?}");
+    open().lock().unwrap();
+}
