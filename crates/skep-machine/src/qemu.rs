@@ -312,8 +312,8 @@ impl QemuDriver {
 
     /// Returns the number of running machines of a cluster.
     fn count_running(&self, cluster: &ClusterName) -> Result<usize, StoreError> {
-        let is_alive = |paths: &&MachinePaths| process::is_alive(&paths.pid()).unwrap_or(false);
-        Ok(self.machines(cluster)?.iter().filter(is_alive).count())
+        let has_qemu = |paths: &&MachinePaths| process::exists(paths.files.directory());
+        Ok(self.machines(cluster)?.iter().filter(has_qemu).count())
     }
 
     /// Returns the number of running machines in this store, and counts all machines of the cluster `wakes`, which is
@@ -404,7 +404,7 @@ impl Lifecycle for QemuDriver {
             let mut record = paths.record()?;
             record.size = size.or(record.size);
             paths.files.write(&record)?;
-            Ok(paths.process("resize")?.is_some())
+            Ok(paths.process("resize").await?.is_some())
         })
         .await
     }

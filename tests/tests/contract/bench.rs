@@ -45,6 +45,11 @@ pub(crate) trait World: std::fmt::Debug {
     fn forget_beginning(&self, _: &MachineId) {
         panic!("this driver's terms do not ask for it")
     }
+    /// Makes a running machine look like one whose process is exiting, until [`World::cut_power`] ends the process. Only
+    /// for terms that need it.
+    fn begin_exit(&self, _: &MachineId) {
+        panic!("this driver's terms do not ask for it")
+    }
     /// Where a failed term finds the logs of its machines.
     fn logs(&self) -> Option<Source> {
         None

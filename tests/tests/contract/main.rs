@@ -120,6 +120,7 @@ const TERMS: &[Term] = &terms! {
         saved_memory_is_used_once_and_only_if_complete,
         machines_from_saved_memory_share_nothing,
         an_interrupted_start_can_be_repeated,
+        a_start_waits_for_a_process_that_is_exiting,
         a_machine_without_its_saved_memory_boots,
     },
     Engines: swarms::{in_memory_they_answer_as_engines_do},

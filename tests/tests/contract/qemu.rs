@@ -118,6 +118,11 @@ impl World for Host {
         fs_err::write(&path, record.to_string()).unwrap();
     }
 
+    /// QEMU removes its process ID file first, and has its ports until it is gone.
+    fn begin_exit(&self, id: &MachineId) {
+        fs_err::remove_file(self.files(id).join("pid")).unwrap();
+    }
+
     fn logs(&self) -> Option<evidence::Source> {
         Some(evidence::Source::Files(self.home.path().to_owned()))
     }

@@ -2,7 +2,7 @@
 
 use std::task::Poll;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use skep_guest::{Access, Command, Guest};
 use skep_machine::MachinePlan;
 use skep_model::MachineState::{Running, Saved, Stopped};
@@ -131,6 +131,24 @@ pub(crate) async fn an_interrupted_start_can_be_repeated(bench: &Bench) {
     }
     bench.tear_down().await;
     bench.is_empty().await;
+}
+
+/// A process exits by itself after an interrupted start, and when its guest has powered off.
+pub(crate) async fn a_start_waits_for_a_process_that_is_exiting(bench: &Bench) {
+    let network = bench.prepare().await;
+    let (plan, _) = bench.plan(network, "m1", 0);
+    let (neighbor, _) = bench.plan(network, "m2", 1);
+    for plan in [&plan, &neighbor] {
+        bench.driver.create(plan, bench.work()).await.unwrap();
+    }
+    bench.driver.start(&plan.id, bench.context()).await.unwrap();
+    bench.world().begin_exit(&plan.id);
+    // The process still has the port of the cluster's network.
+    bench.driver.start(&neighbor.id, bench.context()).await.unwrap();
+    let exit = async { bench.world().cut_power(&plan.id) };
+    let (started, ()) = join(bench.driver.start(&plan.id, bench.context()), exit).await;
+    started.unwrap();
+    assert_eq!(bench.state(&plan.id).await, Running);
 }
 
 /// Polls `work` this many times, then drops it. Returns whether it finished.

@@ -15,6 +15,7 @@ use super::{
     addresses::{self, ALWAYS},
     monitor,
     power::{MachinePaths, end_by_force},
+    process,
     record::{Cluster, Machine, Wire},
     template::{CONFIGURATION, OLDEST, TemplateError},
 };
@@ -329,10 +330,11 @@ impl QemuDriver {
         paths: &MachinePaths,
         action: &'static str,
     ) -> Result<(), MachineError> {
-        if let Some(process) = paths.process(action)? {
-            end_by_force(paths, &process, action).await?;
-        } else {
+        if matches!(process::is_alive(&paths.pid()), Ok(false)) {
             end_stray(paths, action).await?;
+        }
+        if let Some(process) = paths.process(action).await? {
+            end_by_force(paths, &process, action).await?;
         }
         // Without its record the machine no longer exists, even if the rest cannot be removed.
         skep_store::file::remove(&paths.files.record())?;

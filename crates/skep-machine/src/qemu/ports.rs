@@ -26,7 +26,7 @@ impl QemuDriver {
         let mut record = paths.record()?;
         self.note_program(&paths.id, &paths.files.other(signal::SCRIPT))?;
         let host = addresses::host_address(self.cluster(&paths.id.cluster)?.host, record.address);
-        let is_running = paths.process(ACTION)?.is_some();
+        let is_running = paths.process(ACTION).await?.is_some();
         // A running QEMU knows its forwarded ports. The record may lack some after an interrupted
         // command.
         let present = if is_running {
@@ -110,7 +110,7 @@ impl QemuDriver {
             return Ok(());
         }
         taken?;
-        if paths.process(ACTION)?.is_some() {
+        if paths.process(ACTION).await?.is_some() {
             if let Some(port) = record.localhost.filter(|_| record.localhost != port) {
                 let command = format!("hostfwd_remove {} tcp:127.0.0.1:{port}", monitor::OUTER);
                 run_hmp(paths, command).await?;

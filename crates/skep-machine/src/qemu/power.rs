@@ -53,8 +53,13 @@ impl MachinePaths {
         self.files.read()?.ok_or_else(|| self.id.missing())
     }
 
-    pub(super) fn process(&self, action: &'static str) -> Result<Option<Process>, MachineError> {
-        process::find(&self.pid()).map_err(|error| self.id.refuse(action, error))
+    /// Returns the machine's QEMU, after waiting for one that is starting or exiting.
+    pub(super) async fn process(
+        &self,
+        action: &'static str,
+    ) -> Result<Option<Process>, MachineError> {
+        let found = process::find_settled(self.files.directory()).await;
+        found.map_err(|error| self.id.refuse(action, error))
     }
 
     /// Returns the machine's state; `None` if it does not exist or is incomplete.
@@ -152,7 +157,7 @@ impl QemuDriver {
         context: Context<'_>,
     ) -> Result<(), MachineError> {
         let mut record = paths.record()?;
-        let process = paths.process("stop")?;
+        let process = paths.process("stop").await?;
         if process.is_none() && paths.saved().is_some() {
             return Ok(());
         }
@@ -169,7 +174,7 @@ impl QemuDriver {
 
     pub(super) async fn force_off(&self, paths: &MachinePaths) -> Result<(), MachineError> {
         let mut record = paths.record()?;
-        let process = paths.process("kill")?;
+        let process = paths.process("kill").await?;
         Saved::discard(&paths.files)?;
         paths.record_desired_power(&mut record, DesiredPower::Off)?;
         match process {

@@ -5,23 +5,120 @@
 //! another process by now. Signals are sent through a handle of the process, and cannot reach another one.
 //!
 //! A QEMU that exits normally removes the file; one that is killed, or crashes, leaves it.
+//!
+//! QEMU exists longer than that lock. It leaves skep's process group before it writes the file, so it outlives an
+//! interrupted start, and it removes the file before its ports are closed. So QEMU also inherits a [`Claim`], which
+//! lasts from before its start until its exit.
 
-use std::{fs::OpenOptions, io, path::Path, time::Duration};
+use std::{
+    fs::{File, OpenOptions, TryLockError},
+    io,
+    ops::ControlFlow,
+    os::unix::fs::OpenOptionsExt as _,
+    path::Path,
+    time::Duration,
+};
 
 use rustix::process::{Flock, FlockType, Pid, fcntl_getlk};
-use skep_process::platform::ProcessHandle;
+use skep_context::{deadline_after, poll_for, scaled};
+use skep_process::{Program, platform::ProcessHandle};
+use tokio_util::sync::CancellationToken;
 
-use super::devices::Devices;
+use super::{
+    devices::Devices,
+    record::{LOCK, PID},
+};
 use crate::host::HostRoot;
 
 /// How often to check whether a process has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long QEMU has to write its process ID file after its start, and to exit after it has removed the file.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A QEMU that runs, or has just exited.
 #[derive(Debug)]
 pub(super) struct Process {
     handle: ProcessHandle,
     pid: Pid,
+}
+
+/// The lock on a machine's file [`LOCK`], which only one QEMU has at a time. One that an earlier release of skep has
+/// started only locks its process ID file.
+#[derive(Debug)]
+pub(super) struct Claim(File);
+
+impl Claim {
+    /// Claims the machine in `directory` for a new QEMU. Returns `None` if the machine already has one.
+    pub(super) async fn take(directory: &Path) -> io::Result<Option<Self>> {
+        OpenOptions::new().append(true).create(true).mode(0o600).open(directory.join(LOCK))?;
+        Ok(match settle(directory).await? {
+            Presence::Present(_) => None,
+            Presence::Absent(claim) => Some(claim),
+        })
+    }
+
+    /// Returns `None` if another process has the claim.
+    fn try_take(lock_file: &Path) -> io::Result<Option<Self>> {
+        // NFS only locks files that are open for writing.
+        let file = OpenOptions::new().append(true).open(lock_file)?;
+        match file.try_lock() {
+            Ok(()) => Ok(Some(Self(file))),
+            Err(TryLockError::WouldBlock) => Ok(None),
+            Err(TryLockError::Error(error)) => Err(error),
+        }
+    }
+
+    /// Passes the claim to QEMU. Linux releases the files of an exiting process from the highest descriptor down, so
+    /// the claim outlasts QEMU's sockets.
+    pub(super) fn pass_to(self, qemu: Program) -> Program {
+        qemu.keep_open(self.0)
+    }
+}
+
+/// Returns the QEMU of the machine in `directory`, after waiting for one that is starting or exiting. Creates no file,
+/// so that it works on a full disk.
+pub(super) async fn find_settled(directory: &Path) -> io::Result<Option<Process>> {
+    if !directory.join(LOCK).exists() {
+        return find(&directory.join(PID));
+    }
+    Ok(match settle(directory).await? {
+        Presence::Present(process) => Some(process),
+        Presence::Absent(_) => None,
+    })
+}
+
+/// Whether the machine in `directory` has a QEMU, even one that is starting or exiting. Unreadable locks count as free.
+pub(super) fn exists(directory: &Path) -> bool {
+    matches!(is_alive(&directory.join(PID)), Ok(true))
+        || matches!(Claim::try_take(&directory.join(LOCK)), Ok(None))
+}
+
+/// The result of [`settle`].
+enum Presence {
+    Present(Process),
+    Absent(Claim),
+}
+
+/// Waits until QEMU has locked its process ID file, or no QEMU has the claim.
+async fn settle(directory: &Path) -> io::Result<Presence> {
+    let lock_file = directory.join(LOCK);
+    let look = || async {
+        let presence = match find(&directory.join(PID))? {
+            Some(process) => Some(Presence::Present(process)),
+            None => Claim::try_take(&lock_file)?.map(Presence::Absent),
+        };
+        Ok::<_, io::Error>(presence.map_or(ControlFlow::Continue(()), ControlFlow::Break))
+    };
+    let uncancelled = CancellationToken::new();
+    let end = deadline_after(scaled(SETTLE_TIMEOUT));
+    let polled = poll_for("the start or exit of QEMU", &uncancelled, POLL_INTERVAL, end, look);
+    polled.await?.met().map_err(|()| {
+        io::Error::other(format!(
+            "its QEMU has no process ID file and does not exit: end the process that `fuser {}` \
+             shows",
+            lock_file.display()
+        ))
+    })
 }
 
 /// Whether a process holds the lock on a process ID file.
@@ -88,9 +185,13 @@ impl Process {
         self.handle.kill()
     }
 
+    pub(super) fn has_exited(&self) -> io::Result<bool> {
+        self.handle.has_exited()
+    }
+
     /// Waits until the process has exited, which also releases its locks and sockets.
     pub(super) async fn ended(&self) -> io::Result<()> {
-        while !self.handle.has_exited()? {
+        while !self.has_exited()? {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
@@ -99,9 +200,8 @@ impl Process {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use skep_process::{Output, ProcessError, Program};
+    use skep_process::{Output, ProcessError};
     use tokio::task::JoinHandle;
-    use tokio_util::sync::CancellationToken;
 
     use super::*;
 
@@ -148,5 +248,13 @@ time.sleep(60)";
         assert!(!is_alive(&path).unwrap());
         process.kill().unwrap();
         run.await.unwrap().unwrap_err();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_claim_that_never_ends_is_an_error() {
+        let home = tempfile::tempdir().unwrap();
+        let _claim = Claim::take(home.path()).await.unwrap().unwrap();
+        let error = find_settled(home.path()).await.unwrap_err().to_string();
+        assert!(error.contains(&format!("`fuser {}/lock`", home.path().display())), "{error}");
     }
 }

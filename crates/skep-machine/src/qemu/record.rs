@@ -5,6 +5,7 @@
 //! ```text
 //! machine.json   written last, so that there is no machine without its disks
 //! pid            written and locked by QEMU while it runs
+//! lock           locked from before QEMU's start until its exit
 //! ```
 
 use std::{
@@ -25,6 +26,8 @@ use crate::{
 
 /// The file to which QEMU writes its process ID, and which it locks while it runs.
 pub(super) const PID: &str = "pid";
+/// The empty file whose lock QEMU inherits: see [`Claim`](super::process::Claim).
+pub(super) const LOCK: &str = "lock";
 
 /// `qemu.json`: what the machines of a cluster share.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

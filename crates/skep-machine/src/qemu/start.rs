@@ -1,8 +1,8 @@
 //! Starting machines: by booting, from a template, or from saved memory.
 
-use std::{io, path::Path, sync::LazyLock, time::Duration};
+use std::{io, ops::ControlFlow, path::Path, sync::LazyLock, time::Duration};
 
-use skep_context::{Context, scaled};
+use skep_context::{Context, cancellable, deadline_after, poll_for, scaled};
 use skep_model::{Advice, Reason};
 use skep_process::{ProcessError, Program};
 use tokio::sync::Semaphore;
@@ -16,7 +16,9 @@ use super::{
     failure::{Failure, explain},
     monitor::{self, MonitorError, RunState},
     power::{MEMORY, MachinePaths, check_free_space, end_by_force, port_error, quit_or_kill},
-    priority, processor_count, program,
+    priority,
+    process::{Claim, Process},
+    processor_count, program,
     record::{Cluster, Machine, Wire},
     saved::Saved,
     signal::SCRIPT,
@@ -24,8 +26,11 @@ use super::{
 };
 use crate::{MachineError, console, localhost, record::DesiredPower};
 
-/// How long a QEMU whose monitor is closed has to exit.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a QEMU whose monitor is closed has to open it or to exit.
+const MONITOR_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The exit status of a shell that does not find a program.
+const NOT_FOUND: i32 = 127;
 
 /// Limits how many machines start from memory in parallel, in this process: two per processor. Emulated machines share
 /// those, and a guest with too little processor time does not respond in time.
@@ -53,11 +58,13 @@ impl QemuDriver {
             return Err(MachineError::Cancelled);
         }
         let mut record = paths.record()?;
-        if let Some(process) = paths.process("start")? {
-            match monitor::status(&paths.monitor).await {
+        if let Some(process) = cancellable(cancel, paths.process("start")).await? {
+            match await_status(paths, &process).await {
                 // An interrupted start left it without its identity, which it takes when it boots.
                 _ if record.has_no_identity() => end_by_force(paths, &process, "start").await?,
-                Ok(RunState::Running) | Err(MonitorError::Silent) => {
+                Err(MonitorError::Io(_)) if matches!(process.has_exited(), Ok(true)) => {}
+                // It also runs if its sockets were deleted, for example at the end of a session.
+                Ok(RunState::Running) | Err(MonitorError::Silent | MonitorError::Io(_)) => {
                     return paths
                         .record_desired_power(&mut record, DesiredPower::On)
                         .map(|()| StartOutcome::Continued);
@@ -83,14 +90,6 @@ impl QemuDriver {
                     return paths
                         .record_desired_power(&mut record, DesiredPower::On)
                         .map(|()| StartOutcome::Continued);
-                }
-                Err(MonitorError::Io(_)) => {
-                    if tokio::time::timeout(scaled(EXIT_TIMEOUT), process.ended()).await.is_err() {
-                        // Its sockets were deleted, for example at the end of a session, but it runs.
-                        return paths
-                            .record_desired_power(&mut record, DesiredPower::On)
-                            .map(|()| StartOutcome::Continued);
-                    }
                 }
                 other => {
                     if let Ok(RunState::InternalError) = other {
@@ -185,29 +184,33 @@ impl QemuDriver {
         launch: &Launch,
         cancel: &CancellationToken,
     ) -> Result<bool, MachineError> {
+        let claim = Claim::take(paths.files.directory()).await;
+        let Some(claim) = claim.map_err(|error| paths.id.refuse("start", error))? else {
+            return Ok(false);
+        };
         let binary = self.binary(Some(cluster));
         let program = match launch.yields {
-            true => Program::new("nice").args(["-n", priority::OF_COPIES]).arg(binary),
-            false => Program::new(binary),
+            true => Program::new("nice").args(["-n", priority::OF_COPIES]).arg(&binary),
+            false => Program::new(&binary),
         };
-        let program = program.args(launch.arguments());
+        let program = claim.pass_to(program.args(launch.arguments()));
         // QEMU continues in the background. Its first process exits when the setup is complete.
         match program.directory("/").run(cancel).await {
             Ok(_) => {
                 if launch.yields
-                    && let Some(process) = paths.process("start")?
+                    && let Some(process) = paths.process("start").await?
                 {
                     priority::lower_session(&self.host, process.pid(), cancel).await;
                 }
                 Ok(true)
             }
             Err(ProcessError::Cancelled { .. }) => Err(MachineError::Cancelled),
+            Err(ProcessError::Failed { status, .. }) if status.code() == Some(NOT_FOUND) => {
+                let fix = program::how_to_install();
+                Err(paths.id.refuse("start", format!("`{}` not found: {fix}", binary.display())))
+            }
             Err(ProcessError::Failed { stderr, .. }) => {
                 self.not_started(paths, cluster, explain(&stderr)).map(|()| false)
-            }
-            Err(ProcessError::NotFound { program }) => {
-                let fix = program::how_to_install();
-                Err(paths.id.refuse("start", format!("`{program}` not found: {fix}")))
             }
             Err(error) => Err(paths.id.refuse("start", error)),
         }
@@ -241,11 +244,11 @@ impl QemuDriver {
                 return Err(port_error(&self.host, paths, host, *port, &error));
             }
         }
-        if let Wire::Multicast { group, port } = cluster.segment
-            && addresses::is_group_taken(&addresses::udp_table(&self.host), group, port)
-            // The cluster's own machines share the group's port.
-            && !self.count_running(&paths.id.cluster).is_ok_and(|machines| machines > 0)
-        {
+        let Wire::Multicast { group, port } = cluster.segment else { return Ok(()) };
+        let is_taken = || addresses::is_group_taken(&addresses::udp_table(&self.host), group, port);
+        // The cluster's own machines share the group's port, and the last one may exit after the first look.
+        let is_shared = || self.count_running(&paths.id.cluster).is_ok_and(|machines| machines > 0);
+        if is_taken() && !is_shared() && is_taken() {
             return Err(group_error(paths, cluster));
         }
         Ok(())
@@ -325,6 +328,22 @@ impl QemuDriver {
             begin: StartMode::Boot,
         })
     }
+}
+
+/// Queries QEMU's state. Its monitor is closed while it starts and while it exits, so this waits for either to end.
+async fn await_status(paths: &MachinePaths, process: &Process) -> Result<RunState, MonitorError> {
+    let look = || async {
+        match monitor::status(&paths.monitor).await {
+            Err(MonitorError::Io(error)) if !process.has_exited()? => {
+                Ok(ControlFlow::Continue(error))
+            }
+            status => status.map(ControlFlow::Break),
+        }
+    };
+    let uncancelled = CancellationToken::new();
+    let end = deadline_after(scaled(MONITOR_TIMEOUT));
+    let polled = poll_for("QEMU's monitor", &uncancelled, POLL_INTERVAL, end, look);
+    polled.await?.met().map_err(MonitorError::Io)
 }
 
 fn group_error(paths: &MachinePaths, cluster: &Cluster) -> MachineError {

@@ -54,7 +54,7 @@ impl QemuDriver {
         let places: Vec<_> = ids.iter().map(|id| self.paths(id)).collect();
         let (mut running, mut nobodies) = (Vec::new(), Vec::new());
         for paths in &places {
-            let Some(process) = paths.process(ACTION)? else { continue };
+            let Some(process) = paths.process(ACTION).await? else { continue };
             let record = paths.record()?;
             if let Some(mount) = record.mounts.first() {
                 return Err(no_memory(paths, &mount.host));
@@ -215,7 +215,7 @@ impl QemuDriver {
         };
         let resumed = context.cancel.run_until_cancelled(wake).await;
         if let Err(error) = resumed.unwrap_or(Err(TemplateError::Cancelled)) {
-            if let Ok(Some(process)) = paths.process("start") {
+            if let Ok(Some(process)) = paths.process("start").await {
                 let _ = end_by_force(paths, &process, "start").await;
             }
             if let Some(kind) = kind

@@ -292,7 +292,7 @@ impl QemuDriver {
         let resumed =
             cancel.run_until_cancelled(wake).await.unwrap_or(Err(TemplateError::Cancelled));
         if resumed.is_err()
-            && let Ok(Some(process)) = paths.process("start")
+            && let Ok(Some(process)) = paths.process("start").await
         {
             // Without its identity, no client can use the machine.
             let _ = end_by_force(paths, &process, "start").await;

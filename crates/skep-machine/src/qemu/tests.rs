@@ -264,6 +264,55 @@ async fn only_a_machine_that_was_paused_by_a_full_disk_needs_space_to_resume() {
     }
 }
 
+/// An interrupted start leaves a QEMU that has not written its process ID yet.
+#[tokio::test]
+async fn a_qemu_that_is_still_starting_is_ended_too() {
+    for verb in ["stop", "kill", "remove"] {
+        let machine = Running::new("running", &[]).await;
+        let Running { driver, paths, cancel, .. } = &machine;
+        let hidden = paths.files.other("hidden");
+        fs_err::rename(paths.pid(), &hidden).unwrap();
+        let socket = paths.monitor.with_extension("hidden");
+        fs_err::rename(&paths.monitor, &socket).unwrap();
+        let qemu = process::find(&hidden).unwrap().unwrap();
+        let claim = process::Claim::take(paths.files.directory()).await.unwrap().unwrap();
+
+        let events = Events::none();
+        let context = Context::new(&events, cancel);
+        let mut ended = std::pin::pin!(async {
+            match verb {
+                "stop" => driver.stop(&paths.id, context).await,
+                "kill" => driver.kill(&paths.id, context).await,
+                _ => driver.remove_machine(paths, "remove").await,
+            }
+        });
+        let waits = futures_util::poll!(&mut ended).is_pending();
+        if !waits {
+            qemu.kill().unwrap();
+        }
+        assert!(waits, "{verb} missed QEMU");
+        fs_err::rename(&hidden, paths.pid()).unwrap();
+        fs_err::rename(&socket, &paths.monitor).unwrap();
+        ended.await.unwrap();
+        assert!(qemu.has_exited().unwrap(), "{verb}");
+        drop(claim);
+    }
+}
+
+#[tokio::test]
+async fn a_start_waits_for_a_monitor_that_is_not_open_yet() {
+    let machine = Running::new("paused", &["-serial", "chardev:console"]).await;
+    let monitor = &machine.paths.monitor;
+    let hidden = monitor.with_extension("hidden");
+    fs_err::rename(monitor, &hidden).unwrap();
+    let opens = async { fs_err::rename(&hidden, monitor).unwrap() };
+    let (started, ()) = futures_util::future::join(machine.start(), opens).await;
+    process::find(&machine.paths.pid()).unwrap().unwrap().kill().unwrap();
+    started.unwrap();
+    let commands = machine.monitor.commands();
+    assert!(commands.iter().any(|command| command == "cont"), "{commands:?}");
+}
+
 #[tokio::test]
 async fn a_guest_without_writes_only_loses_its_power_if_it_has_booted() {
     assert!(!Running::new("running", &[]).await.shuts_down().await);
