@@ -59,7 +59,7 @@ impl MachinePaths {
         action: &'static str,
     ) -> Result<Option<Process>, MachineError> {
         let found = process::find_settled(self.files.directory()).await;
-        found.map_err(|error| self.id.refuse(action, error))
+        found.map_err(|reason| self.id.refuse_for(action, reason))
     }
 
     /// Returns the machine's state; `None` if it does not exist or is incomplete.

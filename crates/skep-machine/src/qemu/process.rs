@@ -21,6 +21,8 @@ use std::{
 
 use rustix::process::{Flock, FlockType, Pid, fcntl_getlk};
 use skep_context::{deadline_after, poll_for, scaled};
+use skep_guest::command::quote;
+use skep_model::Reason;
 use skep_process::{Program, platform::ProcessHandle};
 use tokio_util::sync::CancellationToken;
 
@@ -49,9 +51,11 @@ pub(super) struct Claim(File);
 
 impl Claim {
     /// Claims the machine in `directory` for a new QEMU. Returns `None` if the machine already has one.
-    pub(super) async fn take(directory: &Path) -> io::Result<Option<Self>> {
-        OpenOptions::new().append(true).create(true).mode(0o600).open(directory.join(LOCK))?;
-        Ok(match settle(directory).await? {
+    pub(super) async fn take(directory: &Path) -> Result<Option<Self>, Reason> {
+        let lock_file = directory.join(LOCK);
+        let created = OpenOptions::new().append(true).create(true).mode(0o600).open(lock_file);
+        created.map_err(|error| error.to_string())?;
+        Ok(match await_presence(directory).await? {
             Presence::Present(_) => None,
             Presence::Absent(claim) => Some(claim),
         })
@@ -77,11 +81,11 @@ impl Claim {
 
 /// Returns the QEMU of the machine in `directory`, after waiting for one that is starting or exiting. Creates no file,
 /// so that it works on a full disk.
-pub(super) async fn find_settled(directory: &Path) -> io::Result<Option<Process>> {
+pub(super) async fn find_settled(directory: &Path) -> Result<Option<Process>, Reason> {
     if !directory.join(LOCK).exists() {
-        return find(&directory.join(PID));
+        return find(&directory.join(PID)).map_err(|error| error.to_string().into());
     }
-    Ok(match settle(directory).await? {
+    Ok(match await_presence(directory).await? {
         Presence::Present(process) => Some(process),
         Presence::Absent(_) => None,
     })
@@ -93,14 +97,14 @@ pub(super) fn exists(directory: &Path) -> bool {
         || matches!(Claim::try_take(&directory.join(LOCK)), Ok(None))
 }
 
-/// The result of [`settle`].
+/// The result of [`await_presence`].
 enum Presence {
     Present(Process),
     Absent(Claim),
 }
 
 /// Waits until QEMU has locked its process ID file, or no QEMU has the claim.
-async fn settle(directory: &Path) -> io::Result<Presence> {
+async fn await_presence(directory: &Path) -> Result<Presence, Reason> {
     let lock_file = directory.join(LOCK);
     let look = || async {
         let presence = match find(&directory.join(PID))? {
@@ -112,12 +116,10 @@ async fn settle(directory: &Path) -> io::Result<Presence> {
     let uncancelled = CancellationToken::new();
     let end = deadline_after(scaled(SETTLE_TIMEOUT));
     let polled = poll_for("the start or exit of QEMU", &uncancelled, POLL_INTERVAL, end, look);
-    polled.await?.met().map_err(|()| {
-        io::Error::other(format!(
-            "its QEMU has no process ID file and does not exit: end the process that `fuser {}` \
-             shows",
-            lock_file.display()
-        ))
+    polled.await.map_err(|error| error.to_string())?.met().map_err(|()| {
+        let fix =
+            format!("end the process that `fuser {}` shows", quote(&lock_file.to_string_lossy()));
+        Reason::new("its QEMU has no process ID file and does not exit", fix.into())
     })
 }
 
@@ -254,7 +256,8 @@ time.sleep(60)";
     async fn a_claim_that_never_ends_is_an_error() {
         let home = tempfile::tempdir().unwrap();
         let _claim = Claim::take(home.path()).await.unwrap().unwrap();
-        let error = find_settled(home.path()).await.unwrap_err().to_string();
-        assert!(error.contains(&format!("`fuser {}/lock`", home.path().display())), "{error}");
+        let advice = find_settled(home.path()).await.unwrap_err().advice().unwrap();
+        let command = format!("`fuser {}/lock`", home.path().display());
+        assert!(advice.words().unwrap().contains(&command), "{advice:?}");
     }
 }

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{MachineError, console, localhost, record::DesiredPower};
 
-/// How long a QEMU whose monitor is closed has to open it or to exit.
+/// How long a QEMU whose monitor is closed or silent has to respond or to exit.
 const MONITOR_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The exit status of a shell that does not find a program.
@@ -58,11 +58,15 @@ impl QemuDriver {
             return Err(MachineError::Cancelled);
         }
         let mut record = paths.record()?;
-        if let Some(process) = cancellable(cancel, paths.process("start")).await? {
-            match await_status(paths, &process).await {
-                // An interrupted start left it without its identity, which it takes when it boots.
-                _ if record.has_no_identity() => end_by_force(paths, &process, "start").await?,
-                Err(MonitorError::Io(_)) if matches!(process.has_exited(), Ok(true)) => {}
+        let mut process = cancellable(cancel, paths.process("start")).await?;
+        // An interrupted start left it without its identity, which it takes when it boots.
+        if let Some(process) = process.take_if(|_| record.has_no_identity()) {
+            end_by_force(paths, &process, "start").await?;
+        }
+        if let Some(process) = process {
+            let status = cancel.run_until_cancelled(await_status(paths, &process)).await;
+            match status.ok_or(MachineError::Cancelled)? {
+                Err(_) if matches!(process.has_exited(), Ok(true)) => {}
                 // It also runs if its sockets were deleted, for example at the end of a session.
                 Ok(RunState::Running) | Err(MonitorError::Silent | MonitorError::Io(_)) => {
                     return paths
@@ -184,8 +188,9 @@ impl QemuDriver {
         launch: &Launch,
         cancel: &CancellationToken,
     ) -> Result<bool, MachineError> {
-        let claim = Claim::take(paths.files.directory()).await;
-        let Some(claim) = claim.map_err(|error| paths.id.refuse("start", error))? else {
+        let claim = cancel.run_until_cancelled(Claim::take(paths.files.directory())).await;
+        let claim = claim.ok_or(MachineError::Cancelled)?;
+        let Some(claim) = claim.map_err(|reason| paths.id.refuse_for("start", reason))? else {
             return Ok(false);
         };
         let binary = self.binary(Some(cluster));
@@ -330,11 +335,13 @@ impl QemuDriver {
     }
 }
 
-/// Queries QEMU's state. Its monitor is closed while it starts and while it exits, so this waits for either to end.
+/// Queries QEMU's state. Its monitor is closed or silent while it starts or exits, so this waits for either to end.
 async fn await_status(paths: &MachinePaths, process: &Process) -> Result<RunState, MonitorError> {
     let look = || async {
         match monitor::status(&paths.monitor).await {
-            Err(MonitorError::Io(error)) if !process.has_exited()? => {
+            Err(error @ (MonitorError::Io(_) | MonitorError::Silent))
+                if !process.has_exited()? =>
+            {
                 Ok(ControlFlow::Continue(error))
             }
             status => status.map(ControlFlow::Break),
@@ -343,7 +350,7 @@ async fn await_status(paths: &MachinePaths, process: &Process) -> Result<RunStat
     let uncancelled = CancellationToken::new();
     let end = deadline_after(scaled(MONITOR_TIMEOUT));
     let polled = poll_for("QEMU's monitor", &uncancelled, POLL_INTERVAL, end, look);
-    polled.await?.met().map_err(MonitorError::Io)
+    polled.await?.met()
 }
 
 fn group_error(paths: &MachinePaths, cluster: &Cluster) -> MachineError {

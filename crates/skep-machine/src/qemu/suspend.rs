@@ -14,7 +14,7 @@ use std::{io, path::Path, time::Duration};
 
 use fs_err as fs;
 use futures_util::future::{join_all, try_join_all};
-use skep_context::{Context, scaled};
+use skep_context::{Context, cancellable, scaled};
 use skep_guest::{Command, Guest};
 use skep_model::{Advice, ClusterName, Reason};
 use skep_store::layout::ClusterLayout;
@@ -54,7 +54,7 @@ impl QemuDriver {
         let places: Vec<_> = ids.iter().map(|id| self.paths(id)).collect();
         let (mut running, mut nobodies) = (Vec::new(), Vec::new());
         for paths in &places {
-            let Some(process) = paths.process(ACTION).await? else { continue };
+            let Some(process) = cancellable(cancel, paths.process(ACTION)).await? else { continue };
             let record = paths.record()?;
             if let Some(mount) = record.mounts.first() {
                 return Err(no_memory(paths, &mount.host));

@@ -9,6 +9,7 @@ use std::{
     },
 };
 
+use futures_util::FutureExt as _;
 use serde_json::json;
 use skep_model::Event;
 use skep_os::{Builder, Source};
@@ -311,6 +312,59 @@ async fn a_start_waits_for_a_monitor_that_is_not_open_yet() {
     started.unwrap();
     let commands = machine.monitor.commands();
     assert!(commands.iter().any(|command| command == "cont"), "{commands:?}");
+}
+
+/// QEMU listens at its monitor's socket before its setup is complete, and responds only after that.
+#[tokio::test]
+async fn a_start_waits_for_a_monitor_that_is_silent_at_first() {
+    let machine = Running::new("paused", &["-serial", "chardev:console"]).await;
+    let monitor = &machine.paths.monitor;
+    let hidden = monitor.with_extension("hidden");
+    fs_err::rename(monitor, &hidden).unwrap();
+    let silent = tokio::net::UnixListener::bind(monitor).unwrap();
+    let responds_later = async {
+        let connection = silent.accept().await.unwrap();
+        fs_err::rename(&hidden, monitor).unwrap();
+        tokio::time::pause();
+        tokio::time::advance(skep_context::scaled(qmp::RESPONSE_TIMEOUT)).await;
+        tokio::time::resume();
+        connection
+    };
+    let (started, _) = futures_util::future::join(machine.start(), responds_later).await;
+    process::find(&machine.paths.pid()).unwrap().unwrap().kill().unwrap();
+    started.unwrap();
+    let commands = machine.monitor.commands();
+    assert!(commands.iter().any(|command| command == "cont"), "{commands:?}");
+}
+
+#[tokio::test]
+async fn a_cancellation_ends_each_wait_for_qemu_at_once() {
+    let verbs = ["start", "stop", "kill", "suspend"].map(|verb| (verb, "pid"));
+    for (verb, missing) in verbs.into_iter().chain([("start", "monitor")]) {
+        let machine = Running::new("running", &[]).await;
+        let Running { driver, paths, cancel, .. } = &machine;
+        let qemu = process::find(&paths.pid()).unwrap().unwrap();
+        let file = if missing == "pid" { paths.pid() } else { paths.monitor.clone() };
+        fs_err::remove_file(file).unwrap();
+        let _claim = process::Claim::take(paths.files.directory()).await.unwrap();
+
+        let events = Events::none();
+        let context = Context::new(&events, cancel);
+        let mut operation = std::pin::pin!(async {
+            match verb {
+                "start" => driver.start(&paths.id, context).await,
+                "stop" => driver.stop(&paths.id, context).await,
+                "kill" => driver.kill(&paths.id, context).await,
+                _ => driver.suspend(std::slice::from_ref(&paths.id), context).await,
+            }
+        });
+        let waits = futures_util::poll!(&mut operation).is_pending();
+        cancel.cancel();
+        let ended = waits.then(|| operation.now_or_never()).flatten();
+        qemu.kill().unwrap();
+        let is_cancelled = matches!(ended, Some(Err(MachineError::Cancelled)));
+        assert!(is_cancelled, "{verb} without its {missing}: {ended:?}");
+    }
 }
 
 #[tokio::test]
