@@ -64,7 +64,11 @@ pub const NO_BASE_DISK: &str = "skep: there is no base disk";
 /// vulnerabilities, which emulated processors do not have, and use a periodic timer, which is much
 /// cheaper to emulate than one that is set for each event. Processes are switched less often: see
 /// `guest/vm/init`.
-pub const EMULATED_OPTIONS: &str = "mitigations=off highres=off preempt=none skep.slice=16";
+///
+/// The kernel also trusts the time stamp counter. Otherwise a slow boot makes it choose the ACPI timer, which wraps
+/// every 4.7 s: after a stall of QEMU of almost that long, the guest can hang for minutes.
+pub const EMULATED_OPTIONS: &str =
+    "mitigations=off highres=off preempt=none skep.slice=16 tsc=reliable";
 
 /// The value of QEMU's `-cpu` for an emulated machine (`x86_64`, `aarch64`): all features that QEMU
 /// can emulate, except fast string instructions. Go and the kernel use these if available, but they

@@ -318,6 +318,13 @@ mod tests {
         insta::assert_snapshot!(shown(&launch()));
     }
 
+    /// An accelerated guest has the hypervisor's clock, and its kernel must keep checking the TSC.
+    #[test]
+    fn only_an_emulated_guest_trusts_the_time_stamp_counter() {
+        let trusts = |accel| Launch { accel, ..launch() }.command_line().contains(" tsc=reliable");
+        assert_eq!([Accel::Tcg, Accel::Kvm].map(trusts), [true, false]);
+    }
+
     #[test]
     fn an_accelerated_machine_on_a_bridge() {
         let launch = Launch {

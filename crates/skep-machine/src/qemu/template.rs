@@ -20,7 +20,7 @@ use skep_process::{ProcessError, Program};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Accel, QemuDriver,
+    QemuDriver,
     arguments::{Launch, StartMode, control_port},
     control::{Control, ControlError},
     devices::Devices,
@@ -166,9 +166,8 @@ impl QemuDriver {
             anywhere.arguments().iter().map(|word| word.to_string_lossy().into_owned()).collect();
         parts.push(self.version(Some(cluster), context.cancel).await?.version.clone());
         parts.extend([disk.to_string(), String::from_utf8_lossy(&config).into_owned()]);
-        if accel != Accel::Tcg {
-            parts.push(self.host.processor("model name"));
-        }
+        // Even an emulated guest depends on it: its clock counts the cycles of the host's processor.
+        parts.push(self.host.processor("model name"));
         let processors = if cpus == 1 { "processor" } else { "processors" };
         let name = format!("{} MB, {cpus} {processors}, {accel}", memory >> 20);
         let key = TemplateKey::new(image, memory, name, &parts);
