@@ -27,7 +27,7 @@ pub enum Variables {
 /// [`Project::load`](super::Project::load).
 ///
 /// # Errors
-/// [`StackError::Files`] with the mistakes of single files, and unknown keys.
+/// [`StackError::Files`] with the mistakes of single files. Unknown keys are warnings.
 pub fn config(
     sources: &[ComposeFile],
     directory: &Path,
@@ -54,7 +54,7 @@ pub fn config_with(
 /// As [`config`], with the name and the options of a stack.
 ///
 /// # Errors
-/// As [`config`].
+/// As [`config`]; unknown keys, with the rules of `docker compose`.
 pub fn config_with_options(
     stack: Option<&str>,
     sources: &[ComposeFile],
@@ -71,8 +71,8 @@ pub fn config_with_options(
     let whole = loader.merge_files(stack, sources, &context);
     let (faults, notes) = faults.into_parts();
     loader.warnings.extend(notes);
-    let Some(mut whole) = whole.filter(|_| faults.is_empty() && loader.unknown_keys.is_empty())
-    else {
+    let is_accepted = loader.accept_unknown_keys(options.rules);
+    let Some(mut whole) = whole.filter(|_| faults.is_empty() && is_accepted) else {
         return Err(loader.into_error(faults, sources));
     };
     for service in whole.members_mut("services") {

@@ -42,6 +42,11 @@ impl<'e> Environment<'e> {
         self.budget.set(budget.checked_sub(value.len()));
         self.budget.get().map(|_| Some(value.as_str())).ok_or(VariableError::TooMuch)
     }
+
+    /// Whether the limit is exceeded, so that all further values are empty.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.budget.get().is_none()
+    }
 }
 
 /// Unset variables, each with the place of a reference.

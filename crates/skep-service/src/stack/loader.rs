@@ -10,6 +10,7 @@ use std::{
     rc::Rc,
 };
 
+use skep_model::Advice;
 use skep_read::limit;
 
 pub(super) use self::paths::{is_url, named_service};
@@ -52,7 +53,9 @@ pub struct ComposeFile {
 pub(super) struct Loader {
     pub(super) warnings: Vec<String>,
     /// Keys that the Compose specification does not have.
-    pub(super) unknown_keys: Vec<Fault>,
+    unknown_keys: Vec<Fault>,
+    /// The errors of each service, which only count if its profile is active.
+    of_services: Vec<(String, Vec<Fault>)>,
     unset: Unset,
     env_file_hint: Option<String>,
     /// The files that others name, as they are written, by their canonical paths.
@@ -81,15 +84,16 @@ impl Loader {
         let loaded = files.iter().zip(&later);
         let loaded = loaded.filter_map(|(file, later)| self.load_file(stack, file, later, context));
         let mut whole = merge_in_order(loaded, context);
+        let mut omitted = BTreeSet::new();
         if let Some(whole) = &mut whole {
             for service in whole.members_mut("services") {
                 normalize::fold_files(&mut service.value);
             }
-            self.unknown_keys = find_unknown_keys(whole);
             container_keys::networks_of_nodes(whole);
             if !context.keeps_variables || context.options.unsupported == Unsupported::Ignored {
-                select_services(whole, context);
+                omitted = select_services(whole, context);
             }
+            self.unknown_keys = find_unknown_keys(whole);
             if context.options.rules == Rules::Compose {
                 compose_rules::convert_project(whole, context);
             }
@@ -98,9 +102,27 @@ impl Loader {
                 all.restore_in(whole);
             }
         }
+        // A limit is reported once, perhaps for an omitted service, and affects the others as well.
+        let keeps_all = self.is_exhausted() || context.is_exhausted();
+        for (service, faults) in std::mem::take(&mut self.of_services) {
+            let counts = |fault: &Fault| {
+                keeps_all || !omitted.contains(&service) || fault.path.contains(".profiles")
+            };
+            faults.into_iter().filter(counts).for_each(|fault| context.faults.add(fault));
+        }
         self.env_file_hint = suggest_default_file(context.directory, &self.unset);
         self.warnings.extend(describe_unset(&self.unset).chain(self.env_file_hint.clone()));
         whole
+    }
+
+    /// Returns whether the rules accept the unknown keys, and adds them to the warnings. Only those of `docker compose` do
+    /// not. With the others, a key is an error where a deployment reads it.
+    pub(super) fn accept_unknown_keys(&mut self, rules: Rules) -> bool {
+        self.warnings.extend(self.unknown_keys.iter().map(|key| match &key.fix {
+            Advice::Words(fix) if !fix.is_empty() => format!("{key}; {fix}"),
+            _ => key.to_string(),
+        }));
+        rules == Rules::Stack || self.unknown_keys.is_empty()
     }
 
     /// Sorts errors by line. Keeps only the first one of each value, because others are consequences.
@@ -148,16 +170,23 @@ impl Loader {
         };
         entries.retain(|entry| self.check_section(stack, entry, context));
         for Entry { key, value, .. } in entries {
-            self.interpolate(value, key, context);
-            let Content::Map(members) = &mut value.content else { continue };
-            for member in members {
-                if key != "services" {
-                    normalize::normalize_object(&mut member.value);
-                } else if context.keeps_variables || member.value.get("extends").is_none() {
-                    expand_service(&mut member.value, &member.key, context);
+            if key != "services" || !matches!(value.content, Content::Map(_)) {
+                self.interpolate(value, key, context);
+                value
+                    .entries_mut()
+                    .iter_mut()
+                    .for_each(|one| normalize::normalize_object(&mut one.value));
+                continue;
+            }
+            for service in value.entries_mut() {
+                let before = context.faults.count();
+                self.interpolate(&mut service.value, &format!("services.{}", service.key), context);
+                if context.keeps_variables || service.value.get("extends").is_none() {
+                    expand_service(&mut service.value, &service.key, context);
                 } else {
-                    self.extend_service(member, file, &resets, context);
+                    self.extend_service(service, file, &resets, context);
                 }
+                self.of_services.push((service.key.clone(), context.faults.take_after(before)));
             }
         }
         if !context.keeps_variables {

@@ -123,6 +123,11 @@ impl<'w> LoadContext<'w> {
         Ok(())
     }
 
+    /// Whether a limit is exceeded that is reported only once.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.left.env_lines.get() == 0 || self.variables.is_exhausted()
+    }
+
     /// Whether a short form stays as it is, since its parts are not known yet.
     fn is_open(&self, text: &str) -> bool {
         self.keeps_variables && text.contains('$')

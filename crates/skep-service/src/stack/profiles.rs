@@ -8,10 +8,12 @@ use super::{
     yaml::{Content, Node},
 };
 
-/// Keeps the services without profiles and those with an active one, and removes their key `profiles`.
-pub(super) fn select_services(whole: &mut Node, context: &LoadContext<'_>) {
+/// Keeps the services without profiles and those with an active one, and removes their key `profiles`. Returns the
+/// names of the others.
+pub(super) fn select_services(whole: &mut Node, context: &LoadContext<'_>) -> BTreeSet<String> {
+    let mut omitted = BTreeSet::new();
     let services = whole.get_mut("services").map(|node| &mut node.content);
-    let Some(Content::Map(services)) = services else { return };
+    let Some(Content::Map(services)) = services else { return omitted };
     let active = context.environment.get(PROFILES_VARIABLE).map_or("", String::as_str);
     let active: BTreeSet<_> =
         active.split(',').map(str::trim).filter(|one| !one.is_empty()).collect();
@@ -24,7 +26,9 @@ pub(super) fn select_services(whole: &mut Node, context: &LoadContext<'_>) {
         let is_selected = own.is_empty() || own.iter().any(is_active);
         if !is_selected {
             cursor.note("the service is omitted: none of its profiles is active");
+            omitted.insert(service.key.clone());
         }
         is_selected
     });
+    omitted
 }

@@ -14,7 +14,7 @@ use super::{
     loader::{ComposeFile, Loader},
     normalize::LoadContext,
     objects::{self, Network, Object},
-    options::{LoadOptions, Rules, Unsupported},
+    options::{LoadOptions, Unsupported},
     reader::{Cursor, Faults},
     service::{self, Declared, StackService},
     workflow::{Workflow, WorkflowReader, resolve_bases, resolve_dependencies},
@@ -100,13 +100,9 @@ impl Project {
         let project = whole.map(|whole| parse_project(stack, &whole, &context, reader));
         let (faults, notes) = faults.into_parts();
         loader.warnings.extend(notes);
-        // As `docker stack`, accept unknown keys in what is not used, such as the `build` of an image that is pulled.
-        let is_harmless =
-            |key: &Fault| options.rules == Rules::Stack && !key.path.contains(".depends_on.");
-        let is_accepted = loader.unknown_keys.iter().all(is_harmless);
+        let is_accepted = loader.accept_unknown_keys(options.rules);
         match project {
             Some(project) if faults.is_empty() && is_accepted => {
-                loader.warnings.extend(loader.unknown_keys.iter().map(Fault::to_string));
                 Ok(Project { warnings: loader.warnings, ..project })
             }
             _ => Err(loader.into_error(faults, sources)),

@@ -29,6 +29,15 @@ impl Faults {
         self.notes.borrow_mut().push(note);
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.faults.borrow().len()
+    }
+
+    /// Removes and returns the errors after the first `count`.
+    pub(super) fn take_after(&self, count: usize) -> Vec<Fault> {
+        self.faults.borrow_mut().split_off(count)
+    }
+
     /// Returns the errors and warnings.
     pub(super) fn into_parts(self) -> (Vec<Fault>, Vec<String>) {
         (self.faults.into_inner(), unique_warnings(&self.notes.into_inner()))

@@ -18,10 +18,9 @@ fn a_misspelled_key_is_named_with_the_right_one() {
         ("secret: [a]", "secret", "secrets", true),
         ("deploy: {resources: {limit: {}}}", "deploy.resources.limit", "limits", true),
         ("ports: [{target: 1, publish: 2}]", "ports[0].publish", "published", true),
-        ("depends_on: {b: {Required: false}}", "depends_on.b.Required", "required", true),
+        ("depends_on: {b: {Required: false}}", "depends_on.b.Required", "required", false),
         ("build: {contexts: .}", "build.contexts", "context", false),
         ("develop: {watch: [{paths: .}]}", "develop.watch[0].paths", "path", false),
-        ("profiles: [debug], users: ann", "users", "user", false),
     ] {
         let text =
             format!("services: {{a: {{image: a, x-own: {{any: 1}}, {keys}}}, b: {{image: a}}}}");
@@ -31,9 +30,9 @@ fn a_misspelled_key_is_named_with_the_right_one() {
         };
         let files = [ComposeFile { name: "a.yaml".into(), text: text.clone() }];
         for variables in [Variables::Kept, Variables::Replaced] {
-            check(describe(
-                config(&files, Path::new("/nowhere"), &BTreeMap::new(), variables).unwrap_err(),
-            ));
+            let (_, warnings) =
+                config(&files, Path::new("/nowhere"), &BTreeMap::new(), variables).unwrap();
+            check(warnings.concat());
         }
         let mut options = LoadOptions::default();
         match load_workflow(&[("a.yaml", &text)], options) {
@@ -46,5 +45,37 @@ fn a_misspelled_key_is_named_with_the_right_one() {
         }
         options.rules = Rules::Compose;
         check(describe(load_workflow(&[("a.yaml", &text)], options).unwrap_err()));
+    }
+}
+
+#[test]
+fn a_service_of_an_inactive_profile_is_not_checked() {
+    for keys in [
+        "unknown_key: {A: b}",
+        "env_file: missing.env",
+        "label_file: missing.env",
+        "ports: [nonsense]",
+        "user: '${UNSET:?is needed}'",
+        "extends: {file: missing.yaml, service: a}",
+        "extends: {file: more/base.yaml, service: base}",
+    ] {
+        for rules in [Rules::Stack, Rules::Compose] {
+            let load = |profiles: &str| {
+                let text = format!("services: {{a: {{image: a}}, b: {{image: a, {keys}}}}}");
+                let later = format!("services: {{b: {{profiles: [{profiles}]}}}}");
+                let base = "services: {base: {env_file: missing.env}}";
+                let mut options = LoadOptions::default();
+                options.rules = rules;
+                load_workflow(
+                    &[("a.yaml", &text), ("b.yaml", &later), ("more/base.yaml", base)],
+                    options,
+                )
+            };
+            let (project, _) = load("debug").unwrap_or_else(|error| panic!("{keys}: {error}"));
+            assert_eq!(project.services.len(), 1, "{keys}");
+            assert!(!project.warnings.concat().contains("unknown key"), "{:?}", project.warnings);
+            assert!(load("").is_err(), "{keys}");
+            assert!(load("'${UNSET:?is needed}'").is_err(), "{keys}");
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs};
 
 use skep_service::stack::{
-    ComposeFile, Condition, LoadOptions, Project, StackError, Workflow, local_repository,
+    ComposeFile, Condition, LoadOptions, Project, Rules, StackError, Workflow, local_repository,
 };
 
 fn load(
@@ -91,4 +91,28 @@ fn circles_and_unknown_dependencies_are_left_out_with_a_warning() {
     let restart =
         |place: usize| &project.services[place].spec["TaskTemplate"]["RestartPolicy"]["Condition"];
     assert!(restart(1).is_null() && restart(2) == "none");
+}
+
+#[test]
+fn an_extended_build_without_a_context_starts_where_its_dockerfile_is() {
+    for (rules, dockerfiles, own, is_beside_base, warns) in [
+        (Rules::Stack, &["web/Dockerfile"][..], "", true, false),
+        (Rules::Stack, &["web/Other"], "build: {dockerfile: Other}", true, false),
+        (Rules::Stack, &["Dockerfile"], "", false, false),
+        (Rules::Stack, &["Dockerfile", "web/Dockerfile"], "", false, true),
+        (Rules::Stack, &["Dockerfile", "web/Dockerfile"], "build: .", false, false),
+        (Rules::Compose, &["Dockerfile", "web/Dockerfile"], "", false, false),
+    ] {
+        let text =
+            format!("services: {{web: {{extends: {{file: web/base.yaml, service: app}}, {own}}}}}");
+        let mut files =
+            vec![("a.yaml", &*text), ("web/base.yaml", "services: {app: {build: {args: [A=b]}}}")];
+        files.extend(dockerfiles.iter().map(|name| (*name, "FROM scratch")));
+        let mut options = LoadOptions::default();
+        options.rules = rules;
+        let (project, workflow) = crate::load_workflow(&files, options).unwrap();
+        let found =
+            (workflow.builds["s_web"].context.ends_with("/web"), !project.warnings.is_empty());
+        assert_eq!(found, (is_beside_base, warns), "{files:?}: {:?}", project.warnings);
+    }
 }

@@ -1,11 +1,15 @@
 //! `extends`: a service that is based on another one, in the same file or in another.
 
-use std::{path::PathBuf, rc::Rc};
+use std::{
+    path::{Path, PathBuf},
+    rc::Rc,
+};
 
 use super::{Loader, MAX_DEPTH, expand_service, paths::anchor_service};
 use crate::stack::{
     merge::{MergeRules, merge_nodes},
-    normalize::LoadContext,
+    normalize::{LoadContext, scalar_text},
+    options::Rules,
     reader::no_explanation,
     resets::Resets,
     yaml::{Content, Entry, Node},
@@ -46,6 +50,7 @@ impl Loader {
         }
         // The `environment` of any layer takes precedence over the env files of all.
         let (mut env_files, mut others) = (Vec::new(), Vec::new());
+        let mut beside_base = None;
         for Layer { name, mut service, directory, .. } in chain.into_iter().rev() {
             let inner = context.for_directory(&directory, context.environment);
             if let Some(Entry { place, value, .. }) = service.take("env_file") {
@@ -54,7 +59,15 @@ impl Loader {
                 env_files.push(variables);
             }
             expand_service(&mut service, &name, &inner);
-            if directory != context.directory {
+            let is_elsewhere = directory != context.directory;
+            match service.get("build").filter(|build| !build.is_null()) {
+                Some(build) if scalar_text(build).is_some() || build.get("context").is_some() => {
+                    beside_base = None;
+                }
+                Some(_) if is_elsewhere => beside_base = Some(inner.absolute(".")),
+                _ => {}
+            }
+            if is_elsewhere {
                 anchor_service(&mut service, &inner);
             }
             others.push(service);
@@ -63,6 +76,9 @@ impl Loader {
         let rules = MergeRules::Extends.under(context.options.rules);
         for layer in env_files.into_iter().chain(others) {
             merge_nodes(&mut own.value, layer, &mut path, rules);
+        }
+        if let Some(directory) = beside_base.filter(|_| context.options.rules == Rules::Stack) {
+            choose_context(own, &directory, context);
         }
     }
 
@@ -107,5 +123,27 @@ impl Loader {
         let mut service = base.clone();
         self.interpolate(&mut service, &path, context);
         Some(Layer { name, service, file, directory })
+    }
+}
+
+/// Decides where a `build` starts that an extended file in the directory `beside_base` has without a `context`. Files
+/// exist for both readings: that directory, and the stack's, as for `docker compose`. The Dockerfile tells them apart.
+fn choose_context(service: &mut Entry, beside_base: &str, context: &LoadContext<'_>) {
+    let path = format!("services.{}.build", service.key);
+    let Some(build) = service.value.get_mut("build") else { return };
+    let usual = context.directory.join(build.get("context").and_then(scalar_text).unwrap_or("."));
+    let dockerfile = build.get("dockerfile").and_then(scalar_text).unwrap_or("Dockerfile");
+    let is_inline = build.get("dockerfile_inline").is_some();
+    let fits = |directory: &Path| is_inline || directory.join(dockerfile).is_file();
+    if usual == Path::new(beside_base) || !fits(beside_base.as_ref()) {
+        return;
+    }
+    let place = build.place.clone();
+    if fits(&usual) {
+        let text =
+            format!("it does not start at {beside_base}, although that fits too: set `context`");
+        context.cursor(build, path).note(text);
+    } else if let Some(slot) = build.slot("context", &place) {
+        *slot = Node::text(&place, beside_base);
     }
 }
