@@ -14,12 +14,9 @@ mod state;
 
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use skep_context::{Context, deadline_after, scaled};
-use skep_guest::{
-    Guest,
-    adopt::{self, team::SharedFacts},
-};
+use skep_guest::adopt::team::{SharedFacts, read_state};
 use skep_machine::DriverKind;
 use skep_model::ClusterName;
 use skep_store::StoreError;
@@ -50,7 +47,7 @@ fn open_shared(home: &Home, name: &ClusterName) -> Option<Cluster> {
 }
 
 /// Brings the store up to date with the hosts of a shared cluster. Does nothing for other clusters, or if no host responds.
-/// A cluster that another store has removed is deleted from this one.
+/// A cluster that another store has removed is deleted from this one. No host is changed.
 ///
 /// # Errors
 /// [`ClusterError::Guarded`] if a newer release has changed the cluster; [`ClusterError::Store`].
@@ -66,13 +63,7 @@ pub async fn refresh_store(
         Err(StoreError::Locked { .. }) => return Ok(()),
         locked => locked?,
     };
-    state::update_store(&cluster, &facts, context).await?;
-    // The user may have no access to the engines of new hosts yet.
-    let Some(now) = open_shared(home, name) else { return Ok(()) };
-    if now.record().addresses() != cluster.record().addresses() {
-        read_hosts(&now, context.cancel).await;
-    }
-    Ok(())
+    state::update_store(&cluster, &facts, context).await
 }
 
 /// Returns the answers of the hosts that respond.
@@ -80,8 +71,7 @@ async fn read_hosts(cluster: &Cluster, cancel: &CancellationToken) -> Vec<Shared
     let machines = cluster.record().machines.iter();
     let mut pending = FuturesUnordered::from_iter(machines.map(|machine| async move {
         let guest = cluster.guest(machine, cancel).await?;
-        let facts = adopt::team::read_state(&guest, cancel).await?;
-        Ok::<_, ClusterError>((guest, facts))
+        Ok::<_, ClusterError>(read_state(&guest, cancel).await?)
     }));
     let mut answers = Vec::new();
     let mut deadline = deadline_after(scaled(HOST_TIMEOUT));
@@ -92,17 +82,11 @@ async fn read_hosts(cluster: &Cluster, cancel: &CancellationToken) -> Vec<Shared
             answers.push(answer);
         }
     }
-    let name = cluster.record().name.as_str();
-    let excluded = answers.iter().filter(|(_, facts)| {
-        !facts.is_member && facts.owner.as_ref().is_some_and(|owner| owner.cluster == name)
-    });
-    // After a failure, the command reports that the engine does not respond.
-    join_all(excluded.map(|(guest, _)| admit_user(guest, cancel))).await;
-    answers.into_iter().map(|(_, facts)| facts).collect()
+    answers
 }
 
-/// Adds the user to the engine's group. A login keeps the groups that it began with, so it is closed.
-async fn admit_user(guest: &Guest, cancel: &CancellationToken) -> Result<(), ClusterError> {
-    adopt::add_to_group(guest, &adopt::collect_facts(guest, cancel).await?, cancel).await?;
-    Ok(Guest::close_master(guest.access(), cancel).await?)
+/// Returns the identity of a shared cluster, which all its stores and its hosts have.
+#[doc(hidden)]
+pub fn find_id(home: &Home, name: &ClusterName) -> Option<String> {
+    Some(synced(home, name).get().ok()??.id)
 }

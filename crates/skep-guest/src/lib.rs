@@ -56,6 +56,7 @@ pub mod registry;
 pub mod relay;
 pub mod run;
 pub mod settings;
+mod sudo_tunnel;
 pub mod transfer;
 mod unmet;
 mod vitals;
@@ -71,4 +72,6 @@ pub use obstacle::Obstacle;
 pub use ready::{Requirement, wait_until_ready};
 pub use relay::Relay;
 pub use run::Output;
+#[doc(hidden)]
+pub use sudo_tunnel::SudoTunnel;
 pub use vitals::Vitals;

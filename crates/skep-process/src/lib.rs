@@ -127,6 +127,7 @@ pub struct Program {
     deadline: Duration,
     secrets: Vec<String>,
     wrapper: Option<Wrapper>,
+    socket: Option<Arc<File>>,
 }
 
 /// A shell script that starts a program, and takes over its standard input.
@@ -157,6 +158,7 @@ impl Program {
             deadline: Duration::from_secs(60),
             secrets: Vec::new(),
             wrapper: None,
+            socket: None,
         }
     }
 
@@ -224,6 +226,14 @@ impl Program {
     #[must_use]
     pub fn keep_open(mut self, file: File) -> Self {
         self.wrapper = Some(Wrapper::KeepOpen(Arc::new(file)));
+        self
+    }
+
+    /// Connects its standard input and output to a socket.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn connect_to(mut self, socket: std::os::fd::OwnedFd) -> Self {
+        self.socket = Some(Arc::new(socket.into()));
         self
     }
 
@@ -384,6 +394,10 @@ impl Program {
             (None, None) => Stdio::null(),
         };
         command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
+        if let Some(socket) = &self.socket {
+            let share = || socket.try_clone().map_err(|source| self.io(source));
+            command.stdin(share()?).stdout(share()?);
+        }
         // With its own process group, the program does not receive Ctrl-C from the terminal: skep
         // handles that. And its children can be killed with it.
         command.process_group(0).kill_on_drop(true);

@@ -244,12 +244,20 @@ impl Cluster {
         cancel: &CancellationToken,
     ) -> Result<Engine, ClusterError> {
         let guest = self.guest(machine, cancel).await?;
-        Ok(Engine::connect(
-            guest.engine_socket(cancel).await?,
-            skep_context::scaled(CONNECT_TIMEOUT),
-            cancel,
-        )
-        .await?)
+        let timeout = skep_context::scaled(CONNECT_TIMEOUT);
+        let error = match Engine::connect(guest.engine_socket(cancel).await?, timeout, cancel).await
+        {
+            Ok(engine) => return Ok(engine),
+            Err(error) => error,
+        };
+        // A colleague only joins the engine's group with their first change.
+        if machine.system() == System::Found
+            && guest.access().user != "root"
+            && let Ok(Some(tunnel)) = Box::pin(guest.open_sudo_tunnel(cancel)).await
+        {
+            return Ok(Engine::connect(tunnel.socket(), timeout, cancel).await?.keeping(tunnel));
+        }
+        Err(error.into())
     }
 
     /// Connects through the socket that an earlier login has forwarded, which needs no keys.

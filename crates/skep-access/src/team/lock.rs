@@ -12,7 +12,10 @@ use futures_util::future::join_all;
 use skep_context::{Context, Polled, deadline_after, poll_for, scaled};
 use skep_guest::{
     Guest, GuestError,
-    adopt::team::{HostLock, LockAttempt, read_state, try_lock, write_state},
+    adopt::{
+        self,
+        team::{HostLock, LockAttempt, SharedFacts, read_state, try_lock, write_state},
+    },
 };
 use skep_model::{ClusterName, MachineName};
 use skep_store::Lock;
@@ -81,11 +84,13 @@ pub async fn lock_hosts(
         return Ok(Some(SharedLock { _held: held, has_other_machines: false }));
     }
     let Some(cluster) = open_shared(home, name) else { return Ok(None) };
-    Box::pin(lock_and_refresh(&cluster, context)).await
+    Box::pin(lock_and_refresh(&cluster, true, context)).await
 }
 
+/// With `admits`, it adds the user to the engine's group on the hosts where that is due.
 async fn lock_and_refresh(
     cluster: &Cluster,
+    admits: bool,
     context: Context<'_>,
 ) -> Result<Option<SharedLock>, ClusterError> {
     let home = cluster.home();
@@ -104,6 +109,16 @@ async fn lock_and_refresh(
     if context.cancel.is_cancelled() {
         return Err(ClusterError::Cancelled);
     }
+    let excluded = guests.iter().zip(&answers).filter_map(|(guest, facts)| {
+        (admits && is_excluded(facts.as_ref().ok()?, name)).then_some(guest)
+    });
+    let excluded = Vec::from_iter(excluded);
+    if !excluded.is_empty() {
+        drop((hosts, cache));
+        // After a failure, the engine is still reached through `sudo`.
+        join_all(excluded.into_iter().map(|guest| admit_user(guest, context.cancel))).await;
+        return Box::pin(lock_and_refresh(cluster, false, context)).await;
+    }
     // Without any answer, an outdated store would overwrite the hosts' state.
     update_store(&current, &keep_successes(answers)?, context).await?;
     let Some(refreshed) = open_shared(home, name) else { return Ok(None) };
@@ -114,6 +129,16 @@ async fn lock_and_refresh(
     publish_state(home, name).await?;
     let has_other_machines = refreshed.record().machines != cluster.record().machines;
     Ok(Some(SharedLock { _held: held, has_other_machines }))
+}
+
+fn is_excluded(facts: &SharedFacts, cluster: &ClusterName) -> bool {
+    !facts.is_member && facts.owner.as_ref().is_some_and(|owner| owner.cluster == cluster.as_str())
+}
+
+/// Adds the user to the engine's group. A login keeps the groups that it began with, so it is closed, and with it the lock.
+async fn admit_user(guest: &Guest, cancel: &CancellationToken) -> Result<(), ClusterError> {
+    adopt::add_to_group(guest, &adopt::collect_facts(guest, cancel).await?, cancel).await?;
+    Ok(Guest::close_master(guest.access(), cancel).await?)
 }
 
 /// Decides about a command for which no host has granted the lock. Hosts that have stopped responding must not prevent their

@@ -112,6 +112,12 @@ impl SharedState {
         &self.record
     }
 
+    /// Returns the identity of the cluster.
+    #[doc(hidden)]
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
     /// Reads the state of a store. Returns `None` if it has not changed since it was last read or written.
     pub(super) fn of_changed(cluster: &Cluster) -> Result<Option<Self>, ClusterError> {
         let home = cluster.home();
