@@ -21,7 +21,7 @@ pub(crate) enum Profile {
 const DEV: [&str; 2] = ["--workspace", "--bins"];
 
 /// `skep`, and the examples that tests run.
-const TESTS: [&str; 16] = [
+const TESTS: [&str; 18] = [
     "--workspace",
     "--bins",
     "--example",
@@ -38,6 +38,8 @@ const TESTS: [&str; 16] = [
     "manage_services",
     "--example",
     "install_certificates",
+    "--example",
+    "apply_file",
 ];
 
 /// Only `skep`, with its own features.

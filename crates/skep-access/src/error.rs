@@ -157,6 +157,17 @@ pub enum ClusterError {
     /// The cluster has changed since the plan was shown, so that it would lose more.
     #[error("the plan has changed, and these steps were not confirmed:{}", lines_text(.unconfirmed))]
     PlanChanged { unconfirmed: Vec<String> },
+    /// The change deletes something in a protected cluster that the user has not named.
+    #[error("cluster {cluster} is protected; nothing was changed")]
+    #[non_exhaustive]
+    Protected { cluster: ClusterName },
+    /// The user has not confirmed the change.
+    #[error("confirmation required, nothing was changed")]
+    #[non_exhaustive]
+    Unconfirmed {
+        /// What the user should know before confirming it.
+        warnings: Vec<String>,
+    },
     #[error("interrupted")]
     Cancelled,
     /// The lifecycle of machines.
@@ -288,6 +299,16 @@ impl ClusterError {
     /// Returns a refusal before any change.
     pub fn refusal(text: impl Into<String>, fix: impl Into<Advice>) -> Self {
         Self::Guarded { reason: text.into().into(), fix: fix.into() }
+    }
+
+    #[doc(hidden)]
+    pub fn protected(cluster: &ClusterName) -> Self {
+        Self::Protected { cluster: cluster.clone() }
+    }
+
+    #[doc(hidden)]
+    pub fn unconfirmed(warnings: Vec<String>) -> Self {
+        Self::Unconfirmed { warnings }
     }
 
     /// Converts an error with a file of this host, for [`Result::map_err`].

@@ -7,7 +7,7 @@ use std::{
 };
 
 use skep_cluster::{
-    ClusterRecord, Home,
+    Cluster, ClusterRecord, Home,
     file::{self, File},
 };
 use skep_model::ClusterName;
@@ -28,12 +28,20 @@ static WORKED_ON: Mutex<BTreeSet<ClusterName>> = Mutex::new(BTreeSet::new());
 /// The selected cluster's own file, such as `skep.prod.toml`.
 static OWN_FILE: OnceLock<PathBuf> = OnceLock::new();
 
-/// Makes a cluster's own file the one of this command, if it has one. A cluster that was created from another file stays
-/// with that.
-pub(crate) fn select_file(name: &ClusterName, home: impl FnOnce() -> Option<Home>) {
-    let found = std::env::current_dir().ok().and_then(|here| file::find_environment(&here, name));
-    let of_other = || ClusterRecord::load(&home()?, name).ok().flatten()?.of_file;
-    if let Some(path) = found.filter(|_| of_other().is_none()) {
+/// Returns a cluster's own file, unless the cluster is from another one.
+pub(crate) fn find_own_file(
+    name: &ClusterName,
+    home: impl FnOnce() -> Option<Home>,
+) -> Option<PathBuf> {
+    let here = std::env::current_dir().ok()?;
+    let path = file::find_environment(&here, name)?;
+    let cluster = home().and_then(|home| Cluster::open(&home, name).ok());
+    cluster.is_none_or(|cluster| file::is_from_own_file(&cluster, &here)).then_some(path)
+}
+
+/// Makes a cluster's own file the one of this command.
+pub(crate) fn select_file(own: Option<PathBuf>) {
+    if let Some(path) = own {
         // Fails only if it is already set to the same value.
         let _ = OWN_FILE.set(path);
     }

@@ -6,27 +6,34 @@ pub(crate) mod project;
 mod selection;
 
 use std::{
+    collections::BTreeMap,
     env,
     ffi::OsString,
     io::{self, Write as _},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::atomic::AtomicU8,
-    sync::{Mutex, Once, PoisonError},
+    sync::{Mutex, Once, OnceLock, PoisonError},
     time::SystemTime,
 };
 
-use skep_cluster::{Cluster, Home, Settings, connect::nodes::SwarmAccess};
+use skep_cluster::{
+    Cluster, Home, Settings,
+    change::{Consent, SwarmServices},
+    connect::nodes::SwarmAccess,
+    file::UserEnvironment,
+};
 use skep_engine::Engine;
 use skep_environment as environment;
 pub(crate) use skep_environment::{docker_config, path as variable_path, variable, variables};
 use skep_model::{ClusterName, Events};
 use skep_os::{Prebuilt, import::Netrc};
+use skep_service::Services;
 use skep_store::Layout;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::selection::{check_chosen, protected_error};
+pub(crate) use self::selection::check_chosen;
 use crate::{
     args::{Color, Command, Global, Os},
     cluster_name::remember_chosen,
@@ -64,6 +71,10 @@ pub struct Context {
     pub(crate) exit_code: AtomicU8,
     /// The engine of `--engine`.
     engine: OnceCell<Engine>,
+    /// The cluster that was compared with the command's file, and its store unless that is the user's own.
+    selected: OnceLock<(ClusterName, Option<PathBuf>)>,
+    /// The variables and the home directory, for the files that a cluster file names.
+    user: OnceLock<(BTreeMap<String, String>, Option<PathBuf>)>,
 }
 
 /// The store for docker-machine, in the directory `named` or `$MACHINE_STORAGE_PATH`, where its
@@ -165,6 +176,8 @@ impl Context {
             shown: Once::new(),
             exit_code: AtomicU8::new(0),
             engine: OnceCell::new(),
+            selected: OnceLock::new(),
+            user: OnceLock::new(),
         }
     }
 
@@ -207,7 +220,29 @@ impl Context {
         }
     }
 
-    /// Opens the store.
+    /// The consent of a command that names what it changes, and so asks nothing more.
+    pub(crate) fn consent(&self) -> Consent {
+        Consent::given().named(self.global.typed_name().is_some())
+    }
+
+    pub(crate) fn user(&self) -> UserEnvironment<'_> {
+        let (variables, home_directory) =
+            self.user.get_or_init(|| (variables(), variable_path("HOME")));
+        UserEnvironment { variables, home_directory: home_directory.as_deref() }
+    }
+
+    /// From now on, [`home`](Self::home) opens `store`, which is `own` or one inside it.
+    pub(crate) fn select_store(&self, name: &ClusterName, own: &Home, store: &Home) {
+        let inner = (store.id() != own.id()).then(|| store.settings().root.clone());
+        self.selected.get_or_init(|| (name.clone(), inner));
+    }
+
+    /// Opens the user's own store, also if the command's cluster is in one inside it.
+    pub(crate) fn outer_home(&self) -> Result<Home, Failure> {
+        Ok(skep_environment::open_home(self.settings_at(self.global.root())?)?)
+    }
+
+    /// Opens the store of the command's cluster.
     ///
     /// # Errors
     /// A [`Failure`] if the environment does not provide a directory, or the store is unusable.
@@ -228,10 +263,13 @@ impl Context {
     }
 
     fn settings(&self) -> Result<Settings, Failure> {
-        let root = self
-            .global
-            .root()
-            .ok_or_else(|| Failure::usage("HOME is not set: choose the store with --home"))?;
+        let inner = self.selected.get().and_then(|(_, inner)| inner.clone());
+        self.settings_at(inner.or_else(|| self.global.root()))
+    }
+
+    fn settings_at(&self, root: Option<PathBuf>) -> Result<Settings, Failure> {
+        let root =
+            root.ok_or_else(|| Failure::usage("HOME is not set: choose the store with --home"))?;
         let root = std::path::absolute(&root).unwrap_or(root);
         skep_guest::access::check_directory(&root).map_err(|error| {
             Failure::usage(error.to_string())
@@ -272,6 +310,11 @@ impl Context {
     /// The command's cluster; `None` with `--engine`.
     pub(crate) fn own_cluster(&self) -> Result<Option<Cluster>, Failure> {
         self.global.engine.is_none().then(|| self.cluster()).transpose()
+    }
+
+    /// The services of the command's swarm, for changes.
+    pub(crate) async fn services(&self) -> Result<SwarmServices, Failure> {
+        Ok(SwarmServices::new(Services::new(&self.manager().await?), self.own_cluster()?))
     }
 
     /// The engines of the cluster's nodes, or the one of `--engine`.

@@ -263,6 +263,8 @@ impl From<ClusterError> for Failure {
             ClusterError::Guarded { fix, .. } => {
                 Failure::of(Exit::Preflight, &error).with_fix(fix.clone())
             }
+            ClusterError::Protected { cluster, .. } => Failure::of(Exit::Preflight, &error)
+                .with_fix(format!("name it on the command line, with --name {cluster}")),
             ClusterError::NotConverged(_) => Failure::of(Exit::NotConverged, &error),
             ClusterError::Proxy { .. } => Failure::of(Exit::NotConverged, &error).with_fix(
                 "correct that, and run `skep up` again; `skep service logs skep-proxy_caddy` has details",

@@ -1,5 +1,5 @@
-//! Single changes of a cluster, such as a restart or a new certificate: what a command stands for if it has no
-//! [`ClusterSpec`](crate::ClusterSpec).
+//! Changes of a cluster: a restart, a new certificate, or [all that a file describes](apply_file). Each is a [`Change`],
+//! which runs in [`Change::submit`] with the user's [`Consent`].
 //!
 //! ```no_run
 //! # use skep_cluster::{Cluster, ClusterError, change, machines::standby::StandbyMode};
@@ -14,6 +14,7 @@
 
 pub(crate) mod action;
 mod certificates;
+mod desired_state;
 pub(crate) mod direct;
 mod images;
 mod machines;
@@ -21,11 +22,15 @@ mod nodes;
 mod planned;
 mod recovery;
 mod registry;
+mod request;
+mod services;
 mod snapshots;
 mod stacks;
 mod swarm;
 mod temporary;
+pub(crate) mod up;
 mod upgrade;
+mod view;
 mod volumes;
 
 pub use skep_lifecycle::guard::enforce;
@@ -33,19 +38,29 @@ pub use skep_lifecycle::guard::enforce;
 pub(crate) use self::machines::import_machine;
 pub use self::{
     certificates::{install_certificates, remove_certificates},
+    desired_state::FileOptions,
     images::{load_images, prune_images, pull_image, remove_image},
     machines::{create_machine, dissolve, down, machines, remove_machines, start, stop},
     nodes::SelectedNodes,
     planned::Change,
     recovery::{back_up_swarm, recover_swarm, restore_swarm, verify_backup},
     registry::{create_registry, remove_registry},
+    services::{RollbackWait, SwarmServices},
     snapshots::{clone_cluster, remove_snapshots, restore_snapshot, save_snapshot},
     stacks::{build_images, deploy_stack, prepare_stack, update_routes},
     swarm::{
         init_swarm, join_swarm, leave_swarm, remove_services, rotate_ca, rotate_join_token,
         rotate_unlock_key, unlock_machines, unlock_nodes, update_swarm,
     },
+    up::{apply_file, apply_spec},
     upgrade::{Rehearsal, rehearse_upgrade, upgrade},
+    view::submit_from_view,
     volumes::{copy_volume, import_volume, move_volume, move_volumes_from, remove_volumes},
 };
-pub use crate::{executor::swarm::Initialized, operation::JoinRequest};
+#[doc(hidden)]
+pub use crate::executor::describe_stranded;
+pub use crate::{
+    consent::{Consent, Question},
+    executor::{services::StackRemoval, swarm::Initialized},
+    operation::JoinRequest,
+};

@@ -14,6 +14,7 @@
 mod assembly;
 mod broken_nodes;
 mod clearance;
+mod data_warnings;
 mod dispatch;
 mod failed_machines;
 mod guests;
@@ -21,6 +22,8 @@ mod locks;
 mod membership;
 mod preview;
 mod readiness;
+mod review;
+mod routes;
 pub(crate) mod services;
 mod stacks;
 pub(crate) mod swarm;
@@ -33,7 +36,7 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use futures_util::future::{BoxFuture, join_all};
@@ -56,9 +59,14 @@ use skep_model::ClusterName;
 use skep_swarm::Swarm;
 use tokio::time::Instant;
 
-pub(crate) use self::locks::Claim;
+#[doc(hidden)]
+pub use self::data_warnings::describe_stranded;
 pub use self::{assembly::Report, preview::ActionPlan};
-use self::{clearance::Needs, locks::HeldLocks};
+use self::{clearance::Needs, locks::HostsLock, review::Reviewed};
+pub(crate) use self::{
+    locks::{Claim, HeldLocks},
+    review::Review,
+};
 use crate::operation::{Goal, Operation, Order, Phase};
 
 pub(crate) type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
@@ -101,6 +109,9 @@ pub(crate) struct Executor<'a> {
     shown: Mutex<Option<Vec<Goal>>>,
     /// The guard's warnings so far, which a run after a preview does not repeat.
     warnings: Arc<Mutex<BTreeSet<String>>>,
+    /// The user's consent, and what it has been asked for.
+    reviewed: Arc<Mutex<Reviewed>>,
+    hosts_lock: HostsLock,
     /// Whether the caller knows the effects on services.
     has_shown_effects: AtomicBool,
     outputs: Mutex<Vec<Output>>,
@@ -135,9 +146,34 @@ impl<'a> Executor<'a> {
             context,
             shown: Mutex::default(),
             warnings: Arc::default(),
+            reviewed: Arc::default(),
+            hosts_lock: HostsLock::Within(context.timeout),
             has_shown_effects: AtomicBool::new(false),
             outputs: Mutex::new(vec![Box::new(())]),
         }
+    }
+
+    /// Returns an executor for the same change, with another configuration of its store.
+    pub(crate) fn with_home(&self, home: &Home) -> Result<Self, ClusterError> {
+        Ok(Self {
+            warnings: self.warnings.clone(),
+            reviewed: self.reviewed.clone(),
+            on_rollout: self.on_rollout,
+            ..Self::new(home, self.place()?.1, self.context)
+        })
+    }
+
+    /// Leaves the lock of a shared cluster to the update of its routes.
+    pub(crate) fn without_hosts_lock(self) -> Self {
+        Self { hosts_lock: HostsLock::ForRoutes, ..self }
+    }
+
+    pub(crate) fn with_lock_timeout(self, timeout: Duration) -> Self {
+        Self { hosts_lock: HostsLock::Within(timeout), ..self }
+    }
+
+    pub(crate) fn context(&self) -> Context<'a> {
+        self.context
     }
 
     pub(crate) fn with_swarm(self, swarm: &Swarm) -> Self {
@@ -210,19 +246,17 @@ impl<'a> Executor<'a> {
         Ok(())
     }
 
-    /// Takes the locks of `claim`, and only then plans and runs the phases.
-    pub(crate) async fn plan_and_run(
+    /// Takes the locks of `claim`, and only then plans.
+    pub(crate) async fn plan_under_locks(
         &self,
         claim: &Claim,
         plan: Pending<'_, Vec<Phase>>,
-        observer: Observer<'_>,
-    ) -> Result<(), ClusterError> {
-        let _shared = self.lock_shared().await?;
+    ) -> Result<(Vec<Phase>, HeldLocks), ClusterError> {
         let mut locks = HeldLocks::default();
         self.take_locks(claim, &mut locks).await?;
         let phases = plan.await?;
         self.compare_with_shown(&phases)?;
-        self.run_holding(&phases, locks, observer).await
+        Ok((phases, locks))
     }
 
     /// Runs phases under the locks of all of them, once the guard has cleared all of them.
@@ -237,7 +271,7 @@ impl<'a> Executor<'a> {
     }
 
     /// As [`run`](Self::run), for phases that were shown, or that are part of an operation that was.
-    fn run_holding<'r>(
+    pub(crate) fn run_holding<'r>(
         &'r self,
         phases: &'r [Phase],
         mut locks: HeldLocks,
@@ -258,6 +292,10 @@ impl<'a> Executor<'a> {
         })
     }
 
+    pub(crate) fn add_output(&self, output: impl Any + Send) {
+        lock(&self.outputs).push(Box::new(output));
+    }
+
     /// Removes and returns the results of this type, oldest first.
     pub(crate) fn take_outputs<T: 'static>(&self) -> Vec<T> {
         let mut outputs = lock(&self.outputs);
@@ -265,7 +303,7 @@ impl<'a> Executor<'a> {
         taken.filter_map(|output| output.downcast().ok()).map(|output| *output).collect()
     }
 
-    fn place(&self) -> Result<(&Home, &ClusterName), ClusterError> {
+    pub(crate) fn place(&self) -> Result<(&Home, &ClusterName), ClusterError> {
         let missing =
             || ClusterError::Request { reason: "this needs the machines of a cluster".into() };
         self.place.as_ref().map(|(home, name)| (home, name)).ok_or_else(missing)

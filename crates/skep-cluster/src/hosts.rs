@@ -1,18 +1,127 @@
-//! The existing hosts of a spec: their keys, and the cluster that they may be already.
+//! The existing hosts of a file: their keys, and the cluster that they may be already.
 
-use std::path::Path;
+mod identity;
 
-use skep_access::{Cluster, ClusterError, Home};
+use std::path::{Path, PathBuf};
+
+use skep_access::{Cluster, ClusterError, Home, team};
 use skep_context::Context;
 use skep_lifecycle::machines::{attach, host_keys};
 pub use skep_lifecycle::machines::{
     attach::{ExistingCluster, list_foreign_logins},
     host_keys::{HostKeys, update_pins},
 };
-use skep_model::ClusterName;
-use skep_spec::ClusterSpec;
+use skep_machine::DriverKind;
+use skep_model::{Advice, ClusterName};
+use skep_spec::{ClusterFile, ClusterSpec, UserEnvironment};
 
-use crate::observe::hosts::list_hosts;
+pub use self::identity::{find_store, select_store};
+use crate::{
+    consent::{Consent, Question},
+    observe::hosts::list_hosts,
+};
+
+/// Brings the store up to date with the hosts of a shared cluster, or adds the cluster to it if the hosts of `file` are that
+/// cluster already. No host is changed. Returns the error if the store lacks the cluster, and no host has answered.
+///
+/// # Errors
+/// [`ClusterError::Guarded`] if nothing confirms the keys of the hosts; as [`find_cluster`] for a host with another key, and
+/// as [`team::refresh_store`].
+pub async fn attach(
+    home: &Home,
+    name: &ClusterName,
+    file: Option<&ClusterFile>,
+    user: UserEnvironment<'_>,
+    consent: &Consent,
+    context: Context<'_>,
+) -> Result<Option<ClusterError>, ClusterError> {
+    let file = file.filter(|file| has_hosts_of(file, name));
+    if let Ok(cluster) = Cluster::open(home, name) {
+        if let Some(known_hosts) = file.and_then(ClusterFile::known_hosts) {
+            update_pins(&cluster, &known_hosts, context.cancel).await?;
+        }
+        Box::pin(team::refresh_store(home, name, context)).await?;
+    }
+    let Some(file) = file else { return Ok(None) };
+    // The refresh may have added hosts, or deleted the cluster.
+    match Cluster::open(home, name) {
+        Ok(cluster) if list_foreign_logins(&cluster).is_empty() => Ok(None),
+        // The command reports a host that it cannot reach, and a plan an invalid one.
+        Ok(cluster) => match file.to_hosts(user, context).await {
+            Ok(spec) => replace_logins(&cluster, &spec, context).await.map(|()| None),
+            Err(_) => Ok(None),
+        },
+        Err(ClusterError::NoCluster { .. }) => match file.to_hosts(user, context).await {
+            Ok(spec) => {
+                attach_hosts(home, name, &spec, find_own_keys(user).as_deref(), consent, context)
+                    .await
+            }
+            Err(error) => Ok(Some(error)),
+        },
+        // The command reports a damaged record.
+        Err(_) => Ok(None),
+    }
+}
+
+/// Returns the keys of the hosts of `file` that the `known_hosts` file at `path` lacks.
+///
+/// # Errors
+/// As [`ClusterFile::to_hosts`], [`select_store`] and [`list_missing_keys`].
+#[doc(hidden)]
+pub async fn list_unpinned_keys(
+    home: &Home,
+    name: &ClusterName,
+    file: &ClusterFile,
+    path: &Path,
+    user: UserEnvironment<'_>,
+    context: Context<'_>,
+) -> Result<Vec<HostKeys>, ClusterError> {
+    let spec = file.to_hosts(user, context).await?;
+    // The keys that the store has of another cluster's hosts do not count.
+    let home = select_store(home, name, file, user, context).await?;
+    list_missing_keys(&home, name, &spec, path, find_own_keys(user).as_deref(), context).await
+}
+
+/// Returns whether a file lists existing hosts for the cluster `name`.
+fn has_hosts_of(file: &ClusterFile, name: &ClusterName) -> bool {
+    let content = file.content();
+    content.driver == Some(DriverKind::Ssh) && content.name.as_ref().is_none_or(|own| own == name)
+}
+
+/// Returns the path of the user's `~/.ssh/known_hosts`.
+fn find_own_keys(user: UserEnvironment<'_>) -> Option<PathBuf> {
+    Some(user.home_directory?.join(".ssh/known_hosts"))
+}
+
+/// As [`attach`], for a store that lacks the cluster.
+pub(crate) async fn attach_hosts(
+    home: &Home,
+    name: &ClusterName,
+    spec: &ClusterSpec,
+    own_file: Option<&Path>,
+    consent: &Consent,
+    context: Context<'_>,
+) -> Result<Option<ClusterError>, ClusterError> {
+    let existing = match find_cluster(home, name, spec, own_file, context).await {
+        Ok(Some(existing)) => existing,
+        Ok(None) => return Ok(None),
+        Err(error @ (ClusterError::Guarded { .. } | ClusterError::Host(_))) => return Err(error),
+        Err(error) if error.is_cancelled() => return Err(error),
+        Err(error) => return Ok(Some(error)),
+    };
+    let host_keys = existing.unverified().to_vec();
+    let keys = String::from_iter(
+        host_keys.iter().map(|keys| format!("\n  {} has {}", keys.machine, keys.fingerprint())),
+    );
+    if host_keys.is_empty()
+        || consent.ask(Question { is_required: true, host_keys, ..Question::default() }).await
+    {
+        return Box::pin(existing.attach(context)).await.map(|()| None);
+    }
+    existing.abandon().await?;
+    let text = format!("the hosts are cluster {name}, but nothing confirms their keys:{keys}");
+    Err(ClusterError::refusal(text, Advice::from("name a file with their keys in `known-hosts`")))
+}
 
 /// Asks the hosts of `spec` whether another store has made them the cluster `name`. `own_file` is the user's
 /// `~/.ssh/known_hosts`.

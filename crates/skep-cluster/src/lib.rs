@@ -26,7 +26,8 @@
 //! | plan: the steps from one to the other, and their [operations](plan::Operation) | [`plan`] |
 //! | execution: locks, guard, order, cancellation | [`execute`] |
 //!
-//! A single [`change`], such as a restart, needs no spec. Its operations go through the same executor.
+//! A single [`change`], such as a restart, needs no spec. Every change begins in [`change::Change::submit`], which has the
+//! guards.
 //!
 //! The code of the operations is in the crates below. This one re-exports their modules, and adds functions that execute
 //! a change at once:
@@ -40,17 +41,19 @@
 //! | [`skep_lifecycle`] | [`machines`], [`guard`], [`restarts`], [`certificates`], [`snapshots`], [`upgrade`], [`import`] |
 //! | [`skep_recovery`] | [`backup`], [`recovery`] |
 //!
-//! [`hosts`] adds a cluster of existing hosts to a further store. [`support`] writes an archive for a bug report, without secrets.
+//! [`hosts`] finds the cluster that a file describes, and adds it to a further store. [`support`] writes an archive for a bug report, without secrets.
 //!
 //! `tests/simulation` plays random histories of clusters in memory, with faults.
 //!
 //! **Never here:** terminals, exit codes, and text for users other than errors and events.
 //!
-//! **Start reading** at [`plan::Operation`], and then `executor.rs`.
+//! **Start reading** at [`change::Change::submit`], and then [`plan::Operation`] and `executor.rs`.
 
+mod apply;
 pub mod certificates;
 pub mod change;
 mod compat;
+mod consent;
 pub mod execute;
 mod executor;
 mod from_snapshot;
@@ -100,6 +103,8 @@ pub mod file {
         find_environment, find_nearest, find_other_origin, inspect_directory, is_protected,
         name_environment, record_origin, record_protection,
     };
+    #[doc(hidden)]
+    pub use skep_spec::{add_project_keys, is_from_own_file};
 }
 
 /// Plans: the steps that lead to the desired state, with their costs.
@@ -110,7 +115,7 @@ pub mod plan {
     pub use crate::{
         change::action::{ClusterAction, MachineAction},
         executor::ActionPlan,
-        operation::{Assembly, Cost, Operation, Step},
+        operation::{Assembly, Cost, Operation, ServiceChange, Step},
         planner::{Plan, Preview, UnhealthyService, plan, preview},
     };
 }

@@ -2,6 +2,8 @@
 
 pub(crate) mod hosts;
 mod logins;
+mod lost_machines;
+pub(crate) mod ownership;
 
 pub(crate) mod refusal;
 
@@ -24,6 +26,7 @@ use skep_access::{
     store::{existing, marks},
 };
 use skep_context::Context;
+use skep_deploy::ownership::Ownership;
 use skep_engine::Engine;
 use skep_lifecycle::machines::{
     engine_versions::{check_engines, choose_engines},
@@ -40,7 +43,12 @@ use skep_spec::{
 use skep_swarm::{LocalNodeState, Node, NodeState, Swarm};
 use tokio_util::sync::CancellationToken;
 
-use self::{hosts::check_hosts, logins::Logins};
+use self::{
+    hosts::check_hosts,
+    logins::Logins,
+    lost_machines::check_lost_machines,
+    ownership::{find_ownership, keep_others},
+};
 use crate::state::{ClusterState, Health, Machine, Script};
 
 /// A cluster before a change.
@@ -57,6 +65,9 @@ pub(crate) struct Observed {
     /// The driver's warnings, if machines are added, and what lost machines return with.
     pub(crate) checks: Vec<Check>,
     pub(crate) logins: Logins,
+    pub(crate) ownership: Ownership,
+    /// The pinned volumes whose data was deleted with the disks of machines that return.
+    pub(crate) risks: Vec<String>,
 }
 
 impl Observed {
@@ -84,6 +95,12 @@ pub(crate) async fn observe_cluster(
     // An empty directory may be left of a command that failed.
     let is_new = record.is_none();
     let cluster = record.map(|record| Cluster::new(home, record));
+    let mut ownership = Ownership::default();
+    let mut of_others = Vec::new();
+    if let Some(cluster) = &cluster {
+        ownership = find_ownership(cluster, spec, cancel).await?;
+        of_others = keep_others(spec, cluster, &ownership);
+    }
     let mut states = match &cluster {
         Some(cluster) => home.provider(cluster.record().driver).states(name).await,
         None => Ok(BTreeMap::new()),
@@ -141,7 +158,9 @@ pub(crate) async fn observe_cluster(
     let grows = target.machines.len() > before.machines.len();
     let mut checks = if grows { checks } else { Vec::new() };
     let returns = |machine: &MachineRecord| !survey.has_leader() || !is_omitted(spec, machine);
-    checks.extend(Box::pin(check_lost_machines(home, &target, &states, returns)).await?);
+    let (lost, risks) =
+        Box::pin(check_lost_machines(home, &target, &states, &survey, returns)).await?;
+    checks.extend(lost.into_iter().chain(of_others));
     let Some(cluster) = cluster else {
         return Ok(Observed {
             cluster: None,
@@ -151,6 +170,8 @@ pub(crate) async fn observe_cluster(
             manager: None,
             checks,
             logins: Logins::default(),
+            ownership,
+            risks,
         });
     };
     let (looked, logins) = tokio::join!(
@@ -189,6 +210,8 @@ pub(crate) async fn observe_cluster(
         manager,
         checks,
         logins,
+        ownership,
+        risks,
     })
 }
 
@@ -261,37 +284,6 @@ async fn run_preflight(
         checks.extend(overlay_pools(root, &spec.swarm.address_pool).1);
     }
     Ok((kind, require_passed(kind, checks, context.cancel)?))
-}
-
-/// Returns a warning for each machine that was deleted outside of skep, for example by `docker system prune`, and
-/// that `returns`.
-async fn check_lost_machines(
-    home: &Home,
-    target: &ClusterRecord,
-    states: &BTreeMap<MachineName, MachineState>,
-    returns: impl Fn(&MachineRecord) -> bool,
-) -> Result<Vec<Check>, ClusterError> {
-    let is_lost = |one: &&MachineRecord| one.node.is_some() && !states.contains_key(&one.name);
-    let lost: Vec<_> = target.machines.iter().filter(is_lost).filter(|one| returns(one)).collect();
-    // An existing host keeps its data without its record.
-    if lost.is_empty() || target.driver == DriverKind::Ssh {
-        return Ok(Vec::new());
-    }
-    let disks = home.provider(target.driver).disks(&target.name).await?;
-    let warn = |machine: &MachineRecord| {
-        let (found, fix) = match disks.contains(&machine.name) {
-            true => (
-                "it is recreated with its images, volumes and swarm state, but files outside /var/lib/docker are lost",
-                "keep data in volumes",
-            ),
-            false => (
-                "its disk was deleted, so it is recreated empty",
-                "restore the data of its volumes afterwards",
-            ),
-        };
-        Check::warn(machine.name.to_string(), found, fix)
-    };
-    Ok(lost.into_iter().map(warn).collect())
 }
 
 /// Returns the state of an existing cluster, and a manager that responds.

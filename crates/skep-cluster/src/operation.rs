@@ -6,6 +6,7 @@
 mod description;
 mod goal;
 mod options;
+mod service_change;
 mod step;
 
 use std::{
@@ -44,9 +45,12 @@ use skep_swarm::{CaRotation, InitOptions, Node, NodeId, NodeUpdate, Swarm, Swarm
 pub(crate) use self::{
     description::{Locks, Risk},
     goal::Goal,
+    service_change::ServiceAction,
+    step::RELEASES_HOST,
 };
 pub use self::{
     options::{Assembly, JoinRequest},
+    service_change::ServiceChange,
     step::{Cost, Step},
 };
 use crate::{images::registry::RegistryRequest, state::Script};
@@ -314,6 +318,17 @@ pub enum Operation {
     },
     RemoveStack {
         stack: String,
+    },
+    /// Removes all objects of stacks, and continues after an error. Waits for their tasks up to `wait`.
+    RemoveStacks {
+        stacks: Vec<String>,
+        wait: Option<Duration>,
+    },
+    /// Creates, updates or rolls back one service, and does not wait for it.
+    ChangeService(Box<ServiceChange>),
+    AwaitRollback {
+        services: Vec<Id>,
+        is_quiet: bool,
     },
     RemoveService {
         id: Id,

@@ -16,13 +16,15 @@ mod preview;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
+use skep_deploy::rollout::StackChange;
 use skep_model::{ClusterName, MachineName, Reason, Role, natural};
+use skep_service::{drain::DrainPlan, stack::TaskEffect};
 use skep_spec::file::Availability;
 
 pub use self::preview::{plan, preview};
 pub(crate) use self::preview::{plan_additional, preview_of};
 use crate::{
-    operation::{Cost, Operation, Step},
+    operation::{Cost, Operation, RELEASES_HOST, Step},
     state::{ClusterState, Health, Machine},
 };
 
@@ -52,9 +54,55 @@ pub struct Preview {
     pub operations: Vec<Operation>,
     /// The objects of stacks that the plan updates, with their changed fields.
     pub updates: Vec<skep_service::stack::Step>,
+    /// What the lines of each [`Step::Stack`] stand for, by the name of the stack.
+    pub changes: BTreeMap<String, Vec<StackChange>>,
+    /// What the plan may undo of a colleague's work, and the lost data that a service would start without.
+    pub risks: Vec<String>,
+    /// Why the plan will not run: it would replace the stack of another project.
+    pub refusal: Option<Reason>,
+    /// The services that lose tasks with removed machines. Only the plan that a cluster file is about to run has them.
+    #[doc(hidden)]
+    pub effects: DrainPlan,
+    /// Warnings about stacks that may belong to another project.
+    pub(crate) doubts: Vec<String>,
+    /// Whether the machines are existing hosts.
+    has_hosts: bool,
 }
 
 impl Preview {
+    /// Returns whether the plan removes a service of a stack.
+    pub fn removes_services(&self) -> bool {
+        self.changes.values().flatten().any(StackChange::removes_service)
+            || self.plan.steps.iter().any(|step| matches!(step, Step::RemoveStack { .. }))
+    }
+
+    /// Returns the most that a step of the plan does to running tasks, if it changes a stack.
+    fn find_effect(&self, step: &Step) -> Option<TaskEffect> {
+        let Step::Stack { stack, .. } = step else { return None };
+        self.changes.get(stack)?.iter().map(|change| change.effect).max()
+    }
+
+    /// Returns the cost of a step of the plan.
+    pub fn cost_of(&self, step: &Step) -> Cost {
+        match self.find_effect(step) {
+            Some(TaskEffect::Keeps) => Cost::Nothing,
+            Some(_) => Cost::Tasks,
+            None => step.cost(),
+        }
+    }
+
+    /// Returns the line of a step of the plan, and its consequence.
+    pub fn describe(&self, step: &Step) -> (String, &'static str) {
+        let (line, usual) = step.to_line();
+        let consequence = match self.find_effect(step) {
+            Some(TaskEffect::Keeps) => "",
+            Some(effect) => effect.as_str(),
+            None if self.has_hosts && matches!(step, Step::Remove { .. }) => RELEASES_HOST,
+            None => usual,
+        };
+        (line, consequence)
+    }
+
     /// Returns whether nothing must be changed, and every service is healthy.
     pub fn is_empty(&self) -> bool {
         self.plan.steps.is_empty() && self.additional.is_empty() && self.unhealthy.is_empty()
@@ -79,7 +127,7 @@ impl Plan {
         self.steps.iter()
     }
 
-    /// Returns the names of the services that the plan updates.
+    /// Returns the names of the services that the plan updates, from the texts of the steps.
     pub fn updated_services(&self) -> Vec<&str> {
         let changes = self.steps.iter().flat_map(|step| match step {
             Step::Stack { changes, .. } => &changes[..],
@@ -90,11 +138,11 @@ impl Plan {
             .collect()
     }
 
-    /// Returns whether the plan removes a service of a stack.
+    /// As [`Preview::removes_services`], from the texts of the steps.
     pub fn removes_services(&self) -> bool {
         self.steps.iter().any(|step| match step {
             Step::Stack { changes, .. } => {
-                changes.iter().any(|change| change.starts_with("remove service "))
+                changes.iter().any(|text| StackChange::parse(text).removes_service())
             }
             step => matches!(step, Step::RemoveStack { .. }),
         })

@@ -16,8 +16,10 @@ use skep_spec::ClusterSpec;
 use tokio::sync::Mutex;
 
 use crate::{
+    change::{Change, Consent},
     executor::{Executor, Pending},
-    operation::{Operation, Phase},
+    observe::ownership::{find_ownership, keep_others},
+    operation::{Operation, Order, Phase},
     planner::phases::describe_deployment,
 };
 
@@ -33,6 +35,7 @@ pub struct Watcher {
 #[derive(Debug)]
 #[must_use]
 pub struct AppliedStacks {
+    cluster: Cluster,
     rollouts: Vec<Arc<Rollout>>,
     images: Arc<Mutex<()>>,
 }
@@ -43,18 +46,29 @@ impl AppliedStacks {
     /// # Errors
     /// As [`Rollout::wait`] and [`Rollout::prune`].
     pub async fn settle(self, context: Context<'_>) -> Result<(), ClusterError> {
+        let cluster = &self.cluster;
         let images = &self.images;
         let each = self.rollouts.into_iter().map(|rollout| async move {
-            run_phases(vec![DeployPhase::Wait(rollout.clone())], context).await?;
+            let wait = Phase::of_deployment([DeployPhase::Wait(rollout.clone())]);
+            Executor::without_cluster(context).run(&[wait], &|_, _| {}).await?;
             let _images = images.lock().await;
-            run_phases(vec![DeployPhase::Prune(rollout)], context).await
+            run_phases(Some(cluster), vec![DeployPhase::Prune(rollout)], context).await
         });
         try_join_all(each).await.map(drop)
     }
 }
 
-async fn run_phases(phases: Vec<DeployPhase>, context: Context<'_>) -> Result<(), ClusterError> {
-    Executor::without_cluster(context).run(&[Phase::of_deployment(phases)], &|_, _| {}).await
+/// Runs phases whose deployment has passed the guards, under the lock of a shared cluster.
+async fn run_phases(
+    cluster: Option<&Cluster>,
+    phases: Vec<DeployPhase>,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let executor = match cluster {
+        Some(cluster) => Executor::of_cluster(cluster, context),
+        None => Executor::without_cluster(context),
+    };
+    Change::of_phase(executor, Phase::of_deployment(phases)).execute().await
 }
 
 impl Watcher {
@@ -91,16 +105,36 @@ impl Watcher {
         on_rollout: RolloutObserver<'_>,
         context: Context<'_>,
     ) -> Result<AppliedStacks, ClusterError> {
+        self.submit_stacks(cluster, spec, Consent::given(), on_rollout, context).await
+    }
+
+    /// As [`apply_stacks`](Self::apply_stacks), as far as the user's consent allows.
+    ///
+    /// # Errors
+    /// As [`Change::submit`].
+    pub async fn submit_stacks(
+        &self,
+        cluster: &Cluster,
+        spec: &ClusterSpec,
+        consent: Consent,
+        on_rollout: RolloutObserver<'_>,
+        context: Context<'_>,
+    ) -> Result<AppliedStacks, ClusterError> {
         let _lock = locks::plan(cluster.home(), &cluster.record().name)?;
-        let executor = Executor::of_cluster(cluster, context).with_rollouts(on_rollout);
-        for project in spec.stacks.iter().flatten() {
-            let mut deployment = Box::new(describe_deployment(project, spec, cluster.record()));
+        let mut spec = spec.clone();
+        // The nodes of other projects are not leaving.
+        let ownership = find_ownership(cluster, &spec, context.cancel).await?;
+        keep_others(&mut spec, cluster, &ownership);
+        let deploy = |project| {
+            let mut deployment = Box::new(describe_deployment(project, &spec, cluster.record()));
             deployment.project.services.iter_mut().for_each(StackService::update_quickly);
             self.files.keep_synced_images(&mut deployment.project);
-            let deploy = Operation::DeployStack { deployment, changes: Vec::new() };
-            executor.run(&[deploy.into()], &|_, _| {}).await?;
-        }
-        Ok(AppliedStacks { rollouts: executor.take_outputs(), images: self.images.clone() })
+            Operation::DeployStack { deployment, changes: Vec::new() }
+        };
+        let phase = Phase::new(Order::Sequence, spec.stacks.iter().flatten().map(deploy));
+        let executor = Executor::of_cluster(cluster, context).with_rollouts(on_rollout);
+        let rollouts = Change::of_phase(executor, phase).with_all_results().submit(consent).await?;
+        Ok(AppliedStacks { cluster: cluster.clone(), rollouts, images: self.images.clone() })
     }
 
     /// Copies changed files and restarts services, until a change needs a deployment. Returns that file, or `None` on
@@ -114,7 +148,7 @@ impl Watcher {
         let run = |phases: Vec<DeployPhase>| -> Pending<'_, ()> {
             Box::pin(async move {
                 let _images = images.lock().await;
-                run_phases(phases, context).await
+                run_phases(cluster, phases, context).await
             })
         };
         self.files.wait_for_deployment(cluster, &run, context).await

@@ -17,7 +17,12 @@ export function prepare(report) {
     const { change, question } = button.dataset;
     if (!(await confirmed(question, button.textContent))) return;
     try {
-      const response = await post("api/change", change);
+      let response = await post("api/change?ask", change);
+      // The change has warnings, and has not begun.
+      if (response.status === 428) {
+        if (!(await confirmed(await response.text(), button.textContent))) return;
+        response = await post("api/change", change);
+      }
       report(response.ok ? "" : await response.text());
     } catch (error) {
       report(`No response to the change: ${error.message}`);

@@ -4,13 +4,13 @@ use std::{
     borrow::Cow,
     convert::Infallible,
     error::Error,
-    sync::{Arc, PoisonError},
+    sync::{Arc, PoisonError, mpsc},
 };
 
 use axum::{
     Json,
     extract::{Path, State as Extract},
-    http::{StatusCode, header},
+    http::{StatusCode, Uri, header},
     response::{
         IntoResponse, Response,
         sse::{Event, KeepAlive, Sse},
@@ -19,7 +19,12 @@ use axum::{
 use futures_util::{Stream, stream};
 use serde::Serialize;
 use serde_json::json;
-use skep_model::Reading;
+use skep_cluster::{
+    ClusterError,
+    change::{Consent, submit_from_view},
+};
+use skep_context::Context;
+use skep_model::{Events, Reading};
 use skep_view::{
     Change, CrashLoop, News, Picture, Seen,
     api::Id,
@@ -126,19 +131,49 @@ pub(crate) async fn get_metrics(Extract(state): SharedState) -> Response {
     ([(header::CONTENT_TYPE, numbers::CONTENT_TYPE)], text).into_response()
 }
 
-/// Applies a change. Its subject must be in the current state: the ID becomes part of a request
-/// path.
+/// Applies a change. Its subject must be in the current state: the ID becomes part of a request path.
+///
+/// With the query `?ask`, a change that has warnings does not begin: the status is 428, and the body has them. Without it,
+/// they are in the body of the success.
 pub(crate) async fn apply_change(
     Extract(state): SharedState,
+    uri: Uri,
     Json(change): Json<Change>,
 ) -> Response {
     let seen = state.live.now();
-    let Some(manager) = seen.manager.as_ref().filter(|_| is_shown(&change, &seen.picture)) else {
+    let Some(manager) = seen.manager.clone().filter(|_| is_shown(&change, &seen.picture)) else {
         return (StatusCode::NOT_FOUND, "Not found: it may have been removed.").into_response();
     };
-    match change.make(&manager.engine, &state.cancel).await {
-        Ok(()) => StatusCode::NO_CONTENT.into_response(),
-        Err(error) => (StatusCode::CONFLICT, error_line(&error)).into_response(),
+    let consent = Consent::default().confirmed(uri.query() != Some("ask"));
+    let (sender, warnings) = mpsc::channel();
+    let events = Events::new(move |event| {
+        if let skep_model::Event::Warning { text, .. } = event {
+            // The browser may be gone.
+            let _ = sender.send(text);
+        }
+    });
+    // A closed page must not end the change before the routes are updated.
+    let submitted = tokio::spawn(async move {
+        let context = Context::new(&events, &state.cancel);
+        Box::pin(submit_from_view(
+            &change,
+            &manager.engine,
+            state.cluster.as_ref(),
+            consent,
+            context,
+        ))
+        .await
+    });
+    let ended = submitted.await;
+    let warnings = Vec::from_iter(warnings.try_iter()).join("\n");
+    match ended {
+        Ok(Ok(())) if warnings.is_empty() => StatusCode::NO_CONTENT.into_response(),
+        Ok(Ok(())) => warnings.into_response(),
+        Ok(Err(ClusterError::Unconfirmed { .. })) => {
+            (StatusCode::PRECONDITION_REQUIRED, warnings).into_response()
+        }
+        Ok(Err(error)) => (StatusCode::CONFLICT, error_line(&error)).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error_line(&error)).into_response(),
     }
 }
 

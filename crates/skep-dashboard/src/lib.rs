@@ -66,6 +66,7 @@ use axum::{
     routing::{get, post},
 };
 use serde::Deserialize;
+use skep_cluster::Cluster;
 use skep_model::Reason;
 pub use skep_process::Program;
 use skep_view::{
@@ -161,6 +162,7 @@ pub struct Dashboard {
     remote_access: Option<RemoteAccess>,
     options: Options,
     guard: Guard,
+    cluster: Option<Cluster>,
 }
 
 /// Shared state of the request handlers.
@@ -169,6 +171,7 @@ struct State {
     live: Live,
     options: Options,
     guard: Guard,
+    cluster: Option<Cluster>,
     shells: Shells,
     /// Totals of all probe requests.
     counts: Mutex<Counts>,
@@ -176,10 +179,16 @@ struct State {
 }
 
 impl State {
-    fn new(live: &Live, options: Options, guard: Guard, cancel: &CancellationToken) -> Arc<Self> {
+    fn new(
+        live: &Live,
+        options: Options,
+        guard: Guard,
+        cluster: Option<Cluster>,
+        cancel: &CancellationToken,
+    ) -> Arc<Self> {
         let (live, cancel) = (live.clone(), cancel.clone());
         let (shells, counts) = (Shells::default(), Mutex::default());
-        Arc::new(Self { live, options, guard, shells, counts, cancel })
+        Arc::new(Self { live, options, guard, cluster, shells, counts, cancel })
     }
 }
 
@@ -191,7 +200,7 @@ impl Dashboard {
     pub async fn open(port: u16, options: Options) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
         let guard = Guard::with_address(listener.local_addr()?.port())?;
-        Ok(Self { listener, remote_access: None, options, guard })
+        Ok(Self { listener, remote_access: None, options, guard, cluster: None })
     }
 
     /// Listens on a port at all addresses of this host, over TLS, with a password.
@@ -205,7 +214,13 @@ impl Dashboard {
     ) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?;
         let guard = Guard::with_password(access.password())?;
-        Ok(Self { listener, remote_access: Some(access), options, guard })
+        Ok(Self { listener, remote_access: Some(access), options, guard, cluster: None })
+    }
+
+    /// Gives its changes the guards of the swarm's cluster: its lock, and the warnings about its data.
+    #[must_use]
+    pub fn with_cluster(self, cluster: Option<Cluster>) -> Self {
+        Self { cluster, ..self }
     }
 
     /// The address for a browser, valid once; `None` for a dashboard with a password.
@@ -224,8 +239,8 @@ impl Dashboard {
         next: impl Fn(String) + Send + Sync + 'static,
         cancel: &CancellationToken,
     ) -> io::Result<()> {
-        let Self { listener, remote_access, options, guard } = self;
-        let state = State::new(live, options, guard.on_new_address(next), cancel);
+        let Self { listener, remote_access, options, guard, cluster } = self;
+        let state = State::new(live, options, guard.on_new_address(next), cluster, cancel);
         let routes = build_router(state.clone());
         let served = async {
             match remote_access {

@@ -28,7 +28,7 @@ impl Page {
     }
 
     fn behind(guard: Guard, options: Options) -> Self {
-        let state = State::new(&Live::default(), options, guard, &CancellationToken::new());
+        let state = State::new(&Live::default(), options, guard, None, &CancellationToken::new());
         Self { routes: build_router(state.clone()), state }
     }
 
@@ -222,8 +222,13 @@ async fn a_change_needs_the_option_an_origin_a_cookie_and_a_csrf_token() {
             StatusCode::NOT_FOUND
         );
         let posts = || fake.requests().iter().filter(|one| one.starts_with("POST")).count();
+        // This engine does not tell its volumes, which is a warning.
+        let (status, _, warning) = page.request("POST", "/api/change?ask", own, drain).await;
+        assert_eq!(status, StatusCode::PRECONDITION_REQUIRED);
+        assert!(warning.starts_with("cannot check which data"), "{warning}");
         assert_eq!(posts(), 0, "nothing changed yet");
-        assert_eq!(page.request("POST", "/api/change", own, drain).await.0, StatusCode::NO_CONTENT);
+        let (status, _, body) = page.request("POST", "/api/change", own, drain).await;
+        assert_eq!((status, body), (StatusCode::OK, warning));
         assert_eq!(posts(), 1);
     })
     .await;

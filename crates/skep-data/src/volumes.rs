@@ -26,6 +26,8 @@ use skep_swarm::{NodeId, NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
 use self::contents::SIZE_TIMEOUT;
+#[doc(hidden)]
+pub use self::contents::WARNING_TIMEOUT;
 pub use self::{
     contents::{
         Data, DataKind, classify_volume, is_anonymous, list_of_engine, read_machine, read_machines,

@@ -20,7 +20,12 @@ mod processors;
 mod proxy_stack;
 mod unreached;
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use secrecy::SecretString;
 use skep_access::{ClusterError, ClusterRecord, connect::nodes::SwarmAccess};
@@ -46,6 +51,7 @@ pub use self::{
 };
 use crate::{
     images::{ImageSource, ImageTransfer},
+    ownership::Checkout,
     proxy::{self, Proxy},
 };
 
@@ -82,6 +88,12 @@ pub struct DeployOptions {
     pub copies_binds: bool,
     /// The proxy of the stack's cluster file: see [`Proxy::add_to`].
     pub proxy: Option<Arc<Proxy>>,
+    /// The stack's cluster file.
+    #[doc(hidden)]
+    pub checkout: Option<Arc<Checkout>>,
+    /// The stacks of other projects, whose host names stay theirs.
+    #[doc(hidden)]
+    pub kept_stacks: BTreeSet<String>,
 }
 
 /// The parts of a cluster's desired state that concern its stacks.
@@ -118,6 +130,8 @@ pub struct Preparations {
     pub gaps: Vec<DataGap>,
     /// Why the deployment must wait for a node. A plan only shows that, because its earlier steps may repair the node.
     pub unanswered: Vec<String>,
+    /// What the user may not expect to lose: the deployment or the secret of a colleague, or the data of a volume.
+    pub risks: Vec<String>,
     /// The routes of the swarm's services, if the stack has any before or after the deployment.
     pub(crate) routes: Option<Vec<Route>>,
 }
@@ -260,6 +274,12 @@ impl Deployment {
             Box::pin(images::plan_transfers(&choices, &plan, access, &mut warnings, cancel))
                 .await?;
         needs.gaps = Box::pin(data::find_gaps(&project, &plan, &current, cancel)).await?;
+        if let Some((cluster, checkout)) =
+            access.cluster.as_ref().zip(self.options.checkout.as_ref())
+        {
+            let risks = checkout.list_risks(cluster, &project.stack, Some(&plan), cancel);
+            needs.risks.extend(Box::pin(risks).await?);
+        }
         // Those that a pin would close are in `unpinned`.
         warnings.extend(needs.gaps.iter().filter(|gap| !gap.lacks_pin).map(ToString::to_string));
         warnings.extend(needs.unanswered.iter().cloned());
@@ -288,6 +308,7 @@ impl Deployment {
         let cluster = current.access.cluster.as_ref().filter(|_| self.outlook.is_owned);
         let mut replaced =
             cluster.map(|cluster| cluster.record().stacks.clone()).unwrap_or_default();
+        replaced.retain(|stack| !self.options.kept_stacks.contains(stack));
         replaced.push(project.stack.clone());
         proxy::services::attach_services(
             project,
@@ -295,6 +316,19 @@ impl Deployment {
             &replaced,
             self.options.proxy.is_some(),
         )
+    }
+
+    /// Refuses binds of paths that only this host has, without asking a node.
+    ///
+    /// # Errors
+    /// [`ClusterError::Guarded`].
+    #[doc(hidden)]
+    pub async fn check_binds(
+        &self,
+        record: &ClusterRecord,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        self.resolve_binds(&mut self.project.clone(), record, None, cancel).await.map(drop)
     }
 
     /// Returns what is known about the preparations for a cluster that has no machines yet.

@@ -34,6 +34,8 @@
 
 pub mod deployment;
 pub mod images;
+#[doc(hidden)]
+pub mod ownership;
 pub mod proxy;
 pub mod rollout;
 pub mod tasks;

@@ -7,6 +7,8 @@
 //!
 //! Images are named by their content, so the phases after a build are only known once it has run.
 
+mod change;
+
 use std::{
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -22,16 +24,18 @@ use skep_service::{
     api::{Id, Service, UpdateState},
     make::Resolve,
     spec::ServiceUpdate,
-    stack::{Action, Change, PAUSED, Plan, StackError, Stacks, Step, TaskEffect},
+    stack::{Action, Plan, StackError, Stacks, Step},
 };
 use tokio_util::sync::CancellationToken;
 
+pub use self::change::StackChange;
 use crate::{
     deployment::{
         Deployment, ImageBuilds, Preparations, VolumePin, record_deployment, remove_old_copies,
         remove_old_images, warn_of_new_anonymous_volumes,
     },
     images::{ImageSource, ImageTransfer},
+    ownership::record_stack,
     proxy::{RouteUpdate, services::list_routes},
 };
 
@@ -133,14 +137,19 @@ impl Rollout {
         &self.needs
     }
 
-    /// Describes the changes: `create service shop_web`, `update service shop_web: Env: "N=1" → "N=2"`. An update that
-    /// does not replace all tasks ends with its [`TaskEffect`].
+    /// Returns the texts of [`describe_changes`](Self::describe_changes).
     pub fn list_changes(&self) -> Vec<String> {
-        let mut changes: Vec<_> = self.plan.steps.iter().filter_map(describe_change).collect();
+        self.describe_changes().into_iter().map(|change| change.text).collect()
+    }
+
+    /// Returns the lines of a plan: the objects that change, and what their tasks would lack.
+    pub fn describe_changes(&self) -> Vec<StackChange> {
+        let mut changes: Vec<_> =
+            self.plan.steps.iter().filter_map(StackChange::of_object).collect();
         if !changes.is_empty() {
-            changes.extend(self.needs.gaps.iter().map(|gap| gap.effect.clone()));
+            changes.extend(self.needs.gaps.iter().map(|gap| StackChange::of_note(&gap.effect)));
         }
-        changes.extend(self.needs.unanswered.iter().cloned());
+        changes.extend(self.needs.unanswered.iter().map(StackChange::of_note));
         changes
     }
 
@@ -187,12 +196,14 @@ impl Rollout {
         observer(RolloutEvent::Planned(self));
     }
 
-    /// Records the versions that are about to be replaced, for a rollback of the stack.
+    /// Records the versions that are about to be replaced, for a rollback of the stack, and where the new ones are from.
     ///
     /// # Errors
     /// [`ClusterError::Engine`], [`ClusterError::Store`].
     pub async fn record(&self, cancel: &CancellationToken) -> Result<(), ClusterError> {
         let Some(cluster) = &self.access.cluster else { return Ok(()) };
+        let checkout = self.deployment.options.checkout.as_deref();
+        Box::pin(record_stack(cluster, checkout, &self.plan, cancel)).await?;
         record_deployment(cluster, &self.access.manager, &self.plan, cancel).await
     }
 
@@ -310,24 +321,6 @@ impl Rollout {
 fn is_kept(service: &Service) -> bool {
     let state = service.update_status.as_ref().map(|update| &update.state);
     matches!(state, None | Some(UpdateState::None | UpdateState::Updating | UpdateState::Completed))
-}
-
-fn describe_change(step: &Step) -> Option<String> {
-    let verb = match &step.action {
-        Action::Create => "create",
-        // Resuming a paused update replaces working tasks, so the user must decide that.
-        Action::Update(changes) if changes.iter().all(|one| one.field == PAUSED) => return None,
-        Action::Update(changes) => {
-            let entries = changes.iter().flat_map(Change::entries);
-            let mut entries: Vec<_> = entries.map(|entry| entry.to_string()).collect();
-            let effect = Some(step.effect()).filter(|effect| *effect != TaskEffect::Replaces);
-            entries.extend(effect.map(|effect| effect.as_str().to_owned()));
-            return Some(format!("update {} {}: {}", step.kind, step.name, entries.join("; ")));
-        }
-        Action::Prune => "remove",
-        Action::Keep => return None,
-    };
-    Some(format!("{verb} {} {}", step.kind, step.name))
 }
 
 /// The replacement of a service's tasks, with another image if it has one.

@@ -143,6 +143,23 @@ impl Services {
         Ok(made)
     }
 
+    /// Returns the specification that [`update`](Self::update) would give a service, without looking up its image.
+    ///
+    /// # Errors
+    /// As [`update`](Self::update).
+    #[doc(hidden)]
+    pub async fn preview_update(
+        &self,
+        service: &Id,
+        update: &ServiceUpdate,
+        cancel: &CancellationToken,
+    ) -> Result<Value, ServiceError> {
+        let resolved = self.resolve(&update.options, &update.remove, cancel).await?;
+        let mut spec = self.fetch_raw(service, cancel).await?.spec;
+        update.apply(&mut spec, &resolved)?;
+        Ok(spec)
+    }
+
     /// Changes a service's JSON with `change`, which is called again if another client was faster.
     /// Keeps the service's registry credentials.
     ///

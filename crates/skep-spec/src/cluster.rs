@@ -6,6 +6,7 @@ mod nodes;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
+    sync::Arc,
 };
 
 use ipnet::Ipv4Net;
@@ -13,7 +14,7 @@ use skep_access::{
     ClusterRecord, MachineRecord, certificates::trust::MachineSelection,
     engine_versions::EngineVersions, error::conflict::Conflict,
 };
-use skep_deploy::deployment::Deployment;
+use skep_deploy::{deployment::Deployment, ownership::Checkout};
 use skep_machine::{DriverKind, DriverOptions, qemu};
 use skep_model::{ClusterName, MachineName, Mount, Port, Role, Size};
 use skep_pki::CaCertificate;
@@ -53,7 +54,7 @@ pub struct ClusterSpec {
     pub registry: Option<bool>,
     /// Images to load onto all machines: from this host's engine, or archives.
     pub images: Vec<String>,
-    /// The stacks, and no others. `None` keeps them.
+    /// The stacks, and no others of this project. `None` keeps them.
     pub stacks: Option<Vec<Project>>,
     /// The builds and other options of `stacks`, matched by name. Those without one have neither builds nor pins.
     pub deployments: Vec<Deployment>,
@@ -67,6 +68,14 @@ pub struct ClusterSpec {
     pub remove_failed: bool,
     /// A `known_hosts` file with the keys of existing hosts. Without one, a new host is trusted at first sight.
     pub known_hosts: Option<PathBuf>,
+    /// Whether deletions need the cluster's name from now on.
+    pub protects: Option<bool>,
+    /// The cluster file that it is from.
+    #[doc(hidden)]
+    pub checkout: Option<Arc<Checkout>>,
+    /// Whether a missing guest system is built, even if one could be downloaded.
+    #[doc(hidden)]
+    pub builds_guest_system: bool,
 }
 
 /// The nodes of a cluster.

@@ -5,12 +5,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use skep_access::{Cluster, store::owners::find_owner};
+use skep_deploy::ownership::list_source_files;
 use skep_model::{ClusterName, MachineName};
 use skep_service::stack::Rules;
 
 use crate::{
     discover::{find_compose_files, find_named, find_nearest, name_after},
     file::{Address, File, NAME},
+    origin::find_origin,
 };
 
 /// Returns the name of a cluster's own file.
@@ -27,6 +30,34 @@ pub fn find_environment(directory: &Path, cluster: &ClusterName) -> Option<PathB
     let text = skep_read::text(directory.join(&path), skep_read::limit::RECORD).unwrap_or_default();
     let is_own = File::name_in(&text).ok().flatten().is_none_or(|name| name == *cluster);
     (is_nearest && is_own).then_some(path)
+}
+
+/// Returns whether an existing cluster is from its own file, rather than from the `skep.toml` that is nearest to `directory`.
+/// Both can describe it: a project may keep the own file only for `--file`.
+pub fn is_from_own_file(cluster: &Cluster, directory: &Path) -> bool {
+    let home = cluster.home();
+    let record = cluster.record();
+    if record.of_file.is_some() {
+        return false;
+    }
+    let read = |path| skep_read::text(directory.join(path), skep_read::limit::RECORD).ok();
+    let named = find_nearest(directory).and_then(read).and_then(|text| File::name_in(&text).ok());
+    let Some(named) = named.filter(|name| name.as_ref().is_none_or(|name| *name == record.name))
+    else {
+        return true;
+    };
+    if let Ok(Some(origin)) = find_origin(home, &record.name) {
+        let is_own = origin.ends_with(name_environment(&record.name));
+        return is_own || named.is_none() && !origin.ends_with(NAME);
+    }
+    match list_source_files(cluster).unwrap_or_default().first() {
+        Some(file) => file != NAME,
+        // A release that knew own files would have recorded the origin, except in the store of a colleague.
+        None => {
+            find_owner(home, &record.name) != home.id()
+                || named.is_none() && record.stacks.is_empty()
+        }
+    }
 }
 
 /// Returns the text of a file for existing hosts, with the Compose files of an absolute directory. Files
@@ -85,6 +116,36 @@ mod tests {
     use skep_model::Role;
 
     use super::*;
+
+    #[test]
+    fn a_cluster_stays_with_the_file_that_it_is_from() {
+        use skep_access::{ClusterRecord, Home, Settings};
+        for (nearest, origin, expected) in [
+            ("name = 'prod'", None, false),
+            ("name = 'prod'", Some("skep.toml"), false),
+            ("name = 'prod'", Some("skep.prod.toml"), true),
+            ("name = 'dev'", None, true),
+            ("", Some("skep.toml"), false),
+            ("", Some("other.toml"), true),
+            ("", None, true),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            let home = Home::open(Settings::of_test(root.path())).unwrap();
+            let record = ClusterRecord::new("prod".parse().unwrap(), skep_machine::DriverKind::Ssh);
+            record.save(&home).unwrap();
+            fs::write(root.path().join(NAME), nearest).unwrap();
+            if let Some(origin) = origin {
+                crate::record_origin(
+                    &home,
+                    &record.name,
+                    &root.path().join("earlier").join(origin),
+                )
+                .unwrap();
+            }
+            let is_own = is_from_own_file(&Cluster::new(&home, record), root.path());
+            assert_eq!(is_own, expected, "{nearest}, from {origin:?}");
+        }
+    }
 
     #[test]
     fn a_file_for_hosts_has_their_variant_and_is_found_by_its_name() {

@@ -383,9 +383,18 @@ mod tests {
     #[test]
     fn the_schema_knows_every_key() {
         let schema = File::schema();
-        for key in
-            ["name", "ca-certificates", "node", "swarm", "stack", "protect", "known-hosts", "proxy"]
-        {
+        for key in [
+            "name",
+            "ca-certificates",
+            "node",
+            "swarm",
+            "stack",
+            "project",
+            "protect",
+            "confirm-risks",
+            "known-hosts",
+            "proxy",
+        ] {
             assert!(schema["properties"][key].is_object(), "{key} is not in {schema}");
         }
         assert_eq!(schema["additionalProperties"], false);

@@ -22,6 +22,7 @@ mod environment;
 pub mod file;
 mod load;
 mod origin;
+mod project;
 mod protection;
 mod user;
 
@@ -33,4 +34,9 @@ pub use self::{
     origin::{find_other_origin, record_origin},
     protection::{is_protected, record_protection},
     user::UserEnvironment,
+};
+#[doc(hidden)]
+pub use self::{
+    environment::is_from_own_file, origin::find_origin, project::add_project_keys,
+    protection::set_protection,
 };

@@ -1,5 +1,6 @@
 //! Converts a cluster file, with the files that it names, to a spec.
 
+mod checkout;
 mod credentials;
 mod proxy;
 
@@ -7,18 +8,22 @@ use std::{
     collections::BTreeMap,
     io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
-use skep_access::{ClusterError, ClusterRecord, Home, engine_versions::EngineVersions};
+use skep_access::{Cluster, ClusterError, ClusterRecord, Home, engine_versions::EngineVersions};
 use skep_context::Context;
 use skep_deploy::deployment::Deployment;
 use skep_machine::DriverKind;
 use skep_model::ClusterName;
 use skep_pki::{CaCertificate, CaCertificates, MAX_FILE, Purpose};
 use skep_read::limit;
-use skep_service::stack::{
-    ComposeFile, LoadOptions, Project, Rules, Unsupported, Variables, collect_variables,
-    config_with_options,
+use skep_service::{
+    routes::PROXY_STACK,
+    stack::{
+        ComposeFile, LoadOptions, Project, Rules, Unsupported, Variables, collect_variables,
+        config_with_options,
+    },
 };
 
 use crate::{
@@ -205,12 +210,29 @@ impl ClusterFile {
         let recorded = record.as_ref().map_or(&[][..], |record| &record.publish);
         let local = (!drivers.contains(&Some(DriverKind::Ssh)))
             .then_some(proxy::LocalPorts { of_file: &mut publish, recorded });
-        proxy::add_proxy(
-            self.production.proxy.as_ref(),
-            self.directory(),
-            &mut deployments,
-            local,
-        )?;
+        let mut checkout = self.read_checkout(context.cancel).await?;
+        checkout.source.uses_proxy =
+            self.production.proxy.is_some() || proxy::has_routes(&deployments);
+        let cluster = record.clone().map(|record| Cluster::new(home, record));
+        // Default settings must not replace those of another project.
+        let leaves_proxy = match cluster
+            .filter(|_| local.is_none() && self.production.proxy.is_none())
+        {
+            Some(cluster) if cluster.record().stacks.iter().any(|stack| stack == PROXY_STACK) => {
+                self.find_ownership(&cluster, &checkout, context.cancel)
+                    .await?
+                    .keeps_proxy_settings()
+            }
+            _ => false,
+        };
+        if checkout.source.uses_proxy && !leaves_proxy {
+            proxy::add_proxy(
+                self.production.proxy.as_ref(),
+                self.directory(),
+                &mut deployments,
+                local,
+            )?;
+        }
         let mut nodes =
             file.nodes_for(record.as_ref()).map_err(|error| refuse(error.to_string()))?;
         let mut scripts = BTreeMap::new();
@@ -224,7 +246,12 @@ impl ClusterFile {
             resolve_mounts(self.directory(), node.mounts.iter_mut().flatten())?;
             resolve_host(node, environment.home_directory, context).await?;
         }
+        checkout.source.machines = nodes.iter().map(|node| node.name.clone()).collect();
+        let checkout = Arc::new(checkout);
+        deployments.iter_mut().for_each(|one| one.options.checkout = Some(checkout.clone()));
         Ok(ClusterSpec {
+            protects: self.protects(),
+            checkout: Some(checkout),
             driver: file.driver,
             subnet: file.subnet,
             engine_versions: self.engine_versions.clone(),

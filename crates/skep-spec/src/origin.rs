@@ -9,7 +9,7 @@ use skep_access::{
 use skep_deploy::tree::resolve_links;
 use skep_model::ClusterName;
 
-fn locate(file: &Path) -> Result<PathBuf, ClusterError> {
+pub(crate) fn locate(file: &Path) -> Result<PathBuf, ClusterError> {
     Ok(resolve_links(&std::path::absolute(file).map_err(ClusterError::of_file("read", file))?))
 }
 
@@ -22,10 +22,18 @@ pub fn find_other_origin(
     cluster: &ClusterName,
     file: &Path,
 ) -> Result<Option<PathBuf>, ClusterError> {
-    let Some(origin) = marks::origin(home, cluster).get()? else { return Ok(None) };
-    let origin = resolve_links(origin.file.as_ref());
+    let Some(origin) = find_origin(home, cluster)? else { return Ok(None) };
     let file = locate(file)?;
     Ok((origin.is_file() && origin.parent() != file.parent()).then_some(origin))
+}
+
+/// Returns the cluster file that was last applied to a cluster from this store.
+///
+/// # Errors
+/// [`ClusterError::Store`].
+#[doc(hidden)]
+pub fn find_origin(home: &Home, cluster: &ClusterName) -> Result<Option<PathBuf>, ClusterError> {
+    Ok(marks::origin(home, cluster).get()?.map(|origin| resolve_links(origin.file.as_ref())))
 }
 
 /// Records that `file` has been applied to a cluster, if that exists.

@@ -24,9 +24,19 @@ pub async fn record_protection(
     file: &ClusterFile,
     context: skep_context::Context<'_>,
 ) -> Result<(), ClusterError> {
+    set_protection(home, cluster, file.protects(), context).await
+}
+
+/// As [`record_protection`], with the value of the key.
+#[doc(hidden)]
+pub async fn set_protection(
+    home: &Home,
+    cluster: &ClusterName,
+    protects: Option<bool>,
+    context: skep_context::Context<'_>,
+) -> Result<(), ClusterError> {
     let exists = home.layout().cluster(cluster).record().exists();
-    let Some(protects) =
-        file.protects().filter(|own| exists && *own != is_protected(home, cluster))
+    let Some(protects) = protects.filter(|own| exists && *own != is_protected(home, cluster))
     else {
         return Ok(());
     };

@@ -5,6 +5,7 @@
 //!   store.json                     the store's own id
 //!   certs/                         the store's CA and the client certificate it issued
 //!   os/                            built guest systems, by digest
+//!   namesakes/NUMBER/              a store for clusters whose names this one has already
 //!   snapshots/CLUSTER/NAME/        clusters as they were: a record, and the cluster's directory
 //!   clusters/NAME/
 //!     lock                         held by the one command that changes the cluster

@@ -12,6 +12,12 @@ use ratatui::{
     backend::Backend,
     crossterm::event::{self, Event, KeyEvent, KeyEventKind},
 };
+use skep_cluster::{
+    Cluster, ClusterError,
+    change::{Consent, submit_from_view},
+};
+use skep_context::Context;
+use skep_model::Events;
 use skep_view::{
     Change, Live, Seen,
     logs::{self, LogLine},
@@ -50,6 +56,15 @@ pub enum SessionEnd {
     Shell(Target),
 }
 
+/// What a change has to tell the user.
+#[derive(Debug, Default, PartialEq)]
+struct ChangeEnd {
+    /// An error or a question; empty after a success.
+    message: String,
+    /// The change, if it has not begun because of its warnings.
+    held: Option<Change>,
+}
+
 /// The state of a view: its selection, its open log, and the change in progress.
 #[derive(Debug)]
 pub struct Session {
@@ -59,8 +74,10 @@ pub struct Session {
     seen: Arc<Seen>,
     /// The change that needs a confirmation.
     proposed: Option<Change>,
-    /// The change in progress. Its result is an error message, or empty.
-    running: Option<JoinHandle<String>>,
+    /// The change whose warnings the user sees, and which another confirmation submits despite them.
+    warned: Option<Change>,
+    running: Option<JoinHandle<ChangeEnd>>,
+    cluster: Option<Cluster>,
     log: Option<FollowedLog>,
     /// Whether the session ends after the change in progress.
     is_quitting: bool,
@@ -75,11 +92,19 @@ impl Session {
             updates: live.subscribe(),
             seen: live.now(),
             proposed: None,
+            warned: None,
             running: None,
+            cluster: None,
             log: None,
             is_quitting: false,
             describe_error,
         }
+    }
+
+    /// Gives its changes the guards of the swarm's cluster: its lock, and the warnings about its data.
+    #[must_use]
+    pub fn with_cluster(self, cluster: Option<Cluster>) -> Self {
+        Self { cluster, ..self }
     }
 
     /// Shows a message in the last line until the next key. An empty one shows the keys.
@@ -121,14 +146,19 @@ impl Session {
                     None => return Ok(SessionEnd::Quit),
                 },
                 _ = self.updates.changed() => {}
-                error = wait_for_change(&mut self.running, self.describe_error) => {
-                    if !error.is_empty() {
-                        // The error replaces a question, which must not be confirmed unseen.
-                        (self.view.message, self.proposed, self.is_quitting) = (error, None, false);
-                    }
-                }
+                end = wait_for_change(&mut self.running, self.describe_error) => self.show_end(end),
                 line = next_line(&mut self.log) => self.append_log_line(line),
             }
+        }
+    }
+
+    fn show_end(&mut self, ChangeEnd { message, held }: ChangeEnd) {
+        if !message.is_empty() {
+            // The message replaces a question, which must not be confirmed unseen.
+            self.view.message = message;
+            self.proposed.clone_from(&held);
+            self.warned = held;
+            self.is_quitting = false;
         }
     }
 
@@ -141,19 +171,23 @@ impl Session {
     }
 
     fn apply_key(&mut self, key: KeyEvent, cancel: &CancellationToken) -> Option<SessionEnd> {
+        let warned = self.warned.take();
         match handle_key(key, &self.seen.picture, &mut self.view, &mut self.proposed) {
             Action::None => {}
             Action::Quit => self.is_quitting = true,
             Action::Interrupt => return Some(SessionEnd::Quit),
             Action::Shell(target) => return Some(SessionEnd::Shell(target)),
-            Action::Change(change) => self.start_change(change, cancel.clone()),
+            Action::Change(change) => {
+                let consent = Consent::default().confirmed(warned.as_ref() == Some(&change));
+                self.start_change(change, consent, cancel.clone());
+            }
             Action::Log(target) => self.log = target.and_then(|target| self.follow_log(target)),
         }
         None
     }
 
     /// Applies a change beside the view.
-    fn start_change(&mut self, change: Change, cancel: CancellationToken) {
+    fn start_change(&mut self, change: Change, consent: Consent, cancel: CancellationToken) {
         // One at a time, because their order matters.
         if self.running.is_some() {
             return self.set_message("the previous change is still in progress".into());
@@ -162,10 +196,25 @@ impl Session {
             return self.set_message("no manager is reachable".into());
         };
         let describe_error = self.describe_error;
+        let cluster = self.cluster.clone();
         self.running = Some(tokio::spawn(async move {
-            match change.make(&manager.engine, &cancel).await {
-                Ok(()) => String::new(),
-                Err(error) => describe_error(&error),
+            let events = Events::none();
+            let context = Context::new(&events, &cancel);
+            match Box::pin(submit_from_view(
+                &change,
+                &manager.engine,
+                cluster.as_ref(),
+                consent,
+                context,
+            ))
+            .await
+            {
+                Ok(()) => ChangeEnd::default(),
+                Err(ClusterError::Unconfirmed { warnings, .. }) => ChangeEnd {
+                    message: format!("Continue? [y/N] {}", warnings.join(". ")),
+                    held: Some(change),
+                },
+                Err(error) => ChangeEnd { message: describe_error(&error), held: None },
             }
         }));
     }
@@ -231,13 +280,13 @@ impl KeyReader {
 
 /// Waits for the result of the change in progress; forever if there is none.
 async fn wait_for_change(
-    running: &mut Option<JoinHandle<String>>,
+    running: &mut Option<JoinHandle<ChangeEnd>>,
     describe_error: DescribeError,
-) -> String {
+) -> ChangeEnd {
     let Some(task) = running else { return std::future::pending().await };
     let ended = task.await;
     *running = None;
-    ended.unwrap_or_else(|error| describe_error(&error))
+    ended.unwrap_or_else(|error| ChangeEnd { message: describe_error(&error), held: None })
 }
 
 /// A log that is followed until this value is dropped.
@@ -264,8 +313,12 @@ mod tests {
 
     #[tokio::test]
     async fn the_result_of_a_change_arrives_once() {
-        let mut applied = Some(tokio::spawn(async { "no such node".to_owned() }));
-        assert_eq!(wait_for_change(&mut applied, |error| error.to_string()).await, "no such node");
+        let mut applied =
+            Some(tokio::spawn(async { ChangeEnd { message: "no such node".into(), held: None } }));
+        assert_eq!(
+            wait_for_change(&mut applied, |error| error.to_string()).await.message,
+            "no such node"
+        );
         assert!(applied.is_none());
     }
 }

@@ -43,7 +43,8 @@ pub enum ChangeError {
 }
 
 impl Change {
-    /// Requests the change from a manager.
+    /// Requests the change from a manager, without the guards of a cluster. Those are in
+    /// `skep_cluster::change::submit_from_view`.
     ///
     /// # Errors
     /// [`ChangeError`], with the manager's message.

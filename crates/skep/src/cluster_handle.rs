@@ -101,7 +101,7 @@ impl ClusterHandle {
         Ok(self.open()?.manager(self.context().cancel).await?.0)
     }
 
-    /// The swarm, through a manager that responds.
+    /// The swarm, through a manager that responds. Its changes are direct: they take no lock, and pass no guard.
     ///
     /// # Errors
     /// [`ClusterError::NoManager`].
@@ -109,7 +109,8 @@ impl ClusterHandle {
         Ok(Swarm::new(&self.manager().await?))
     }
 
-    /// The swarm's services, through a manager that responds.
+    /// The swarm's services, through a manager that responds. Their changes are direct: they take no lock, pass no guard,
+    /// and update no route. [`SwarmServices`](change::SwarmServices) does all that.
     ///
     /// # Errors
     /// [`ClusterError::NoManager`].

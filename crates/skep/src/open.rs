@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use skep_cluster::{ClusterError, ClusterSpec, Home};
+use skep_cluster::{ClusterError, ClusterSpec, Home, hosts::find_store};
 use skep_context::Context;
 use skep_model::{ClusterName, Events};
 use tokio_util::sync::CancellationToken;
@@ -80,6 +80,16 @@ impl Skep {
         &self.home
     }
 
+    pub(crate) fn in_store(&self, home: Home) -> Self {
+        Self { home, ..self.clone() }
+    }
+
+    /// Returns the handle of a cluster in the store that has it.
+    fn find(&self, cluster: &str) -> Result<ClusterHandle, ClusterError> {
+        let home = find_store(&self.home, ClusterHandle::named(self, cluster)?.name())?;
+        ClusterHandle::named(&self.in_store(home), cluster)
+    }
+
     /// The context, for functions of the other crates.
     pub fn context(&self) -> Context<'_> {
         Context::new(&self.events, &self.cancel).within(self.timeout)
@@ -94,7 +104,7 @@ impl Skep {
         cluster: &str,
         spec: impl Into<ClusterSpec>,
     ) -> Result<ClusterHandle, ClusterError> {
-        let cluster = ClusterHandle::named(self, cluster)?;
+        let cluster = self.find(cluster)?;
         cluster.up(spec).await?;
         Ok(cluster)
     }
@@ -102,9 +112,10 @@ impl Skep {
     /// An existing cluster.
     ///
     /// # Errors
-    /// [`ClusterError::NoCluster`], [`ClusterError::Store`].
+    /// [`ClusterError::NoCluster`], [`ClusterError::Store`]; [`ClusterError::Guarded`] if the clusters of several projects
+    /// have that name.
     pub fn cluster(&self, cluster: &str) -> Result<ClusterHandle, ClusterError> {
-        let cluster = ClusterHandle::named(self, cluster)?;
+        let cluster = self.find(cluster)?;
         cluster.open().map(|_| cluster)
     }
 

@@ -2,7 +2,7 @@
 
 mod beside;
 pub(crate) mod browser;
-mod window;
+pub(crate) mod window;
 
 use std::collections::BTreeSet;
 

@@ -21,6 +21,7 @@ mod documented;
 mod exports;
 mod failing_services;
 mod faults;
+mod guards;
 mod hosts;
 mod images;
 mod installed;

@@ -1,26 +1,34 @@
 //! Runs `docs/production.md` on three hosts, with two users and an ACME server, and then their faults.
 
-use skep_tests::{Lab, hosts::Host, session::Session};
+use skep_tests::{Lab, hosts::Host, run, session::Session};
 
-use crate::developing::{self, BaseImage};
+use crate::{
+    developing::{self, BaseImage},
+    guards,
+};
 
 const PAGE: &str = include_str!("../../../docs/production.md");
 const PRELUDE: &str = include_str!("../../fixtures/sessions/production.sh");
+const BLOG: &str = include_str!("../../fixtures/sessions/blog.sh");
 const TEAM: &str = include_str!("../../fixtures/sessions/team.md");
+const READER: &str = include_str!("../../fixtures/sessions/team-reader.md");
+const PROJECTS: &str = include_str!("../../fixtures/sessions/projects.md");
 const HTTPS: &str = include_str!("../../fixtures/sessions/https.md");
 const PACKAGE: &str = include_str!("../../fixtures/sessions/newer-package.md");
 const UNCHANGED: &str = include_str!("../../fixtures/sessions/team-unchanged.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
 pub(crate) fn the_page_is_followed_with_two_stores() {
-    follow(&[]);
+    follow(guards::play_all);
 }
 
 pub(crate) fn faults_are_refused_or_survived() {
-    follow(&[HTTPS, PACKAGE, TEAM]);
+    follow(|_, as_ann| {
+        [HTTPS, PACKAGE, TEAM, PROJECTS].iter().for_each(|text| as_ann.follow(text));
+    });
 }
 
-fn follow(more: &[&str]) {
+fn follow(more: impl FnOnce(&Lab, &Session<'_>)) {
     let ann = Lab::with_machines("prod");
     let bob = ann.namesake();
     // The hosts get the label of a store, which any command creates.
@@ -31,7 +39,7 @@ fn follow(more: &[&str]) {
     let web2 = web1.beside(&ann);
     let web3 = web2.beside(&ann);
     let prelude = format!(
-        "HOSTS=({} {} {}) NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={}\n{PRELUDE}",
+        "HOSTS=({} {} {}) NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\n{PRELUDE}{BLOG}",
         web1.address,
         web2.address,
         web3.address,
@@ -42,6 +50,7 @@ fn follow(more: &[&str]) {
         ann.files().display(),
         bob.files().display(),
         bob.runtime().display(),
+        run::skep().with_file_name("examples/apply_file").display(),
     );
     let as_ann = Session::new(&ann, "shop", &prelude);
     let as_bob = Session::new(&bob, "shop", &prelude);
@@ -51,9 +60,10 @@ fn follow(more: &[&str]) {
     let (alone, together) = PAGE.split_at(PAGE.find("## Add a colleague").unwrap());
     as_ann.follow(alone);
     as_ann.follow("## Share\n```console\n$ share && list_identities >../before\n```");
+    as_ann.follow(READER);
     as_bob.follow(together);
     as_ann.follow(UNCHANGED);
-    more.iter().for_each(|text| as_ann.follow(text));
+    more(&ann, &as_ann);
     as_ann.follow(REMOVAL);
     drop((web3, web2, web1));
     ann.is_clean();

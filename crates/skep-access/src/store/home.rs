@@ -29,6 +29,9 @@ use crate::ClusterError;
 /// The end of a lock holder's description, for commands that only open ports.
 const OPENING: &str = ", opening published ports";
 
+/// The directory of the inner stores.
+const NAMESAKES: &str = "namesakes";
+
 /// The newest schema of `store.json` that this program supports.
 const SCHEMA: u64 = 1;
 
@@ -176,7 +179,9 @@ impl Home {
         Self { user, ..self }
     }
 
-    pub(crate) fn user(&self) -> &str {
+    /// Returns the name of [`with_user`](Self::with_user).
+    #[doc(hidden)]
+    pub fn user(&self) -> &str {
         &self.user
     }
 
@@ -217,6 +222,48 @@ impl Home {
     /// [`StoreError::Io`].
     pub fn clusters(&self) -> Result<Vec<ClusterName>, StoreError> {
         self.layout.cluster_names()
+    }
+
+    /// Returns this store and those in it. A store has one cluster of each name, so a second one of that name gets such an
+    /// inner store.
+    ///
+    /// # Errors
+    /// As [`Home::open`].
+    #[doc(hidden)]
+    pub fn list_stores(&self) -> Result<Vec<Self>, StoreError> {
+        let directory = self.layout.root().join(NAMESAKES);
+        let names = skep_store::file::names(&directory)?;
+        let roots = names.iter().filter(|name| name.parse::<usize>().is_ok());
+        let inner = roots.map(|name| self.open_at(directory.join(name)));
+        std::iter::once(Ok(self.clone())).chain(inner).collect()
+    }
+
+    /// Returns the first of [these stores](Self::list_stores) that has no cluster `name`, or creates one.
+    ///
+    /// # Errors
+    /// As [`Home::open`].
+    #[doc(hidden)]
+    pub fn open_vacant_store(&self, name: &ClusterName) -> Result<Self, StoreError> {
+        let mut store = self.clone();
+        let mut number = 1;
+        while store.has_cluster(name) {
+            number += 1;
+            store = self.open_at(self.layout.root().join(NAMESAKES).join(number.to_string()))?;
+        }
+        Ok(store)
+    }
+
+    /// Returns whether the store has a cluster, even a damaged one.
+    #[doc(hidden)]
+    pub fn has_cluster(&self, name: &ClusterName) -> bool {
+        let files = self.layout.cluster(name);
+        files.record().exists() || has_entries(&files.machines())
+    }
+
+    fn open_at(&self, root: PathBuf) -> Result<Self, StoreError> {
+        let Self { layout, settings, store, .. } =
+            Self::open(Settings { root, ..self.settings.clone() })?;
+        Ok(Self { layout, settings, store, ..self.clone() })
     }
 
     /// Returns the default cluster, if one was selected and still exists.

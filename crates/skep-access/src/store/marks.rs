@@ -18,6 +18,7 @@
 //! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
 //! | [`registry`] | the registry is being created or removed | `images::registry` |
 //! | [`restoration`] | the cluster was restored and has not run since | `snapshots` |
+//! | `sources` | the project, the commit and the person that each stack is from; it stays | `ownership` |
 //! | [`upgrade`] | the machine may be off or have its new system, and services may be held | `upgrade::node` |
 //!
 //! A [shared](crate::team) cluster has most of them on its hosts, too.
@@ -156,6 +157,13 @@ pub struct Deployed {
 /// The mark of a stack's last deployment.
 pub fn deployment(home: &Home, cluster: &ClusterName, stack: &str) -> Mark<Deployed> {
     Mark::at(home.layout().cluster(cluster).directory().join(format!("stack-{stack}.json")))
+}
+
+/// The mark of where a cluster's stacks are from. It is named like the mark of a stack, because releases that do not know it
+/// then still share the cluster.
+#[doc(hidden)]
+pub fn sources<T>(home: &Home, cluster: &ClusterName) -> Mark<T> {
+    Mark::at(home.layout().cluster(cluster).directory().join("stack-skep.sources.json"))
 }
 
 /// The place and the time of a backup.

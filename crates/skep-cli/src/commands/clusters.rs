@@ -17,7 +17,13 @@ use crate::{
 
 pub(super) async fn ls(context: &Context, listing: Listing) -> Result<(), Failure> {
     let home = context.home()?;
-    let all = everything(&home)?;
+    let outer = context.outer_home()?;
+    let mut all = everything(&outer)?;
+    for inner in outer.list_stores()?.iter().skip(1) {
+        let more = everything(inner)?;
+        all.clusters.extend(more.clusters);
+        all.damaged.extend(more.damaged);
+    }
     if listing.quiet {
         return print_lines(all.clusters.iter().map(|cluster| &cluster.record().name));
     }
@@ -49,7 +55,7 @@ async fn count_states(cluster: &Cluster) -> StateCounts {
 }
 
 pub(super) fn set_default(context: &Context, name: &ClusterName) -> Result<(), Failure> {
-    let home = context.home()?;
+    let home = context.outer_home()?;
     Cluster::open(&home, name)?;
     home.choose(name)?;
     context.say(&format!("Default cluster: {name}"));

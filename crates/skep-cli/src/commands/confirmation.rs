@@ -2,6 +2,9 @@
 
 use std::io::{self, IsTerminal as _, Write as _};
 
+use skep_cluster::change::{Consent, Question};
+use tokio::sync::{mpsc::unbounded_channel, oneshot};
+
 use super::print_text;
 use crate::{context::Context, failure::Failure, input, persona::Persona, visible};
 
@@ -46,4 +49,31 @@ pub(super) async fn confirm_plan(context: &Context, yes: bool) -> Result<(), Fai
         return Err(Failure::failed("not confirmed, nothing was changed"));
     }
     Ok(())
+}
+
+/// Runs `work` with a consent whose questions go to `ask`. Mere warnings need no answer. The error of `ask` declines the
+/// question, and replaces the result.
+pub(super) async fn with_questions<T>(
+    consent: Consent,
+    ask: impl AsyncFn(Question) -> Result<bool, Failure>,
+    work: impl AsyncFnOnce(Consent) -> T,
+) -> Result<T, Failure> {
+    let (sender, mut questions) = unbounded_channel();
+    let mut work = Box::pin(work(consent.asking(move |question: Question| {
+        let (answer, answered) = oneshot::channel();
+        let is_asked = question.is_required.then(|| sender.send((question, answer)).is_ok());
+        // A question without an answer is declined.
+        async move { is_asked.is_none() || answered.await.unwrap_or_default() }
+    })));
+    let mut asked = Ok(false);
+    loop {
+        tokio::select! {
+            ended = &mut work => return asked.map(|_| ended),
+            Some((question, answer)) = questions.recv() => {
+                asked = ask(question).await;
+                // The work is waiting for it.
+                let _ = answer.send(matches!(asked, Ok(true)));
+            }
+        }
+    }
 }

@@ -41,6 +41,7 @@ pub(super) async fn run(context: &Context, args: &view::Dashboard) -> Result<(),
     };
     let programs = cluster.as_ref().map(own_program).transpose()?;
     let has_plan = cluster.as_ref().is_some_and(super::file::is_about);
+    let own = cluster.clone();
     let reach = move |place: &NodePort, port| {
         // Machines and forwarded ports may have changed since the dashboard started.
         let open = |cluster: &Cluster| Cluster::open(cluster.home(), &cluster.record().name);
@@ -63,7 +64,7 @@ pub(super) async fn run(context: &Context, args: &view::Dashboard) -> Result<(),
         None => Dashboard::open(port, options).await,
         Some(file) => Dashboard::open_to_all(port, remote_access(file)?, options).await,
     };
-    let dashboard = opened.map_err(|error| cannot_listen(port, &error))?;
+    let dashboard = opened.map_err(|error| cannot_listen(port, &error))?.with_cluster(own);
     if let Some(address) = dashboard.address() {
         print_text(&format!("{address}\n"))?;
     }

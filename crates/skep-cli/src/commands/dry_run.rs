@@ -7,9 +7,10 @@ use skep_cluster::{
     change::Change,
     plan::{ActionPlan, Operation},
 };
-use skep_terminal::cluster::plan::render_steps;
+use skep_service::drain::DrainPlan;
+use skep_terminal::cluster::plan::{describe_interruptions, render_steps};
 
-use super::{interruptions, print_text};
+use super::print_text;
 use crate::{args::DryRun, context::Context, failure::Failure};
 
 /// Executes a change and returns its result, or shows its plan and returns `None`.
@@ -32,8 +33,18 @@ pub(super) async fn execute_and_print<T>(
     if dry.dry_run {
         return show(context, &change.plan().await?).map(|()| None);
     }
+    let (ended, changed) = submit_and_print(context, change, line).await?;
+    ended.map(Some).map_err(|error| Failure::partly(error, changed))
+}
+
+/// As [`execute_and_print`], for callers that word the error. Also returns the number of printed changes.
+pub(super) async fn submit_and_print<T>(
+    context: &Context,
+    change: Change<'_, T>,
+    line: impl Fn(&Operation, bool) -> Option<String> + Sync,
+) -> Result<(Result<T, ClusterError>, usize), Failure> {
     let progress = Mutex::new((0, Ok(())));
-    let executed = change.execute_with(|operation, has_changed| {
+    let submitted = change.submit_with(context.consent(), |operation, has_changed| {
         let Some(line) = line(operation, has_changed) else { return };
         let (changed, printed) = &mut *progress.lock().unwrap_or_else(PoisonError::into_inner);
         *changed += usize::from(has_changed);
@@ -41,10 +52,10 @@ pub(super) async fn execute_and_print<T>(
             *printed = print_text(&format!("{line}\n"));
         }
     });
-    let executed = executed.await;
+    let ended = Box::pin(submitted).await;
     let (changed, printed) = progress.into_inner().unwrap_or_else(PoisonError::into_inner);
-    let result = executed.map_err(|error| Failure::partly(error, changed))?;
-    printed.map(|()| Some(result))
+    printed.or_else(|failure| if ended.is_ok() { Err(failure) } else { Ok(()) })?;
+    Ok((ended, changed))
 }
 
 /// Returns the plans of changes that run one after the other, up to the first that would fail. That failure is only a
@@ -88,10 +99,17 @@ pub(super) fn show_all(context: &Context, plans: Vec<ActionPlan>) -> Result<(), 
 }
 
 pub(super) fn show(context: &Context, plan: &ActionPlan) -> Result<(), Failure> {
-    interruptions::warn(context, &plan.effects);
+    warn_of_interruptions(context, &plan.effects);
     let heading = plan.cluster.as_ref().map_or("Swarm".into(), |name| format!("Cluster {name}"));
     match &plan.steps[..] {
         [] => print_text(&format!("{heading}: no changes.\n")),
         steps => print_text(&format!("{heading}:\n{}", render_steps(steps))),
+    }
+}
+
+/// Warns of services that lose all running tasks briefly, or some permanently.
+pub(super) fn warn_of_interruptions(context: &Context, plan: &DrainPlan) {
+    for text in describe_interruptions(plan) {
+        context.events.warn("", text);
     }
 }

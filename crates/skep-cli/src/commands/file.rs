@@ -2,29 +2,30 @@
 
 mod init;
 
-use std::path::PathBuf;
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use skep_cluster::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home,
-    execute::{apply_with, build_and_preview, check_hosts},
-    file::{
-        ClusterFile, File, NAME, UserEnvironment, find_other_origin, record_origin,
-        record_protection,
-    },
-    images,
-    plan::{self, Preview},
-    recovery::{rebuild::rebuild, unfinished::is_unfinished},
+    change::{self, Change, Consent, FileOptions, Question},
+    execute::{Report, check_spec},
+    file::{ClusterFile, File, NAME, find_other_origin, name_environment},
+    plan::Preview,
+    recovery::unfinished::is_unfinished,
     rollout::RolloutEvent,
-    team,
     watch::Watcher,
 };
-use skep_model::ClusterName;
+use skep_machine::DriverKind;
+use skep_model::{ClusterName, Events, Reason};
 use skep_service::Services;
 use skep_terminal::cluster::plan::{render_preview, to_json};
 
 use super::{
-    confirmation::{ask_yes_no, no_answer_error},
-    hand_on, interruptions, machine_options, print_json_with, print_text,
+    confirmation::{ask_yes_no, no_answer_error, with_questions},
+    dry_run::warn_of_interruptions,
+    hand_on, machine_options, print_json_with, print_text,
     rollouts::Rollouts,
     stack::{
         report::{UpReport, without_known_notes},
@@ -36,7 +37,7 @@ use crate::{
     cluster_name::{
         cluster_here, default_cluster, find_file, find_file_above, is_of_file, work_on,
     },
-    context::{Context, check_chosen, protected_error, variable_path, variables},
+    context::{Context, check_chosen},
     failure::{Exit, Failure, is_permanent},
 };
 
@@ -73,15 +74,15 @@ impl SelectedFile {
         name
     }
 
-    /// Rejects another existing cluster, unless it was created from this file.
+    /// Rejects another existing cluster, unless it was created from this file, or the user has given the file.
     fn may_change(
         &self,
         context: &Context,
         home: &Home,
         name: &ClusterName,
     ) -> Result<(), Failure> {
-        let Some(of) = self.file.content().name.as_ref().filter(|of| !is_of_file(home, name, of))
-        else {
+        let of = self.file.content().name.as_ref().filter(|_| !self.is_typed);
+        let Some(of) = of.filter(|of| !is_of_file(home, name, of)) else {
             return Ok(());
         };
         if ClusterRecord::load(home, name)?.is_none() || is_unfinished(home, name) {
@@ -120,15 +121,17 @@ impl SelectedFile {
         })
     }
 
-    /// Warns if the cluster belongs to a file in another directory, and returns that.
+    /// Warns if the cluster belongs to a file in another directory.
     fn warn_of_origin(
         &self,
         context: &Context,
         home: &Home,
         name: &ClusterName,
-    ) -> Result<Option<PathBuf>, Failure> {
-        let origin = find_other_origin(home, name, self.file.path())?;
-        if let Some(origin) = &origin {
+    ) -> Result<(), Failure> {
+        // Hosts tell their cluster, and serve several projects.
+        let is_local = self.file.content().driver != Some(DriverKind::Ssh);
+        if let Some(origin) = find_other_origin(home, name, self.file.path())?.filter(|_| is_local)
+        {
             let text = format!(
                 "cluster {name} belongs to {}; for a cluster of its own, change `name` in {}",
                 origin.display(),
@@ -136,31 +139,7 @@ impl SelectedFile {
             );
             context.events.warn("", text);
         }
-        Ok(origin)
-    }
-
-    /// Refuses deletions in a cluster that this file or an earlier one protects, unless the command line names it.
-    fn check_protection(
-        &self,
-        context: &Context,
-        home: &Home,
-        name: &ClusterName,
-    ) -> Result<(), Failure> {
-        if self.file.protects() == Some(true) && context.global.typed_name() != Some(name) {
-            return Err(protected_error(name));
-        }
-        context.check_protection(home, name)
-    }
-
-    /// Records where the cluster's file is, and whether it protects the cluster.
-    async fn record_applied(
-        &self,
-        home: &Home,
-        name: &ClusterName,
-        operation: skep_context::Context<'_>,
-    ) -> Result<(), ClusterError> {
-        record_origin(home, name, self.file.path())?;
-        record_protection(home, name, &self.file, operation).await
+        Ok(())
     }
 
     /// A preview as text.
@@ -168,31 +147,84 @@ impl SelectedFile {
         render_preview(preview, &format!(" with {}", self.file.path().display()))
     }
 
-    /// As [`load_with_environment`], without the harmless notes that the user has seen before the first deployment.
-    async fn load_spec(
+    /// The change to this file.
+    fn to_change<'a>(
+        &'a self,
+        context: &'a Context,
+        home: &Home,
+        name: &ClusterName,
+        mut options: FileOptions<'a>,
+        timeout: Duration,
+    ) -> Change<'a, Option<Report>> {
+        options.is_attached = true;
+        options.is_exception = self.is_typed && self.file.path().ends_with(name_environment(name));
+        change::apply_file(
+            home,
+            name,
+            &self.file,
+            context.user(),
+            options,
+            context.operation().within(timeout),
+        )
+    }
+
+    /// Returns the plan of `skep plan` and `skep up --dry-run`, and shows its warnings.
+    async fn preview(
+        &self,
+        context: &Context,
+        change: Change<'_, Option<Report>>,
+    ) -> Result<Preview, Failure> {
+        let plan = change.plan().await?;
+        let preview = plan.preview.ok_or_else(|| Failure::failed("the file has no plan"))?;
+        preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
+        warn_of_interruptions(context, &plan.effects);
+        Ok(preview)
+    }
+
+    /// Returns what the command line says: `--yes` only counts for the file's own cluster.
+    fn to_consent(&self, context: &Context, home: &Home, name: &ClusterName, yes: bool) -> Consent {
+        let is_confirmed = yes
+            && self.confirms(context, home, name)
+            && self.check_chosen(context, home, name).is_ok();
+        context.consent().confirmed(is_confirmed)
+    }
+
+    fn check_chosen(
         &self,
         context: &Context,
         home: &Home,
         name: &ClusterName,
-    ) -> Result<ClusterSpec, Failure> {
-        let events = without_known_notes(&context.events, home, name, &self.file);
-        let operation = skep_context::Context::new(&events, &context.cancel);
-        load_with_environment(&self.file, home, name, operation).await
+    ) -> Result<(), Failure> {
+        if self.is_typed || context.global.name.is_some() {
+            Ok(())
+        } else {
+            check_chosen(home, name)
+        }
     }
-}
 
-/// The desired state of the cluster `name`, with the content of referenced files.
-pub(super) async fn load_with_environment(
-    file: &ClusterFile,
-    home: &Home,
-    name: &ClusterName,
-    operation: skep_context::Context<'_>,
-) -> Result<ClusterSpec, Failure> {
-    let variables = variables();
-    let home_directory = variable_path("HOME");
-    let environment =
-        UserEnvironment { variables: &variables, home_directory: home_directory.as_deref() };
-    Ok(Box::pin(file.to_spec(home, name, environment, operation)).await?)
+    /// Asks whether a plan may run. `yes` is the flag, which has not been enough.
+    async fn ask(
+        &self,
+        context: &Context,
+        name: &ClusterName,
+        yes: bool,
+        question: Question,
+    ) -> Result<bool, Failure> {
+        let shown = match &question.preview {
+            Some(preview) => self.render_preview(preview),
+            None => question.risks.iter().map(|risk| format!("! {risk}\n")).collect(),
+        };
+        if question.preview.is_some_and(|preview| preview.plan.loses()) {
+            self.check_chosen(context, &context.home()?, name)?;
+        }
+        match ask_yes_no(context, &format!("{shown}Apply these changes to cluster {name}? [y/N] "))
+            .await?
+        {
+            Some(answer) => Ok(answer),
+            None if yes => Err(self.not_named(name)),
+            None => Err(no_answer_error("changed", "--yes")),
+        }
+    }
 }
 
 /// Whether the current directory has a cluster file.
@@ -211,7 +243,7 @@ pub(super) fn open_with_file(
     let Some(found) = SelectedFile::find(which)? else { return Ok((context.cluster()?, None)) };
     let home = context.home()?;
     let name = found.cluster(context, &home);
-    let is_its_file = found.is_typed || found.may_change(context, &home, &name).is_ok();
+    let is_its_file = found.may_change(context, &home, &name).is_ok();
     let cluster = if found.is_typed { Cluster::open(&home, &name)? } else { context.cluster()? };
     let file = (is_its_file && cluster.record().name == name).then_some(found.file);
     Ok((cluster, file))
@@ -242,13 +274,9 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
             let home = context.home()?;
             let name = found.cluster(context, &home);
             let spec =
-                load_with_environment(&found.file, &home, &name, context.operation()).await?;
-            images::open(&home, &spec.images, context.operation()).await?;
-            check_hosts(&home, &name, &spec, context.operation()).await?;
-            // Scripts may create any path.
-            if spec.has_unmounted_binds() && spec.scripts.is_empty() {
-                plan::preview(&home, &name, &spec, context.operation()).await?;
-            }
+                Box::pin(found.file.to_spec(&home, &name, context.user(), context.operation()))
+                    .await?;
+            check_spec(&home, &name, &spec, context.operation()).await?;
             context.say(&format!("{} is valid.", found.file.path().display()));
             Ok(())
         }
@@ -261,11 +289,19 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     let found = SelectedFile::require(&args.which)?;
     let home = context.home()?;
     let name = found.cluster(context, &home);
+    context.check_unambiguous(&name)?;
     found.warn_of_origin(context, &home, &name)?;
-    let spec = found.load_spec(context, &home, &name).await?;
-    let preview = plan::preview(&home, &name, &spec, context.operation()).await?;
-    preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
-    interruptions::warn_of_removals(context, &home, &preview.plan).await?;
+    let notes = without_known_notes(&context.events, &home, &name, &found.file);
+    let mut options = FileOptions::default();
+    options.notes = Some(&notes);
+    let change = found.to_change(context, &home, &name, options, context.operation().timeout);
+    let preview = found.preview(context, change).await?;
+    let of_name = found.may_change(context, &home, &name).err().map(|failure| failure.message);
+    if let Some(Reason { text, advice }) = of_name.or_else(|| preview.refusal.clone()) {
+        context
+            .events
+            .warn("", Reason { text: format!("`skep up` refuses this plan: {text}"), advice });
+    }
     match args.format {
         Format::Json => print_json_with(to_json(&preview))?,
         Format::Table => print_text(&found.render_preview(&preview))?,
@@ -320,6 +356,8 @@ pub(super) struct Watched {
     pub(super) files: Watcher,
     /// Known once the files were valid.
     pub(super) cluster: Option<ClusterName>,
+    /// That of the last complete `up`.
+    pub(super) consent: Consent,
 }
 
 /// As [`up`], and watches the files from before they are built.
@@ -341,9 +379,8 @@ async fn apply_file(
     found.file = found.file.with_all_builds(args.build).with_watch_rules(args.watch);
     let home = context.home()?;
     let name = found.cluster(context, &home);
-    if args.which.file.is_none() {
-        found.may_change(context, &home, &name)?;
-    }
+    context.check_unambiguous(&name)?;
+    found.may_change(context, &home, &name)?;
     if let Some(flag) = conflicting_flag(args) {
         return Err(Failure::usage(format!(
             "{flag} conflicts with {}",
@@ -351,102 +388,146 @@ async fn apply_file(
         ))
         .with_fix("set it in the file, or run the command in another directory"));
     }
-    let origin = found.warn_of_origin(context, &home, &name)?;
-    let operation = context.operation().within(args.timeout);
-    // Before the plan, so that it starts from what a colleague has just deployed.
-    let _shared =
-        if args.dry_run { None } else { team::lock_hosts(&home, &name, operation).await? };
-    let mut spec = found.load_spec(context, &home, &name).await?;
-    if let Some(watched) = watched {
-        watched.files.follow(&spec.deployments, &found.file.list_files())?;
-        watched.cluster = Some(name.clone());
-    }
-    let has_builds = spec.deployments.iter().any(|one| !one.workflow().builds.is_empty());
-    let home = if args.build && !has_builds { home.with_build() } else { home };
+    found.warn_of_origin(context, &home, &name)?;
+    let consent = found.to_consent(context, &home, &name, args.yes);
+    let up = FileUp::new(context, args, &found, (&home, &name), watched)?;
+    if args.dry_run { Box::pin(up.preview()).await } else { Box::pin(up.submit(consent)).await }
+}
 
-    let stacks: Vec<_> = found.file.content().stack.keys().map(String::as_str).collect();
-    (spec.replace_swarm, spec.remove_failed) = (args.new_swarm, !args.keep_failed);
-    spec.qemu = machine_options::to_spec(&args.machines)?.qemu;
-    let before = ClusterRecord::load(&home, &name).ok().flatten();
-    let before_is_lost = before.is_none();
-    // An interrupted copy can lack only its own CA, which is not a step of the plan.
-    let shares_secrets = before.as_ref().is_some_and(|record| record.shares_secrets);
-    // Without a driver in the file, the driver of a new cluster is only known afterwards.
-    let driver = spec.driver.or(before.map(|record| record.driver));
-    if let Some(driver) = driver {
-        machine_options::warn_of_ignored(context, driver, &args.machines);
+/// One `skep up` with a file: its flags, and what it shows meanwhile.
+struct FileUp<'a> {
+    context: &'a Context,
+    args: &'a args::Up,
+    found: &'a SelectedFile,
+    home: &'a Home,
+    name: &'a ClusterName,
+    /// The desired state that the flags describe.
+    of_flags: ClusterSpec,
+    before: Option<ClusterRecord>,
+    notes: Events,
+    watched: Mutex<Option<&'a mut Watched>>,
+}
+
+impl<'a> FileUp<'a> {
+    fn new(
+        context: &'a Context,
+        args: &'a args::Up,
+        found: &'a SelectedFile,
+        (home, name): (&'a Home, &'a ClusterName),
+        watched: Option<&'a mut Watched>,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            context,
+            args,
+            found,
+            home,
+            name,
+            of_flags: machine_options::to_spec(&args.machines)?,
+            before: ClusterRecord::load(home, name).ok().flatten(),
+            notes: without_known_notes(&context.events, home, name, &found.file),
+            watched: Mutex::new(watched),
+        })
     }
-    // A rebuilt record may have machines that a file without nodes keeps.
-    if !args.dry_run {
-        rebuild(&home, &name, operation).await?;
+
+    /// Without a driver in the file, the driver of a new cluster is only known afterwards.
+    fn known_driver(&self) -> Option<DriverKind> {
+        self.found.file.content().driver.or(self.before.as_ref().map(|record| record.driver))
     }
-    if before_is_lost && found.file.content().node.is_empty() {
-        spec.nodes = found.load_spec(context, &home, &name).await?.nodes;
-    }
-    let mut report = UpReport::begin(context, before_is_lost);
-    let preview = match args.dry_run {
-        true => plan::preview(&home, &name, &spec, operation).await?,
-        false => Box::pin(build_and_preview(&home, &name, &spec, operation)).await?,
-    };
-    interruptions::warn_of_removals(context, &home, &preview.plan).await?;
-    if args.dry_run {
-        preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
-    }
-    if args.dry_run || (preview.is_empty() && !shares_secrets) {
-        print_text(&found.render_preview(&preview))?;
-        if !args.dry_run {
-            found.record_applied(&home, &name, operation).await?;
-            say_urls(context, &Cluster::open(&home, &name)?, &stacks).await;
+
+    fn adjust(&self, spec: &mut ClusterSpec) -> Result<(), ClusterError> {
+        if let Some(watched) = lock(&self.watched).as_mut() {
+            watched.files.follow(&spec.deployments, &self.found.file.list_files())?;
+            watched.cluster = Some(self.name.clone());
         }
-        return Ok(());
-    }
-    let plan = &preview.plan;
-    if plan.loses() && !found.is_typed && context.global.name.is_none() {
-        check_chosen(&home, &name)?;
-    }
-    if plan.loses() || plan.removes_services() {
-        found.check_protection(context, &home, &name)?;
-    }
-    let is_confirmed = args.yes && found.confirms(context, &home, &name);
-    let takes_over = origin.is_some() && plan.removes_services();
-    if (plan.loses() || takes_over) && !is_confirmed {
-        let question = format!(
-            "{}Apply these changes to cluster {name}? [y/N] ",
-            found.render_preview(&preview)
-        );
-        match ask_yes_no(context, &question).await? {
-            Some(true) => {}
-            Some(false) => return Ok(()),
-            None if args.yes => return Err(found.not_named(&name)),
-            None => return Err(no_answer_error("changed", "--yes")),
+        spec.builds_guest_system =
+            self.args.build && spec.deployments.iter().all(|one| one.workflow().builds.is_empty());
+        spec.replace_swarm = self.args.new_swarm;
+        spec.remove_failed = !self.args.keep_failed;
+        spec.qemu = self.of_flags.qemu.clone();
+        if let Some(driver) = self.known_driver() {
+            machine_options::warn_of_ignored(self.context, driver, &self.args.machines);
         }
-        let now = plan::plan(&home, &name, &spec, operation).await?;
-        if now != *plan {
-            return Err(Failure::preflight(format!(
-                "cluster {name} changed after the plan was shown; nothing was done"
-            ))
-            .with_fix("preview the changes again with `skep plan`"));
+        Ok(())
+    }
+
+    async fn preview(&self) -> Result<(), Failure> {
+        let adjust = |spec: &mut _| self.adjust(spec);
+        let mut options = FileOptions::default();
+        options.adjust = &adjust;
+        options.notes = Some(&self.notes);
+        let change =
+            self.found.to_change(self.context, self.home, self.name, options, self.args.timeout);
+        let preview = self.found.preview(self.context, change).await?;
+        print_text(&self.found.render_preview(&preview))?;
+        let Some(Reason { text, advice }) = preview.refusal else { return Ok(()) };
+        Err(Failure { fix: advice.map(|advice| *advice), ..Failure::preflight(text) })
+    }
+
+    async fn submit(&self, consent: Consent) -> Result<(), Failure> {
+        let Self { context, args, found, home, name, .. } = *self;
+        lock(&self.watched).iter_mut().for_each(|watched| watched.consent = consent.clone());
+        let report = Mutex::new(UpReport::begin(context, self.before.is_none()));
+        let rollouts = Rollouts::default();
+        let adjust = |spec: &mut _| self.adjust(spec);
+        let on_plan = |preview: &Preview| {
+            warn_of_interruptions(context, &preview.effects);
+            lock(&report).note_plan(preview);
+        };
+        let on_rollout = |event: RolloutEvent<'_>| {
+            rollouts.note(event);
+            lock(&report).note_rollout(event);
+        };
+        let mut options = FileOptions::default();
+        options.adjust = &adjust;
+        options.notes = Some(&self.notes);
+        options.on_plan = &on_plan;
+        options.on_rollout = &on_rollout;
+        let change = found.to_change(context, home, name, options, args.timeout);
+        let ask = async |question| found.ask(context, name, args.yes, question).await;
+        let ended =
+            with_questions(consent, ask, async |consent| change.submit(consent).await).await?;
+        let report = report.into_inner().unwrap_or_else(PoisonError::into_inner);
+        match ended {
+            Ok(applied) => self.finish(applied.map(|_| report)).await,
+            Err(ClusterError::Unconfirmed { .. }) => Ok(()),
+            Err(error) if report.has_plan() => {
+                Err(not_applied(context, home, name, &rollouts, error).await)
+            }
+            Err(error) => Err(error.into()),
         }
     }
-    let rollouts = Rollouts::default();
-    report.note_plan(&preview);
-    let observe = |event: RolloutEvent<'_>| {
-        rollouts.note(event);
-        report.note_rollout(event);
-    };
-    let applied = apply_with(&home, &name, &spec, plan, &observe, operation).await;
-    let recorded = found.record_applied(&home, &name, operation).await;
-    if let Err(error) = applied {
-        return Err(not_applied(context, &home, &name, &rollouts, error).await);
+
+    /// Says that the cluster matches the file. There is no `report` if it has matched before.
+    async fn finish(&self, report: Option<UpReport<'_>>) -> Result<(), Failure> {
+        let cluster = Cluster::open(self.home, self.name)?;
+        let file = &self.found.file;
+        if self.known_driver().is_none() {
+            machine_options::warn_of_ignored(
+                self.context,
+                cluster.record().driver,
+                &self.args.machines,
+            );
+        }
+        match report {
+            Some(report) => report.finish(&cluster, file.path()),
+            None => print_text(&format!(
+                "Cluster {} is up to date with {}.\n",
+                self.name,
+                file.path().display()
+            ))?,
+        }
+        say_urls(
+            self.context,
+            &cluster,
+            &Vec::from_iter(file.content().stack.keys().map(String::as_str)),
+        )
+        .await;
+        Ok(())
     }
-    recorded?;
-    let cluster = Cluster::open(&home, &name)?;
-    if driver.is_none() {
-        machine_options::warn_of_ignored(context, cluster.record().driver, &args.machines);
-    }
-    report.finish(&cluster, found.file.path());
-    say_urls(context, &cluster, &stacks).await;
-    Ok(())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The error if a plan was not fully applied. Says whether the same command resumes it.

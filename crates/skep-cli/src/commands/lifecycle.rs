@@ -1,22 +1,26 @@
 //! `skep up`, `skep down`.
 
+use std::io::{self, IsTerminal as _};
+
 use skep_cluster::{
-    Cluster, ClusterError, ClusterRecord, Home, change, create_from_snapshot,
+    Cluster, ClusterError, ClusterRecord, Home,
+    change::{self, Consent},
+    create_from_snapshot,
     execute::{Report, SwarmConflict, up as bring_up},
     machines::down::Removed,
     plan::{Operation, preview},
     snapshots,
     spec::Certificates,
 };
+use skep_machine::DriverKind;
 use skep_model::{ClusterName, Role};
 use skep_pki::Purpose;
-use skep_service::Services;
-use skep_swarm::{Swarm, SwarmError, quorum};
+use skep_swarm::{SwarmError, quorum};
 use skep_terminal::cluster::plan::render_plan;
 
 use super::{
-    confirmation::may_go, dry_run, interruptions, machine_options, plural_suffix, print_lines,
-    print_text,
+    confirmation::{may_go, with_questions},
+    dry_run, machine_options, plural_suffix, print_lines, print_text,
 };
 use crate::{
     args::{Down, Up},
@@ -137,29 +141,51 @@ fn down_question(home: &Home, name: &ClusterName, args: &Down) -> Option<String>
     let machines = machines.join(", ");
     Some(if args.keep_machines {
         format!("Remove the swarm of cluster {name} and all tasks on {machines}? [y/N] ")
+    } else if record.driver == DriverKind::Ssh {
+        format!("Remove cluster {name}, and release its hosts: {machines}? [y/N] ")
     } else {
         format!("Delete cluster {name} with its machines and their data: {machines}? [y/N] ")
     })
 }
 
+/// Submits a removal, after the `question` unless the command has `--yes`. Returns `None` if the user has declined.
+async fn submit_removal<T>(
+    context: &Context,
+    args: &Down,
+    question: Option<String>,
+    submit: impl AsyncFnOnce(Consent) -> Result<T, ClusterError>,
+) -> Result<Result<Option<T>, ClusterError>, Failure> {
+    let consent =
+        context.consent().confirmed(args.yes || question.is_none() || !io::stdin().is_terminal());
+    let ask = async |_| may_go(context, question.as_deref().unwrap_or_default()).await;
+    Ok(match with_questions(consent, ask, submit).await? {
+        Err(ClusterError::Unconfirmed { .. }) => Ok(None),
+        ended => ended.map(Some),
+    })
+}
+
 /// Removes every service, and nothing else.
 async fn remove_services(context: &Context, args: &Down) -> Result<(), Failure> {
-    let services = Services::new(&context.manager().await?);
-    let all = services.list(&context.cancel).await?;
-    interruptions::warn_of_removed_services(context, &services, |_| true).await;
+    let services = context.services().await?;
+    let all = services.client().list(&context.cancel).await?;
+    let removal = services.remove(&Vec::from_iter(&all), context.operation());
     if !args.yes && !args.dry.dry_run && !all.is_empty() {
+        // The plan warns of data before the question.
+        removal.plan().await?;
         let names: Vec<_> = all.iter().map(|service| service.spec.name.as_str()).collect();
         let whose = match &context.global.engine {
             Some(engine) => format!("the swarm of {engine}"),
             None => format!("cluster {}", context.cluster_name(&context.home()?)?),
         };
-        let question = format!("Remove all services of {whose}: {}? [y/N] ", names.join(", "));
-        if !may_go(context, &question).await? {
+        if !may_go(
+            context,
+            &format!("Remove all services of {whose}: {}? [y/N] ", names.join(", ")),
+        )
+        .await?
+        {
             return Ok(());
         }
     }
-    let removal =
-        change::remove_services(&Swarm::new(services.engine()), &all, context.operation());
     let line = |operation: &Operation, _| match operation {
         Operation::RemoveService { name, .. } => Some(name.clone()),
         _ => None,
@@ -173,70 +199,82 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
     }
     let home = context.home()?;
     let name = context.cluster_name(&home)?;
-    let dissolve = change::dissolve(&home, &name, context.operation());
-    let down = change::down(&home, &name, context.operation());
-    if let Some(cluster) = Cluster::open(&home, &name).ok().filter(|_| !args.keep_machines) {
-        let machines: Vec<_> =
-            cluster.record().machines.iter().map(|machine| machine.name.clone()).collect();
-        interruptions::warn_of_volumes(context, &cluster, &machines).await;
-    }
-    if args.dry.dry_run {
-        if !home.clusters()?.contains(&name) {
-            return print_lines([nothing_to_remove(&home, &name)]);
-        }
-        let plan = if args.keep_machines { dissolve.plan().await } else { down.plan().await };
-        return dry_run::show(context, &plan?);
-    }
-    if !args.yes && !args.keep_machines {
-        // Machines that are created after the question are then not deleted. A damaged record has no plan.
-        let _ = down.plan().await;
-    } else if !args.yes {
-        // The plan warns of data before the question, and the execution repeats its error.
-        let _ = dissolve.plan().await;
-    }
-    if let Some(question) = down_question(&home, &name, args).filter(|_| !args.yes)
-        && !may_go(context, &question).await?
-    {
-        return Ok(());
+    if args.dry.dry_run && !home.clusters()?.contains(&name) {
+        return print_lines([nothing_to_remove(&home, &name)]);
     }
     if args.keep_machines {
-        let count = dissolve.execute().await?;
-        let option = name_option(&name);
-        context.say(&format!(
-            "Removed the swarm of cluster {name}; its {count} machine{} remain{}.\nCreate a new \
-             one:   skep up{option}\nDelete the cluster: skep down{option}",
-            plural_suffix(count),
-            if count == 1 { "s" } else { "" },
-        ));
-        return Ok(());
+        return remove_swarm(context, args, &home, &name).await;
     }
-    let removed = down.execute().await.map_err(|error| {
-        let cancelled = error.is_cancelled();
-        let failure = Failure::from(error);
-        if cancelled {
-            failure.with_fix(format!("resume with `skep down{}`", name_option(&name)))
-        } else {
-            failure
+    let down = change::down(&home, &name, context.operation());
+    if args.dry.dry_run {
+        return dry_run::show(context, &down.plan().await?);
+    }
+    let has_hosts =
+        Cluster::open(&home, &name).is_ok_and(|one| one.record().driver == DriverKind::Ssh);
+    let question = down_question(&home, &name, args);
+    match submit_removal(context, args, question, async |consent| down.submit(consent).await)
+        .await?
+    {
+        Ok(None) => {}
+        Ok(Some(Removed::Nothing)) => context.say(&nothing_to_remove(&home, &name)),
+        Ok(Some(Removed::Machines(count))) if has_hosts => {
+            context.say(&describe_release(&name, count));
         }
-    })?;
-    context.say(&match removed {
-        Removed::Nothing => nothing_to_remove(&home, &name),
-        Removed::Machines(count) => {
-            let mut text =
-                format!("Deleted cluster {name}: {count} machine{} removed.", plural_suffix(count));
-            let kept = snapshots::list(&home, &name).unwrap_or_default();
-            let names: Vec<_> = kept.iter().map(|snapshot| snapshot.name.as_str()).collect();
-            if !names.is_empty() {
-                let (names, option) = (names.join(" "), name_option(&name));
-                text.push_str(&format!(
-                    "\nRemaining snapshots: {names}\nRestore one:         skep snapshot \
-                     restore{option} NAME\nRemove them:         skep snapshot rm{option} {names}"
-                ));
-            }
-            text
+        Ok(Some(Removed::Machines(count))) => context.say(&describe_deletion(&home, &name, count)),
+        Err(error) if error.is_cancelled() => {
+            return Err(Failure::from(error)
+                .with_fix(format!("resume with `skep down{}`", name_option(&name))));
         }
-    });
+        Err(error) => return Err(error.into()),
+    }
     Ok(())
+}
+
+async fn remove_swarm(
+    context: &Context,
+    args: &Down,
+    home: &Home,
+    name: &ClusterName,
+) -> Result<(), Failure> {
+    let dissolve = change::dissolve(home, name, context.operation());
+    if args.dry.dry_run {
+        return dry_run::show(context, &dissolve.plan().await?);
+    }
+    let question = down_question(home, name, args);
+    let submit = async |consent| dissolve.submit(consent).await;
+    let Some(count) = submit_removal(context, args, question, submit).await?? else {
+        return Ok(());
+    };
+    let option = name_option(name);
+    context.say(&format!(
+        "Removed the swarm of cluster {name}; its {count} machine{} remain{}.\nCreate a new \
+         one:   skep up{option}\nDelete the cluster: skep down{option}",
+        plural_suffix(count),
+        if count == 1 { "s" } else { "" },
+    ));
+    Ok(())
+}
+
+fn describe_release(name: &ClusterName, count: usize) -> String {
+    format!(
+        "Released the {count} host{} of cluster {name}. The swarm is still online, with its services, secrets and \
+         volumes.\nTo end it, run `docker swarm leave --force` on each host.",
+        plural_suffix(count)
+    )
+}
+
+fn describe_deletion(home: &Home, name: &ClusterName, count: usize) -> String {
+    let text = format!("Deleted cluster {name}: {count} machine{} removed.", plural_suffix(count));
+    let kept = snapshots::list(home, name).unwrap_or_default();
+    if kept.is_empty() {
+        return text;
+    }
+    let names = Vec::from_iter(kept.iter().map(|snapshot| snapshot.name.as_str())).join(" ");
+    let option = name_option(name);
+    format!(
+        "{text}\nRemaining snapshots: {names}\nRestore one:         skep snapshot \
+         restore{option} NAME\nRemove them:         skep snapshot rm{option} {names}"
+    )
 }
 
 /// The cluster does not exist. This may be a typo, but scripts also delete clusters that may not

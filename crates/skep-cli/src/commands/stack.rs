@@ -7,22 +7,20 @@ use std::{
     collections::BTreeMap,
     io::{self, Write as _},
     path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering},
 };
 
-use skep_cluster::{Cluster, deployment::plan_rollback, file::ClusterFile};
+use skep_cluster::{Cluster, change::StackRemoval, file::ClusterFile, rollout::RolloutEvent};
 use skep_model::natural;
 use skep_read::limit;
 use skep_service::{
-    Kind, Services,
+    Services,
     stack::{self, ComposeFile, NAMESPACE_LABEL, Stacks, Unsupported, Variables, check_name},
 };
 
 use super::{
-    hand_on,
-    interruptions::{is_of_stacks, warn_of_new_tasks, warn_of_removed_services},
-    print_lines, print_list, print_text, routes,
+    hand_on, print_lines, print_list, print_text,
     service::{logs, view, watch},
-    team::lock_cluster,
 };
 use crate::{
     args::{
@@ -174,36 +172,27 @@ async fn roll_back(
     dry: DryRun,
     wait: &Wait,
 ) -> Result<(), Failure> {
-    let _lock = if dry.dry_run { None } else { lock_cluster(context).await? };
-    let services = Services::new(&context.manager().await?);
-    let due =
-        plan_rollback(context.own_cluster()?.as_ref(), services.engine(), stack, &context.cancel)
-            .await?;
-    if due.is_empty() {
-        let text = format!(
-            "the last deployment of {stack} has updated no service, or they have changed since"
-        );
-        return Err(Failure::preflight(text)
-            .with_fix("`skep service rollback SERVICE` undoes the last change of one"));
+    let services = context.services().await?;
+    let rollback =
+        services.roll_back_stack(stack, wait.into(), context.operation().within(wait.timeout));
+    let count = if dry.dry_run {
+        let steps = rollback.plan().await?.steps;
+        print_lines(steps.iter().map(|(step, _)| step))?;
+        steps.len()
+    } else {
+        watch::submit_rollback(context, services.client(), rollback, |name| {
+            format!("Rolling back service {name}")
+        })
+        .await?
+    };
+    if count > 0 {
+        return Ok(());
     }
-    let mut rolled_back = services.list(&context.cancel).await?;
-    rolled_back.retain(|service| due.iter().any(|(_, id)| *id == service.id));
-    warn_of_new_tasks(context, &services, &Vec::from_iter(&rolled_back), true).await;
-    if dry.dry_run {
-        return print_lines(due.iter().map(|(name, _)| format!("~ roll back service {name}")));
-    }
-    let routes = routes::RouteRollback::begin(context, &services, &rolled_back).await?;
-    let mut ids = Vec::new();
-    for (name, id) in due {
-        print_text(&format!("Rolling back service {name}\n"))?;
-        services
-            .roll_back(&id, &context.cancel)
-            .await
-            .map_err(|error| Failure::partly(error, ids.len()))?;
-        ids.push(id);
-    }
-    watch::all_converged(context, &services, &ids, wait).await?;
-    routes.finish(context, wait).await
+    let text = format!(
+        "the last deployment of {stack} has updated no service, or they have changed since"
+    );
+    Err(Failure::preflight(text)
+        .with_fix("`skep service rollback SERVICE` undoes the last change of one"))
 }
 
 async fn list_stacks(context: &Context, how: &TemplateListing) -> Result<(), Failure> {
@@ -253,35 +242,36 @@ async fn list_services(
 async fn remove_stacks(context: &Context, names: &[String], wait: &Wait) -> Result<(), Failure> {
     // Resolve all names before removing anything.
     names.iter().try_for_each(|name| check_name(name))?;
-    let _lock = lock_cluster(context).await?;
-    let stacks = Stacks::new(&context.manager().await?);
-    warn_of_removed_services(context, stacks.services(), |one| is_of_stacks(one, names)).await;
-    let all = stacks.services().list(&context.cancel).await?;
+    let has_begun = AtomicBool::new(false);
+    let tell = |event: RolloutEvent<'_>| {
+        if let RolloutEvent::Object(object) = event {
+            has_begun.store(true, Ordering::Relaxed);
+            // Removal continues even if the output is closed.
+            let _ = print_text(&format!("Removing {} {}\n", object.kind, object.name));
+        }
+    };
+    let services = context.services().await?;
+    let operation = context.operation().within(wait.timeout);
+    let removal =
+        services.remove_stacks(names, (!wait.detach).then_some(wait.timeout), &tell, operation);
+    let ended = removal.submit(context.consent()).await;
+    report_removals(
+        ended.map_err(|error| Failure::partly(error, has_begun.load(Ordering::Relaxed).into()))?,
+    )
+}
+
+fn report_removals(removals: Vec<StackRemoval>) -> Result<(), Failure> {
     let mut removed = 0;
     let mut failures = Vec::new();
-    for name in names {
-        let parts = stacks.parts(name, &context.cancel).await;
-        let parts = parts.map_err(|error| Failure::partly(error, removed))?;
-        if parts.is_empty() {
-            let _ = writeln!(io::stderr(), "Nothing found in stack: {name}");
-            continue;
-        }
-        let tell = |kind: Kind, name: &str| {
-            // Removal continues even if the output is closed.
-            let _ = print_text(&format!("Removing {kind} {name}\n"));
-        };
-        let wait = (!wait.detach).then_some(wait.timeout);
-        match stacks.remove(name, &parts, wait, tell, &context.cancel).await {
-            Err(error) if error.is_cancelled() => return Err(error.into()),
+    for StackRemoval { stack, result, .. } in removals {
+        match result {
+            Ok(true) => removed += 1,
+            Ok(false) => drop(writeln!(io::stderr(), "Nothing found in stack: {stack}")),
             Err(error) => failures.push(Failure::from(error)),
-            Ok(()) => removed += 1,
         }
     }
     let mut failures = failures.into_iter();
-    let Some(mut first) = failures.next() else {
-        let gone = Vec::from_iter(all.iter().filter(|one| is_of_stacks(one, names)));
-        return routes::finish_removal(context, &gone).await;
-    };
+    let Some(mut first) = failures.next() else { return Ok(()) };
     for failure in failures {
         first.causes.push(failure.message);
         first.causes.extend(failure.causes);

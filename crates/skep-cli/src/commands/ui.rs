@@ -40,7 +40,8 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
         if context.cancel.run_until_cancelled(first).await.is_none() {
             return Ok(());
         }
-        let session = Session::new(&shown, title, use_colors(context.global.color, true), one_line);
+        let session = Session::new(&shown, title, use_colors(context.global.color, true), one_line)
+            .with_cluster(context.own_cluster()?);
         let mut terminal = ratatui::try_init()?;
         let ended = run_session(context, session, &mut terminal).await;
         ratatui::try_restore()?;

@@ -15,9 +15,7 @@ use skep_terminal::cluster::volume_ls;
 
 use super::{
     confirmation::{ask_yes_no, no_answer_error},
-    dry_run,
-    interruptions::describe_stranded,
-    print_list, print_text,
+    dry_run, print_list, print_text,
 };
 use crate::{
     args::{DryRun, volume::Volume as Verb},
@@ -133,7 +131,7 @@ async fn move_volume(
         if let Operation::MoveVolumes(one) = operation {
             one.left_behind
                 .iter()
-                .for_each(|data| context.events.warn("", describe_stranded(data)));
+                .for_each(|data| context.events.warn("", change::describe_stranded(data)));
         }
     }
     Ok(moving.execute().await?)

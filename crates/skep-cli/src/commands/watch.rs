@@ -11,13 +11,13 @@ use std::{
     future::pending,
     io::{self, IsTerminal as _, Write as _},
     path::{Path, PathBuf},
-    pin::pin,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use serde_json::Value;
 use skep_cluster::{
     Cluster, ClusterError, ClusterSpec,
+    change::{Consent, Question},
     connect::nodes::SwarmAccess,
     file::{ClusterFile, NAME, find_other_origin},
     rollout::RolloutEvent,
@@ -28,7 +28,7 @@ use skep_service::{Kind, Services, routes::Route, stack::Action};
 
 use self::brief::{SeenWarnings, one_line_for_each_step};
 use super::{
-    file::{Watched, load_with_environment, up_and_follow},
+    file::{Watched, up_and_follow},
     rollouts::Rollouts,
     service::logs::{list_of_stacks, print_sources},
 };
@@ -74,7 +74,8 @@ pub(super) async fn run(context: &Context, args: &Up) -> Result<(), Failure> {
         _ => (events.clone(), events.clone()),
     };
     let session = Session { context, args, of_deployments, of_syncs };
-    let mut watched = Watched { files: Watcher::new()?, cluster: None };
+    let mut watched =
+        Watched { files: Watcher::new()?, cluster: None, consent: Consent::default() };
     loop {
         let since = context.now();
         // `up` reads the files again, and reports their warnings and errors.
@@ -101,7 +102,7 @@ pub(super) async fn run(context: &Context, args: &Up) -> Result<(), Failure> {
             pending().await
         };
         let outline = before.ok().filter(|_| is_complete).map(|loaded| loaded.outline);
-        let changed = Box::pin(session.follow(&mut watched.files, cluster.as_ref(), outline));
+        let changed = Box::pin(session.follow(&mut watched, cluster.as_ref(), outline));
         let changed = tokio::select! { biased; path = changed => path, never = logs => never };
         let Some(path) = changed else { return Ok(()) };
         say_now(context, &format!("{} has changed.", shorten_path(&path).display()));
@@ -113,7 +114,7 @@ impl Session<'_> {
     /// after Ctrl-C.
     async fn follow(
         &self,
-        watcher: &mut Watcher,
+        watched: &mut Watched,
         cluster: Option<&Cluster>,
         outline: Option<Outline>,
     ) -> Option<PathBuf> {
@@ -121,11 +122,12 @@ impl Session<'_> {
         let mut applied = None;
         loop {
             let operation = skep_context::Context::new(&self.of_syncs, &context.cancel);
-            let changed = watcher.wait_for_deployment(cluster, operation.within(self.args.timeout));
+            let changed =
+                watched.files.wait_for_deployment(cluster, operation.within(self.args.timeout));
             let settled = self.settle(cluster, applied.take());
             let path = tokio::select! { biased; path = changed => path?, never = settled => match never {} };
             let (Some(cluster), Some(outline)) = (cluster, &outline) else { return Some(path) };
-            match Box::pin(self.deploy(watcher, &cluster.record().name, outline, &path)).await {
+            match Box::pin(self.deploy(watched, &cluster.record().name, outline, &path)).await {
                 Ok(None) => return Some(path),
                 Ok(new) => applied = new,
                 Err(_) if context.cancel.is_cancelled() => return None,
@@ -137,7 +139,7 @@ impl Session<'_> {
     /// Applies the stacks after a change of `cause`. Returns `None` if that is not enough.
     async fn deploy(
         &self,
-        watcher: &mut Watcher,
+        Watched { files: watcher, consent, .. }: &mut Watched,
         name: &ClusterName,
         outline: &Outline,
         cause: &Path,
@@ -155,8 +157,15 @@ impl Session<'_> {
         let rollouts = Rollouts::default();
         let ended = {
             let note = |event: RolloutEvent<'_>| rollouts.note(event);
-            let mut applying =
-                pin!(watcher.apply_stacks(&cluster, &loaded.spec, &note, self.operation()));
+            // Only a complete `up` asks.
+            let consent = consent.clone().asking(async |question: Question| !question.is_required);
+            let mut applying = Box::pin(watcher.submit_stacks(
+                &cluster,
+                &loaded.spec,
+                consent,
+                &note,
+                self.operation(),
+            ));
             match tokio::time::timeout(ANNOUNCEMENT_DELAY, &mut applying).await {
                 Ok(ended) => ended,
                 Err(_) => {
@@ -167,6 +176,7 @@ impl Session<'_> {
         };
         let applied = match ended {
             Ok(applied) => applied,
+            Err(ClusterError::Unconfirmed { .. }) => return Ok(None),
             Err(error) => return Err(self.explain(&cluster, &rollouts, error).await),
         };
         let seconds = started.elapsed().as_secs_f64();
@@ -224,7 +234,8 @@ impl Session<'_> {
         let name = name.or(context.global.name.as_ref()).or(file.content().name.as_ref());
         let name = name.cloned().unwrap_or_else(default_cluster);
         let operation = skep_context::Context::new(events, &context.cancel);
-        let spec = load_with_environment(&file, &context.home()?, &name, operation).await?;
+        let spec =
+            Box::pin(file.to_spec(&context.home()?, &name, context.user(), operation)).await?;
         let services = spec.stacks.iter().flatten().flat_map(|project| &project.services);
         let services = services.map(|one| {
             (one.name.clone(), (one.spec["EndpointSpec"].clone(), Route::of_spec(&one.spec)))

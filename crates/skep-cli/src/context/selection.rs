@@ -4,6 +4,7 @@ use skep_cluster::{
     Cluster, ClusterError, Home,
     connect::find,
     file::{self, ClusterFile},
+    hosts,
     recovery::unfinished::{Removal, removal},
 };
 use skep_model::ClusterName;
@@ -26,11 +27,20 @@ impl Context {
     pub fn cluster_name(&self, home: &Home) -> Result<ClusterName, Failure> {
         self.needs_no_engine()?;
         let name = self.which_cluster(home)?;
+        self.check_unambiguous(&name)?;
         if self.deletes {
             self.check_protection(home, &name)?;
         }
         work_on(home, &name);
         Ok(name)
+    }
+
+    /// Refuses a name that several clusters have, unless the command's file has selected one.
+    pub(crate) fn check_unambiguous(&self, name: &ClusterName) -> Result<(), Failure> {
+        if self.selected.get().is_none_or(|(selected, _)| selected != name) {
+            hosts::find_store(&self.outer_home()?, name)?;
+        }
+        Ok(())
     }
 
     /// The cluster that [`Context::cluster_name`] selects, without its checks; `None` if that is unknown.
@@ -58,7 +68,7 @@ impl Context {
         if self.global.typed_name() == Some(name) || !file::is_protected(home, name) && !by_file() {
             return Ok(());
         }
-        Err(protected_error(name))
+        Err(ClusterError::protected(name).into())
     }
 
     fn which_cluster(&self, home: &Home) -> Result<ClusterName, Failure> {
@@ -73,6 +83,9 @@ impl Context {
                 self.may_delete_by_file(home, &name)?;
             }
             return Ok(name);
+        }
+        if let Some((name, Some(_))) = self.selected.get() {
+            return Ok(name.clone());
         }
         let there = home.clusters()?;
         match there.as_slice() {
@@ -229,6 +242,7 @@ impl Context {
     /// As [`Context::cluster_of`], for the first missing machine.
     pub fn clusters_of(&self, machines: &[String]) -> Result<Vec<(Cluster, Vec<String>)>, Failure> {
         let found = self.find_clusters_of(machines)?;
+        found.iter().try_for_each(|(cluster, _)| self.check_unambiguous(&cluster.record().name))?;
         // `CLUSTER/MACHINE` names the cluster, too.
         if self.deletes && !machines.iter().all(|machine| machine.contains('/')) {
             for (cluster, _) in &found {
@@ -356,12 +370,6 @@ pub(crate) fn check_chosen(home: &Home, name: &ClusterName) -> Result<(), Failur
         .with_fix(format!("select one with --name {chosen} or --name {name}"))),
         _ => Ok(()),
     }
-}
-
-/// The refusal of a deletion in a protected cluster.
-pub(crate) fn protected_error(name: &ClusterName) -> Failure {
-    Failure::preflight(format!("cluster {name} is protected; nothing was changed"))
-        .with_fix(format!("name it on the command line, with --name {name}"))
 }
 
 fn no_cluster() -> Failure {

@@ -54,6 +54,19 @@ impl SelectedNodes {
         Self { swarm, cluster: None, all, selected: Vec::new() }.select(names, context).await
     }
 
+    /// Selects one node, whose role is not going to change.
+    pub(super) async fn of_id(
+        swarm: Swarm,
+        cluster: Option<Cluster>,
+        id: &NodeId,
+        context: Context<'_>,
+    ) -> Result<Self, ClusterError> {
+        let all = swarm.nodes(context.cancel).await?;
+        let node = all.iter().find(|node| node.id == *id).cloned();
+        let node = node.ok_or_else(|| ClusterError::request(format!("node {id} not found")))?;
+        Ok(Self { swarm, cluster, all, selected: vec![(node.called().into(), node)] })
+    }
+
     async fn select(
         mut self,
         names: &[String],

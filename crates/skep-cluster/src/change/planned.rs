@@ -1,23 +1,24 @@
-//! A command's plan with its executor.
+//! A change that has not begun, and the one entry point that runs it.
 
 use std::{fmt, future::ready, sync::Arc};
 
 use skep_access::ClusterError;
 
+use super::request::Request;
 use crate::{
+    consent::Consent,
     executor::{ActionPlan, Claim, Executor, Pending},
     operation::{Operation, Phase},
 };
 
 /// A change that has not begun, with the result `T`. Its plan and its execution have the same operations, and the
 /// same refusals.
-#[must_use = "nothing changes before `execute`"]
+#[must_use = "nothing changes before `submit` or `execute`"]
 pub struct Change<'a, T> {
     executor: Arc<Executor<'a>>,
+    request: Arc<Request<'a>>,
     /// The locks under which it is planned.
     claim: Claim,
-    /// Returns the operations for the current state.
-    planner: Box<dyn Fn() -> Pending<'a, Vec<Phase>> + Send + 'a>,
     /// A plan that was made in advance.
     plan: Option<ActionPlan>,
     take_result: fn(&Executor<'_>) -> Option<T>,
@@ -27,12 +28,16 @@ impl<'a, T: 'static> Change<'a, T> {
     /// Creates a change that results in the last result of this type among its operations.
     pub(crate) fn new<P: Future<Output = Result<Vec<Phase>, ClusterError>> + Send + 'a>(
         executor: Executor<'a>,
-        planner: impl Fn() -> P + Send + 'a,
+        planner: impl Fn() -> P + Send + Sync + 'a,
     ) -> Self {
+        Self::of_request(executor, Request::Phases(Box::new(move || Box::pin(planner()))))
+    }
+
+    pub(crate) fn of_request(executor: Executor<'a>, request: Request<'a>) -> Self {
         Self {
             executor: Arc::new(executor),
+            request: Arc::new(request),
             claim: Claim::default(),
-            planner: Box::new(move || Box::pin(planner())),
             plan: None,
             take_result: |executor| executor.take_outputs().pop(),
         }
@@ -75,44 +80,79 @@ impl<T: 'static> Change<'_, Vec<T>> {
 }
 
 impl<'a, T> Change<'a, T> {
-    /// Returns the steps, or why the change is refused. Changes nothing.
+    /// Returns the steps, or why the change is refused, and warns of what they do to data. Changes nothing.
     pub fn plan(
         &self,
     ) -> impl Future<Output = Result<ActionPlan, ClusterError>> + Send + use<'a, T> {
         let executor = self.executor.clone();
-        let phases = (self.planner)();
+        let request = self.request.clone();
         let plan = self.plan.clone();
         let planned: Pending<'a, _> = Box::pin(async move {
             match plan {
                 Some(plan) => Ok(plan),
-                None => executor.preview(&phases.await?).await,
+                None => request.preview(&executor).await,
             }
         });
         planned
     }
 
-    /// Changes the cluster. Steps that an earlier [`plan`](Self::plan) did not have are announced in a warning.
+    /// Changes the cluster, as far as the user's consent allows. Steps that an earlier [`plan`](Self::plan) did not have
+    /// are announced in a warning.
     ///
     /// # Errors
-    /// Those of [`plan`](Self::plan) and [`ClusterError::PlanChanged`], before anything changes; those of the steps.
-    /// Completed steps stay, and the same change continues with the others.
-    pub async fn execute(self) -> Result<T, ClusterError> {
-        self.execute_with(|_, _| {}).await
+    /// Before anything changes: those of [`plan`](Self::plan); [`ClusterError::Guarded`] for the stack of another project;
+    /// [`ClusterError::Protected`], [`ClusterError::Unconfirmed`] and [`ClusterError::PlanChanged`]. Afterwards: those of the
+    /// steps. Completed steps stay, and the same change continues with the others.
+    pub async fn submit(self, consent: Consent) -> Result<T, ClusterError> {
+        self.submit_with(consent, |_, _| {}).await
     }
 
-    /// As [`execute`](Self::execute). `on_done` receives each operation that has succeeded, and `false` if it is known
-    /// to have changed nothing.
+    /// As [`submit`](Self::submit). `on_done` receives each operation that has succeeded, and `false` if it is known to
+    /// have changed nothing.
     ///
     /// # Errors
-    /// As [`execute`](Self::execute).
+    /// As [`submit`](Self::submit).
+    pub async fn submit_with(
+        self,
+        consent: Consent,
+        on_done: impl Fn(&Operation, bool) + Sync,
+    ) -> Result<T, ClusterError> {
+        let Self { executor, request, claim, take_result, .. } = self;
+        executor.set_consent(consent);
+
+        request.attach(&executor).await?;
+        let _hosts = request.lock_hosts(&executor).await?;
+        let (mut plan, review) = request.plan(&executor, &claim).await?;
+        review.check_ownership()?;
+        executor.check_protection(&review)?;
+        let warnings = executor.warn(&review).await;
+        if let Some(question) = executor.prepare_question(&review, warnings) {
+            plan = request.ask(&executor, &claim, plan, question).await?;
+        }
+        let routes = executor.prepare_routes(review.operations()).await;
+        let ended = plan.run(&executor, &on_done).await;
+        executor.update_routes(routes, ended).await?;
+
+        take_result(&executor).ok_or_else(|| ClusterError::request("the change has no result"))
+    }
+
+    /// As [`submit`](Self::submit), for a user who has named the cluster and confirms the change.
+    ///
+    /// # Errors
+    /// As [`submit`](Self::submit).
+    pub async fn execute(self) -> Result<T, ClusterError> {
+        self.submit(Consent::given()).await
+    }
+
+    /// As [`execute`](Self::execute), with the `on_done` of [`submit_with`](Self::submit_with).
+    ///
+    /// # Errors
+    /// As [`submit`](Self::submit).
     pub async fn execute_with(
         self,
         on_done: impl Fn(&Operation, bool) + Sync,
     ) -> Result<T, ClusterError> {
-        let phases = (self.planner)();
-        self.executor.plan_and_run(&self.claim, phases, &on_done).await?;
-        let missing = || ClusterError::Request { reason: "the change has no result".into() };
-        (self.take_result)(&self.executor).ok_or_else(missing)
+        self.submit_with(Consent::given(), on_done).await
     }
 }
 

@@ -15,9 +15,9 @@ use skep_spec::{ClusterSpec, Nodes};
 use super::{
     planned::Change,
     temporary::{name_cluster, run_trial},
+    up::apply_spec,
 };
 use crate::{
-    execute::up,
     executor::Executor,
     operation::{Locks, Operation, Order, Phase},
 };
@@ -117,8 +117,8 @@ pub async fn verify_backup(
     let name = name_cluster("verify", &backup.manifest.swarm)?;
     spec.nodes = Nodes::Count { managers: Some(1), workers: Some(0) };
     let trial = async {
-        let report = Box::pin(up(home, &name, spec, context)).await?;
-        Box::pin(compare_restored(&Cluster::new(home, report.record), backup, context)).await
+        Box::pin(apply_spec(home, &name, spec, context).execute()).await?;
+        Box::pin(compare_restored(&Cluster::open(home, &name)?, backup, context)).await
     };
     run_trial(home, &name, trial, context).await
 }

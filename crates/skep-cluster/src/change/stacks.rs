@@ -34,6 +34,7 @@ pub fn deploy_stack<'a>(
     let executor = Executor::of_access(access, context)
         .with_swarm(&Swarm::new(&access.manager))
         .with_host(host, now)
+        .with_lock_timeout(deployment.options.timeout.unwrap_or(context.timeout))
         .with_rollouts(on_rollout);
     Change::new(executor, move || async move {
         let builds = plan_builds([deployment], host, Some(access), context).await;

@@ -154,7 +154,7 @@ impl Executor<'_> {
     }
 
     /// Returns events that pass on each warning once.
-    fn warn_once(&self) -> Events {
+    pub(super) fn warn_once(&self) -> Events {
         let events = self.context.events.clone();
         let warnings = self.warnings.clone();
         Events::new(move |event| {

@@ -1,5 +1,7 @@
 //! The code of each operation.
 
+use std::time::UNIX_EPOCH;
+
 use skep_access::{
     ClusterError,
     connect::answers::{self, Scope},
@@ -302,7 +304,9 @@ impl Run<'_> {
                 boxed(async move { copy.run(&executor.reach_nodes().await?, context).await })
             }
             Operation::UpdateRoutes(update) => boxed(async move {
-                update.run(&executor.reach_nodes().await?, executor.host()?.now(), context).await
+                // Only the update of a deployment reads the clock.
+                let now = executor.host.as_ref().map_or(UNIX_EPOCH, super::Host::now);
+                update.run(&executor.reach_nodes().await?, now, context).await
             }),
 
             Operation::ApplyStack(rollout) => {
@@ -315,6 +319,11 @@ impl Run<'_> {
             Operation::DeployStack { deployment, .. } => boxed(self.deploy_stack(deployment)),
             Operation::RemoveStack { stack } => {
                 boxed(async move { services::remove_stack(&open()?, stack, context).await })
+            }
+            Operation::RemoveStacks { stacks, wait } => boxed(self.remove_stacks(stacks, *wait)),
+            Operation::ChangeService(change) => boxed(change.run(context)),
+            Operation::AwaitRollback { services, is_quiet } => {
+                boxed(self.await_rollback(services, *is_quiet))
             }
             Operation::RemoveService { id, .. } => boxed(async move {
                 Ok(Services::new(executor.find_swarm().await?.engine())

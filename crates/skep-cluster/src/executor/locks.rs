@@ -1,6 +1,6 @@
 //! The locks of a run, in the order that [`locks`] requires.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use skep_access::{
     ClusterError, ClusterRecord, Home,
@@ -27,9 +27,18 @@ impl From<Locks> for Claim {
     }
 }
 
+/// When a change takes the lock of a shared cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum HostsLock {
+    /// It waits up to this time.
+    Within(Duration),
+    /// The engine orders the changes of single services.
+    ForRoutes,
+}
+
 /// The locks that a run holds.
 #[derive(Default)]
-pub(super) struct HeldLocks {
+pub(crate) struct HeldLocks {
     /// The machines that this run has locked, or the one that it is a part of.
     names: BTreeSet<MachineName>,
     machines: Vec<Lock>,
@@ -68,14 +77,29 @@ impl HeldLocks {
 
 impl Executor<'_> {
     /// Takes the lock of a shared cluster. The caller has chosen its machines before, so they must still be the same.
-    pub(super) async fn lock_shared(&self) -> Result<Option<SharedLock>, ClusterError> {
-        let Some((home, name)) = &self.place else { return Ok(None) };
-        let lock = team::lock_hosts(home, name, self.context).await?;
+    pub(crate) async fn lock_shared(&self) -> Result<Option<SharedLock>, ClusterError> {
+        let (Some((home, name)), HostsLock::Within(timeout)) = (&self.place, self.hosts_lock)
+        else {
+            return Ok(None);
+        };
+        let lock = team::lock_hosts(home, name, self.context.within(timeout)).await?;
         if lock.as_ref().is_some_and(SharedLock::has_other_machines) {
             let text = format!("another command has changed the machines of cluster {name}");
             return Err(ClusterError::refusal(text, "run this one again"));
         }
         Ok(lock)
+    }
+
+    /// Reads what colleagues have changed if the guards need it, and no lock is going to.
+    pub(crate) async fn refresh_unlocked(&self) -> Result<(), ClusterError> {
+        match &self.place {
+            Some((home, name))
+                if self.hosts_lock == HostsLock::ForRoutes && self.may_be_protected() =>
+            {
+                Box::pin(team::refresh_store(home, name, self.context)).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Runs an operation. The hosts of a shared cluster then get what it has recorded, also if it has failed.

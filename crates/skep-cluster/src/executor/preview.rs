@@ -9,6 +9,7 @@ use skep_access::{
     ClusterError, MachineFailure,
     connect::{answers::Scope, engines::swarm_part},
 };
+use skep_context::Context;
 use skep_data::volumes::check_archive;
 use skep_deploy::images;
 use skep_lifecycle::{
@@ -17,7 +18,8 @@ use skep_lifecycle::{
     restarts::list_first_wave,
     snapshots::{check_restore, check_save, clones::check_clone},
 };
-use skep_model::ClusterName;
+use skep_machine::DriverKind;
+use skep_model::{ClusterName, Events};
 use skep_service::drain::DrainPlan;
 use skep_swarm::{Cause, LocalNodeState, NodeState, SwarmError, SwarmUpdate};
 
@@ -31,7 +33,8 @@ use self::{
 use super::{Executor, clearance::Needs};
 use crate::{
     images::registry::choose,
-    operation::{Operation, Order, Phase, Risk},
+    operation::{Operation, Order, Phase, RELEASES_HOST, Risk, Step},
+    planner::{Plan, Preview},
 };
 
 /// The steps of a [`Change`](crate::change::Change).
@@ -46,6 +49,8 @@ pub struct ActionPlan {
     pub effects: DrainPlan,
     /// The operations that run, in their order.
     pub operations: Vec<Operation>,
+    /// The whole plan, if the change has a desired state.
+    pub preview: Option<Preview>,
 }
 
 impl Executor<'_> {
@@ -87,6 +92,28 @@ impl Executor<'_> {
             warn_of_failures(&failures, self.context.events);
         }
         Ok(plan)
+    }
+
+    /// Returns the services that lose tasks with the machines that a plan removes. If it also changes which nodes or
+    /// services there are, the new places of the tasks are not known before.
+    pub(crate) async fn preview_removals(&self, plan: &Plan) -> Result<DrainPlan, ClusterError> {
+        let mut names = Vec::new();
+        for step in &plan.steps {
+            match step {
+                Step::Remove { machine, .. } => names.push(machine.clone()),
+                Step::Demote { .. } | Step::Promote { .. } => {}
+                _ => return Ok(DrainPlan::default()),
+            }
+        }
+        if names.is_empty() {
+            return Ok(DrainPlan::default());
+        }
+        // What the guard has to say is in the plan.
+        let quiet = Events::none();
+        let executor =
+            Executor::of_cluster(&self.open_cluster()?, Context { events: &quiet, ..self.context });
+        let removal = Operation::RemoveMachines { names, is_last: false, is_forced: true };
+        Ok(executor.with_force(true).preview(&[removal.into()]).await?.effects)
     }
 
     /// Returns whether all machines with which a phase begins are among those that would fail.
@@ -291,9 +318,17 @@ impl Executor<'_> {
             | Operation::PruneStack(_)
             | Operation::RestartService(_)
             | Operation::RemoveStack { .. }
+            | Operation::RemoveStacks { .. }
+            | Operation::ChangeService(_)
+            | Operation::AwaitRollback { .. }
             | Operation::RemoveService { .. } => {
                 // These refuse nothing, or follow an operation that has changed something.
             }
+        }
+        if matches!(operation, Operation::RemoveMachines { .. } | Operation::RemoveCluster { .. })
+            && self.open_cluster()?.record().driver == DriverKind::Ssh
+        {
+            steps.iter_mut().for_each(|(_, consequence)| *consequence = RELEASES_HOST);
         }
         Ok(steps)
     }

@@ -1,13 +1,75 @@
-//! Removes stacks of a plan, and waits for services that ran before.
+//! Removes stacks, and waits for services that ran before or were rolled back.
+
+use std::time::Duration;
 
 use skep_access::{Cluster, ClusterError, store::edit::update_record};
 use skep_context::Context;
+use skep_deploy::rollout::RolloutEvent;
+use skep_model::Events;
 use skep_service::{
     Services,
     api::{Id, Service},
     converge::Shortfall,
-    stack::{NAMESPACE_LABEL, Stacks},
+    stack::{Action, NAMESPACE_LABEL, StackError, Stacks, Step},
 };
+
+use super::Run;
+
+/// What has become of a stack that was to be removed.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct StackRemoval {
+    pub stack: String,
+    /// Whether it had any objects.
+    pub result: Result<bool, StackError>,
+}
+
+impl Run<'_> {
+    pub(super) async fn remove_stacks(
+        &self,
+        names: &[String],
+        wait: Option<Duration>,
+    ) -> Result<Vec<StackRemoval>, ClusterError> {
+        let executor = self.executor;
+        let context = executor.context;
+        let stacks = Stacks::new(executor.find_swarm().await?.engine());
+        let tell = |kind, name: &str| {
+            (executor.on_rollout)(RolloutEvent::Object(&Step::new(kind, name, Action::Prune)));
+        };
+        let mut removals = Vec::new();
+        for stack in names {
+            let removed = async {
+                let parts = stacks.parts(stack, context.cancel).await?;
+                if !parts.is_empty() {
+                    stacks.remove(stack, &parts, wait, tell, context.cancel).await?;
+                }
+                Ok::<_, StackError>(!parts.is_empty())
+            };
+            let result = match removed.await {
+                Err(error) if error.is_cancelled() => return Err(error.into()),
+                result => result,
+            };
+            if result.is_ok() && executor.place.is_some() {
+                forget_stack(&executor.open_cluster()?, stack, context).await?;
+            }
+            removals.push(StackRemoval { stack: stack.clone(), result });
+        }
+        Ok(removals)
+    }
+
+    pub(super) async fn await_rollback(
+        &self,
+        ids: &[Id],
+        is_quiet: bool,
+    ) -> Result<(), ClusterError> {
+        let context = self.executor.context;
+        let silent = Events::none();
+        let events = if is_quiet { &silent } else { context.events };
+        let services = Services::new(self.executor.find_swarm().await?.engine());
+        let broken = services.converge_all(ids, Context { events, ..context }).await?;
+        if broken.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(broken)) }
+    }
+}
 
 /// Returns the healthy services.
 pub(crate) async fn list_healthy(
@@ -68,7 +130,21 @@ pub(super) async fn remove_stack(
         Ok::<_, ClusterError>(())
     };
     step.end_with(removed.await)?;
-    let home = cluster.home();
-    let name = &cluster.record().name;
-    update_record(home, name, context, |record| record.stacks.retain(|other| other != stack)).await
+    forget_stack(cluster, stack, context).await
+}
+
+/// Ends the claim that a project has on the name of a stack.
+async fn forget_stack(
+    cluster: &Cluster,
+    stack: &str,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let record = cluster.record();
+    if record.stacks.iter().all(|other| other != stack) {
+        return Ok(());
+    }
+    update_record(cluster.home(), &record.name, context, |record| {
+        record.stacks.retain(|other| other != stack);
+    })
+    .await
 }

@@ -11,7 +11,7 @@ use skep_deploy::{
 };
 use skep_service::{api::Id, routes::PROXY_SERVICE, stack::Stacks};
 
-use super::{Executor, Observer, Run, locks::HeldLocks, services::settle_others};
+use super::{Executor, Observer, Review, Run, locks::HeldLocks, services::settle_others};
 use crate::operation::{Operation, Order, Phase};
 
 impl Executor<'_> {
@@ -37,6 +37,8 @@ impl Executor<'_> {
             return Err(ClusterError::Build { service: builds.services().join(", "), output });
         }
         rollout.check_answers()?;
+        // Only now is it certain what the stack loses: the plan may have lacked a manager, or a build.
+        self.pass_guards(&Review::of_rollout(deployment, &rollout)).await?;
         let preparations = Phase::new(Order::Sequence, Operation::of_preparations(rollout.needs()));
         self.run_holding(&[preparations], HeldLocks::default(), observer).await?;
         Ok(rollout)
@@ -53,6 +55,7 @@ impl Executor<'_> {
         let rollout =
             Rollout::observe(deployment, &stacks, &access, host, &[], self.context).await?;
         rollout.check_answers()?;
+        rollout.needs().risks.iter().for_each(|risk| self.warn_once().warn("", risk.as_str()));
         rollout.announce(self.on_rollout, self.context.events);
         Ok(rollout)
     }

@@ -427,7 +427,13 @@ impl Operation {
             Self::ApplyStack(_)
             | Self::AwaitStack(_)
             | Self::PruneStack(_)
-            | Self::UpdateRoutes(_) => Description::default(),
+            | Self::UpdateRoutes(_)
+            | Self::AwaitRollback { .. } => Description::default(),
+            Self::ChangeService(change) => step(change.describe(), ""),
+            Self::RemoveStacks { stacks, .. } => {
+                let remove = |stack: &String| Step::RemoveStack { stack: stack.clone() }.to_line();
+                Description::of_steps(stacks.iter().map(remove)).deleting()
+            }
             Self::RestartService(restart) => {
                 step(format!("~ restart service {}", restart.service().spec.name), "")
             }

@@ -122,7 +122,10 @@ impl Operation {
             Self::RemoveStack { stack: name } | Self::RemoveSnapshot { name } => {
                 vec![Subject::Named(name.clone())]
             }
-            Self::ReleaseServices { names } => names.iter().cloned().map(Subject::Named).collect(),
+            Self::ChangeService(change) => vec![Subject::Named(change.name.clone())],
+            Self::ReleaseServices { names } | Self::RemoveStacks { stacks: names, .. } => {
+                names.iter().cloned().map(Subject::Named).collect()
+            }
             Self::CopyImage { image, to, .. } => {
                 to.iter().map(|machine| Subject::Image(image.clone(), machine.clone())).collect()
             }
@@ -173,6 +176,7 @@ impl Operation {
             | Self::AwaitStack(_)
             | Self::PruneStack(_)
             | Self::RestartService(_)
+            | Self::AwaitRollback { .. }
             | Self::AwaitServices { .. }
             | Self::SaveSnapshot { .. }
             | Self::RestoreSnapshot { .. }

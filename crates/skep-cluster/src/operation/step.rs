@@ -7,6 +7,7 @@ use std::{
 
 use serde::Serialize;
 use skep_access::swarms::format_names;
+use skep_deploy::rollout::StackChange;
 use skep_machine::DriverKind;
 use skep_model::{MachineName, Port, Role, Size};
 use skep_service::stack::TaskEffect;
@@ -18,6 +19,7 @@ pub(super) const RESTARTS_ENGINES: &str =
 pub(super) const MOVES_TASKS: &str = "its tasks move to other nodes";
 pub(super) const MOVES_CONSTRAINED: &str = "tasks whose constraints no longer match move";
 pub(super) const DELETES_DISK: &str = "its tasks move to other nodes, then its disk is deleted";
+pub(crate) const RELEASES_HOST: &str = "its engine and containers restart, and its data stays";
 
 /// A change of a cluster.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -280,14 +282,10 @@ impl fmt::Display for Step {
     }
 }
 
-/// Returns the most that the changes of a stack do to running tasks.
+/// Returns the most that the changes of a stack do to running tasks. A [`Preview`](crate::plan::Preview) knows that without
+/// the texts.
 fn find_effect(changes: &[String]) -> TaskEffect {
-    let effect = |change: &String| match change.split(' ').next() {
-        Some("update" | "compare") => TaskEffect::named_in(change).unwrap_or(TaskEffect::Replaces),
-        _ if change.starts_with("remove service ") => TaskEffect::Stops,
-        _ => TaskEffect::Keeps,
-    };
-    changes.iter().map(effect).max().unwrap_or(TaskEffect::Keeps)
+    changes.iter().map(|text| StackChange::parse(text).effect).max().unwrap_or(TaskEffect::Keeps)
 }
 
 /// `2G of memory (1G now), 2 processors`

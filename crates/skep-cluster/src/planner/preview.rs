@@ -14,15 +14,17 @@ use skep_deploy::{
     deployment::{Deployment, Preparations},
     images,
     proxy::{Proxy, ProxyPreview},
-    rollout::Rollout,
+    rollout::{Rollout, StackChange},
 };
 use skep_engine::Engine;
 use skep_lifecycle::{guard::keep_registry, machines::unfinished::is_unfinished};
+use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName, Role};
 use skep_service::{
-    Services,
+    Kind, Services,
     api::Service,
-    stack::{self, Action, NAMESPACE_LABEL},
+    routes::PROXY_STACK,
+    stack::{self, Action, NAMESPACE_LABEL, TaskEffect},
 };
 use skep_spec::{ClusterSpec, file::Availability};
 use tokio_util::sync::CancellationToken;
@@ -114,38 +116,15 @@ pub(crate) async fn preview_of(
         .0;
     }
     let lacking = image_steps(cluster.as_ref(), &sources, &meant, context).await?;
-    let mut services = Vec::new();
-    let mut additional = Vec::new();
-    let mut updates = Vec::new();
-    let mut warnings: Vec<_> = drivers::check_warnings(&observed.checks).collect();
+    let mut preview = Preview::of_observed(name, observed);
     let is_new = found.machines.is_empty();
-    let has_new_nodes =
-        steps.iter().any(|step| matches!(step, Step::Make { .. } | Step::Join { .. }));
     let stacks = spec.stacks.as_deref().unwrap_or_default();
+    let mut services = Vec::new();
     for project in stacks {
-        let mut deployment = describe_deployment(project, spec, target);
-        deployment.outlook.runs_scripts = steps.iter().any(|step| matches!(step, Step::Run { .. }));
-        deployment.outlook.changes_labels =
-            steps.iter().any(|step| matches!(step, Step::Labels { .. }));
-        let StackChanges { mut changes, needs, updated } =
-            Box::pin(stack_changes(home, &deployment, observed, &sources, context)).await?;
-        updates.extend(updated);
-        if let Some(proxy) = deployment.as_proxy() {
-            let preview =
-                Box::pin(preview_proxy(home, proxy, stacks, observed, context.cancel)).await?;
-            changes.extend(preview.changes);
-            warnings.extend(preview.warnings.into_iter().map(Into::into));
-        }
-        let needs = Operation::of_preparations(&needs);
-        changes
-            .extend((changes.is_empty() && !needs.is_empty()).then(|| "prepare the nodes".into()));
-        additional.extend(needs);
-        if changes.is_empty() && has_new_nodes && deployment.prepares_new_nodes() {
-            changes.push("prepare the new nodes".into());
-        }
-        if !changes.is_empty() {
-            services.push(Step::Stack { stack: project.stack.clone(), changes });
-        }
+        services.extend(
+            Box::pin(preview.add_stack(home, project, spec, observed, (&steps, &sources), context))
+                .await?,
+        );
     }
     let kept = |stack: &String| {
         stacks.iter().any(|project| project.stack == *stack)
@@ -160,11 +139,28 @@ pub(crate) async fn preview_of(
         _ => Vec::new(),
     };
     services.extend(plan_new_credentials(spec, &unhealthy));
-    if spec.stacks.is_some() {
-        let is_unwanted = |stack: &&String| !stacks.iter().any(|project| project.stack == **stack);
-        let known = cluster.iter().flat_map(|cluster| &cluster.record().stacks);
-        let unwanted = known.filter(is_unwanted).cloned();
-        services.extend(unwanted.map(|stack| Step::RemoveStack { stack }));
+    if let Some(cluster) = cluster.as_ref().filter(|_| spec.stacks.is_some()) {
+        let kept = observed.ownership.list_kept_stacks();
+        // A file that leaves the proxy to another project still needs it.
+        let uses_proxy = spec.checkout.as_ref().is_some_and(|one| one.source.uses_proxy);
+        let is_wanted = |stack: &String| {
+            stacks.iter().any(|project| project.stack == *stack)
+                || kept.contains(stack)
+                || uses_proxy && stack == PROXY_STACK
+        };
+        for stack in cluster.record().stacks.iter().filter(|stack| !is_wanted(stack)) {
+            if let Some(checkout) = &spec.checkout {
+                preview.risks.extend(
+                    Box::pin(checkout.list_risks(cluster, stack, None, context.cancel)).await?,
+                );
+            }
+            services.push(Step::RemoveStack { stack: stack.clone() });
+        }
+    }
+    if spec.checkout.is_some() {
+        preview.doubts = observed.ownership.list_warnings(|name| {
+            services.iter().any(|step| matches!(step, Step::Stack { stack, .. } | Step::RemoveStack { stack } if stack == name))
+        });
     }
     // Before removals, so that tasks can move, and find their images there.
     let goes = |step: &Step| matches!(step, Step::Demote { .. } | Step::Remove { .. });
@@ -176,13 +172,99 @@ pub(crate) async fn preview_of(
     let managers = (managers(found), managers(&meant));
     let stops_services = !is_new && has_place(found, found) && !has_place(found, &meant);
     let plan = Plan { cluster: name.clone(), steps, managers, stops_services };
-    let phases = Phases::new(&plan.steps, spec, observed);
-    let phases = phases
-        .for_machines(home, name, phases.needs_assembly())?
-        .into_iter()
-        .chain(phases.for_swarm(target, &[]));
-    let operations = phases.flat_map(|phase| phase.operations).collect();
-    Ok(Preview { plan, unhealthy, warnings, additional, operations, updates })
+    Preview { unhealthy, ..preview }.with_plan(home, plan, spec, observed)
+}
+
+impl Preview {
+    /// Returns a preview without steps.
+    fn of_observed(name: &ClusterName, observed: &Observed) -> Self {
+        Self {
+            plan: Plan {
+                cluster: name.clone(),
+                steps: Vec::new(),
+                managers: (0, 0),
+                stops_services: false,
+            },
+            unhealthy: Vec::new(),
+            warnings: drivers::check_warnings(&observed.checks).collect(),
+            additional: Vec::new(),
+            operations: Vec::new(),
+            updates: Vec::new(),
+            changes: BTreeMap::new(),
+            risks: observed.risks.clone(),
+            refusal: observed.ownership.find_refusal(),
+            effects: Default::default(),
+            doubts: Vec::new(),
+            has_hosts: observed.target.driver == DriverKind::Ssh,
+        }
+    }
+
+    /// Returns the preview of a plan that a program has made before. Each stack is looked at when it is deployed.
+    pub(crate) fn of_shown(
+        home: &Home,
+        plan: Plan,
+        spec: &ClusterSpec,
+        observed: &Observed,
+    ) -> Result<Self, ClusterError> {
+        Self::of_observed(&plan.cluster, observed).with_plan(home, plan, spec, observed)
+    }
+
+    fn with_plan(
+        self,
+        home: &Home,
+        plan: Plan,
+        spec: &ClusterSpec,
+        observed: &Observed,
+    ) -> Result<Self, ClusterError> {
+        let phases = Phases::new(&plan.steps, spec, observed);
+        let first = phases.for_machines(home, &plan.cluster, phases.needs_assembly())?;
+        let phases = first.into_iter().chain(phases.for_swarm(&observed.target, &[]));
+        let operations = phases.flat_map(|phase| phase.operations).collect();
+        Ok(Self { plan, operations, ..self })
+    }
+
+    /// Adds what a stack needs, and returns its step. `before` are the steps for the machines, and the images that they load.
+    async fn add_stack(
+        &mut self,
+        home: &Home,
+        project: &stack::Project,
+        spec: &ClusterSpec,
+        observed: &Observed,
+        before: (&[Step], &[images::ImageSource]),
+        context: Context<'_>,
+    ) -> Result<Option<Step>, ClusterError> {
+        let (steps, loaded) = before;
+        let mut deployment = describe_deployment(project, spec, &observed.target);
+        deployment.outlook.runs_scripts = steps.iter().any(|step| matches!(step, Step::Run { .. }));
+        deployment.outlook.changes_labels =
+            steps.iter().any(|step| matches!(step, Step::Labels { .. }));
+        let StackChanges { mut changes, needs, updated } =
+            Box::pin(stack_changes(home, &deployment, observed, loaded, context)).await?;
+        self.updates.extend(updated);
+        self.risks.extend(needs.risks.iter().cloned());
+        if let Some(proxy) = deployment.as_proxy() {
+            let stacks = spec.stacks.as_deref().unwrap_or_default();
+            let preview =
+                Box::pin(preview_proxy(home, proxy, stacks, observed, context.cancel)).await?;
+            changes.extend(preview.changes.into_iter().map(StackChange::of_note));
+            self.warnings.extend(preview.warnings.into_iter().map(Into::into));
+        }
+        let needs = Operation::of_preparations(&needs);
+        let has_new_nodes =
+            steps.iter().any(|step| matches!(step, Step::Make { .. } | Step::Join { .. }));
+        if changes.is_empty() && !needs.is_empty() {
+            changes.push(StackChange::of_note("prepare the nodes"));
+        } else if changes.is_empty() && has_new_nodes && deployment.prepares_new_nodes() {
+            changes.push(StackChange::of_note("prepare the new nodes"));
+        }
+        self.additional.extend(needs);
+        if changes.is_empty() {
+            return Ok(None);
+        }
+        let texts = changes.iter().map(|change| change.text.clone()).collect();
+        self.changes.insert(project.stack.clone(), changes);
+        Ok(Some(Step::Stack { stack: project.stack.clone(), changes: texts }))
+    }
 }
 
 async fn preview_proxy(
@@ -200,7 +282,10 @@ async fn preview_proxy(
         None => return Ok(ProxyPreview::default()),
     };
     let stacks = Vec::from_iter(stacks.iter().map(|project| project.stack.clone()));
-    proxy.preview(&observed.target, &stacks, access.as_ref(), home.now(), cancel).await
+    let mut record = observed.target.clone();
+    let kept = observed.ownership.list_kept_stacks();
+    record.stacks.retain(|stack| !kept.contains(stack));
+    proxy.preview(&record, &stacks, access.as_ref(), home.now(), cancel).await
 }
 
 /// Returns a step for each stack whose nodes cannot pull an image, perhaps because their credentials have expired. Other
@@ -326,8 +411,7 @@ async fn unhealthy_services(
 
 #[derive(Default)]
 struct StackChanges {
-    /// As [`Step::Stack`] has them.
-    changes: Vec<String>,
+    changes: Vec<StackChange>,
     needs: Preparations,
     updated: Vec<stack::Step>,
 }
@@ -342,14 +426,22 @@ async fn stack_changes(
 ) -> Result<StackChanges, ClusterError> {
     let Some(engine) = &observed.manager else {
         if !observed.state.machines.is_empty() {
-            let changes = vec!["compare its services".into()];
+            let mut comparison = StackChange::of_note("compare its services");
+            comparison.effect = TaskEffect::Replaces;
+            let changes = vec![comparison];
             return Ok(StackChanges { changes, ..StackChanges::default() });
         }
         let changes = deployment
             .project
             .services
             .iter()
-            .map(|service| format!("create service {}", service.name))
+            .filter_map(|service| {
+                StackChange::of_object(&stack::Step::new(
+                    Kind::Service,
+                    &service.name,
+                    Action::Create,
+                ))
+            })
             .collect();
         let needs =
             deployment.plan_for_new_cluster(&observed.target, home.engine(), context).await?;
@@ -361,5 +453,9 @@ async fn stack_changes(
         Rollout::observe(deployment, &stacks, &access, home.engine(), loaded, context).await?;
     let mut updated = rollout.plan().steps.clone();
     updated.retain(|step| matches!(step.action, Action::Update(_)));
-    Ok(StackChanges { changes: rollout.list_changes(), needs: rollout.needs().clone(), updated })
+    Ok(StackChanges {
+        changes: rollout.describe_changes(),
+        needs: rollout.needs().clone(),
+        updated,
+    })
 }

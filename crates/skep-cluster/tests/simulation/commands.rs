@@ -5,7 +5,7 @@ use std::{path::Path, sync::LazyLock, time::Duration};
 use serde_json::{Value, json};
 use skep_cluster::{
     Cluster, ClusterError, ClusterSpec,
-    change::{self, JoinRequest, SelectedNodes},
+    change::{self, JoinRequest, RollbackWait, SelectedNodes, SwarmServices},
     connect::answers::Scope,
     file::{Availability, Engine, Node},
     machines::{NewMachine, standby::StandbyMode},
@@ -231,6 +231,7 @@ impl Player {
     ) -> Result<(), ClusterError> {
         let (context, cancel) = (runner.context, runner.context.cancel);
         let swarm = Swarm::new(&cluster.engine(&cluster.record().machines[0], cancel).await?);
+        let services = SwarmServices::new(Services::new(swarm.engine()), Some(cluster.clone()));
         match command {
             SwarmCommand::Autolock(is_on) => {
                 let update = SwarmUpdate { autolock: Some(is_on), ..SwarmUpdate::default() };
@@ -257,6 +258,23 @@ impl Player {
             SwarmCommand::RemoveServices => {
                 let services = Services::new(swarm.engine()).list(cancel).await?;
                 runner.execute(change::remove_services(&swarm, &services, context)).await
+            }
+            SwarmCommand::RestartServices => {
+                let all = services.client().list(cancel).await?;
+                runner.execute(services.restart(&Vec::from_iter(&all), context)).await
+            }
+            SwarmCommand::RollBackServices => {
+                for service in services.client().list(cancel).await? {
+                    runner
+                        .execute(services.roll_back(&service, RollbackWait::Quietly, context))
+                        .await?;
+                }
+                Ok(())
+            }
+            SwarmCommand::RemoveStack => {
+                runner
+                    .execute(services.remove_stacks(&["shop".into()], None, &|_| {}, context))
+                    .await
             }
         }
     }

@@ -132,6 +132,9 @@ pub(crate) enum SwarmCommand {
     /// Unlocks the first machine.
     Unlock,
     RemoveServices,
+    RestartServices,
+    RollBackServices,
+    RemoveStack,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]

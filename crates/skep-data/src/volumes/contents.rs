@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 pub(super) const SIZE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// A warning about data does not wait longer for an engine.
-pub(super) const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
+pub const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Sockets, devices and the kernel's files, which no task expects to keep.
 const SYSTEM_PATHS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];

@@ -117,6 +117,9 @@ impl Deployment {
                 if nodes.iter().filter(|node| !is_excluded(node)).count() > 1 {
                     needs.unpinned.push((format_services(&group), volumes));
                 }
+                if inventory.locate(&group, &nodes).is_ok_and(|holders| holders.is_empty()) {
+                    needs.risks.extend(describe_lost_data(&group, &group.volumes, current));
+                }
                 continue;
             }
             let holders = match inventory.locate(&group, &nodes) {
@@ -178,6 +181,17 @@ impl Deployment {
                     node.called()
                 ));
             } else if !labels.iter().all(|label| node.labels.contains_key(label)) {
+                let mut lacking = group.volumes.clone();
+                lacking.retain(|volume| {
+                    let mut single = group.clone();
+                    single.volumes = [volume.clone()].into();
+                    inventory.locate(&single, &nodes).is_ok_and(|holders| holders.is_empty())
+                });
+                // The proxy orders its certificates again.
+                needs.risks.extend(
+                    describe_lost_data(&group, &lacking, current)
+                        .filter(|_| self.as_proxy().is_none()),
+                );
                 for own in nodes.iter_mut().filter(|own| own.id == node.id) {
                     own.labels.extend(labels.iter().map(|label| (label.clone(), HERE.into())));
                 }
@@ -191,6 +205,39 @@ impl Deployment {
         }
         Ok(())
     }
+}
+
+/// Describes those of the volumes that no node has, whose data was on a node that has left the swarm: a service is still
+/// pinned to that node, or requires it by name.
+fn describe_lost_data(
+    group: &VolumeGroup,
+    lacking: &BTreeSet<String>,
+    current: &Current<'_>,
+) -> Option<String> {
+    let names_lost_node = |constraint: &String| {
+        let Some((key, name)) = constraint.split_once("==") else { return false };
+        let is_named = |node: &Node| {
+            node.hostname.eq_ignore_ascii_case(name.trim()) || node.id.as_str() == name.trim()
+        };
+        matches!(key.trim(), "node.hostname" | "node.id")
+            && !current.access.nodes.iter().any(is_named)
+    };
+    let was_elsewhere = |volume: &&String| {
+        current.services.iter().any(|Service { spec, .. }| {
+            is_pinned(spec, volume)
+                || list_local_volumes(spec).contains(*volume)
+                    && spec.task_template.placement.constraints.iter().any(names_lost_node)
+        })
+    };
+    let lost = Vec::from_iter(lacking.iter().filter(was_elsewhere).map(String::as_str));
+    (!lost.is_empty()).then(|| {
+        format!(
+            "{} starts with an empty volume {}, because the node with its data is gone; to keep the data, import it \
+             from a backup first",
+            format_services(group),
+            lost.join(", ")
+        )
+    })
 }
 
 fn constrain_services(project: &mut Project, group: &VolumeGroup, current: &Current<'_>) {

@@ -12,6 +12,8 @@ use crate::images::short_digest;
 
 const ROUTES: &str = "/apps/http/servers/https/routes";
 
+const CERTIFICATES: &str = "/apps/tls/certificates/load_pem";
+
 /// Without it, each new configuration closes all WebSockets. Caddy has it since 2.7.
 pub(super) const KEEPS_STREAMS: &str = "stream_close_delay";
 
@@ -92,6 +94,33 @@ impl Config {
             upstreams.keys().filter(|host| self.find_own_certificate(host).is_none()).cloned(),
         );
         self.0["apps"]["tls"]["certificates"]["automate"] = ordered.into();
+        self
+    }
+
+    /// Adds the user's certificates that `running` has for the host names of `others`, unless it has its own for them.
+    pub(super) fn keeping_certificates(mut self, running: Option<&Self>, others: &[Route]) -> Self {
+        let Some(running) = running else { return self };
+        for host in others.iter().flat_map(|route| &route.hosts) {
+            let Some(pem) = running.find_own_certificate(host) else { continue };
+            let mut pairs =
+                running.0.pointer(CERTIFICATES).and_then(Value::as_array).into_iter().flatten();
+            if self.find_own_certificate(host).is_none()
+                && let Some(own) = self.0.pointer_mut(CERTIFICATES).and_then(Value::as_array_mut)
+            {
+                own.extend(pairs.find(|pair| pair["certificate"] == pem).cloned());
+            }
+        }
+        // Each project then arrives at the same order.
+        if let Some(own) = self
+            .0
+            .pointer_mut(CERTIFICATES)
+            .and_then(Value::as_array_mut)
+            .filter(|_| !others.is_empty())
+        {
+            own.sort_by(|one, other| {
+                one["certificate"].as_str().cmp(&other["certificate"].as_str())
+            });
+        }
         self
     }
 

@@ -42,12 +42,11 @@ impl Proxy {
         let mut upstreams = Upstreams::new();
         add_upstreams(&mut upstreams, &self.routes);
         let mut caddy = None;
+        let mut others = Vec::new();
         if let Some(access) = access {
             let services = access.services().list(cancel).await?;
-            add_upstreams(
-                &mut upstreams,
-                &list_other_routes(&services, &[stacks, &record.stacks].concat()),
-            );
+            others = list_other_routes(&services, &[stacks, &record.stacks].concat());
+            add_upstreams(&mut upstreams, &others);
             if services.iter().any(|one| one.spec.name == PROXY_SERVICE) {
                 caddy = match Caddy::find(access, cancel).await {
                     Ok(Some(caddy)) => Some(caddy),
@@ -62,9 +61,11 @@ impl Proxy {
                 };
             }
         }
-        let wanted = Config::of_proxy(self).with_upstreams(&upstreams);
-        let mut changes =
-            list_changes(caddy.as_ref().and_then(|caddy| caddy.config.as_ref()), &wanted);
+        let running = caddy.as_ref().and_then(|caddy| caddy.config.as_ref());
+        let wanted = Config::of_proxy(self)
+            .keeping_certificates(running, &others)
+            .with_upstreams(&upstreams);
+        let mut changes = list_changes(running, &wanted);
         let mut warnings = Vec::new();
         let mut lacking = Vec::from_iter(upstreams.into_keys());
         let entrance = match &caddy {

@@ -102,16 +102,16 @@ impl RouteUpdate {
             });
             !targets.is_empty()
         });
-        add_upstreams(
-            &mut upstreams,
-            &Vec::from_iter(services.iter().filter_map(Route::of_service)),
-        );
+        let mut routes = Vec::from_iter(services.iter().filter_map(Route::of_service));
+        add_upstreams(&mut upstreams, &routes);
         add_upstreams(&mut upstreams, &self.coming);
+        let Some(proxy) = &self.proxy else {
+            return Some(running?.clone().with_upstreams(&upstreams));
+        };
+        routes.retain(|route| proxy.routes.iter().all(|own| own.service != route.service));
         Some(
-            self.proxy
-                .as_deref()
-                .map(Config::of_proxy)
-                .or_else(|| running.cloned())?
+            Config::of_proxy(proxy)
+                .keeping_certificates(running, &routes)
                 .with_upstreams(&upstreams),
         )
     }

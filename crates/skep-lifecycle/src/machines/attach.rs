@@ -35,6 +35,7 @@ use super::{
 #[derive(Debug)]
 pub struct ExistingCluster {
     home: Home,
+    id: String,
     /// With this user's logins.
     record: ClusterRecord,
     /// The cluster's future directory, which appears in the store at once or not at all.
@@ -80,7 +81,7 @@ impl ExistingCluster {
         let found = choose_record(name, hosts, &facts, errors)
             .map_err(|error| explain_other_key(error, home.known_hosts().or(own_file)));
         // A connection belongs to a machine's name, so only those to the cluster's own hosts may stay.
-        let record = found.as_ref().ok().and_then(Option::as_ref);
+        let record = found.as_ref().ok().and_then(Option::as_ref).map(|(_, record)| record);
         for host in hosts.iter().filter(|host| !record.is_some_and(|record| has_host(record, host)))
         {
             Guest::forget(&describe_access(home, name, host)?, &CancellationToken::new()).await?;
@@ -91,7 +92,13 @@ impl ExistingCluster {
                 marks::foreign_login(&layout.machine(&machine.name)).set(marks::Nothing {})?;
             }
         }
-        Ok(found?.map(|record| Self { home: home.clone(), record, staged, unverified }))
+        Ok(found?.map(|(id, record)| Self { home: home.clone(), id, record, staged, unverified }))
+    }
+
+    /// Returns the identity of the cluster.
+    #[doc(hidden)]
+    pub fn id(&self) -> &str {
+        &self.id
     }
 
     /// Returns the hosts whose keys nothing confirms. [`attach`](Self::attach) trusts them.
@@ -208,7 +215,7 @@ pub async fn replace_logins(
         marks::foreign_login(&files).clear()?;
         has_changed = true;
     }
-    // It also gives the user access to those engines.
+    // These hosts may only respond now.
     if has_changed { team::refresh_store(home, name, context).await } else { Ok(()) }
 }
 
@@ -245,13 +252,13 @@ fn take_login(record: &mut ClusterRecord, host: &NewMachine) {
     }
 }
 
-/// Returns the record that the hosts have, with the user's own logins.
+/// Returns the identity and the record that the hosts have, with the user's own logins.
 fn choose_record(
     name: &ClusterName,
     hosts: &[NewMachine],
     facts: &[SharedFacts],
     errors: Vec<ClusterError>,
-) -> Result<Option<ClusterRecord>, ClusterError> {
+) -> Result<Option<(String, ClusterRecord)>, ClusterError> {
     let Some(state) = SharedState::find_newest(name, facts)? else {
         let mut owners = facts.iter().filter_map(|facts| facts.owner.as_ref());
         if owners.any(|owner| owner.cluster == name.as_str()) {
@@ -273,7 +280,7 @@ fn choose_record(
     }
     let mut record = state.record().clone();
     hosts.iter().for_each(|host| take_login(&mut record, host));
-    Ok(Some(record))
+    Ok(Some((state.id().into(), record)))
 }
 
 #[cfg(test)]

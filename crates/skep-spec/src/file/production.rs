@@ -1,5 +1,5 @@
-//! The keys `protect`, `known-hosts` and `proxy`. Programs construct [`File`](super::File), which therefore cannot get
-//! fields for them.
+//! The keys `project`, `protect`, `confirm-risks`, `known-hosts` and `proxy`. Programs construct [`File`](super::File), which
+//! therefore cannot get fields for them.
 
 use std::path::PathBuf;
 
@@ -13,6 +13,12 @@ use super::FileError;
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "kebab-case")]
 pub(crate) struct ProductionKeys {
+    /// The identity of the project. A file only changes the stacks that files of its project have deployed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) project: Option<String>,
+    /// Whether a deployment asks before it undoes that of a colleague, or starts a service without its lost data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) confirm_risks: Option<bool>,
     /// Whether deletions of machines, stacks and data need the cluster's name on the command line.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) protect: Option<bool>,

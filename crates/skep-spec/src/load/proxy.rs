@@ -26,17 +26,18 @@ pub(super) struct LocalPorts<'a> {
     pub(super) recorded: &'a [Port],
 }
 
-/// Does nothing without `[proxy]` and host names. `local` is `None` for existing hosts.
+pub(super) fn has_routes(deployments: &[Deployment]) -> bool {
+    let mut services = deployments.iter().flat_map(|one| &one.project.services);
+    services.any(|one| Route::of_spec(&one.spec).is_some())
+}
+
+/// `local` is `None` for existing hosts.
 pub(super) fn add_proxy(
     written: Option<&WrittenProxy>,
     directory: &Path,
     deployments: &mut Vec<Deployment>,
     local: Option<LocalPorts<'_>>,
 ) -> Result<(), ClusterError> {
-    let mut services = deployments.iter().flat_map(|one| &one.project.services);
-    if written.is_none() && services.all(|one| Route::of_spec(&one.spec).is_none()) {
-        return Ok(());
-    }
     let mut proxy = read_proxy(&written.cloned().unwrap_or_default(), directory, local.is_some())?;
     if let Some(mut local) = local {
         let [_, https_port] = PORTS.map(|(port, other)| local.publish(port, other));

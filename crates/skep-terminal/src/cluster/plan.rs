@@ -1,11 +1,11 @@
 //! Output of a cluster's plan, as text and JSON.
 
 use serde_json::json;
-use skep_cluster::plan::{Cost, Operation, Plan, Preview, Step, UnhealthyService};
-use skep_service::{
-    drain::DrainPlan,
-    stack::{self, Action, TaskEffect},
+use skep_cluster::{
+    plan::{Cost, Operation, Plan, Preview, Step, UnhealthyService},
+    rollout::StackChange,
 };
+use skep_service::{drain::DrainPlan, stack::TaskEffect};
 use skep_swarm::quorum::needed;
 
 use crate::screens::change_words::{MAX_WIDTH, describe_changes, wrap_line};
@@ -16,8 +16,16 @@ const GAP: usize = 3;
 
 /// A preview as text, with the changes of services in words. `by` names its source: ` with skep.toml`.
 pub fn render_preview(preview: &Preview, by: &str) -> String {
-    let Preview { plan, additional, unhealthy, updates, .. } = preview;
-    render_with_updates(plan, additional, unhealthy, updates, by)
+    let Preview { plan, additional, unhealthy, risks, .. } = preview;
+    let split = |step: &Step| match step {
+        Step::Stack { stack, .. } if preview.changes.contains_key(stack) => {
+            split_stack(stack, preview.describe(step), &preview.changes[stack])
+        }
+        step => vec![preview.describe(step)],
+    };
+    let risks = risks.iter().flat_map(|risk| wrap_line(&format!("! {risk}"), MAX_WIDTH - INDENT));
+    render_lines(plan, additional, unhealthy, &split, by)
+        + &String::from_iter(risks.map(|line| format!("  {line}\n")))
 }
 
 /// As [`render_preview`], but with the names and values of changed fields.
@@ -27,24 +35,32 @@ pub fn render_plan(
     unhealthy: &[UnhealthyService],
     by: &str,
 ) -> String {
-    render_with_updates(plan, additional, unhealthy, &[], by)
+    let split = |step: &Step| match step {
+        Step::Stack { stack, changes } => split_stack(
+            stack,
+            step.to_line(),
+            &Vec::from_iter(changes.iter().map(|text| StackChange::parse(text))),
+        ),
+        step => vec![step.to_line()],
+    };
+    render_lines(plan, additional, unhealthy, &split, by)
 }
 
-fn render_with_updates(
+type Line = (String, &'static str);
+
+fn render_lines(
     plan: &Plan,
     additional: &[Operation],
     unhealthy: &[UnhealthyService],
-    updates: &[stack::Step],
+    split: &dyn Fn(&Step) -> Vec<Line>,
     by: &str,
 ) -> String {
     let name = &plan.cluster;
     // Additional operations run before the stacks, which need them.
     let place = plan.steps.iter().position(|step| matches!(step, Step::Stack { .. }));
     let (before, after) = plan.steps.split_at(place.unwrap_or(plan.steps.len()));
-    let lines =
-        before.iter().map(Step::to_line).chain(additional.iter().flat_map(Operation::steps));
-    let lines: Vec<_> =
-        lines.chain(after.iter().flat_map(|step| split_step(step, updates))).collect();
+    let lines = before.iter().flat_map(split).chain(additional.iter().flat_map(Operation::steps));
+    let lines: Vec<_> = lines.chain(after.iter().flat_map(split)).collect();
     if lines.is_empty() && unhealthy.is_empty() {
         return format!("Cluster {name} is up to date{by}.\n");
     }
@@ -76,25 +92,21 @@ fn render_with_updates(
     text
 }
 
-/// The line of a step. A stack gets one for each change, unless they fit into one and none is an update.
-fn split_step(step: &Step, updates: &[stack::Step]) -> Vec<(String, &'static str)> {
-    let Step::Stack { stack, changes } = step else { return vec![step.to_line()] };
-    let describe = |change: &String| {
-        let in_words = updates.iter().find_map(|update| {
-            let start = format!("update {} {}: ", update.kind, update.name);
-            let Action::Update(fields) = &update.action else { return None };
-            change.starts_with(&start).then(|| start + &describe_changes(fields).join(", "))
-        });
-        let alone = Step::Stack { stack: stack.clone(), changes: vec![change.clone()] };
-        let consequence = match TaskEffect::named_in(change) {
-            Some(effect) if in_words.is_some() => effect.as_str(),
-            _ => alone.consequence(),
-        };
-        (in_words.unwrap_or_else(|| change.clone()), consequence)
+/// Returns a line for each change of a stack, unless they fit into `whole` and none is an update.
+fn split_stack(stack: &str, whole: Line, changes: &[StackChange]) -> Vec<Line> {
+    let describe = |change: &StackChange| {
+        let fields = change.list_fields().filter(|fields| !fields.is_empty());
+        match change.object.as_ref().zip(fields) {
+            Some((object, fields)) => {
+                let words = describe_changes(fields).join(", ");
+                (format!("update {} {}: {words}", object.kind, object.name), change.effect.as_str())
+            }
+            None if change.effect == TaskEffect::Keeps => (change.text.clone(), ""),
+            None => (change.text.clone(), change.effect.as_str()),
+        }
     };
-    let (line, consequence) = step.to_line();
-    if fits(&line, consequence) && !changes.iter().any(|change| change.starts_with("update ")) {
-        return vec![(line, consequence)];
+    if fits(&whole.0, whole.1) && changes.iter().all(|change| change.list_fields().is_none()) {
+        return vec![whole];
     }
     let own = changes.iter().map(describe).map(|(line, effect)| (format!("    {line}"), effect));
     [(format!("~ stack {stack}:"), "")].into_iter().chain(own).collect()
@@ -154,12 +166,13 @@ fn describe_wait(UnhealthyService { service, trouble, .. }: &UnhealthyService) -
 }
 
 /// A plan as JSON. Services to wait for are steps there.
-pub fn to_json(Preview { plan, additional, unhealthy, .. }: &Preview) -> serde_json::Value {
+pub fn to_json(preview: &Preview) -> serde_json::Value {
+    let Preview { plan, additional, unhealthy, risks, .. } = preview;
     let step = |step: &Step| {
         let mut value = json!(step);
-        value["cost"] = json!(step.cost());
+        value["cost"] = json!(preview.cost_of(step));
         value["text"] = step.to_string().into();
-        value["consequence"] = step.consequence().into();
+        value["consequence"] = preview.describe(step).1.into();
         value
     };
     let wait = |one: &UnhealthyService| {
@@ -210,16 +223,22 @@ pub fn to_json(Preview { plan, additional, unhealthy, .. }: &Preview) -> serde_j
     let steps = plan.steps.iter().map(step).chain(additional.iter().map(operation));
     let steps = steps.chain(unhealthy.iter().map(wait));
     let (now, then) = plan.managers;
-    json!({
+    let mut document = json!({
         "cluster": plan.cluster,
         "steps": steps.collect::<Vec<_>>(),
         "managers": {"now": now, "then": then},
         "stops_services": plan.stops_services,
-    })
+    });
+    if !risks.is_empty() {
+        document["risks"] = json!(risks);
+    }
+    document
 }
 
 #[cfg(test)]
 mod tests {
+    use skep_service::stack::{self, Action};
+
     use super::*;
 
     #[test]
@@ -246,26 +265,36 @@ mod tests {
             update("shop_db", "Mode.Replicated.Replicas", json!(1), json!(2)),
             update("shop_api", "TaskTemplate.ContainerSpec.Env", json!([]), json!(variables)),
         ];
-        let changes = [
-            "create service shop_new",
-            "update service shop_web: ~ fields",
-            "update service shop_db: ~ fields; its tasks keep running",
-            "update service shop_api: ~ fields",
-            "remove service shop_old",
-        ];
-        let stack = |stack: &str, changes: &[&str]| Step::Stack {
+        let object = |name, action| stack::Step::new(skep_service::Kind::Service, name, action);
+        let shop = [
+            [object("shop_new", Action::Create)].as_slice(),
+            &updates,
+            &[object("shop_old", Action::Prune)],
+        ]
+        .concat();
+        let blog = [object("blog_web", Action::Create)];
+        let describe = |objects: &[stack::Step]| {
+            Vec::from_iter(objects.iter().filter_map(StackChange::of_object))
+        };
+        let stack = |stack: &str, objects: &[stack::Step]| Step::Stack {
             stack: stack.into(),
-            changes: changes.iter().map(|&change| change.into()).collect(),
+            changes: describe(objects).into_iter().map(|change| change.text).collect(),
         };
         let plan = Plan {
             cluster: "lab".parse().unwrap(),
-            steps: vec![stack("shop", &changes), stack("blog", &["create service blog_web"])],
+            steps: vec![stack("shop", &shop), stack("blog", &blog)],
             managers: (1, 1),
             stops_services: false,
         };
-        let text = render_with_updates(&plan, &[], &[], &updates, "");
+        let split = |step: &Step| match step {
+            Step::Stack { stack, .. } if stack == "shop" => {
+                split_stack(stack, step.to_line(), &describe(&shop))
+            }
+            step => split_stack("blog", step.to_line(), &describe(&blog)),
+        };
+        let text = render_lines(&plan, &[], &[], &split, "");
         assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
         insta::assert_snapshot!(text);
-        assert_eq!(stack("shop", &changes[2..3]).cost(), Cost::Nothing);
+        assert_eq!(stack("shop", &updates[1..2]).cost(), Cost::Nothing);
     }
 }

@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const ROWS: u16 = 24;
 const COLUMNS: u16 = 80;
 
-pub(super) struct Window {
+pub(crate) struct Window {
     terminal: Terminal,
     screen: vt100::Parser,
     runtime: Runtime,
@@ -26,8 +26,12 @@ pub(super) struct Window {
 
 impl Window {
     /// `skep` on a lab's cluster.
-    pub(super) fn skep(lab: &Lab, words: &[&str]) -> Self {
-        let program = on(lab, Program::new(run::skep()).args(words)).env("TERM", "xterm-256color");
+    pub(crate) fn skep(lab: &Lab, words: &[&str]) -> Self {
+        Self::of(on(lab, Program::new(run::skep()).args(words)))
+    }
+
+    pub(crate) fn of(program: Program) -> Self {
+        let program = program.env("TERM", "xterm-256color");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a runtime can be made");
         let terminal = runtime.block_on(async { program.in_terminal(ROWS, COLUMNS) });
@@ -38,7 +42,7 @@ impl Window {
 
     /// Reads output until the condition holds.
     #[track_caller]
-    pub(super) fn until(&mut self, what: &str, is_so: impl Fn(&str) -> bool) {
+    pub(crate) fn until(&mut self, what: &str, is_so: impl Fn(&str) -> bool) {
         let end = Instant::now() + PATIENCE;
         loop {
             let shown = self.screen.screen().contents();
@@ -54,14 +58,14 @@ impl Window {
     }
 
     #[track_caller]
-    pub(super) fn press(&self, keys: &str) {
+    pub(crate) fn press(&self, keys: &str) {
         let typed = self.terminal.keys();
         self.runtime.block_on(typed.press(keys.as_bytes())).expect("it takes keys");
     }
 
     /// Waits until the program exits.
     #[track_caller]
-    pub(super) fn ends(mut self) {
+    pub(crate) fn ends(mut self) {
         let end = Instant::now() + PATIENCE;
         let last = self.runtime.block_on(async {
             while !timeout_at(end, self.terminal.read()).await?.is_empty() {}

@@ -8,15 +8,14 @@ use std::{
 
 use skep_cluster::{
     file::{
-        Address, ClusterFile, File, NAME, STARTER, describe_hosts, find_other_origin,
-        inspect_directory, name_environment,
+        Address, ClusterFile, File, NAME, STARTER, add_project_keys, describe_hosts,
+        find_other_origin, inspect_directory, name_environment,
     },
-    hosts::list_missing_keys,
+    hosts::list_unpinned_keys,
 };
 use skep_model::ClusterName;
 
 use crate::{
-    commands::team::{own_known_hosts, read_hosts},
     context::{Context, variables},
     failure::Failure,
 };
@@ -36,11 +35,10 @@ pub(super) async fn create_file(
         let text = describe_project(context, &path)?;
         (avoid_taken_name(context, &path, text)?, Vec::new())
     };
-    write_new(&path, &text)?;
+    write_new(context, &path, &text)?;
     if !stacks.is_empty() {
         let text = format!(
-            "the Compose files of {} are unknown: add them under [stack.NAME], or `skep \
-                     up` removes these stacks",
+            "the Compose files of {} are unknown: add them under [stack.NAME], or `skep up` may remove these stacks",
             stacks.join(", ")
         );
         context.events.warn("", text);
@@ -70,7 +68,7 @@ pub(super) async fn create_for_hosts(
     let absolute = std::path::absolute(&path)?;
     let text = describe_hosts(absolute.parent().unwrap_or(&absolute), name, hosts);
     File::parse(&text).map_err(|error| Failure::usage(error.to_string()))?;
-    write_new(&path, &text)?;
+    write_new(context, &path, &text)?;
     context.say(&format!("Created {}.", path.display()));
     let pinned = pin_hosts(context, &ClusterFile::read(&path)?, name).await;
     pinned.map_err(|failure| {
@@ -93,11 +91,15 @@ pub(super) async fn pin_hosts(
         return Err(Failure::usage(format!("{} has no `known-hosts`", file.path().display()))
             .with_fix(format!("add `known-hosts = \"skep.{name}.known_hosts\"` at its top")));
     };
-    let home = context.home()?;
-    let spec = read_hosts(context, file).await?;
-    let own = own_known_hosts();
-    let missing =
-        list_missing_keys(&home, name, &spec, &path, own.as_deref(), context.operation()).await?;
+    let missing = list_unpinned_keys(
+        &context.home()?,
+        name,
+        file,
+        &path,
+        context.user(),
+        context.operation(),
+    )
+    .await?;
     if missing.is_empty() {
         context.say(&format!("{} has the keys of all hosts.", path.display()));
         return Ok(());
@@ -151,8 +153,10 @@ fn avoid_taken_name(context: &Context, path: &Path, text: String) -> Result<Stri
     Ok(text.replacen(&format!("name = \"{name}\""), &format!("name = \"{free}\""), 1))
 }
 
-/// Creates the file, and never overwrites an existing one.
-fn write_new(path: &Path, text: &str) -> Result<(), Failure> {
+/// Creates the file with the identity of its project, and never overwrites an existing one.
+fn write_new(context: &Context, path: &Path, text: &str) -> Result<(), Failure> {
+    let entropy = format!("{:?} {}", skep_environment::now(), std::process::id());
+    let text = add_project_keys(text, path, context.existing_home().as_ref(), &entropy)?;
     let new = fs::OpenOptions::new().write(true).create_new(true).open(path);
     let written = new.and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| {

@@ -22,7 +22,7 @@ use crate::{
     cluster_name::default_cluster,
     commands::{
         confirmation::{ask_yes_no, no_answer_error},
-        dry_run, interruptions, print_lines, print_text,
+        dry_run, print_lines, print_text,
     },
     context::{Context, variable_path},
     failure::{Exit, Failure, one_line},
@@ -94,8 +94,7 @@ pub(super) async fn remove_machines(
     for (cluster, names) in &found {
         match change::remove_machines(cluster, names, force, operation).await {
             Ok(removal) => {
-                interruptions::warn(context, &removal.plan().await?.effects);
-                interruptions::warn_of_volumes(context, cluster, names).await;
+                dry_run::warn_of_interruptions(context, &removal.plan().await?.effects);
                 cleared.push((cluster, names, removal));
             }
             Err(error @ ClusterError::Guarded { .. }) => return Err(error.into()),
@@ -210,9 +209,6 @@ pub(super) async fn preview_action(
     for (cluster, names) in &context.clusters_of(machines)? {
         let change = change::machines(cluster, names, action, force, context.operation());
         dry_run::show(context, &change.plan().await?)?;
-        if matches!(action, MachineAction::Remove) {
-            interruptions::warn_of_volumes(context, cluster, &cluster.machine_names(names)?).await;
-        }
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! Commands that change nodes, with the output of `docker node`.
 
 use skep_cluster::change::{Change, SelectedNodes};
-use skep_swarm::{Availability, NodeId, NodeUpdate, Swarm};
+use skep_swarm::{NodeId, NodeUpdate, Swarm};
 
 use crate::{
     args::{DryRun, Nodes},
-    commands::{dry_run, interruptions, print_lines},
+    commands::{dry_run, print_lines},
     context::Context,
     failure::Failure,
 };
@@ -42,10 +42,6 @@ pub(super) async fn update_nodes(
             return Err(Failure::failed(format!("key {key} doesn't exist in node's labels")));
         }
     }
-    if update.availability == Some(Availability::Drain) {
-        let nodes: Vec<_> = selected.nodes().iter().map(|(_, node)| node.called()).collect();
-        interruptions::warn_of_stranded(context, &context.reach_nodes().await?, &nodes, &[]).await;
-    }
     execute_changes(context, &selected, changes, args.dry, line).await
 }
 
@@ -68,7 +64,10 @@ async fn execute_changes<T>(
         return dry_run::show_all(context, plans);
     }
     for (place, ((name, node), change)) in selected.nodes().iter().zip(changes).enumerate() {
-        let result = change.execute().await.map_err(|error| Failure::partly(error, place))?;
+        let result = change
+            .submit(context.consent())
+            .await
+            .map_err(|error| Failure::partly(error, place))?;
         print_lines([line(name, &node.id, result)])?;
     }
     Ok(())

@@ -11,7 +11,7 @@ use super::change::select_nodes;
 use crate::{
     args::{DrainArgs, service::Wait},
     commands::{
-        dry_run, interruptions,
+        dry_run,
         service::watch::{all_converged, selecting_options},
     },
     context::Context,
@@ -37,17 +37,9 @@ pub(super) async fn drain_nodes(context: &Context, args: &DrainArgs) -> Result<(
         Operation::MoveVolumes(one) => Some(&one.group),
         _ => None,
     });
-    let moved: Vec<_> = groups.clone().flat_map(|group| &group.services).collect();
+    let moved: Vec<_> = groups.flat_map(|group| &group.services).collect();
     plan.unplaceable.retain(|one| moved.iter().all(|service| service.spec.name != one.service));
-    interruptions::warn(context, &plan);
-    let nodes: Vec<_> = selected.nodes().iter().map(|(_, node)| node.called()).collect();
-    interruptions::warn_of_stranded(
-        context,
-        &access,
-        &nodes,
-        &groups.flat_map(|group| &group.volumes).collect::<Vec<_>>(),
-    )
-    .await;
+    dry_run::warn_of_interruptions(context, &plan);
     if args.nodes.dry.dry_run {
         return dry_run::show(context, &preview);
     }

@@ -1,26 +1,32 @@
 //! Create, update and remove services.
 
-use std::path::Path;
+use std::{
+    path::Path,
+    sync::{Mutex, PoisonError},
+};
 
 use futures_util::future::join_all;
 use secrecy::SecretString;
+use skep_cluster::change::{Change, SwarmServices};
 use skep_engine::registry_auth;
 use skep_read::limit;
 use skep_service::{
     Kind, ServiceError, Services,
-    api::{Id, Mode, Service},
+    api::{Id, Service},
     find::find,
-    make::{Made, Resolve},
+    make::Resolve,
     spec::{ServiceUpdate, Swapping, env, image},
 };
 
-use super::watch::{all_converged, combine_failures, show_rollback, until_converged};
+use super::watch::{
+    all_converged, combine_failures, show_rollback, submit_rollback, until_converged,
+};
 use crate::{
-    args::service::{CreateArgs, ScaleArgs, ServicesArgs, UpdateArgs, Wait, flags::RegistryFlags},
-    commands::{
-        interruptions::{warn_of_new_tasks, warn_of_removed_services},
-        print_text, routes,
+    args::{
+        DryRun,
+        service::{CreateArgs, ScaleArgs, ServicesArgs, UpdateArgs, Wait, flags::RegistryFlags},
     },
+    commands::{dry_run::execute_and_print, print_text},
     context::{Context, docker_config},
     failure::{Exit, Failure},
     input,
@@ -41,18 +47,15 @@ pub(super) async fn create_service(context: &Context, args: CreateArgs) -> Resul
     let swapping = args.flags.swapping();
     let (service, registry, wait) = args.service(env);
     // Reject invalid options before searching for a manager.
-    let spec =
-        service.spec(&skep_service::spec::Resolved::default()).map_err(ServiceError::from)?;
+    service.spec(&skep_service::spec::Resolved::default()).map_err(ServiceError::from)?;
     let plain = Services::new(&context.manager().await?);
-    let services = with_credentials(context, plain, &registry, &service.image).await?;
-    let services = services.with_swapping(swapping);
-    if let Ok(new) = serde_json::from_value(serde_json::json!({"Spec": spec}))
-        && has_mounts(&new)
-    {
-        warn_of_new_tasks(context, &services, &[&new], false).await;
-    }
-    let made = services.create(&service, resolve_mode(&registry), &context.cancel).await?;
-    emit_warnings(context, &made);
+    let services =
+        with_credentials(context, plain, &registry, &service.image).await?.with_swapping(swapping);
+    let guarded = SwarmServices::new(services.clone(), context.own_cluster()?);
+    let made = guarded
+        .create(&service, resolve_mode(&registry), context.operation())
+        .submit(context.consent())
+        .await?;
     print_text(&format!("{}\n", made.id))?;
     forward_ports(context, &services, [&made.id]).await;
     until_converged(context, &services, &made.id, &wait).await
@@ -84,54 +87,41 @@ pub(super) async fn update_service(context: &Context, args: UpdateArgs) -> Resul
     let image = update.image.as_deref().unwrap_or(image);
     let services =
         with_credentials(context, plain, &registry, image).await?.with_swapping(swapping);
-    let made = services.update(&service, &update, resolve_mode(&registry), &context.cancel).await?;
-    emit_warnings(context, &made);
-    warn_of_update(context, &services, &service).await;
+    let guarded = SwarmServices::new(services.clone(), context.own_cluster()?);
+    let change = guarded.update(&service, &update, resolve_mode(&registry), context.operation());
+    let made = change.submit(context.consent()).await?;
     print_text(&format!("{name}\n"))?;
     forward_ports(context, &services, [&made.id]).await;
     until_converged(context, &services, &made.id, &wait).await
 }
 
 pub(super) async fn roll_back(context: &Context, name: &str, wait: &Wait) -> Result<(), Failure> {
-    let services = Services::new(&context.manager().await?);
-    let service = services.service(name, &context.cancel).await?;
+    let services = context.services().await?;
+    let service = services.client().service(name, &context.cancel).await?;
     if !wait.quiet {
-        show_rollback(context, &services, &service).await;
+        show_rollback(context, services.client(), &service).await;
     }
-    let rolled_back = std::slice::from_ref(&service);
-    let routes = routes::RouteRollback::begin(context, &services, rolled_back).await?;
-    let made = services.roll_back(&service.id, &context.cancel).await?;
-    emit_warnings(context, &made);
-    warn_of_update(context, &services, &service).await;
-    print_text(&format!("{name}\n"))?;
-    until_converged(context, &services, &service.id, wait).await?;
-    routes.finish(context, wait).await
+    let rollback =
+        services.roll_back(&service, wait.into(), context.operation().within(wait.timeout));
+    submit_rollback(context, services.client(), rollback, |_| name.to_owned()).await.map(drop)
 }
 
 pub(super) async fn restart_services(
     context: &Context,
     args: &ServicesArgs,
 ) -> Result<(), Failure> {
-    let services = Services::new(&context.manager().await?);
-    let all = services.list(&context.cancel).await?;
-    let targets: Vec<_> = args
-        .services
-        .iter()
-        .map(|name| find(Kind::Service, &all, name))
-        .collect::<Result<_, _>>()?;
-    warn_of_new_tasks(context, &services, &targets, true).await;
-    let (update, mut ids) = (ServiceUpdate { force: true, ..ServiceUpdate::default() }, Vec::new());
-    for service in targets {
-        let made = services.update(service, &update, Resolve::Never, &context.cancel).await;
-        ids.push(made.map_err(|error| Failure::partly(error, ids.len()))?.id);
-        print_text(&format!("{}\n", service.spec.name))?;
-    }
-    all_converged(context, &services, &ids, &args.wait).await
+    let services = context.services().await?;
+    let all = services.client().list(&context.cancel).await?;
+    let targets = find_each(&all, &args.services)?;
+    let lines = targets.iter().map(|service| service.spec.name.clone());
+    submit_each(context, services.restart(&targets, context.operation()), lines).await?;
+    let ids = Vec::from_iter(targets.iter().map(|service| service.id.clone()));
+    all_converged(context, services.client(), &ids, &args.wait).await
 }
 
 pub(super) async fn scale_services(context: &Context, args: ScaleArgs) -> Result<(), Failure> {
-    let services = Services::new(&context.manager().await?);
-    let all = services.list(&context.cancel).await?;
+    let services = context.services().await?;
+    let all = services.client().list(&context.cancel).await?;
     let mut targets: Vec<(&Service, u64)> = Vec::new();
     // Resolve all services before changing any.
     for scale in &args.services {
@@ -140,64 +130,35 @@ pub(super) async fn scale_services(context: &Context, args: ScaleArgs) -> Result
             .map_err(|error| Failure::usage(format!("{}: {error}", scale.service)))?;
         targets.push((service, scale.replicas));
     }
-    let mut grown = Vec::new();
-    for (service, count) in &targets {
-        let Mode::Replicated { replicas } = service.spec.mode else { continue };
-        if *count > replicas.unwrap_or(1) && has_mounts(service) {
-            let mut service = (*service).clone();
-            service.spec.mode = Mode::Replicated { replicas: Some(*count) };
-            grown.push(service);
-        }
-    }
-    if !grown.is_empty() {
-        warn_of_new_tasks(context, &services, &Vec::from_iter(&grown), false).await;
-    }
-    for (place, ((service, count), scale)) in targets.iter().zip(&args.services).enumerate() {
-        let made = services.scale(&service.id, *count, &context.cancel).await;
-        let made = made.map_err(|error| Failure::partly(error, place))?;
-        emit_warnings(context, &made);
-        print_text(&format!("{} scaled to {count}\n", scale.service))?;
-    }
-    let waits =
-        targets.iter().map(|(one, _)| until_converged(context, &services, &one.id, &args.wait));
+    let lines =
+        args.services.iter().map(|scale| format!("{} scaled to {}", scale.service, scale.replicas));
+    submit_each(context, services.scale(&targets, context.operation()), lines).await?;
+    let waits = targets
+        .iter()
+        .map(|(one, _)| until_converged(context, services.client(), &one.id, &args.wait));
     combine_failures(join_all(waits).await.into_iter().filter_map(Result::err).collect())
 }
 
-pub(super) async fn remove_services(context: &Context, args: &[String]) -> Result<(), Failure> {
-    let services = Services::new(&context.manager().await?);
-    let all = services.list(&context.cancel).await?;
-    let targets: Vec<_> =
-        args.iter().map(|name| find(Kind::Service, &all, name)).collect::<Result<_, _>>()?;
-    warn_of_removed_services(context, &services, |one| targets.iter().any(|own| own.id == one.id))
-        .await;
-    for (place, (service, name)) in targets.iter().zip(args).enumerate() {
-        let removed = services.remove(&service.id, &context.cancel).await;
-        removed.map_err(|error| Failure::partly(error, place))?;
-        print_text(&format!("{name}\n"))?;
-    }
-    routes::finish_removal(context, &targets).await
+pub(super) async fn remove_services(context: &Context, names: &[String]) -> Result<(), Failure> {
+    let services = context.services().await?;
+    let all = services.client().list(&context.cancel).await?;
+    let removal = services.remove(&find_each(&all, names)?, context.operation());
+    submit_each(context, removal, names.iter().cloned()).await
 }
 
-/// Names the data that the new tasks of a changed service lack. Only the engine knows what it has made of the change.
-async fn warn_of_update(context: &Context, services: &Services, before: &Service) {
-    // The wait that follows reports a manager that does not answer.
-    let Ok(after) = services.service(before.id.as_str(), &context.cancel).await else { return };
-    let (old, new) = (&before.spec.task_template, &after.spec.task_template);
-    let replaces = old.container_spec != new.container_spec || old.force_update != new.force_update;
-    let places = old.placement != new.placement || before.spec.mode != after.spec.mode;
-    if replaces || places && has_mounts(&after) {
-        warn_of_new_tasks(context, services, &[&after], replaces).await;
-    }
+fn find_each<'s>(all: &'s [Service], names: &[String]) -> Result<Vec<&'s Service>, ServiceError> {
+    names.iter().map(|name| find(Kind::Service, all, name)).collect()
 }
 
-fn has_mounts(service: &Service) -> bool {
-    service.spec.task_template.container_spec.rest.contains_key("Mounts")
-}
-
-fn emit_warnings(context: &Context, made: &Made) {
-    for warning in &made.warnings {
-        context.events.warn("", warning.trim_end());
-    }
+/// Submits a change of several services, and prints the next of `lines` after each.
+async fn submit_each<T>(
+    context: &Context,
+    change: Change<'_, T>,
+    lines: impl Iterator<Item = String> + Send,
+) -> Result<(), Failure> {
+    let lines = Mutex::new(lines);
+    let next = |_: &_, _| lines.lock().unwrap_or_else(PoisonError::into_inner).next();
+    execute_and_print(context, DryRun::default(), change, next).await.map(drop)
 }
 
 fn resolve_mode(registry: &RegistryFlags) -> Resolve {

@@ -1,14 +1,11 @@
 //! `skep service rebalance`: spreads a service's tasks evenly, for example after a node has
 //! returned.
 
-use skep_service::{Services, api::Mode, rebalance::Spread};
+use skep_service::{api::Mode, rebalance::Spread};
 
 use super::watch::until_converged;
 use crate::{
-    args::service::ServicesArgs,
-    commands::{interruptions::warn_of_new_tasks, print_text},
-    context::Context,
-    failure::Failure,
+    args::service::ServicesArgs, commands::print_text, context::Context, failure::Failure,
     table::Table,
 };
 
@@ -16,7 +13,8 @@ pub(super) async fn rebalance_services(
     context: &Context,
     args: &ServicesArgs,
 ) -> Result<(), Failure> {
-    let services = Services::new(&context.manager().await?);
+    let guarded = context.services().await?;
+    let services = guarded.client().clone();
     let mut found = Vec::new();
     // Resolve all names before changing anything.
     for name in &args.services {
@@ -49,8 +47,8 @@ pub(super) async fn rebalance_services(
                 ),
             );
         }
-        warn_of_new_tasks(context, &services, &[&service], true).await;
-        let begun = services.replace_tasks(&service.id, &context.cancel).await;
+        let begun =
+            guarded.restart(&[&service], context.operation()).submit(context.consent()).await;
         begun.map_err(|error| Failure::partly(error, replaced))?;
         replaced += 1;
         until_converged(context, &services, &service.id, &args.wait).await?;

@@ -1,9 +1,13 @@
 //! Waits for services and shows their progress.
 
-use std::time::Duration;
+use std::{
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use serde_json::Value;
+use skep_cluster::{ClusterError, change::RollbackWait, plan::Operation};
 use skep_model::Events;
 use skep_service::{
     Services,
@@ -11,6 +15,7 @@ use skep_service::{
     cause::Cause,
     converge::{Reason, Shortfall},
     health::Trouble,
+    make::Made,
     rollback::Rollback,
     stack::Change,
 };
@@ -18,6 +23,7 @@ use skep_service::{
 use crate::{
     args::service::{Wait, WatchArgs},
     cluster_name::name_option,
+    commands::dry_run::submit_and_print,
     context::Context,
     failure::{Exit, Failure},
 };
@@ -46,13 +52,69 @@ pub(in crate::commands) async fn all_converged(
     let silent = Events::none();
     let events = if wait.quiet { &silent } else { &context.events };
     let operation = skep_context::Context { events, ..context.operation() }.within(wait.timeout);
-    combine_failures(match services.converge_all(ids, operation).await {
-        Ok(all) => join_all(all.iter().map(|short| fallen_short(context, services, short))).await,
-        Err(error) if error.is_cancelled() => {
-            join_all(ids.iter().map(|id| left_alone(context, services, id))).await
-        }
-        Err(error) => return Err(error.into()),
+    match services.converge_all(ids, operation).await {
+        Ok(all) => explain_shortfalls(context, services, &all).await,
+        Err(error) if error.is_cancelled() => explain_interrupt(context, services, ids).await,
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn explain_shortfalls(
+    context: &Context,
+    services: &Services,
+    all: &[Shortfall],
+) -> Result<(), Failure> {
+    combine_failures(join_all(all.iter().map(|short| fallen_short(context, services, short))).await)
+}
+
+async fn explain_interrupt(
+    context: &Context,
+    services: &Services,
+    ids: &[Id],
+) -> Result<(), Failure> {
+    combine_failures(join_all(ids.iter().map(|id| left_alone(context, services, id))).await)
+}
+
+/// Submits a rollback, and prints the `line` of each service. Returns their number.
+pub(in crate::commands) async fn submit_rollback(
+    context: &Context,
+    services: &Services,
+    rollback: skep_cluster::change::Change<'_, Vec<Made>>,
+    line: impl Fn(&str) -> String + Sync,
+) -> Result<usize, Failure> {
+    let names = Mutex::new(Vec::new());
+    let (ended, changed) = submit_and_print(context, rollback, |operation, _| {
+        let Operation::ChangeService(change) = operation else { return None };
+        names.lock().unwrap_or_else(PoisonError::into_inner).push(Id::new(change.name()));
+        Some(line(change.name()))
     })
+    .await?;
+    match ended {
+        Ok(_) => {}
+        Err(ClusterError::SeveralNotConverged(all)) => {
+            explain_shortfalls(context, services, &all).await?;
+        }
+        Err(error) if error.is_cancelled() && changed > 0 => {
+            explain_interrupt(
+                context,
+                services,
+                &names.into_inner().unwrap_or_else(PoisonError::into_inner),
+            )
+            .await?;
+        }
+        Err(error) => return Err(Failure::partly(error, changed)),
+    }
+    Ok(changed)
+}
+
+impl From<&Wait> for RollbackWait {
+    fn from(wait: &Wait) -> Self {
+        match wait {
+            Wait { detach: true, .. } => Self::Never,
+            Wait { quiet: true, .. } => Self::Quietly,
+            _ => Self::WithEvents,
+        }
+    }
 }
 
 /// `skep service watch`: watches services in parallel, with one result each.

@@ -29,7 +29,8 @@ const HARMLESS: [&str; 6] = [
 pub(in crate::commands) struct UpReport<'a> {
     context: &'a Context,
     is_new_cluster: bool,
-    changes: usize,
+    /// Known with the plan.
+    changes: Option<usize>,
     is_only_deployment: bool,
     /// Whether steps follow the stacks, which only their own lines would show.
     has_later_steps: bool,
@@ -41,7 +42,7 @@ impl<'a> UpReport<'a> {
         let report = Self {
             context,
             is_new_cluster,
-            changes: 0,
+            changes: None,
             is_only_deployment: false,
             has_later_steps: false,
         };
@@ -49,9 +50,15 @@ impl<'a> UpReport<'a> {
         report
     }
 
-    pub(in crate::commands) fn note_plan(&mut self, Preview { plan, additional, .. }: &Preview) {
-        let has_own_lines = |step: &Step| matches!(step, Step::Stack { changes, .. } if changes.iter().any(|one| is_of_object(one)));
-        self.changes = plan.steps.len() + additional.len();
+    pub(in crate::commands) fn note_plan(
+        &mut self,
+        Preview { plan, additional, changes, .. }: &Preview,
+    ) {
+        let has_own_lines = |step: &Step| {
+            let Step::Stack { stack, .. } = step else { return false };
+            changes.get(stack).into_iter().flatten().any(|change| change.object.is_some())
+        };
+        self.changes = Some(plan.steps.len() + additional.len());
         self.is_only_deployment = !plan.steps.is_empty()
             && plan.steps.iter().all(has_own_lines)
             && additional.iter().all(is_preparation);
@@ -59,6 +66,10 @@ impl<'a> UpReport<'a> {
             matches!(step, Step::RemoveStack { .. } | Step::Demote { .. } | Step::Remove { .. })
         });
         self.set_brief(self.is_only_deployment);
+    }
+
+    pub(in crate::commands) fn has_plan(&self) -> bool {
+        self.changes.is_some()
     }
 
     pub(in crate::commands) fn note_rollout(&self, event: RolloutEvent<'_>) {
@@ -78,7 +89,7 @@ impl<'a> UpReport<'a> {
         let ClusterRecord { name, machines, .. } = cluster.record();
         let mut text = format!("Cluster {name} is up to date with {}", file.display());
         if !self.is_only_deployment {
-            let (count, changes) = (machines.len(), self.changes);
+            let (count, changes) = (machines.len(), self.changes.unwrap_or_default());
             let (machines_suffix, changes_suffix) = (plural_suffix(count), plural_suffix(changes));
             text +=
                 &format!(": {count} machine{machines_suffix}, {changes} change{changes_suffix}");
@@ -102,10 +113,6 @@ impl Drop for UpReport<'_> {
     fn drop(&mut self) {
         self.set_brief(false);
     }
-}
-
-fn is_of_object(change: &str) -> bool {
-    ["create ", "update ", "remove "].iter().any(|verb| change.starts_with(verb))
 }
 
 fn is_preparation(operation: &Operation) -> bool {

@@ -50,6 +50,17 @@ fn version_number(object: &Value) -> u32 {
     suffix.and_then(|(_, number)| number.parse().ok()).unwrap_or(1)
 }
 
+impl Step {
+    /// Returns the name that the files give to a secret or config, of which the step's name may be a later version.
+    #[doc(hidden)]
+    pub fn declared_name(&self) -> &str {
+        let Desired::Object(Object { create: Some(create), .. }) = &self.desired else {
+            return &self.name;
+        };
+        create["Labels"][VERSION_LABEL].as_str().unwrap_or(&self.name)
+    }
+}
+
 /// Returns an object under the name of one of its versions.
 fn name_version(object: &Object, name: &str) -> Object {
     let mut version = Object { name: name.into(), ..object.clone() };

@@ -1,0 +1,222 @@
+//! What operations do to data: the volumes that are deleted or left behind, and those that new tasks lack.
+
+use std::{collections::BTreeSet, fmt::Display};
+
+use skep_access::{Cluster, ClusterError};
+use skep_context::scaled;
+use skep_data::volumes::{Data, DataKind, Inventory, WARNING_TIMEOUT, read_machines};
+use skep_machine::DriverKind;
+use skep_model::MachineName;
+use skep_service::{api::Service, pins::LABEL_PREFIX, stack::NAMESPACE_LABEL};
+use skep_swarm::{Availability, Node};
+use tokio::time::timeout;
+
+use super::Executor;
+use crate::operation::{Operation, ServiceChange};
+
+/// The operations of a plan that concern data, by what happens.
+#[derive(Default)]
+struct Effects<'o> {
+    removed_machines: Vec<MachineName>,
+    removes_cluster: bool,
+    drained_nodes: Vec<&'o str>,
+    moved_volumes: BTreeSet<&'o String>,
+    removed_stacks: Vec<&'o String>,
+    removed_services: Vec<&'o String>,
+    changed_services: Vec<&'o ServiceChange>,
+}
+
+impl<'o> Effects<'o> {
+    fn of(operations: &'o [Operation]) -> Self {
+        let mut effects = Self::default();
+        let drain = Some(Availability::Drain);
+        for operation in operations {
+            match operation {
+                Operation::RemoveMachines { names, .. } => {
+                    effects.removed_machines.extend(names.clone());
+                }
+                Operation::RemoveCluster { names } => {
+                    effects.removed_machines.extend(names.clone());
+                    effects.removes_cluster = true;
+                }
+                Operation::UpdateNode { node, update, .. } if update.availability == drain => {
+                    effects.drained_nodes.push(node.called());
+                }
+                Operation::UpdateMachineNode { machine, update }
+                    if update.availability == drain =>
+                {
+                    effects.drained_nodes.push(machine.as_str());
+                }
+                Operation::MoveVolumes(one) => effects.moved_volumes.extend(&one.group.volumes),
+                Operation::RemoveStack { stack } => effects.removed_stacks.push(stack),
+                Operation::RemoveStacks { stacks, .. } => effects.removed_stacks.extend(stacks),
+                Operation::RemoveService { name, .. } => effects.removed_services.push(name),
+                Operation::ChangeService(change) if change.may_lack_data() => {
+                    effects.changed_services.push(change);
+                }
+                _ => {}
+            }
+        }
+        effects
+    }
+
+    fn concerns_services(&self) -> bool {
+        !self.removed_stacks.is_empty()
+            || !self.removed_services.is_empty()
+            || !self.changed_services.is_empty()
+    }
+
+    fn list_warnings(&self, inventory: &Inventory) -> Vec<String> {
+        let silent = self.drained_nodes.iter().filter_map(|node| inventory.explain_silence(node));
+        let stranded = inventory.list_data().filter(|data| {
+            data.is_stored()
+                && !data.services.is_empty()
+                && self.drained_nodes.contains(&data.node.as_str())
+                && !self.moved_volumes.contains(&data.name)
+        });
+        let deleted = inventory.list_deleted_with(|service| {
+            is_removed(service, &self.removed_stacks, &self.removed_services)
+        });
+        let lacking = self.changed_services.iter().flat_map(|change| change.list_gaps(inventory));
+        let gaps = deleted.into_iter().chain(lacking).map(|gap| gap.to_string());
+        silent.map(describe_unknown).chain(stranded.map(describe_stranded)).chain(gaps).collect()
+    }
+}
+
+fn is_removed(Service { spec, .. }: &Service, stacks: &[&String], services: &[&String]) -> bool {
+    services.contains(&&spec.name)
+        || spec.labels.get(NAMESPACE_LABEL).is_some_and(|stack| stacks.contains(&stack))
+}
+
+/// Returns whether operations remove a service.
+pub(super) fn removes_service(operations: &[Operation], service: &Service) -> bool {
+    let effects = Effects::of(operations);
+    is_removed(service, &effects.removed_stacks, &effects.removed_services)
+}
+
+impl Executor<'_> {
+    /// The change must not depend on the answers, because it may be what repairs a node.
+    pub(super) async fn list_data_warnings(&self, operations: &[Operation]) -> Vec<String> {
+        let effects = Effects::of(operations);
+        // The nodes of another swarm are out of reach, and its commands for services stay those of docker.
+        let has_swarm =
+            || self.open_cluster().is_ok_and(|cluster| cluster.record().swarm.is_some());
+        let needs_inventory = effects.concerns_services() && self.place.is_some()
+            || !effects.drained_nodes.is_empty() && (self.swarm.is_some() || has_swarm());
+        let mut warnings = Vec::new();
+        if needs_inventory {
+            let inventory = async {
+                Inventory::take_briefly(&self.reach_nodes().await?, self.context.cancel).await
+            };
+            match Box::pin(inventory).await {
+                Ok(inventory) => warnings = effects.list_warnings(&inventory),
+                Err(error) if error.is_cancelled() => {}
+                Err(error) => warnings.push(describe_unknown(error)),
+            }
+        }
+        if !effects.removed_machines.is_empty()
+            && let Ok(cluster) = self.open_cluster()
+        {
+            warnings.extend(self.list_lost_volumes(&cluster, &effects.removed_machines).await);
+            warnings.extend(describe_release(&cluster).filter(|_| effects.removes_cluster));
+        }
+        warnings
+    }
+
+    /// Names the volumes that are deleted with machines, or stay on hosts.
+    async fn list_lost_volumes(&self, cluster: &Cluster, machines: &[MachineName]) -> Vec<String> {
+        let deletes = cluster.record().driver.features().makes_machines;
+        let fate = if deletes { "also deletes its volumes" } else { "leaves its volumes behind" };
+        let read = Box::pin(read_machines(cluster, machines, self.context.cancel)).await;
+        let is_node = |machine: &MachineName| {
+            cluster.machine(machine.as_str()).is_ok_and(|own| own.node.is_some())
+        };
+        let unknown = read.iter().filter(|(machine, data)| data.is_none() && is_node(machine));
+        let unknown = Vec::from_iter(unknown.map(|(machine, _)| machine.as_str()));
+        let may_have_manager =
+            cluster.record().machines.iter().any(|one| !unknown.contains(&one.name.as_str()));
+        let nodes = if unknown.is_empty() || !may_have_manager {
+            Vec::new()
+        } else {
+            self.list_nodes_briefly().await
+        };
+        let mut warnings = Vec::new();
+        for (machine, data) in &read {
+            let names = match data {
+                Some(data) => data.iter().filter(|one| one.is_stored()).map(name_data).collect(),
+                None => list_pinned(cluster, machine, &nodes),
+            };
+            warnings.extend(
+                (!names.is_empty())
+                    .then(|| format!("removing {machine} {fate}: {}", names.join(", "))),
+            );
+        }
+        if !unknown.is_empty() && deletes {
+            let names = unknown.join(", ");
+            warnings.push(format!("any volumes of {names} are deleted too, but cannot be listed: no engine responds there"));
+        }
+        warnings
+    }
+
+    /// Returns no nodes without an answer, of which the caller warns.
+    async fn list_nodes_briefly(&self) -> Vec<Node> {
+        let nodes = async {
+            Ok::<_, ClusterError>(self.find_swarm().await?.nodes(self.context.cancel).await?)
+        };
+        timeout(scaled(WARNING_TIMEOUT), Box::pin(nodes))
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or_default()
+    }
+}
+
+/// Returns the volumes that are pinned to the node of a machine. The swarm knows them also while the machine is off.
+fn list_pinned(cluster: &Cluster, machine: &MachineName, nodes: &[Node]) -> Vec<String> {
+    let own = nodes
+        .iter()
+        .filter(|node| cluster.machine_of(node).is_some_and(|one| one.name == *machine));
+    let labels = own.flat_map(|node| node.labels.keys());
+    labels.filter_map(|label| Some(label.strip_prefix(LABEL_PREFIX)?.to_owned())).collect()
+}
+
+fn name_data(data: &Data) -> String {
+    match data.kind {
+        DataKind::Anonymous | DataKind::Directory if data.services.is_empty() => data.to_string(),
+        DataKind::Anonymous | DataKind::Directory => {
+            format!("{data} of {}", data.format_services())
+        }
+        _ => data.name.clone(),
+    }
+}
+
+/// Says what the removal of a cluster does to its existing hosts.
+fn describe_release(cluster: &Cluster) -> Option<String> {
+    (cluster.record().driver == DriverKind::Ssh).then(|| {
+        "releasing the hosts restarts their engines, and with them every container; afterwards the swarm stays online, \
+         with its services and secrets"
+            .into()
+    })
+}
+
+fn describe_unknown(reason: impl Display) -> String {
+    format!("cannot check which data the tasks leave behind: {reason}")
+}
+
+/// `volume shop_data stays on worker1, and the tasks of shop_db wait for it`
+pub fn describe_stranded(data: &Data) -> String {
+    let effect = match data.kind {
+        DataKind::Anonymous => "start with an empty one; only a named volume can be moved",
+        _ if data.is_pinned => "wait for it",
+        _ => "lack its data on other nodes",
+    };
+    let node = &data.node;
+    let text =
+        format!("{data} stays on {node}, and the tasks of {} {effect}", data.format_services());
+    match data.kind {
+        DataKind::Named => format!(
+            "{text}; a drain with the option `move-volumes` moves those of services with one task"
+        ),
+        _ => text,
+    }
+}

@@ -1,0 +1,254 @@
+//! Which of the clusters of one name a file describes. A cluster is its hosts: two projects can both call theirs `prod`.
+//!
+//! A store has one cluster of each name, so each further one is in a store of its own inside it.
+
+use skep_access::{Cluster, ClusterError, Home, team};
+use skep_context::Context;
+use skep_lifecycle::machines::NewMachine;
+use skep_machine::{DriverKind, DriverOptions};
+use skep_model::ClusterName;
+use skep_spec::{ClusterFile, UserEnvironment, find_origin};
+
+use super::{find_cluster, find_own_keys, has_hosts_of};
+use crate::observe::hosts::list_hosts;
+
+/// Returns the store that has the only cluster `name`, or `home` if there is none.
+///
+/// # Errors
+/// [`ClusterError::Guarded`] if several clusters have that name; [`ClusterError::Store`].
+pub fn find_store(home: &Home, name: &ClusterName) -> Result<Home, ClusterError> {
+    let mut stores = home.list_stores()?;
+    stores.retain(|store| store.has_cluster(name));
+    if stores.len() < 2 {
+        return Ok(stores.pop().unwrap_or_else(|| home.clone()));
+    }
+    let each = stores.iter().filter_map(|store| Cluster::open(store, name).ok());
+    let each =
+        String::from_iter(each.map(|cluster| format!("\n  one with {}", name_machines(&cluster))));
+    let text = format!("{} clusters are called {name}:{each}", stores.len());
+    Err(ClusterError::refusal(
+        text,
+        "run the command in the directory whose cluster file has these hosts",
+    ))
+}
+
+/// Returns the store that has the cluster `name` which `file` describes, or that is to get it. Changes no cluster.
+///
+/// # Errors
+/// [`ClusterError::Guarded`] if the file describes local machines, and the cluster is of hosts; [`ClusterError::Request`]
+/// if only its unknown hosts could tell; as [`find_store`].
+pub async fn select_store(
+    home: &Home,
+    name: &ClusterName,
+    file: &ClusterFile,
+    user: UserEnvironment<'_>,
+    context: Context<'_>,
+) -> Result<Home, ClusterError> {
+    let mut clusters = Vec::new();
+    for store in home.list_stores()?.iter().filter(|store| store.has_cluster(name)) {
+        // The command reports a damaged record, or rebuilds it.
+        let Ok(cluster) = Cluster::open(store, name) else { return find_store(home, name) };
+        clusters.push(cluster);
+    }
+    let content = file.content();
+    let is_local = content.driver.is_some() || !content.node.is_empty();
+    // A file without a name says nothing against a local cluster that the user has selected.
+    let may_differ =
+        content.name.is_some() || clusters.iter().any(|one| one.record().driver == DriverKind::Ssh);
+    if clusters.is_empty() {
+        Ok(home.clone())
+    } else if has_hosts_of(file, name) && may_differ {
+        Box::pin(select_by_hosts(home, &clusters, file, user, context)).await
+    } else if is_local && content.name.as_ref() == Some(name) {
+        Box::pin(select_local(&clusters, file, context)).await
+    } else {
+        find_store(home, name)
+    }
+}
+
+async fn select_local(
+    clusters: &[Cluster],
+    file: &ClusterFile,
+    context: Context<'_>,
+) -> Result<Home, ClusterError> {
+    for cluster in clusters {
+        if cluster.record().driver != DriverKind::Ssh
+            || compare_origin(cluster, file, context).await? == Origin::ThisFile
+        {
+            return Ok(cluster.home().clone());
+        }
+    }
+    let other = &clusters[0];
+    let text = format!(
+        "{} describes machines on this host, but cluster {} has the hosts {}",
+        file.path().display(),
+        other.record().name,
+        name_machines(other)
+    );
+    Err(ClusterError::refusal(text, "change `name` in that file"))
+}
+
+async fn select_by_hosts(
+    home: &Home,
+    clusters: &[Cluster],
+    file: &ClusterFile,
+    user: UserEnvironment<'_>,
+    context: Context<'_>,
+) -> Result<Home, ClusterError> {
+    let name = &clusters[0].record().name;
+    let spec = match (file.to_hosts(user, context).await, clusters) {
+        (Ok(spec), _) => spec,
+        // The store has its own logins.
+        (Err(_), [only]) if compare_origin(only, file, context).await? != Origin::OtherProject => {
+            return Ok(only.home().clone());
+        }
+        (Err(error), _) => return Err(error),
+    };
+    let hosts = list_hosts(name, &spec);
+    if let Some(cluster) =
+        clusters.iter().find(|cluster| hosts.iter().any(|host| has_host(cluster, host)))
+    {
+        return Ok(cluster.home().clone());
+    }
+    // The hosts may have other addresses now. They are asked from another store, because connections belong to names.
+    let vacant = home.open_vacant_store(name)?;
+    if let Ok(Some(existing)) =
+        find_cluster(&vacant, name, &spec, find_own_keys(user).as_deref(), context).await
+    {
+        let is_same = |cluster: &&Cluster| {
+            team::find_id(cluster.home(), name).as_deref() == Some(existing.id())
+        };
+        let store = clusters.iter().find(is_same).map_or(vacant, |cluster| cluster.home().clone());
+        return existing.abandon().await.map(|()| store);
+    }
+    for cluster in clusters {
+        if compare_origin(cluster, file, context).await? == Origin::ThisFile {
+            let text = format!(
+                "cluster {name} has {}, and none of the hosts of {}",
+                name_machines(cluster),
+                file.path().display()
+            );
+            context.events.warn("", text);
+            return Ok(cluster.home().clone());
+        }
+    }
+    Ok(vacant)
+}
+
+/// Private addresses repeat behind different jump hosts and ports.
+fn has_host(cluster: &Cluster, host: &NewMachine) -> bool {
+    let Some(DriverOptions::Ssh(Some(own))) = &host.driver else { return false };
+    cluster.record().machines.iter().any(|machine| {
+        matches!(&machine.options, DriverOptions::Ssh(Some(known))
+            if (known.address, known.ssh_port, &known.jump) == (own.address, own.ssh_port, &own.jump))
+    })
+}
+
+/// What a cluster was last changed from, apart from its hosts.
+#[derive(Debug, PartialEq, Eq)]
+enum Origin {
+    ThisFile,
+    OtherProject,
+    Unknown,
+}
+
+async fn compare_origin(
+    cluster: &Cluster,
+    file: &ClusterFile,
+    context: Context<'_>,
+) -> Result<Origin, ClusterError> {
+    let checkout = file.read_checkout(context.cancel).await?;
+    let ownership = file.find_ownership(cluster, &checkout, context.cancel).await?;
+    Ok(match find_origin(cluster.home(), &cluster.record().name)? {
+        // A job may check out each project at the same path.
+        _ if ownership.is_foreign() => Origin::OtherProject,
+        Some(origin) if origin == checkout.path => Origin::ThisFile,
+        Some(_) if !ownership.has_own_stack() => Origin::OtherProject,
+        _ => Origin::Unknown,
+    })
+}
+
+/// `web1 (192.0.2.1), web2 (192.0.2.2)`
+fn name_machines(cluster: &Cluster) -> String {
+    let names = cluster.record().machines.iter().map(|machine| match machine.address {
+        Some(address) => format!("{} ({address})", machine.name),
+        None => machine.name.to_string(),
+    });
+    Vec::from_iter(names).join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::BTreeMap, fs, path::Path};
+
+    use skep_access::{ClusterRecord, MachineRecord, Settings};
+    use skep_model::{Events, Role};
+    use skep_spec::{file::Address, record_origin};
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+
+    /// No process listens on these ports.
+    const FIRST: &str = "127.81.0.1:1";
+    const SECOND: &str = "127.81.0.2:1";
+
+    fn add_cluster(home: &Home, host: &str, origin: &Path) {
+        let Ok(Address::At(host)) = host.parse() else { panic!("{host}") };
+        let mut record = ClusterRecord::new("prod".parse().unwrap(), DriverKind::Ssh);
+        let options = DriverOptions::Ssh(Some(host));
+        record.machines.push(MachineRecord::new(
+            "web1".parse().unwrap(),
+            Some(Role::Manager),
+            0,
+            options,
+        ));
+        record.save(home).unwrap();
+        record_origin(home, &record.name, origin).unwrap();
+    }
+
+    fn describe_host(host: &str) -> String {
+        format!(
+            "name = 'prod'\ndriver = 'ssh'\nnode = [{{name = 'web1', role = 'manager', host = '{host}'}}]"
+        )
+    }
+
+    async fn select(home: &Home, path: &Path, text: &str) -> Result<Home, ClusterError> {
+        fs::write(path, text).unwrap();
+        let user = UserEnvironment { variables: &BTreeMap::new(), home_directory: None };
+        let events = Events::none();
+        let cancel = CancellationToken::new();
+        let file = ClusterFile::read(path).unwrap();
+        select_store(home, &"prod".parse().unwrap(), &file, user, Context::new(&events, &cancel))
+            .await
+    }
+
+    #[tokio::test]
+    async fn a_file_selects_the_cluster_that_has_its_hosts() {
+        let root = tempfile::tempdir().unwrap();
+        let home = Home::open(Settings::of_test(root.path())).unwrap();
+        let [own, other] = ["own.toml", "other.toml"].map(|name| root.path().join(name));
+        add_cluster(&home, FIRST, &own);
+        for (path, text, is_first) in [
+            (&other, describe_host(FIRST), true),
+            (&other, describe_host(SECOND), false),
+            (&other, describe_host("127.81.0.1:2"), false),
+            (&other, describe_host(SECOND).replace("name = 'prod'", ""), false),
+            (&other, "name = 'prod'".into(), true),
+            (&other, "name = 'dev'\ndriver = 'container'".into(), true),
+            // All its hosts are being replaced.
+            (&own, describe_host(SECOND), true),
+        ] {
+            let store = select(&home, path, &text).await.unwrap();
+            assert_eq!(store.id() == home.id(), is_first, "{text}");
+        }
+        let local = select(&home, &other, "name = 'prod'\ndriver = 'container'").await.unwrap_err();
+        assert!(local.to_string().contains("describes machines on this host"), "{local}");
+
+        let inner = select(&home, &other, &describe_host(SECOND)).await.unwrap();
+        add_cluster(&inner, SECOND, &other);
+        assert_eq!(select(&home, &own, &describe_host(SECOND)).await.unwrap().id(), inner.id());
+        assert_eq!(select(&home, &other, &describe_host(FIRST)).await.unwrap().id(), home.id());
+        let ambiguous = find_store(&home, &"prod".parse().unwrap()).unwrap_err();
+        assert!(ambiguous.to_string().starts_with("2 clusters are called prod"), "{ambiguous}");
+    }
+}

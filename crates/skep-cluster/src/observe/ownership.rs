@@ -1,0 +1,63 @@
+//! Leaves out of a plan what other projects have on the same cluster.
+
+use skep_access::{Cluster, ClusterError};
+use skep_deploy::ownership::{Checkout, Ownership};
+use skep_machine::DriverOptions;
+use skep_model::Check;
+use skep_spec::{
+    ClusterSpec, Nodes,
+    file::{Address, Node},
+};
+use tokio_util::sync::CancellationToken;
+
+/// Returns whose the stacks of a cluster are. A spec without a file is a project without an identity.
+pub(crate) async fn find_ownership(
+    cluster: &Cluster,
+    spec: &ClusterSpec,
+    cancel: &CancellationToken,
+) -> Result<Ownership, ClusterError> {
+    let Some(stacks) = &spec.stacks else { return Ok(Ownership::default()) };
+    let wanted = Vec::from_iter(stacks.iter().map(|project| project.stack.clone()));
+    let anonymous = Checkout::default();
+    Box::pin(Ownership::find(
+        cluster,
+        spec.checkout.as_deref().unwrap_or(&anonymous),
+        &wanted,
+        cancel,
+    ))
+    .await
+}
+
+/// Adds to `spec` the nodes that other projects list, and tells its deployments about their stacks. Returns a warning for
+/// each such node.
+pub(crate) fn keep_others(
+    spec: &mut ClusterSpec,
+    cluster: &Cluster,
+    ownership: &Ownership,
+) -> Vec<Check> {
+    for deployment in &mut spec.deployments {
+        deployment.options.kept_stacks = ownership.list_kept_stacks();
+    }
+    let Nodes::Exactly(nodes) = &mut spec.nodes else { return Vec::new() };
+    let mut warnings = Vec::new();
+    for machine in cluster.record().machines.iter().filter(|one| ownership.keeps_machine(&one.name))
+    {
+        let Some(role) =
+            machine.role.filter(|_| nodes.iter().all(|node| node.name != machine.name))
+        else {
+            continue;
+        };
+        let host = match &machine.options {
+            DriverOptions::Ssh(host) => host.clone().map(Address::At),
+            _ => None,
+        };
+        nodes.push(Node { host, ..Node::new(machine.name.clone(), role) });
+        let found = "it stays, because another project may need it";
+        warnings.push(Check::warn(
+            machine.name.to_string(),
+            found,
+            "list the same nodes in the files of all projects",
+        ));
+    }
+    warnings
+}

@@ -1,0 +1,89 @@
+//! The lines that a stack has in a plan.
+
+use skep_service::{
+    Kind,
+    stack::{Action, Change, PAUSED, Step, TaskEffect},
+};
+
+/// One line of a stack in a plan, with what it stands for.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct StackChange {
+    /// `create service shop_web`, `update service shop_web: Env: "N=1" → "N=2"`. An update that does not replace all tasks
+    /// ends with its effect.
+    pub text: String,
+    /// The object that is created, updated or removed. A note has none.
+    pub object: Option<Step>,
+    pub effect: TaskEffect,
+}
+
+impl StackChange {
+    /// Returns `None` for an object that stays as it is.
+    #[doc(hidden)]
+    pub fn of_object(step: &Step) -> Option<Self> {
+        let Step { kind, name, .. } = step;
+        let effect = step.effect();
+        let text = match &step.action {
+            Action::Create => format!("create {kind} {name}"),
+            // Resuming a paused update replaces working tasks, so the user must decide that.
+            Action::Update(changes) if changes.iter().all(|one| one.field == PAUSED) => {
+                return None;
+            }
+            Action::Update(changes) => {
+                let entries = changes.iter().flat_map(Change::entries);
+                let mut entries: Vec<_> = entries.map(|entry| entry.to_string()).collect();
+                entries
+                    .extend((effect != TaskEffect::Replaces).then(|| effect.as_str().to_owned()));
+                format!("update {kind} {name}: {}", entries.join("; "))
+            }
+            Action::Prune => format!("remove {kind} {name}"),
+            Action::Keep => return None,
+        };
+        Some(Self { text, object: Some(step.clone()), effect })
+    }
+
+    #[doc(hidden)]
+    pub fn of_note(text: impl Into<String>) -> Self {
+        Self { text: text.into(), object: None, effect: TaskEffect::Keeps }
+    }
+
+    /// Reads a line again, for the functions that only get its text from a program. No guard depends on it.
+    #[doc(hidden)]
+    pub fn parse(text: &str) -> Self {
+        let mut words = text.split([' ', ':']);
+        let (action, effect) = match words.next() {
+            Some("create") => (Some(Action::Create), TaskEffect::Keeps),
+            Some("remove") if text.starts_with("remove service ") => {
+                (Some(Action::Prune), TaskEffect::Stops)
+            }
+            Some("remove") => (Some(Action::Prune), TaskEffect::Keeps),
+            Some("update") => (
+                Some(Action::Update(Vec::new())),
+                TaskEffect::named_in(text).unwrap_or(TaskEffect::Replaces),
+            ),
+            Some("compare") => (None, TaskEffect::Replaces),
+            _ => (None, TaskEffect::Keeps),
+        };
+        let word = words.next().unwrap_or_default();
+        let kinds = [Kind::Service, Kind::Network, Kind::Secret, Kind::Config];
+        let kind = kinds.into_iter().find(|kind| kind.to_string() == word);
+        let name = words.next().unwrap_or_default();
+        let object = action.zip(kind).map(|(action, kind)| Step::new(kind, name, action));
+        Self { text: text.into(), object, effect }
+    }
+
+    /// Returns whether it removes a service.
+    pub fn removes_service(&self) -> bool {
+        self.object
+            .as_ref()
+            .is_some_and(|one| one.kind == Kind::Service && one.action == Action::Prune)
+    }
+
+    /// Returns the changed fields, if it updates an object.
+    pub fn list_fields(&self) -> Option<&[Change]> {
+        match &self.object.as_ref()?.action {
+            Action::Update(fields) => Some(fields),
+            _ => None,
+        }
+    }
+}

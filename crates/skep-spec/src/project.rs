@@ -1,0 +1,89 @@
+//! The identity that a new cluster file gives its project.
+
+use std::path::Path;
+
+use skep_access::{Cluster, ClusterError, Home};
+use skep_deploy::{images::short_digest, ownership::find_project_of_file};
+
+use crate::{ClusterFile, discover::name_after, origin::locate};
+
+/// Adds `project` and `confirm-risks` to the text of a new file at `path`, below its `name`. `entropy` must differ from
+/// call to call.
+///
+/// # Errors
+/// [`ClusterError::Local`].
+pub fn add_project_keys(
+    text: &str,
+    path: &Path,
+    home: Option<&Home>,
+    entropy: &str,
+) -> Result<String, ClusterError> {
+    let path = locate(path)?;
+    let directory = path.parent().unwrap_or(&path);
+    let known = find_beside(directory).or_else(|| find_deployed(home?, &path));
+    let new = || {
+        format!(
+            "{}-{}",
+            name_after(directory),
+            &short_digest(format!("{}{entropy}", path.display()))[..8]
+        )
+    };
+    let project = toml::Value::from(known.unwrap_or_else(new));
+    let keys = format!(
+        "\n# This file only changes the stacks of its own project. Give a copy for another project another value.\n\
+         project = {project}\n\n\
+         # Ask before a deployment undoes that of a colleague, or starts a service without its lost data.\n\
+         confirm-risks = true\n"
+    );
+    let mut lines = Vec::from_iter(text.split_inclusive('\n'));
+    let is_head = |line: &&str| line.starts_with("name = ") || line.starts_with("driver = ");
+    let top = lines.iter().take_while(|line| !line.starts_with('['));
+    let place =
+        Vec::from_iter(top.map(is_head)).iter().rposition(|is| *is).map_or(0, |place| place + 1);
+    lines.insert(place, &keys);
+    Ok(lines.concat())
+}
+
+/// The files of one directory are environments of one project.
+fn find_beside(directory: &Path) -> Option<String> {
+    let names = Vec::from_iter(directory.read_dir().ok()?.flatten().map(|entry| entry.file_name()));
+    let mut names = Vec::from_iter(names.iter().filter_map(|name| name.to_str()));
+    names.sort_unstable();
+    names.retain(|name| name.starts_with("skep.") && name.ends_with(".toml"));
+    names
+        .iter()
+        .find_map(|name| Some(ClusterFile::read(directory.join(name)).ok()?.project()?.to_owned()))
+}
+
+/// A file that is written again keeps the stacks that the earlier one has deployed.
+fn find_deployed(home: &Home, path: &Path) -> Option<String> {
+    home.list_stores().ok()?.iter().find_map(|store| {
+        let names = store.clusters().ok()?;
+        names.iter().find_map(|name| find_project_of_file(&Cluster::open(store, name).ok()?, path))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::{describe_hosts, file::STARTER};
+
+    #[test]
+    fn the_files_of_a_directory_share_an_identity_that_no_other_has() {
+        let root = tempfile::tempdir().unwrap();
+        let create = |path: &str, text: &str| {
+            let path = root.path().join(path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(&path, add_project_keys(text, &path, None, "").unwrap()).unwrap();
+            ClusterFile::read(path).unwrap().project().unwrap().to_owned()
+        };
+        let hosts =
+            describe_hosts(root.path(), &"prod".parse().unwrap(), &["web1".parse().unwrap()]);
+        let first = create("a/shop/skep.toml", STARTER);
+        assert!(first.starts_with("shop-"), "{first}");
+        assert_eq!(create("a/shop/skep.prod.toml", &hosts), first);
+        assert_ne!(create("b/shop/skep.prod.toml", &hosts), first);
+    }
+}
