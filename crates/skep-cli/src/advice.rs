@@ -11,7 +11,10 @@ use skep_machine::MachineError;
 use skep_model::{Advice, Advise, MachineName, Reason, Setting};
 use skep_os::{OsError, import::ImportError};
 
-pub(crate) use self::{flags::Flags, selectors::Selectors};
+pub(crate) use self::{
+    flags::Flags,
+    selectors::{Selectors, name_option},
+};
 use crate::persona::Persona;
 
 /// Advice as text, with commands.

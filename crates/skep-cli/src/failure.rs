@@ -2,6 +2,7 @@
 
 mod causes;
 mod fixes;
+mod selection;
 
 use std::{error::Error, fmt::Write as _, path::Path};
 
@@ -15,8 +16,13 @@ pub(crate) use self::{
         REPORT, is_permanent, of_cause, of_recovery, way_out_of, way_out_of_broken_managers,
         without_managers,
     },
+    selection::describe_notice,
 };
-use crate::{advice, cluster_name::name_option, persona::Persona, visible};
+use crate::{
+    advice::{self, name_option},
+    persona::Persona,
+    visible,
+};
 use skep_cluster::{
     ClusterError, MachineFailure, error::UpgradeError, execute::SwarmConflict,
     snapshots::SnapshotError,

@@ -18,7 +18,6 @@
 
 mod advice;
 pub mod args;
-mod cluster_name;
 mod commands;
 mod completion;
 pub mod context;
@@ -252,8 +251,8 @@ fn run_command(
     let events = if on_stdout { print_as_docker_machine() } else { shown.events() };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let cancel = CancellationToken::new();
-    let mut context = Context::new(persona, cli.global, events, cancel.clone(), command_line)
-        .of_command(&cli.command);
+    let mut context =
+        Context::new(persona, cli.global, events, cancel.clone(), command_line, Some(&cli.command));
     context.display = shown.control();
     if let Some(text) = deprecated {
         context.events.warn("", text);

@@ -29,9 +29,10 @@ pub(crate) fn open(words: &[OsString]) -> Result<(), Failure> {
     let machine = machine.to_string_lossy();
     let global = Global { name: Some(name.clone()), home: Some(root.into()), ..Global::default() };
     let (events, cancel) = (Events::none(), CancellationToken::new());
-    let context = Context::new(Persona::Skep, global, events, cancel, format!("skep {PORTS_VERB}"));
+    let context =
+        Context::new(Persona::Skep, global, events, cancel, format!("skep {PORTS_VERB}"), None);
     // A store that is gone is not created again.
-    let Some(home) = context.existing_home() else { return Ok(()) };
+    let Some(home) = context.selection.existing_home() else { return Ok(()) };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let opened = runtime.block_on(async {
         let cluster = Cluster::open(&home, &name)?;

@@ -10,13 +10,20 @@
 //! # }
 //! ```
 //!
-//! Empty variables count as unset, as for the docker CLI.
+//! Empty variables count as unset, as for the docker CLI. The feature `selection` is for the command `skep`: it chooses
+//! the cluster and the file of a command.
 //!
 //! **Never here:** changes of variables or of the user's configuration.
 //!
 //! **Start reading** at [`connect()`].
 
 mod connect;
+#[cfg(feature = "selection")]
+#[doc(hidden)]
+pub mod downloads;
+#[cfg(feature = "selection")]
+#[doc(hidden)]
+pub mod selection;
 
 use std::{collections::BTreeMap, env, ffi::OsString, path::PathBuf, time::SystemTime};
 #[cfg(feature = "ssh")]
@@ -162,6 +169,15 @@ fn find_proxies() -> BTreeMap<String, String> {
 #[expect(clippy::disallowed_methods, reason = "this crate reads the clock for the others")]
 pub fn now() -> SystemTime {
     SystemTime::now()
+}
+
+/// The current time, for ages. Development builds read it from `$SKEP_NOW`, so that tests can compare the output of two
+/// commands.
+#[cfg(feature = "selection")]
+#[doc(hidden)]
+pub fn command_time() -> SystemTime {
+    let set = variable("SKEP_NOW").filter(|_| cfg!(debug_assertions));
+    set.and_then(|text| text.parse::<jiff::Timestamp>().ok()).map_or_else(now, SystemTime::from)
 }
 
 /// The address and the certificates of the engine that the docker CLI uses: `$DOCKER_HOST`, else the one of its context.

@@ -3,10 +3,10 @@
 
 use std::sync::OnceLock;
 
-use crate::{
-    args::{Command, Global},
-    cluster_name::worked_on,
-};
+use skep_environment::selection::{is_implied, worked_on};
+use skep_model::ClusterName;
+
+use crate::args::{Command, Global};
 
 static TYPED: OnceLock<Selectors> = OnceLock::new();
 
@@ -24,6 +24,11 @@ const WITH_ENGINE: [&str; 6] = ["config", "network", "node", "secret", "service"
 
 /// The options of `up` that a cluster file does not conflict with.
 const BESIDE_FILE: [&str; 5] = ["--name", "--new-swarm", "--yes", "--dry-run", "--timeout"];
+
+/// ` --name NAME`, or an empty text for the default cluster.
+pub(crate) fn name_option(name: &ClusterName) -> String {
+    if is_implied(name) { String::new() } else { format!(" --name {name}") }
+}
 
 /// The values of selecting options, quoted for a shell. Those from the environment also apply to the next command.
 #[derive(Debug, Clone, Default)]
@@ -58,7 +63,8 @@ impl Selectors {
     }
 
     pub(super) fn of_this_command() -> Self {
-        Self { cluster: worked_on(), ..TYPED.get().cloned().unwrap_or_default() }
+        let cluster = worked_on().as_ref().map(name_option).unwrap_or_default();
+        Self { cluster, ..TYPED.get().cloned().unwrap_or_default() }
     }
 
     /// Completes the commands in a text, which are quoted with backticks.

@@ -21,8 +21,8 @@ use skep_terminal::cluster::certificates::{
 
 use super::{dry_run, print_json, print_lines, print_text};
 use crate::{
+    advice::name_option,
     args::{Cert, DryRun, Format, Listing, Target},
-    cluster_name::name_option,
     context::Context,
     failure::Failure,
     input::{self, STDIN},
@@ -125,7 +125,7 @@ async fn install_certificates(
     let registry = parse_registry(target)?;
     let purpose = if registry.is_some() { Purpose::Registry } else { Purpose::System };
     let roots = read_certificates(context, &home, files, purpose).await?;
-    let cluster = context.cluster_with(&target.machine)?;
+    let cluster = context.selection.cluster_with(&target.machine)?;
     let scope = machine_scope(context, &cluster, &target.machine);
     let change = change::install_certificates(scope, &roots, registry.as_ref(), drain);
     if dry.dry_run {
@@ -152,7 +152,7 @@ async fn list_certificates(
     listing: Listing,
 ) -> Result<(), Failure> {
     let wanted = parse_registry(target)?.map(|registry| registry.to_string());
-    let cluster = context.cluster_with(&target.machine)?;
+    let cluster = context.selection.cluster_with(&target.machine)?;
     let scope = machine_scope(context, &cluster, &target.machine);
     let mut lines = Vec::new();
     // An unresponsive machine must not hide the others' results.
@@ -193,7 +193,7 @@ async fn verify_server(
     listing: Listing,
 ) -> Result<(), Failure> {
     let server: Server = server.parse().map_err(|error| Failure::usage(format!("{error}")))?;
-    let cluster = context.cluster_with(machines)?;
+    let cluster = context.selection.cluster_with(machines)?;
     let scope = machine_scope(context, &cluster, machines);
     let roots = if files.is_empty() {
         cluster.record().ca_certificates.clone()
@@ -259,7 +259,7 @@ async fn remove_certificates(
         }
     }
     let registry = parse_registry(target)?;
-    let cluster = context.cluster_with(&target.machine)?;
+    let cluster = context.selection.cluster_with(&target.machine)?;
     let scope = machine_scope(context, &cluster, &target.machine);
     let missing = || {
         let text = format!("no machine has a CA certificate {}", certificates.join(", "));

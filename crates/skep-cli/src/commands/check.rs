@@ -6,8 +6,8 @@ use skep_terminal::cluster::status::render_readings;
 
 use super::{print_json, print_text};
 use crate::{
+    advice::name_option,
     args::view::{Status, StatusFormat},
-    cluster_name::name_option,
     context::Context,
     failure::{Exit, Failure},
 };

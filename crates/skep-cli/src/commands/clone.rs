@@ -3,11 +3,11 @@
 use skep_cluster::{change, snapshots::clones::Identity};
 
 use super::{dry_run, plural_suffix};
-use crate::{args, cluster_name::name_option, context::Context, failure::Failure};
+use crate::{advice::name_option, args, context::Context, failure::Failure};
 
 pub(super) async fn run(context: &Context, args: args::Clone) -> Result<(), Failure> {
     let home = context.home()?;
-    let of = context.cluster_name(&home)?;
+    let of = context.selection.cluster_name(&home)?;
     let names = match args.count {
         None => vec![args.new],
         Some(count) => (1..=count)

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use skep_cluster::{Cluster, connect::find::everything, file::NAME, state::status::states};
+use skep_environment::selection::cluster_here;
 use skep_model::ClusterName;
 use skep_terminal::cluster::cluster_ls::{StateCounts, render_table, to_json};
 
 use super::{print_json, print_lines, print_text};
 use crate::{
     args::{Format, Listing},
-    cluster_name::cluster_here,
     context::Context,
     failure::{Failure, one_line},
 };
 
 pub(super) async fn ls(context: &Context, listing: Listing) -> Result<(), Failure> {
     let home = context.home()?;
-    let outer = context.outer_home()?;
+    let outer = context.selection.outer_home()?;
     let mut all = everything(&outer)?;
     for inner in outer.list_stores()?.iter().skip(1) {
         let more = everything(inner)?;
@@ -27,7 +27,7 @@ pub(super) async fn ls(context: &Context, listing: Listing) -> Result<(), Failur
     if listing.quiet {
         return print_lines(all.clusters.iter().map(|cluster| &cluster.record().name));
     }
-    let meant = context.cluster_name(&home).ok();
+    let meant = context.selection.cluster_name(&home).ok();
     let asked = all.clusters.iter().map(async |cluster| (cluster, count_states(cluster).await));
     let found = join_all(asked).await;
     match listing.format {
@@ -55,7 +55,7 @@ async fn count_states(cluster: &Cluster) -> StateCounts {
 }
 
 pub(super) fn set_default(context: &Context, name: &ClusterName) -> Result<(), Failure> {
-    let home = context.outer_home()?;
+    let home = context.selection.outer_home()?;
     Cluster::open(&home, name)?;
     home.choose(name)?;
     context.say(&format!("Default cluster: {name}"));

@@ -40,7 +40,7 @@ pub(super) async fn run(context: &Context, args: &view::Dashboard) -> Result<(),
         Some(_) => None,
     };
     let programs = cluster.as_ref().map(own_program).transpose()?;
-    let has_plan = cluster.as_ref().is_some_and(super::file::is_about);
+    let has_plan = cluster.as_ref().is_some_and(|cluster| context.selection.has_file_of(cluster));
     let own = cluster.clone();
     let reach = move |place: &NodePort, port| {
         // Machines and forwarded ports may have changed since the dashboard started.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use skep_cluster::{Choice, ClusterError, ClusterRecord, choose, file::NAME};
+use skep_environment::selection::{default_cluster, find_file};
 use skep_machine::{DriverKind, Request, subnet::overlay_pools};
 use skep_model::Advice;
 use skep_terminal::cluster::checks::{is_usable, render_checks, to_json};
@@ -11,8 +12,6 @@ use super::{machine_options, print_json_with, print_text};
 use crate::{
     advice,
     args::{DoctorArgs, Format},
-    cluster_name::default_cluster,
-    cluster_name::find_file,
     context::Context,
     failure::{Exit, Failure},
     persona::Persona,

@@ -44,7 +44,7 @@ pub(super) async fn submit_and_print<T>(
     line: impl Fn(&Operation, bool) -> Option<String> + Sync,
 ) -> Result<(Result<T, ClusterError>, usize), Failure> {
     let progress = Mutex::new((0, Ok(())));
-    let submitted = change.submit_with(context.consent(), |operation, has_changed| {
+    let submitted = change.submit_with(context.selection.consent(), |operation, has_changed| {
         let Some(line) = line(operation, has_changed) else { return };
         let (changed, printed) = &mut *progress.lock().unwrap_or_else(PoisonError::into_inner);
         *changed += usize::from(has_changed);

@@ -11,12 +11,12 @@ use skep_cluster::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home,
     change::{self, Change, Consent, FileOptions, Question},
     execute::{Report, check_spec},
-    file::{ClusterFile, File, NAME, find_other_origin, name_environment},
+    file::{ClusterFile, File},
     plan::Preview,
-    recovery::unfinished::is_unfinished,
     rollout::RolloutEvent,
     watch::Watcher,
 };
+use skep_environment::selection::SelectedFile;
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, Events, Reason};
 use skep_service::Services;
@@ -33,220 +33,77 @@ use super::{
     },
 };
 use crate::{
-    args::{self, Format, file::FileSelection},
-    cluster_name::{
-        cluster_here, default_cluster, find_file, find_file_above, is_of_file, work_on,
-    },
-    context::{Context, check_chosen},
+    args::{self, Format},
+    context::Context,
     failure::{Exit, Failure, is_permanent},
 };
 
-/// The cluster file of a command.
-struct SelectedFile {
-    file: ClusterFile,
-    /// Whether the file was given with `--file`.
-    is_typed: bool,
+/// A preview as text.
+fn describe_preview(found: &SelectedFile<'_>, preview: &Preview) -> String {
+    render_preview(preview, &format!(" with {}", found.file.path().display()))
 }
 
-impl SelectedFile {
-    /// The file given with `--file`, or the nearest one.
-    fn find(which: &FileSelection) -> Result<Option<Self>, Failure> {
-        let Some(path) = which.file.clone().or_else(find_file) else { return Ok(None) };
-        Ok(Some(Self { file: ClusterFile::read(path)?, is_typed: which.file.is_some() }))
-    }
-
-    fn require(which: &FileSelection) -> Result<Self, Failure> {
-        Self::find(which)?.ok_or_else(|| {
-            Failure::usage(format!("{NAME} not found in this directory"))
-                .with_fix("create it with `skep file init`, or use --file")
-        })
-    }
-
-    /// The file's cluster. `--name` and `--file` take precedence over the environment. With another
-    /// name, the file describes another cluster with the same configuration.
-    fn cluster(&self, context: &Context, home: &Home) -> ClusterName {
-        let global = &context.global;
-        let of_file = self.file.content().name.as_ref();
-        let typed = global.typed_name().or(of_file.filter(|_| self.is_typed));
-        let name = typed.or(global.of_environment()).or(of_file).cloned();
-        let name = name.unwrap_or_else(default_cluster);
-        work_on(home, &name);
-        name
-    }
-
-    /// Rejects another existing cluster, unless it was created from this file, or the user has given the file.
-    fn may_change(
-        &self,
-        context: &Context,
-        home: &Home,
-        name: &ClusterName,
-    ) -> Result<(), Failure> {
-        let of = self.file.content().name.as_ref().filter(|_| !self.is_typed);
-        let Some(of) = of.filter(|of| !is_of_file(home, name, of)) else {
-            return Ok(());
-        };
-        if ClusterRecord::load(home, name)?.is_none() || is_unfinished(home, name) {
-            return Ok(());
-        }
-        let path = self.file.path().display();
-        let text = format!("{path} describes cluster {of}, but cluster {name} exists already");
-        Err(Failure::usage(text).with_fix(match context.global.of_environment() {
-            Some(_) => format!("SKEP_CLUSTER selects {name}: select the file's with --name {of}"),
-            None => format!(
-                "run the command in another directory, or use --file {path} to apply the file to \
-                 {name}"
-            ),
-        }))
-    }
-
-    /// Whether `--yes` permits deleting machines and data: the file names the cluster or created
-    /// it, or the command line names the cluster and the file does not name any.
-    fn confirms(&self, context: &Context, home: &Home, name: &ClusterName) -> bool {
-        match &self.file.content().name {
-            Some(of) => is_of_file(home, name, of),
-            None => context.global.of_environment().is_none(),
-        }
-    }
-
-    /// The error if `--yes` does not permit deletions in this cluster.
-    fn not_named(&self, name: &ClusterName) -> Failure {
-        let path = self.file.path().display();
-        let text = format!(
-            "{path} does not name cluster {name}, so --yes does not permit deleting its machines \
-             or data: nothing was changed"
-        );
-        Failure::preflight(text).with_fix(match self.file.content().name {
-            Some(_) => "run the command without --yes, and answer its question".to_owned(),
-            None => format!("select the cluster with --name {name}"),
-        })
-    }
-
-    /// Warns if the cluster belongs to a file in another directory.
-    fn warn_of_origin(
-        &self,
-        context: &Context,
-        home: &Home,
-        name: &ClusterName,
-    ) -> Result<(), Failure> {
-        // Hosts tell their cluster, and serve several projects.
-        let is_local = self.file.content().driver != Some(DriverKind::Ssh);
-        if let Some(origin) = find_other_origin(home, name, self.file.path())?.filter(|_| is_local)
-        {
-            let text = format!(
-                "cluster {name} belongs to {}; for a cluster of its own, change `name` in {}",
-                origin.display(),
-                self.file.path().display()
-            );
-            context.events.warn("", text);
-        }
-        Ok(())
-    }
-
-    /// A preview as text.
-    fn render_preview(&self, preview: &Preview) -> String {
-        render_preview(preview, &format!(" with {}", self.file.path().display()))
-    }
-
-    /// The change to this file.
-    fn to_change<'a>(
-        &'a self,
-        context: &'a Context,
-        home: &Home,
-        name: &ClusterName,
-        mut options: FileOptions<'a>,
-        timeout: Duration,
-    ) -> Change<'a, Option<Report>> {
-        options.is_attached = true;
-        options.is_exception = self.is_typed && self.file.path().ends_with(name_environment(name));
-        change::apply_file(
-            home,
-            name,
-            &self.file,
-            context.user(),
-            options,
-            context.operation().within(timeout),
-        )
-    }
-
-    /// Returns the plan of `skep plan` and `skep up --dry-run`, and shows its warnings.
-    async fn preview(
-        &self,
-        context: &Context,
-        change: Change<'_, Option<Report>>,
-    ) -> Result<Preview, Failure> {
-        let plan = change.plan().await?;
-        let preview = plan.preview.ok_or_else(|| Failure::failed("the file has no plan"))?;
-        preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
-        warn_of_interruptions(context, &plan.effects);
-        Ok(preview)
-    }
-
-    /// Returns what the command line says: `--yes` only counts for the file's own cluster.
-    fn to_consent(&self, context: &Context, home: &Home, name: &ClusterName, yes: bool) -> Consent {
-        let is_confirmed = yes
-            && self.confirms(context, home, name)
-            && self.check_chosen(context, home, name).is_ok();
-        context.consent().confirmed(is_confirmed)
-    }
-
-    fn check_chosen(
-        &self,
-        context: &Context,
-        home: &Home,
-        name: &ClusterName,
-    ) -> Result<(), Failure> {
-        if self.is_typed || context.global.name.is_some() {
-            Ok(())
-        } else {
-            check_chosen(home, name)
-        }
-    }
-
-    /// Asks whether a plan may run. `yes` is the flag, which has not been enough.
-    async fn ask(
-        &self,
-        context: &Context,
-        name: &ClusterName,
-        yes: bool,
-        question: Question,
-    ) -> Result<bool, Failure> {
-        let shown = match &question.preview {
-            Some(preview) => self.render_preview(preview),
-            None => question.risks.iter().map(|risk| format!("! {risk}\n")).collect(),
-        };
-        if question.preview.is_some_and(|preview| preview.plan.loses()) {
-            self.check_chosen(context, &context.home()?, name)?;
-        }
-        match ask_yes_no(context, &format!("{shown}Apply these changes to cluster {name}? [y/N] "))
-            .await?
-        {
-            Some(answer) => Ok(answer),
-            None if yes => Err(self.not_named(name)),
-            None => Err(no_answer_error("changed", "--yes")),
-        }
-    }
+/// The change to a file.
+fn to_change<'a>(
+    context: &'a Context,
+    found: &'a SelectedFile<'_>,
+    (home, name): (&Home, &ClusterName),
+    mut options: FileOptions<'a>,
+    timeout: Duration,
+) -> Change<'a, Option<Report>> {
+    options.is_attached = true;
+    options.is_exception = found.is_exception(name);
+    let operation = context.operation().within(timeout);
+    change::apply_file(home, name, &found.file, context.selection.user(), options, operation)
 }
 
-/// Whether the current directory has a cluster file.
-pub(super) fn is_about(cluster: &Cluster) -> bool {
-    let found = SelectedFile::find(&FileSelection::default()).ok().flatten();
-    let name = found.map(|found| found.file.content().name.clone().unwrap_or_else(default_cluster));
-    name.as_ref() == Some(&cluster.record().name)
-}
-
-/// The selected cluster, and its file if that is given or near.
-pub(super) fn open_with_file(
+/// Returns the plan of `skep plan` and `skep up --dry-run`, and shows its warnings.
+async fn preview_change(
     context: &Context,
-    which: &FileSelection,
-) -> Result<(Cluster, Option<ClusterFile>), Failure> {
-    context.needs_no_engine()?;
-    let Some(found) = SelectedFile::find(which)? else { return Ok((context.cluster()?, None)) };
-    let home = context.home()?;
-    let name = found.cluster(context, &home);
-    let is_its_file = found.may_change(context, &home, &name).is_ok();
-    let cluster = if found.is_typed { Cluster::open(&home, &name)? } else { context.cluster()? };
-    let file = (is_its_file && cluster.record().name == name).then_some(found.file);
-    Ok((cluster, file))
+    change: Change<'_, Option<Report>>,
+) -> Result<Preview, Failure> {
+    let plan = change.plan().await?;
+    let preview = plan.preview.ok_or_else(|| Failure::failed("the file has no plan"))?;
+    preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
+    warn_of_interruptions(context, &plan.effects);
+    Ok(preview)
+}
+
+/// Asks whether a plan may run. `yes` is the flag, which has not been enough.
+async fn confirm_file(
+    context: &Context,
+    found: &SelectedFile<'_>,
+    name: &ClusterName,
+    yes: bool,
+    question: Question,
+) -> Result<bool, Failure> {
+    let shown = match &question.preview {
+        Some(preview) => describe_preview(found, preview),
+        None => question.risks.iter().map(|risk| format!("! {risk}\n")).collect(),
+    };
+    if question.preview.is_some_and(|preview| preview.plan.loses()) {
+        found.check_chosen(&context.home()?, name)?;
+    }
+    match ask_yes_no(context, &format!("{shown}Apply these changes to cluster {name}? [y/N] "))
+        .await?
+    {
+        Some(answer) => Ok(answer),
+        None if yes => Err(not_named(&found.file, name)),
+        None => Err(no_answer_error("changed", "--yes")),
+    }
+}
+
+/// The error if `--yes` does not permit deletions in this cluster.
+fn not_named(file: &ClusterFile, name: &ClusterName) -> Failure {
+    let path = file.path().display();
+    let text = format!(
+        "{path} does not name cluster {name}, so --yes does not permit deleting its machines \
+         or data: nothing was changed"
+    );
+    Failure::preflight(text).with_fix(match file.content().name {
+        Some(_) => "run the command without --yes, and answer its question".to_owned(),
+        None => format!("select the cluster with --name {name}"),
+    })
 }
 
 pub(super) async fn run(context: &Context, command: args::file::File) -> Result<(), Failure> {
@@ -255,27 +112,31 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
             init::create_for_hosts(context, path, &hosts).await
         }
         args::file::File::Pin(which) => {
-            let found = SelectedFile::require(&which)?;
-            let name = found.cluster(context, &context.home()?);
+            let found = context.selection.require_file(which.file.as_deref())?;
+            let name = found.cluster(&context.home()?);
             init::pin_hosts(context, &found.file, &name).await
         }
         args::file::File::Init { path, from_cluster, .. } => {
             init::create_file(context, path, from_cluster).await
         }
         args::file::File::Show(which) => {
-            let found = SelectedFile::require(&which)?;
-            let load = |home| ClusterRecord::load(&home, &found.cluster(context, &home)).ok()?;
-            let record = context.existing_home().and_then(load);
+            let found = context.selection.require_file(which.file.as_deref())?;
+            let load = |home| ClusterRecord::load(&home, &found.cluster(&home)).ok()?;
+            let record = context.selection.existing_home().and_then(load);
             let text = found.file.to_expanded_text(record.as_ref());
             hand_on(&text.map_err(|error| Failure::usage(error.to_string()))?)
         }
         args::file::File::Validate(which) => {
-            let found = SelectedFile::require(&which)?;
+            let found = context.selection.require_file(which.file.as_deref())?;
             let home = context.home()?;
-            let name = found.cluster(context, &home);
-            let spec =
-                Box::pin(found.file.to_spec(&home, &name, context.user(), context.operation()))
-                    .await?;
+            let name = found.cluster(&home);
+            let spec = Box::pin(found.file.to_spec(
+                &home,
+                &name,
+                context.selection.user(),
+                context.operation(),
+            ))
+            .await?;
             check_spec(&home, &name, &spec, context.operation()).await?;
             context.say(&format!("{} is valid.", found.file.path().display()));
             Ok(())
@@ -285,18 +146,16 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
 }
 
 pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Result<(), Failure> {
-    context.needs_no_engine()?;
-    let found = SelectedFile::require(&args.which)?;
-    let home = context.home()?;
-    let name = found.cluster(context, &home);
-    context.check_unambiguous(&name)?;
-    found.warn_of_origin(context, &home, &name)?;
+    context.selection.needs_no_engine()?;
+    let found = context.selection.require_file(args.which.file.as_deref())?;
+    let (home, name) = found.select_target()?;
+    found.warn_of_origin(&home, &name)?;
     let notes = without_known_notes(&context.events, &home, &name, &found.file);
     let mut options = FileOptions::default();
     options.notes = Some(&notes);
-    let change = found.to_change(context, &home, &name, options, context.operation().timeout);
-    let preview = found.preview(context, change).await?;
-    let of_name = found.may_change(context, &home, &name).err().map(|failure| failure.message);
+    let change = to_change(context, &found, (&home, &name), options, context.operation().timeout);
+    let preview = preview_change(context, change).await?;
+    let of_name = found.may_change(&home, &name).err().map(|error| Failure::from(error).message);
     if let Some(Reason { text, advice }) = of_name.or_else(|| preview.refusal.clone()) {
         context
             .events
@@ -304,7 +163,7 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     }
     match args.format {
         Format::Json => print_json_with(to_json(&preview))?,
-        Format::Table => print_text(&found.render_preview(&preview))?,
+        Format::Table => print_text(&describe_preview(&found, &preview))?,
     }
     let differs = !preview.plan.steps.is_empty() || !preview.additional.is_empty();
     if args.detailed_exitcode && !differs && !preview.is_empty() {
@@ -324,31 +183,16 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
 
 /// Applies the cluster file. Returns `false` if there is none.
 pub(super) async fn up(context: &Context, args: &args::Up) -> Result<bool, Failure> {
-    context.needs_no_engine()?;
-    if is_about_another_cluster(context, args) {
+    context.selection.needs_no_engine()?;
+    if args.which.file.is_none()
+        && context.selection.is_about_another_cluster(conflicting_flag(args).is_some())
+    {
         return Ok(false);
     }
-    let Some(found) = SelectedFile::find(&args.which)? else { return Ok(false) };
+    let Some(found) = context.selection.find_file(args.which.file.as_deref())? else {
+        return Ok(false);
+    };
     apply_file(context, args, found, None).await.map(|()| true)
-}
-
-/// Whether the file is in a parent directory, and the command selects another cluster: one with flags, or an existing one.
-fn is_about_another_cluster(context: &Context, args: &args::Up) -> bool {
-    let Some(name) = &context.global.name else { return false };
-    if args.which.file.is_some() || find_file_above().is_none() {
-        return false;
-    }
-    let home = context.existing_home();
-    let here = cluster_here();
-    if let Ok(Some(of)) = &here
-        && (of == name || home.as_ref().is_some_and(|home| is_of_file(home, name, of)))
-    {
-        return false;
-    }
-    let is_complete =
-        |home: Home| Cluster::open(&home, name).is_ok() && !is_unfinished(&home, name);
-    // A file without a name describes any cluster.
-    conflicting_flag(args).is_some() || here != Ok(None) && home.is_some_and(is_complete)
 }
 
 /// What `up --watch` follows.
@@ -366,21 +210,25 @@ pub(super) async fn up_and_follow(
     args: &args::Up,
     watched: &mut Watched,
 ) -> Result<(), Failure> {
-    context.needs_no_engine()?;
-    apply_file(context, args, SelectedFile::require(&args.which)?, Some(watched)).await
+    context.selection.needs_no_engine()?;
+    apply_file(
+        context,
+        args,
+        context.selection.require_file(args.which.file.as_deref())?,
+        Some(watched),
+    )
+    .await
 }
 
 async fn apply_file(
     context: &Context,
     args: &args::Up,
-    mut found: SelectedFile,
+    mut found: SelectedFile<'_>,
     watched: Option<&mut Watched>,
 ) -> Result<(), Failure> {
     found.file = found.file.with_all_builds(args.build).with_watch_rules(args.watch);
-    let home = context.home()?;
-    let name = found.cluster(context, &home);
-    context.check_unambiguous(&name)?;
-    found.may_change(context, &home, &name)?;
+    let (home, name) = found.select_target()?;
+    found.may_change(&home, &name)?;
     if let Some(flag) = conflicting_flag(args) {
         return Err(Failure::usage(format!(
             "{flag} conflicts with {}",
@@ -388,8 +236,8 @@ async fn apply_file(
         ))
         .with_fix("set it in the file, or run the command in another directory"));
     }
-    found.warn_of_origin(context, &home, &name)?;
-    let consent = found.to_consent(context, &home, &name, args.yes);
+    found.warn_of_origin(&home, &name)?;
+    let consent = found.to_consent(&home, &name, args.yes);
     let up = FileUp::new(context, args, &found, (&home, &name), watched)?;
     if args.dry_run { Box::pin(up.preview()).await } else { Box::pin(up.submit(consent)).await }
 }
@@ -398,7 +246,7 @@ async fn apply_file(
 struct FileUp<'a> {
     context: &'a Context,
     args: &'a args::Up,
-    found: &'a SelectedFile,
+    found: &'a SelectedFile<'a>,
     home: &'a Home,
     name: &'a ClusterName,
     /// The desired state that the flags describe.
@@ -412,7 +260,7 @@ impl<'a> FileUp<'a> {
     fn new(
         context: &'a Context,
         args: &'a args::Up,
-        found: &'a SelectedFile,
+        found: &'a SelectedFile<'a>,
         (home, name): (&'a Home, &'a ClusterName),
         watched: Option<&'a mut Watched>,
     ) -> Result<Self, Failure> {
@@ -456,9 +304,9 @@ impl<'a> FileUp<'a> {
         options.adjust = &adjust;
         options.notes = Some(&self.notes);
         let change =
-            self.found.to_change(self.context, self.home, self.name, options, self.args.timeout);
-        let preview = self.found.preview(self.context, change).await?;
-        print_text(&self.found.render_preview(&preview))?;
+            to_change(self.context, self.found, (self.home, self.name), options, self.args.timeout);
+        let preview = preview_change(self.context, change).await?;
+        print_text(&describe_preview(self.found, &preview))?;
         let Some(Reason { text, advice }) = preview.refusal else { return Ok(()) };
         Err(Failure { fix: advice.map(|advice| *advice), ..Failure::preflight(text) })
     }
@@ -482,8 +330,8 @@ impl<'a> FileUp<'a> {
         options.notes = Some(&self.notes);
         options.on_plan = &on_plan;
         options.on_rollout = &on_rollout;
-        let change = found.to_change(context, home, name, options, args.timeout);
-        let ask = async |question| found.ask(context, name, args.yes, question).await;
+        let change = to_change(context, found, (home, name), options, args.timeout);
+        let ask = async |question| confirm_file(context, found, name, args.yes, question).await;
         let ended =
             with_questions(consent, ask, async |consent| change.submit(consent).await).await?;
         let report = report.into_inner().unwrap_or_else(PoisonError::into_inner);

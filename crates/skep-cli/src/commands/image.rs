@@ -82,7 +82,7 @@ async fn load_images(
 ) -> Result<(), Failure> {
     let home = context.home()?;
     let sources = images::open(&home, sources, context.operation()).await?;
-    let cluster = context.cluster_with(machines)?;
+    let cluster = context.selection.cluster_with(machines)?;
     let load = change::load_images(machine_scope(context, &cluster, machines), &sources);
     let Some(answers) = dry_run::execute(context, dry, load).await? else { return Ok(()) };
     let (puts, failed) = split_results(answers, "images are missing");
@@ -146,7 +146,7 @@ async fn pull_images(
     machines: &[String],
     dry: DryRun,
 ) -> Result<(), Failure> {
-    let cluster = context.cluster_with(machines)?;
+    let cluster = context.selection.cluster_with(machines)?;
     let scope = machine_scope(context, &cluster, machines);
     if dry.dry_run {
         let pull = |image: &String| change::pull_image(scope, image, NO_CREDENTIALS.into());
@@ -188,7 +188,7 @@ async fn remove_images(
     machines: &[String],
     dry: DryRun,
 ) -> Result<(), Failure> {
-    let cluster = context.cluster_with(machines)?;
+    let cluster = context.selection.cluster_with(machines)?;
     let scope = machine_scope(context, &cluster, machines);
     let removals: Vec<_> =
         images.iter().map(|image| change::remove_image(scope, image, force)).collect();
@@ -233,7 +233,7 @@ async fn prune_images(
     machines: &[String],
     dry: DryRun,
 ) -> Result<(), Failure> {
-    let cluster = context.cluster_with(machines)?;
+    let cluster = context.selection.cluster_with(machines)?;
     let prune = change::prune_images(machine_scope(context, &cluster, machines), all);
     if dry.dry_run {
         let plan = prune.plan().await.map_err(|error| describe_error(error, "cannot prune images"));
@@ -259,7 +259,7 @@ async fn prune_images(
 }
 
 async fn print_sizes(context: &Context, machines: &[String]) -> Result<(), Failure> {
-    let cluster = context.cluster_with(machines)?;
+    let cluster = context.selection.cluster_with(machines)?;
     let scope = machine_scope(context, &cluster, machines);
     let size = async |engine: &Engine| {
         let (images, size) = tokio::try_join!(
@@ -294,7 +294,7 @@ async fn list_images(
     machines: &[String],
     listing: &TemplateListing,
 ) -> Result<(), Failure> {
-    let cluster = context.cluster_with(machines)?;
+    let cluster = context.selection.cluster_with(machines)?;
     let answers = images::list_with_keys(machine_scope(context, &cluster, machines)).await?;
     let asked = answers.len();
     // An unresponsive machine must not hide the others' results.

@@ -23,8 +23,8 @@ use super::{
     dry_run, machine_options, plural_suffix, print_lines, print_text,
 };
 use crate::{
+    advice::name_option,
     args::{Down, Up},
-    cluster_name::name_option,
     context::Context,
     failure::{Failure, of_cause, one_line},
 };
@@ -39,7 +39,7 @@ pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
     spec.engine_versions = args.engine_version.iter().cloned().collect();
     spec.registry = args.registry.then_some(true);
     let home = if args.build { context.home()?.with_build() } else { context.home()? };
-    let name = context.cluster_name(&home)?;
+    let name = context.selection.cluster_name(&home)?;
     let before = ClusterRecord::load(&home, &name).ok().flatten();
     // With `--driver auto`, the driver of a new cluster is only known afterwards.
     let driver = spec.driver.or(before.as_ref().map(|record| record.driver));
@@ -155,8 +155,10 @@ async fn submit_removal<T>(
     question: Option<String>,
     submit: impl AsyncFnOnce(Consent) -> Result<T, ClusterError>,
 ) -> Result<Result<Option<T>, ClusterError>, Failure> {
-    let consent =
-        context.consent().confirmed(args.yes || question.is_none() || !io::stdin().is_terminal());
+    let consent = context
+        .selection
+        .consent()
+        .confirmed(args.yes || question.is_none() || !io::stdin().is_terminal());
     let ask = async |_| may_go(context, question.as_deref().unwrap_or_default()).await;
     Ok(match with_questions(consent, ask, submit).await? {
         Err(ClusterError::Unconfirmed { .. }) => Ok(None),
@@ -175,7 +177,7 @@ async fn remove_services(context: &Context, args: &Down) -> Result<(), Failure> 
         let names: Vec<_> = all.iter().map(|service| service.spec.name.as_str()).collect();
         let whose = match &context.global.engine {
             Some(engine) => format!("the swarm of {engine}"),
-            None => format!("cluster {}", context.cluster_name(&context.home()?)?),
+            None => format!("cluster {}", context.selection.cluster_name(&context.home()?)?),
         };
         if !may_go(
             context,
@@ -198,7 +200,7 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
         return remove_services(context, args).await;
     }
     let home = context.home()?;
-    let name = context.cluster_name(&home)?;
+    let name = context.selection.cluster_name(&home)?;
     if args.dry.dry_run && !home.clusters()?.contains(&name) {
         return print_lines([nothing_to_remove(&home, &name)]);
     }

@@ -41,7 +41,7 @@ pub(super) fn is_mutating(verb: &Machine) -> bool {
 }
 
 pub(super) async fn run(context: &Context, verb: Machine) -> Result<(), Failure> {
-    context.needs_no_engine()?;
+    context.selection.needs_no_engine()?;
     match verb {
         Machine::Active { timeout } => info::print_active(context, timeout).await,
         Machine::Config { machine, swarm } => info::print_config(context, &machine, swarm).await,

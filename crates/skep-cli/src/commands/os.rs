@@ -6,6 +6,7 @@ use skep_cluster::{
     Home,
     snapshots::guest_systems::{User, users},
 };
+use skep_environment::downloads::{read_netrc, read_network};
 use skep_machine::{MachineError, container::GuestImage};
 use skep_os::{
     Entry, Import, OsError,
@@ -19,8 +20,8 @@ use skep_terminal::cluster::guest_systems::{
 
 use super::{print_json, print_lines, print_text};
 use crate::{
+    advice::name_option,
     args::{Format, Listing, Os},
-    cluster_name::name_option,
     context::Context,
     failure::{Exit, Failure},
 };
@@ -77,8 +78,8 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
             let import = Import::new(directory, origin)
                 .with_digest(sha256)
                 .with_name(name)
-                .with_network(context.network())
-                .with_netrc(context.read_netrc());
+                .with_network(read_network())
+                .with_netrc(read_netrc());
             let taken =
                 import.take(&context.events, &context.cancel).await.map_err(import_failure)?;
             print_text(&format!("{}\n", taken.digest()))

@@ -12,8 +12,8 @@ use skep_model::ClusterName;
 
 use super::{confirmation::ask_yes_no, dry_run, print_json, print_lines, print_text};
 use crate::{
+    advice::name_option,
     args::{self, DryRun, Format, Listing},
-    cluster_name::name_option,
     context::{Context, docker_config},
     failure::{Exit, Failure},
     table::Table,

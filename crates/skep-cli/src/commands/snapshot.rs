@@ -15,8 +15,8 @@ use super::{
     dry_run, plural_suffix, print_json, print_lines, print_text,
 };
 use crate::{
+    advice::name_option,
     args::{self, DryRun, Format, Listing},
-    cluster_name::name_option,
     context::Context,
     failure::Failure,
     screens::ago,
@@ -33,7 +33,7 @@ pub(super) async fn run(context: &Context, command: args::Snapshot) -> Result<()
         }
         args::Snapshot::Rm { snapshots, dry } => {
             let home = context.home()?;
-            let cluster = context.cluster_name(&home)?;
+            let cluster = context.selection.cluster_name(&home)?;
             let removal =
                 change::remove_snapshots(&home, &cluster, &snapshots, context.operation());
             let line = |operation: &Operation, _| match operation {
@@ -71,7 +71,7 @@ async fn restore_snapshot(
     dry: DryRun,
 ) -> Result<(), Failure> {
     let home = context.home()?;
-    let cluster = context.cluster_name(&home)?;
+    let cluster = context.selection.cluster_name(&home)?;
     let operation = context.operation().within(scaled(READY_TIMEOUT));
     let restore =
         |running_too| change::restore_snapshot(&home, &cluster, name, running_too, operation);
@@ -104,7 +104,7 @@ async fn restore_snapshot(
 
 fn list_snapshots(context: &Context, listing: Listing) -> Result<(), Failure> {
     let home = context.home()?;
-    let cluster = context.cluster_name(&home)?;
+    let cluster = context.selection.cluster_name(&home)?;
     let found = snapshots::list(&home, &cluster)?;
     if listing.quiet {
         return print_lines(found.iter().map(|snapshot| &snapshot.name));

@@ -11,6 +11,7 @@ use std::{
 };
 
 use skep_cluster::{Cluster, change::StackRemoval, file::ClusterFile, rollout::RolloutEvent};
+use skep_environment::selection::find_file;
 use skep_model::natural;
 use skep_read::limit;
 use skep_service::{
@@ -29,7 +30,6 @@ use crate::{
         service::{LogOptions, TaskListing, Wait},
         stack::{Stack, VariableArgs},
     },
-    cluster_name::find_file,
     context::{
         self, Context,
         project::{choose_stack, choose_stacks},
@@ -254,7 +254,7 @@ async fn remove_stacks(context: &Context, names: &[String], wait: &Wait) -> Resu
     let operation = context.operation().within(wait.timeout);
     let removal =
         services.remove_stacks(names, (!wait.detach).then_some(wait.timeout), &tell, operation);
-    let ended = removal.submit(context.consent()).await;
+    let ended = removal.submit(context.selection.consent()).await;
     report_removals(
         ended.map_err(|error| Failure::partly(error, has_begun.load(Ordering::Relaxed).into()))?,
     )

@@ -14,8 +14,8 @@ use skep_swarm::Swarm;
 
 use super::{dry_run, plural_suffix};
 use crate::{
+    advice::name_option,
     args::{DryRun, StartArgs},
-    cluster_name::name_option,
     context::Context,
     failure::Failure,
 };

@@ -28,8 +28,8 @@ use super::{
     service::watch::warn_of_unhealthy,
 };
 use crate::{
+    advice::name_option,
     args::view::{self, StatusFormat},
-    cluster_name::name_option,
     context::Context,
     failure::{
         Exit, Failure, line_of, of_cause, of_recovery, one_line, way_out_of,

@@ -17,7 +17,7 @@ use skep_context::scaled;
 use skep_process::Program;
 use tokio_util::sync::CancellationToken;
 
-use super::{file::is_about, print_text, this_program};
+use super::{print_text, this_program};
 use crate::{
     args::SupportArgs,
     context::Context,
@@ -60,7 +60,7 @@ pub(super) async fn create_archive(context: &Context, args: &SupportArgs) -> Res
     let step = context.events.step("", "collecting reports");
     let mut reports: Vec<_> = HOST.iter().map(|words| name_report("host/", words)).collect();
     if let Some(cluster) = &cluster {
-        reports.extend(list_cluster_reports(cluster));
+        reports.extend(list_cluster_reports(cluster, context.selection.has_file_of(cluster)));
         reports.extend(find_tasks_report(&skep, &context.cancel).await);
     }
     archive.add_reports(&skep, "skep", &reports, &context.cancel).await;
@@ -89,9 +89,9 @@ pub(super) async fn create_archive(context: &Context, args: &SupportArgs) -> Res
 }
 
 /// The reports on a cluster and its machines.
-fn list_cluster_reports(cluster: &Cluster) -> Vec<Report> {
+fn list_cluster_reports(cluster: &Cluster, has_file: bool) -> Vec<Report> {
     let mut reports: Vec<_> = CLUSTER.iter().map(|words| name_report("cluster/", words)).collect();
-    let plan: &[&str] = if is_about(cluster) { &["plan"] } else { &["up", "--dry-run"] };
+    let plan: &[&str] = if has_file { &["plan"] } else { &["up", "--dry-run"] };
     reports.push(name_report("cluster/", plan));
     for machine in &cluster.record().machines {
         let name = machine.name.as_str();

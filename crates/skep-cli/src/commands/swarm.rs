@@ -54,7 +54,7 @@ pub(super) async fn run(context: &Context, command: Swarm) -> Result<(), Failure
 /// The named machines, with their cluster.
 fn cluster_of(context: &Context, names: &[String]) -> Result<Cluster, Failure> {
     let cluster = match names.first() {
-        Some(machine) => context.cluster_of(machine)?,
+        Some(machine) => context.selection.cluster_of(machine)?,
         None => context.cluster()?,
     };
     // Resolve all names before changing anything.

@@ -7,19 +7,16 @@ use skep_terminal::cluster::{
     upgrade::{render_checks, render_upgrade},
 };
 
-use super::{
-    confirmation::confirm_plan, dry_run, file::open_with_file, print_json, print_json_with,
-    print_text,
-};
+use super::{confirmation::confirm_plan, dry_run, print_json, print_json_with, print_text};
 use crate::{
+    advice::name_option,
     args::{Format, upgrade::UpgradeArgs},
-    cluster_name::name_option,
     context::Context,
     failure::{Exit, Failure},
 };
 
 pub(super) async fn run(context: &Context, args: &UpgradeArgs) -> Result<(), Failure> {
-    let (cluster, file) = open_with_file(context, &args.which)?;
+    let (cluster, file) = context.selection.cluster_with_file(args.which.file.as_deref())?;
     let (name, wanted) = (&cluster.record().name, choose_versions(&cluster, file.as_ref(), args)?);
     if args.rehearse && !cluster.record().driver.features().suspends {
         return Err(Failure::preflight("a rehearsal needs the qemu driver").with_fix(

@@ -23,6 +23,7 @@ use skep_cluster::{
     rollout::RolloutEvent,
     watch::{AppliedStacks, Watcher},
 };
+use skep_environment::selection::{default_cluster, find_file};
 use skep_model::{ClusterName, Events};
 use skep_service::{Kind, Services, routes::Route, stack::Action};
 
@@ -34,7 +35,6 @@ use super::{
 };
 use crate::{
     args::{Up, service::LogOptions},
-    cluster_name::{default_cluster, find_file},
     context::{Context, use_colors},
     failure::{Exit, Failure},
     progress::Progress,
@@ -235,7 +235,8 @@ impl Session<'_> {
         let name = name.cloned().unwrap_or_else(default_cluster);
         let operation = skep_context::Context::new(events, &context.cancel);
         let spec =
-            Box::pin(file.to_spec(&context.home()?, &name, context.user(), operation)).await?;
+            Box::pin(file.to_spec(&context.home()?, &name, context.selection.user(), operation))
+                .await?;
         let services = spec.stacks.iter().flatten().flat_map(|project| &project.services);
         let services = services.map(|one| {
             (one.name.clone(), (one.spec["EndpointSpec"].clone(), Route::of_spec(&one.spec)))

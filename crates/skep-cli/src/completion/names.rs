@@ -106,7 +106,7 @@ impl Names {
         // Ignore invalid variables, because errors cannot be shown here.
         let _ = global.complete();
         let (events, cancel) = (Events::none(), CancellationToken::new());
-        Self { context: Context::new(Persona::Skep, global, events, cancel, String::new()) }
+        Self { context: Context::new(Persona::Skep, global, events, cancel, String::new(), None) }
     }
 
     /// All names of a kind in natural order; empty on errors.
@@ -139,7 +139,7 @@ impl Names {
 
     /// The clusters of the store, if it exists.
     fn clusters(&self) -> Vec<Cluster> {
-        let home = self.context.existing_home();
+        let home = self.context.selection.existing_home();
         home.and_then(|home| everything(&home).ok()).unwrap_or_default().clusters
     }
 
@@ -159,8 +159,8 @@ impl Names {
     }
 
     fn snapshots(&self) -> Option<Vec<String>> {
-        let home = self.context.existing_home()?;
-        let cluster = self.context.cluster_name(&home).ok()?;
+        let home = self.context.selection.existing_home()?;
+        let cluster = self.context.selection.cluster_name(&home).ok()?;
         let found = snapshots::list(&home, &cluster).ok()?;
         Some(found.into_iter().map(|snapshot| snapshot.name).collect())
     }
@@ -168,7 +168,7 @@ impl Names {
     /// Names that only a manager can list.
     fn of_swarm(&self, kind: Kind) -> Option<Vec<String>> {
         if self.context.global.engine.is_none() {
-            self.context.existing_home()?;
+            self.context.selection.existing_home()?;
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
         // A shell cannot show an error while it completes a word.

@@ -1,32 +1,17 @@
 //! The stacks of the nearest cluster file, which commands need no name for.
 
-use skep_cluster::file::ClusterFile;
 use skep_service::{api::Service, stack::NAMESPACE_LABEL};
 
 use super::Context;
-use crate::{
-    cluster_name::{find_file, is_of_file},
-    failure::Failure,
-};
-
-/// The stacks of the nearest cluster file, if it describes the command's cluster.
-pub(crate) fn list_project_stacks(context: &Context) -> Result<Vec<String>, Failure> {
-    let Some(path) = find_file().filter(|_| context.global.engine.is_none()) else {
-        return Ok(Vec::new());
-    };
-    let file = ClusterFile::read(path)?;
-    let home = context.home()?;
-    let name = context.cluster_name(&home)?;
-    let is_its_file = file.content().name.as_ref().is_none_or(|of| is_of_file(&home, &name, of));
-    Ok(file.content().stack.keys().filter(|_| is_its_file).cloned().collect())
-}
+use crate::failure::Failure;
 
 /// The named stack, else those of the cluster file.
 pub(crate) fn choose_stacks(
     context: &Context,
     named: Option<String>,
 ) -> Result<Vec<String>, Failure> {
-    let stacks = named.map_or_else(|| list_project_stacks(context), |stack| Ok(vec![stack]))?;
+    let stacks =
+        named.map_or_else(|| context.selection.list_project_stacks(), |stack| Ok(vec![stack]))?;
     if stacks.is_empty() {
         return Err(
             Failure::usage("missing stack name").with_fix("`skep stack ls` lists the stacks")

@@ -96,7 +96,7 @@ pub(super) async fn pin_hosts(
         name,
         file,
         &path,
-        context.user(),
+        context.selection.user(),
         context.operation(),
     )
     .await?;
@@ -136,7 +136,8 @@ fn describe_project(context: &Context, path: &Path) -> Result<String, Failure> {
 
 /// Changes the name in the text of a new file, if that cluster belongs to another directory.
 fn avoid_taken_name(context: &Context, path: &Path, text: String) -> Result<String, Failure> {
-    let (Some(home), Ok(Some(name))) = (context.existing_home(), File::name_in(&text)) else {
+    let (Some(home), Ok(Some(name))) = (context.selection.existing_home(), File::name_in(&text))
+    else {
         return Ok(text);
     };
     let taken = home.clusters()?;
@@ -156,7 +157,7 @@ fn avoid_taken_name(context: &Context, path: &Path, text: String) -> Result<Stri
 /// Creates the file with the identity of its project, and never overwrites an existing one.
 fn write_new(context: &Context, path: &Path, text: &str) -> Result<(), Failure> {
     let entropy = format!("{:?} {}", skep_environment::now(), std::process::id());
-    let text = add_project_keys(text, path, context.existing_home().as_ref(), &entropy)?;
+    let text = add_project_keys(text, path, context.selection.existing_home().as_ref(), &entropy)?;
     let new = fs::OpenOptions::new().write(true).create_new(true).open(path);
     let written = new.and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| {

@@ -6,6 +6,8 @@ use skep_cluster::{
     ClusterError, EngineOptions, Home, change,
     machines::{NewMachine, Stage, check_name},
 };
+use skep_environment::downloads::{read_netrc, read_network};
+use skep_environment::selection::default_cluster;
 use skep_guest::adopt::{own_key, resolve};
 use skep_machine::{
     DriverKind, DriverOptions,
@@ -21,7 +23,6 @@ use super::flags;
 use crate::{
     advice,
     args::machine::{ClassicSwarm, Create, EngineFlags, Generic, VirtualBox},
-    cluster_name::default_cluster,
     commands::{cert, dry_run, machine_options, print_lines},
     context::{Context, variable, variable_path},
     failure::{Exit, Failure, one_line_as},
@@ -309,8 +310,8 @@ async fn import_boot2docker(context: &Context, home: &Home, url: &str) -> Result
         .parse()
         .map_err(|error| Failure::usage(format!("--virtualbox-boot2docker-url {url}: {error}")))?;
     let import = Import::new(home.layout().os(), origin)
-        .with_network(context.network())
-        .with_netrc(context.read_netrc());
+        .with_network(read_network())
+        .with_netrc(read_netrc());
     match import.run(&context.events, &context.cancel).await {
         Ok(imported) => Ok(imported.iso),
         Err(skep_os::import::ImportError::Cancelled) => {

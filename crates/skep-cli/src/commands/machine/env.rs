@@ -35,7 +35,8 @@ pub(in crate::commands) async fn print_env(
         return Err(no_swarm_master(found, "Error checking TLS connection"));
     }
     let shell = which_shell(args.shell.as_deref())?;
-    let (lower, upper) = context.no_proxy();
+    let lower = variable("no_proxy");
+    let upper = variable("NO_PROXY");
     let no_proxy = |address: &str| {
         args.no_proxy.then(|| shell::no_proxy(lower.as_deref(), upper.as_deref(), address))
     };

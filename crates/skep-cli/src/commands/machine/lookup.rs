@@ -23,7 +23,7 @@ impl ClusterMachine {
     /// # Errors
     /// A [`Failure`] if it does not exist.
     pub(crate) fn of(context: &Context, name: &str) -> Result<Self, Failure> {
-        let cluster = context.cluster_of(name)?;
+        let cluster = context.selection.cluster_of(name)?;
         let machine = cluster.machine(name)?.clone();
         Ok(Self { cluster, machine })
     }

@@ -12,6 +12,7 @@ use skep_cluster::{
     plan::MachineAction,
 };
 use skep_context::scaled;
+use skep_environment::selection::default_cluster;
 use skep_model::{ClusterName, Events, MachineName, Reason};
 use skep_terminal::cluster::plan::render_steps;
 
@@ -19,7 +20,6 @@ use super::{lookup::ClusterMachine, selection::named_or_default};
 use crate::{
     advice::format_reason,
     args::{DryRun, machine::PowerArgs},
-    cluster_name::default_cluster,
     commands::{
         confirmation::{ask_yes_no, no_answer_error},
         dry_run, print_lines, print_text,
@@ -206,7 +206,7 @@ pub(super) async fn preview_action(
     action: MachineAction,
     force: bool,
 ) -> Result<(), Failure> {
-    for (cluster, names) in &context.clusters_of(machines)? {
+    for (cluster, names) in &context.selection.clusters_of(machines)? {
         let change = change::machines(cluster, names, action, force, context.operation());
         dry_run::show(context, &change.plan().await?)?;
     }
@@ -225,7 +225,7 @@ pub(super) async fn run_action(
     if args.dry.dry_run {
         return preview_action(context, &machines, action, force).await;
     }
-    let clusters = context.clusters_of(&machines)?;
+    let clusters = context.selection.clusters_of(&machines)?;
     if let Some(loss) = action.loss().filter(|_| !force && clusters.len() > 1) {
         check_quorum(context, &clusters, loss).await?;
     }
@@ -251,8 +251,8 @@ pub(super) async fn regenerate_certs(
     if !force {
         // Look up machines before the question, but report missing ones after it, as docker-machine
         // does.
-        if let Ok(clusters) =
-            named_or_default(context, machines).and_then(|all| context.clusters_of(&all))
+        if let Ok(clusters) = named_or_default(context, machines)
+            .and_then(|all| Ok(context.selection.clusters_of(&all)?))
         {
             check_quorum(context, &clusters, Loss::Restart).await?;
         }
@@ -265,7 +265,7 @@ pub(super) async fn regenerate_certs(
     }
     context.message("Regenerating TLS certificates");
     let machines = named_or_default(context, machines)?;
-    let clusters = context.clusters_of(&machines)?;
+    let clusters = context.selection.clusters_of(&machines)?;
     if client {
         context.message("Regenerating local certificates");
     }

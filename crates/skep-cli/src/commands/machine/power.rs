@@ -56,7 +56,7 @@ pub(super) async fn switch(
     if context.persona == Persona::Skep || args.dry.dry_run {
         return super::maintenance::run_action(context, args, action, force).await;
     }
-    let clusters = &context.clusters_of(&named_or_default(context, &args.machines)?)?;
+    let clusters = &context.selection.clusters_of(&named_or_default(context, &args.machines)?)?;
     let operation = context.operation().within(args.timeout);
     let mut wrong = Vec::new();
     for (cluster, names) in clusters {

@@ -8,10 +8,7 @@ use skep_service::Services;
 use tokio::time::timeout;
 
 use crate::{
-    context::{
-        Context,
-        project::{find_in_stacks, list_project_stacks},
-    },
+    context::{Context, project::find_in_stacks},
     failure::Failure,
     persona::Persona,
 };
@@ -81,14 +78,14 @@ pub(in crate::commands) async fn or_service(
     const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
     let (Err(_), Some(name)) = (&ended, name) else { return ended };
-    if context.cluster_of(name).is_ok() {
+    if context.selection.cluster_of(name).is_ok() {
         return ended;
     }
     // Without an answer, the original error stays.
     let is_service = async {
         let services = Services::new(&context.manager().await.ok()?);
         let all = services.list(&context.cancel).await.ok()?;
-        let stacks = list_project_stacks(context).unwrap_or_default();
+        let stacks = context.selection.list_project_stacks().unwrap_or_default();
         Some(
             all.iter().any(|service| service.spec.name == name)
                 || !find_in_stacks(&all, &stacks, name).is_empty(),

@@ -65,7 +65,7 @@ async fn execute_changes<T>(
     }
     for (place, ((name, node), change)) in selected.nodes().iter().zip(changes).enumerate() {
         let result = change
-            .submit(context.consent())
+            .submit(context.selection.consent())
             .await
             .map_err(|error| Failure::partly(error, place))?;
         print_lines([line(name, &node.id, result)])?;

@@ -54,7 +54,7 @@ pub(super) async fn create_service(context: &Context, args: CreateArgs) -> Resul
     let guarded = SwarmServices::new(services.clone(), context.own_cluster()?);
     let made = guarded
         .create(&service, resolve_mode(&registry), context.operation())
-        .submit(context.consent())
+        .submit(context.selection.consent())
         .await?;
     print_text(&format!("{}\n", made.id))?;
     forward_ports(context, &services, [&made.id]).await;
@@ -89,7 +89,7 @@ pub(super) async fn update_service(context: &Context, args: UpdateArgs) -> Resul
         with_credentials(context, plain, &registry, image).await?.with_swapping(swapping);
     let guarded = SwarmServices::new(services.clone(), context.own_cluster()?);
     let change = guarded.update(&service, &update, resolve_mode(&registry), context.operation());
-    let made = change.submit(context.consent()).await?;
+    let made = change.submit(context.selection.consent()).await?;
     print_text(&format!("{name}\n"))?;
     forward_ports(context, &services, [&made.id]).await;
     until_converged(context, &services, &made.id, &wait).await

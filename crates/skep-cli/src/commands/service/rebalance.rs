@@ -47,8 +47,10 @@ pub(super) async fn rebalance_services(
                 ),
             );
         }
-        let begun =
-            guarded.restart(&[&service], context.operation()).submit(context.consent()).await;
+        let begun = guarded
+            .restart(&[&service], context.operation())
+            .submit(context.selection.consent())
+            .await;
         begun.map_err(|error| Failure::partly(error, replaced))?;
         replaced += 1;
         until_converged(context, &services, &service.id, &args.wait).await?;

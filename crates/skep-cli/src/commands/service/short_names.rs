@@ -9,10 +9,7 @@ use skep_service::{
 use super::task::split_task;
 use crate::{
     args::service::Service as Verb,
-    context::{
-        Context,
-        project::{find_in_stacks, list_project_stacks},
-    },
+    context::{Context, project::find_in_stacks},
     failure::Failure,
 };
 
@@ -26,7 +23,7 @@ pub(super) async fn expand_names(context: &Context, verb: &mut Verb) -> Result<(
         return Ok(());
     }
     // Full names work beside a file that is being edited, and the command reports other errors itself.
-    let stacks = list_project_stacks(context).unwrap_or_default();
+    let stacks = context.selection.list_project_stacks().unwrap_or_default();
     if stacks.is_empty() {
         return Ok(());
     }

@@ -21,8 +21,8 @@ use skep_service::{
 };
 
 use crate::{
+    advice::name_option,
     args::service::{Wait, WatchArgs},
-    cluster_name::name_option,
     commands::dry_run::submit_and_print,
     context::Context,
     failure::{Exit, Failure},

@@ -60,7 +60,7 @@ pub(super) async fn deploy_stack(context: &Context, args: &DeployArgs) -> Result
         context.operation(),
     ) {
         deploy if args.dry_run => deploy.plan().await.map(drop),
-        deploy => deploy.submit(context.consent()).await,
+        deploy => deploy.submit(context.selection.consent()).await,
     };
     match ended {
         Err(error) if error.is_cancelled() && !screen.rollouts.list().is_empty() => {

@@ -11,7 +11,7 @@ use skep_cluster::{
 use skep_model::{ClusterName, Event, Events, Reason};
 
 use crate::{
-    cluster_name::name_option, commands::plural_suffix, context::Context, progress::Progress,
+    advice::name_option, commands::plural_suffix, context::Context, progress::Progress,
     screens::stack_plan::announce_step,
 };
 

@@ -6,8 +6,8 @@ use skep_swarm::{Cause, LocalNodeState, Swarm, SwarmError, Unlocked};
 
 use super::connect_member;
 use crate::{
+    advice::name_option,
     args::DryRun,
-    cluster_name::name_option,
     commands::{dry_run, print_text},
     context::Context,
     failure::{Exit, Failure},

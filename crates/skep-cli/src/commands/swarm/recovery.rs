@@ -24,11 +24,11 @@ use skep_read::limit;
 use skep_terminal::cluster::plan::render_plan;
 
 use crate::{
+    advice::name_option,
     args::{
         DryRun,
         recovery::{BackupArgs, KeyArgs, NewMachineArgs, RecoverArgs, RestoreArgs},
     },
-    cluster_name::name_option,
     commands::{confirmation::confirm_plan, dry_run, machine_options::parse_driver, print_text},
     context::Context,
     failure::{Exit, Failure},
@@ -68,9 +68,9 @@ pub(super) async fn back_up_swarm(context: &Context, args: &BackupArgs) -> Resul
 }
 
 pub(super) async fn restore_swarm(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
-    context.needs_no_engine()?;
+    context.selection.needs_no_engine()?;
     let home = context.home()?;
-    let name = context.cluster_name(&home)?;
+    let name = context.selection.cluster_name(&home)?;
     let backup = open_backup(context, &args.file, &args.key).await?;
     let is_new = !home.layout().cluster(&name).record().exists();
     let nodes = backup.manifest().nodes.len();

@@ -10,8 +10,8 @@ use skep_model::Role;
 use skep_swarm::{LocalNodeState, ManagerRank, NodeRow, Quorum, Swarm, SwarmError, quorum::needed};
 
 use crate::{
+    advice::name_option,
     args::{Format, Listing},
-    cluster_name::name_option,
     commands::{print_json_with, print_text},
     context::Context,
     failure::{Failure, one_line, way_out_of},

@@ -29,7 +29,7 @@ static WORKED_ON: Mutex<BTreeSet<ClusterName>> = Mutex::new(BTreeSet::new());
 static OWN_FILE: OnceLock<PathBuf> = OnceLock::new();
 
 /// Returns a cluster's own file, unless the cluster is from another one.
-pub(crate) fn find_own_file(
+pub(super) fn find_own_file(
     name: &ClusterName,
     home: impl FnOnce() -> Option<Home>,
 ) -> Option<PathBuf> {
@@ -40,7 +40,7 @@ pub(crate) fn find_own_file(
 }
 
 /// Makes a cluster's own file the one of this command.
-pub(crate) fn select_file(own: Option<PathBuf>) {
+pub(super) fn select_file(own: Option<PathBuf>) {
     if let Some(path) = own {
         // Fails only if it is already set to the same value.
         let _ = OWN_FILE.set(path);
@@ -48,12 +48,12 @@ pub(crate) fn select_file(own: Option<PathBuf>) {
 }
 
 /// The selected cluster's own file, else the `skep.toml` in the current directory or the nearest one above.
-pub(crate) fn find_file() -> Option<PathBuf> {
+pub fn find_file() -> Option<PathBuf> {
     OWN_FILE.get().cloned().or_else(|| file::find_nearest(&std::env::current_dir().ok()?))
 }
 
 /// The cluster that the command's file describes, if it names one.
-pub(crate) fn cluster_of_file() -> Option<ClusterName> {
+pub(super) fn cluster_of_file() -> Option<ClusterName> {
     read_name(&find_file()?).ok().flatten()
 }
 
@@ -64,12 +64,15 @@ fn read_name(path: &Path) -> Result<Option<ClusterName>, String> {
 }
 
 /// The nearest `skep.toml`, if it is the command's file and not in the current directory.
-pub(crate) fn find_file_above() -> Option<PathBuf> {
+pub(super) fn find_file_above() -> Option<PathBuf> {
     find_file().filter(|path| path.starts_with("..") && OWN_FILE.get().is_none())
 }
 
-/// The cluster of the nearest `skep.toml`, if there is one, or the reason why it is unknown.
-pub(crate) fn cluster_here() -> Result<Option<ClusterName>, String> {
+/// The cluster of the nearest `skep.toml`, if there is one.
+///
+/// # Errors
+/// The reason why the file's cluster is unknown.
+pub fn cluster_here() -> Result<Option<ClusterName>, String> {
     static HERE: OnceLock<Result<Option<ClusterName>, String>> = OnceLock::new();
     let read = || {
         let nearest = std::env::current_dir().ok().and_then(|here| file::find_nearest(&here));
@@ -80,7 +83,7 @@ pub(crate) fn cluster_here() -> Result<Option<ClusterName>, String> {
 
 /// Whether a cluster belongs to a file with the name `of`: it has this name, or the file created it
 /// under another name.
-pub(crate) fn is_of_file(home: &Home, name: &ClusterName, of: &ClusterName) -> bool {
+pub(super) fn is_of_file(home: &Home, name: &ClusterName, of: &ClusterName) -> bool {
     let made_by = || ClusterRecord::load(home, name).ok().flatten()?.of_file;
     name == of || made_by().as_ref() == Some(of)
 }
@@ -88,7 +91,7 @@ pub(crate) fn is_of_file(home: &Home, name: &ClusterName, of: &ClusterName) -> b
 /// Stores the default cluster, which advice can omit: the one of the directory's file, else the one
 /// chosen with `skep use`. `of_session` is the cluster of the environment, which also applies to
 /// the user's next command.
-pub(crate) fn remember_chosen(home: &Home, of_session: Option<&ClusterName>) {
+pub(super) fn remember_chosen(home: &Home, of_session: Option<&ClusterName>) {
     if let Some(name) = of_session {
         let _ = OF_SESSION.set(name.clone());
     }
@@ -101,31 +104,26 @@ pub(crate) fn remember_chosen(home: &Home, of_session: Option<&ClusterName>) {
 }
 
 /// Records the command's cluster for its advice. An only cluster needs no name.
-pub(crate) fn work_on(home: &Home, name: &ClusterName) {
+pub(super) fn work_on(home: &Home, name: &ClusterName) {
     // Without the name, `skep.toml` would select another cluster.
     if OWN_FILE.get().is_some() || home.clusters().is_ok_and(|all| all != [name.clone()]) {
         WORKED_ON.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
     }
 }
 
-/// As [`name_option`], for this command's cluster. Empty if the command uses several.
-pub(crate) fn worked_on() -> String {
+/// This command's cluster, unless it is the only one or the command uses several.
+pub fn worked_on() -> Option<ClusterName> {
     let all = WORKED_ON.lock().unwrap_or_else(PoisonError::into_inner);
-    if all.len() == 1 { all.first().map(name_option).unwrap_or_default() } else { String::new() }
+    all.first().filter(|_| all.len() == 1).cloned()
 }
 
-/// ` --name NAME`, or an empty text for the default cluster.
-pub(crate) fn name_option(name: &ClusterName) -> String {
-    let is_of_session = OF_SESSION.get().is_none_or(|of_session| of_session == name);
-    if *name == default_cluster() && is_of_session {
-        String::new()
-    } else {
-        format!(" --name {name}")
-    }
+/// Whether the user's next command selects this cluster without its name.
+pub fn is_implied(name: &ClusterName) -> bool {
+    *name == default_cluster() && OF_SESSION.get().is_none_or(|of_session| of_session == name)
 }
 
 /// The default cluster: the one chosen with `skep use`, else the one that `up` creates.
-pub(crate) fn default_cluster() -> ClusterName {
+pub fn default_cluster() -> ClusterName {
     if let Some(name) = CHOSEN.get() {
         return name.clone();
     }
