@@ -1,365 +1,53 @@
-//! Converts the libraries' [`Advice`] to commands. Only this module names commands for it.
+//! Tells the wording of advice which flags the running command takes, and which options have selected its cluster.
 
-mod flags;
-mod selectors;
+use std::collections::BTreeSet;
 
-use std::error::Error;
+use clap::CommandFactory as _;
+use skep_terminal::advice::{Flags, Selectors};
+pub(crate) use skep_terminal::advice::{append_advice, format_advice, format_reason, name_option};
 
-use skep_cluster::ClusterError;
-use skep_guest::adopt::AdoptError;
-use skep_machine::MachineError;
-use skep_model::{Advice, Advise, MachineName, Reason, Setting};
-use skep_os::{OsError, import::ImportError};
+use crate::args::{Cli, Command, Global, machine::DockerMachine};
 
-pub(crate) use self::{
-    flags::Flags,
-    selectors::{Selectors, name_option},
-};
-use crate::persona::Persona;
-
-/// Advice as text, with commands.
-pub(crate) fn format_advice(advice: &Advice, persona: Persona) -> String {
-    Selectors::of_this_command().add_to(&advice_phrase(advice, persona, Flags::of_this_command()).1)
-}
-
-/// The error with its fix, in one sentence.
-pub(crate) fn format_reason(reason: &Reason, persona: Persona) -> String {
-    append_advice(&reason.text, reason.advice.as_deref(), persona)
-}
-
-/// Appends advice to a text.
-pub(crate) fn append_advice(text: &str, advice: Option<&Advice>, persona: Persona) -> String {
-    let text = match advice {
-        Some(advice) => {
-            let (between, words) = advice_phrase(advice, persona, Flags::of_this_command());
-            format!("{text}{between}{words}")
-        }
-        None => text.to_owned(),
+/// Stores the running command.
+pub(crate) fn note_command(command_line: &str, global: &Global, command: &Command) {
+    Flags::note(command_line, list_flags);
+    let quote = |text: &str| shlex::try_quote(text).ok().map(String::from);
+    let file = match command {
+        Command::Up(up) => up.which.file.as_ref(),
+        Command::Plan(plan) => plan.which.file.as_ref(),
+        _ => None,
     };
-    Selectors::of_this_command().add_to(&text)
-}
-
-/// An error's own text, without its causes, and its advice.
-pub(crate) fn reason_of(error: &(dyn Error + 'static)) -> Reason {
-    fn downcast_reason<E: Error + Advise + 'static>(
-        error: &(dyn Error + 'static),
-    ) -> Option<Reason> {
-        error.downcast_ref::<E>().map(Reason::of)
-    }
-    downcast_reason::<ClusterError>(error)
-        .or_else(|| downcast_reason::<MachineError>(error))
-        .or_else(|| downcast_reason::<AdoptError>(error))
-        .or_else(|| downcast_reason::<OsError>(error))
-        .or_else(|| downcast_reason::<ImportError>(error))
-        .unwrap_or_else(|| format!("{error:#}").into())
-}
-
-fn with_flags(text: &str, settings: &[Setting], flags: &Flags) -> String {
-    settings.iter().fold(text.to_owned(), |text, one| text.replacen("{}", &set_by(*one, flags), 1))
-}
-
-/// How the user sets this option: with a flag of the running command, the cluster file, or another
-/// command.
-fn set_by(setting: Setting, flags: &Flags) -> String {
-    let flag = flag_for(setting);
-    if flags.take(flag) {
-        return flag.to_owned();
-    }
-    let key = match setting {
-        Setting::Cluster => "name",
-        Setting::Driver => "driver",
-        Setting::Disk => "disk",
-        Setting::Mount => "mounts",
-        Setting::Subnet => "subnet",
-        Setting::Publish => "publish",
-        Setting::SshKey => "key",
-        Setting::SshHost | Setting::SshPort | Setting::SshUser => "host",
-        _ => "",
+    let home = global
+        .home
+        .as_ref()
+        .filter(|home| Some(*home) != skep_environment::path("SKEP_HOME").as_ref());
+    let selectors = Selectors {
+        home: home.and_then(|home| quote(&home.to_string_lossy())),
+        engine: global.engine.as_deref().filter(|_| global.engine_is_typed).and_then(quote),
+        file: file.and_then(|file| quote(&file.to_string_lossy())),
+        cluster: String::new(),
     };
-    match setting {
-        _ if flags.take("--file") && !key.is_empty() => format!("`{key}` in skep.toml"),
-        Setting::Port => format!("`skep registry create {flag}`"),
-        Setting::ImportFrom => format!("`skep machine import {flag}`"),
-        _ if Flags::of("skep up").take(flag) => format!("`skep up {flag}`"),
-        _ => format!("`skep machine create {flag}`"),
-    }
+    selectors.note();
 }
 
-/// The flag that sets it.
-fn flag_for(setting: Setting) -> &'static str {
-    match setting {
-        Setting::Cluster => "--name",
-        Setting::Managers => "--managers",
-        Setting::Port => "--port",
-        Setting::Driver => "--driver",
-        Setting::Disk => "--disk-size",
-        Setting::Mount => "--mount",
-        Setting::KeepFailed => "--keep-failed",
-        Setting::Subnet => "--subnet",
-        Setting::Publish => "--publish",
-        Setting::InstallEngine => "--install-engine",
-        Setting::SshHost => "--ssh-host",
-        Setting::SshKey => "--ssh-key",
-        Setting::SshPort => "--ssh-port",
-        Setting::SshUser => "--ssh-user",
-        Setting::VirtualboxBoot2docker => "--virtualbox-boot2docker-url",
-        Setting::VirtualboxHostOnlyCidr => "--virtualbox-hostonly-cidr",
-        Setting::VirtualboxHostOnlyNic => "--virtualbox-hostonly-nictype",
-        Setting::VirtualboxNatNic => "--virtualbox-nat-nictype",
-        Setting::VirtualboxNoVtxCheck => "--virtualbox-no-vtx-check",
-        Setting::VirtualboxPromiscuous => "--virtualbox-hostonly-nicpromisc",
-        Setting::VirtualboxShare => "--virtualbox-share-folder",
-        Setting::VirtualboxUi => "--virtualbox-ui-type",
-        Setting::ImportFrom => "--from",
-    }
-}
-
-/// The flag or command that takes over a host from another owner.
-fn taking_over(machine: &str, flags: &Flags) -> String {
-    match flags.take("--force") {
-        true => "--force".to_owned(),
-        false => format!("`{machine} create --driver ssh --ssh-host ADDRESS --force NAME`"),
-    }
-}
-
-/// What replaces a machine that was removed: `skep up` alone keeps the smaller number.
-const ANOTHER: &str = "`skep up --workers COUNT` or `skep up --managers COUNT` creates another one";
-
-/// The separator between an error and its advice, and the advice's text.
-fn advice_phrase(advice: &Advice, persona: Persona, flags: &Flags) -> (&'static str, String) {
-    let machine = persona.verbs();
-    let all = |list: &[Advice], between: &str| {
-        let words = list.iter().map(|one| advice_phrase(one, persona, flags).1);
-        words.collect::<Vec<_>>().join(between)
+fn list_flags(command_line: &str) -> BTreeSet<String> {
+    let mut words = command_line.split(' ');
+    let mut root = match words.next() {
+        Some("docker-machine") => DockerMachine::command(),
+        _ => Cli::command(),
     };
-    let forced = |text: &str| if flags.take("--force") { text.to_owned() } else { String::new() };
-    match advice {
-        // `Advice` is released, and cannot get a variant for this.
-        Advice::Words(words) if words.ends_with(skep_os::IMPORT_ADVICE) => {
-            ("; ", format!("{words} with `skep os import FILE`"))
-        }
-        Advice::Words(words) => ("; ", words.to_string()),
-        Advice::All(list) => ("; ", all(list, "; ")),
-        Advice::First(list) => {
-            let forced = forced(", or use --force to proceed anyway");
-            ("; ", format!("{} first{forced}", all(list, ", ")))
-        }
-        Advice::Set(text, settings) => ("; ", with_flags(text, settings, flags)),
-        Advice::SetInstead(text, settings) => (": ", with_flags(text, settings, flags)),
-        Advice::MakeCluster(name) => (": ", format!("create one with `skep up --name {name}`")),
-        Advice::GoOnMaking(name) => (": ", format!("`skep up --name {name}` resumes its creation")),
-        Advice::GoOnRemoving(name) => (
-            ": ",
-            format!(
-                "`skep down --name {name}` resumes the removal, `skep up --name {name}` restores \
-                 the cluster"
-            ),
-        ),
-        Advice::OtherDriver(driver) => {
-            ("; ", format!("create another cluster with `skep up --name OTHER --driver {driver}`"))
-        }
-        Advice::OtherSubnet => (
-            ": ",
-            format!(
-                "omit {}, or create another cluster with `skep up --name OTHER`",
-                set_by(Setting::Subnet, flags)
-            ),
-        ),
-        Advice::OtherSize => (
-            ": ",
-            format!(
-                "omit {}, or create another cluster with `skep up --name OTHER`",
-                match flags.take("--memory") {
-                    true => "--memory, --cpus and --disk-size",
-                    false => "`memory`, `cpus` and `disk`",
-                }
-            ),
-        ),
-        Advice::RemoveCluster(name) => (
-            "; ",
-            format!(
-                "`skep down --name {name}` removes a whole cluster{}",
-                forced("; --force removes the machines anyway")
-            ),
-        ),
-        Advice::JoinAgain(name) => ("; ", format!("`skep up --name {name}` rejoins it")),
-        Advice::StopCluster(name) => (": ", format!("`skep stop --name {name}` stops them")),
-        Advice::NameCluster => (": ", "name the cluster with --name".to_owned()),
-        Advice::LookAt(name) => ("; ", format!("check it with `skep status --name {name}`")),
-        Advice::Publish { cluster, port } => {
-            let port = port.to_string();
-            let port = port.trim_end_matches("/tcp");
-            (
-                ": ",
-                format!(
-                    "`skep up --name {cluster} --publish {port}` opens the port on every machine"
-                ),
-            )
-        }
-        Advice::ListMachines => (": ", format!("`{machine} ls` lists the machines")),
-        Advice::OtherMachine(cluster, name) => {
-            let own = match persona {
-                Persona::Skep => format!("{cluster}/{name}"),
-                Persona::DockerMachine => name.to_string(),
-            };
-            (": ", format!("choose another name, or remove it with `{machine} rm {own}`"))
-        }
-        Advice::RemoveMachine(name) => (": ", format!("`{machine} rm {name}`")),
-        Advice::MakeAgain(name) => (
-            ": ",
-            format!("`skep up` recreates it, `{machine} rm {name}` deletes it with any data that is left"),
-        ),
-        Advice::Replace => (
-            "; ",
-            format!("the machine's data is lost: remove it with `{machine} rm NAME`; {ANOTHER}"),
-        ),
-        Advice::BuildImage => (": ", "rebuild it with `skep os build --vm`".to_owned()),
-        Advice::RestoreImage => (
-            ": ",
-            format!(
-                "restore it from a backup. Without a backup, remove the machine with `{machine} rm \
-                 NAME`, which deletes its data; {ANOTHER}"
-            ),
-        ),
-        Advice::WriteAgain => (": ", "`skep up` recreates it".to_owned()),
-        Advice::ThenUp(first, name) => (": ", format!("{first}, then run `skep up --name {name}`")),
-        Advice::UpWith(options) => (": ", format!("{options} with `skep up`")),
-        Advice::RestartMachine(name) => (
-            "; ",
-            format!("if it hangs, restart it with `{machine} restart {name}`; this stops its tasks"),
-        ),
-        Advice::Start(names) => {
-            let it = if names.len() == 1 { "it" } else { "them" };
-            let names: Vec<_> = names.iter().map(MachineName::as_str).collect();
-            ("; ", format!("start {it} with `{machine} start {}`", names.join(" ")))
-        }
-        Advice::KeepMachines(role, there) => (
-            " and ",
-            format!(
-                "`up` does not remove machines: use --{role}s {there} or more, or remove one with \
-                 `{machine} rm MACHINE`"
-            ),
-        ),
-        Advice::TakeHosts(driver) => (
-            ": ",
-            format!(
-                "add the existing hosts one by one with `{machine} create --driver {driver}`, then \
-                 use `skep swarm init` and `skep swarm join`"
-            ),
-        ),
-        Advice::JoinSingles => (
-            ": ",
-            "`skep swarm init MACHINE` and `skep swarm join MACHINE` join them into a swarm; `skep \
-             up --managers N --workers N` uses those called manager1, worker1 and so on and adds \
-             the missing ones; `skep up --name OTHER` creates another cluster"
-                .to_owned(),
-        ),
-        Advice::NameHost => {
-            ("; ", format!("add a host with `{machine} create -d ssh --ssh-host ADDRESS NAME`"))
-        }
-        Advice::NameEngine => (
-            "; ",
-            format!(
-                "add an engine with `{machine} create --driver none --url tcp://HOST:PORT NAME`"
-            ),
-        ),
-        Advice::TakeOver(None) => ("; ", format!("take it over with {}", taking_over(machine, flags))),
-        Advice::TakeOver(Some(name)) => (
-            ": ",
-            format!("release it with `{machine} rm {name}`, or take it over with {}", taking_over(machine, flags)),
-        ),
-        Advice::TakeOverSsh => (
-            "; ",
-            format!(
-                "for a host with SSH, use `{machine} create --driver ssh`"
-            ),
-        ),
-        Advice::CopyFiles => (
-            "; ",
-            format!(
-                "use boot2docker ({}), or copy the files with `{machine} scp`",
-                set_by(Setting::VirtualboxBoot2docker, flags)
-            ),
-        ),
-        Advice::WithoutBoot2docker => (
-            " ",
-            format!("omit {} to use skep's own system", set_by(Setting::VirtualboxBoot2docker, flags)),
-        ),
-        Advice::Diagnose(None) => (": ", "run `skep doctor`".to_owned()),
-        Advice::Diagnose(Some(driver)) => (
-            ": ",
-            format!(
-                "`skep doctor --driver {driver}` prints the line to add to /etc/vbox/networks.conf"
-            ),
-        ),
-        Advice::RestoreAuthority => (
-            ": ",
-            format!(
-                "restore them from a backup of the store, or replace them with `{machine} \
-                 regenerate-certs MACHINE` for every machine. The machines and their swarm keep \
-                 running, and `{machine} ssh` works"
-            ),
-        ),
-        Advice::RenewCertificates => (
-            " ",
-            format!("(existing machines then need `{machine} regenerate-certs`)"),
-        ),
-        Advice::RemoveImage(digest) => (
-            "; ",
-            format!(
-                "remove its guest system with `skep os rm {digest}`; skep rebuilds it when needed"
-            ),
-        ),
-        Advice::ListImages => (": ", "`skep os ls` lists them".to_owned()),
-        Advice::Unlock(name) => ("; ", format!("unlock it with `skep swarm unlock --name {name}`")),
-        Advice::NoteUnlockKey => (
-            "; ",
-            "unlock it with `skep swarm unlock`; `skep swarm unlock-key` prints the key"
-                .to_owned(),
-        ),
-        Advice::Promote => (
-            "; ",
-            format!(
-                "promote another node first (`skep node promote NODE`){}",
-                forced(", or use --force")
-            ),
-        ),
-        Advice::Activate => ("; ", "use `skep node activate`".to_owned()),
-        Advice::RemoveNode { node, force: false } => {
-            (": ", format!("remove it with `skep node rm {node}`"))
-        }
-        Advice::RemoveNode { node, force: true } => {
-            (": ", format!("remove it with `skep node rm --force {node}`"))
-        }
-        Advice::ShowTasks => ("; ", "`skep service ps` shows the reason".to_owned()),
-        Advice::RemoveService(name) => {
-            ("; ", format!("remove it first: `skep service rm {name}`"))
-        }
-        Advice::RemoveStack(name) => (
-            "; ",
-            format!("give it another `name`, or remove the stack first: `skep stack rm {name}`"),
-        ),
-        Advice::MakeObject { kind, name } => {
-            ("; ", format!("create it with `skep {kind} create {name} FILE`"))
-        }
-        Advice::MakeRegistry => (": ", "create one with `skep registry create`".to_owned()),
-        Advice::RemoveRegistry => (": ", "`skep registry rm` removes it".to_owned()),
-        Advice::LoadImage => (
-            "; ",
-            "build the image, push it or copy it to the machines with `skep image load`, and name \
-             it in `image`".to_owned(),
-        ),
-        Advice::UseVirtualMachines => (
-            "; ",
-            "use virtual machines (`skep up --driver qemu`) or publish ports with mode=host and use the endpoint mode dnsrr"
-                .to_owned(),
-        ),
-    }
+    root.build();
+    let command =
+        words.fold(&root, |command, word| command.find_subcommand(word).unwrap_or(command));
+    let names = command.get_arguments().filter_map(clap::Arg::get_long_and_visible_aliases);
+    names.flatten().map(|name| format!("--{name}")).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use skep_model::{ClusterName, Role};
+    use clap::Parser as _;
+    use skep_model::{Advice, ClusterName, MachineName, Role, Setting};
+    use skep_terminal::{advice::advice_phrase, persona::Persona};
 
     use super::*;
 
@@ -456,7 +144,7 @@ mod tests {
             Advice::UseVirtualMachines,
         ];
         for command in ["up", "plan"] {
-            let flags = Flags::of(&format!("skep {command}"));
+            let flags = Flags::of(&format!("skep {command}"), list_flags);
             let about_up =
                 |one: &&Advice| matches!(one, Advice::UpWith(_) | Advice::KeepMachines(..));
             for advice in every.iter().filter(|one| command == "up" || !about_up(one)) {
@@ -474,6 +162,49 @@ mod tests {
         insta::assert_snapshot!(differs.collect::<Vec<_>>().join("\n"));
         for text in as_a(Persona::DockerMachine) {
             assert!(!text.contains("skep machine"), "{text}");
+        }
+    }
+
+    #[test]
+    fn commands_name_the_cluster_that_is_worked_on() {
+        let lab = Selectors { cluster: " --name lab".into(), ..Selectors::default() };
+        assert_eq!(
+            lab.add_to(
+                "`up` fails: `skep machine rm worker1` removes it, `skep up` resumes; see `skep ls`"
+            ),
+            "`up` fails: `skep machine rm --name lab worker1` removes it, `skep up --name lab` resumes; \
+             see `skep ls`"
+        );
+        assert_eq!(lab.add_to("`skep service rm web`"), "`skep service rm --cluster lab web`");
+        for own in ["`skep up --name other`", "`skep machine rm other/worker1`", "skep up"] {
+            assert_eq!(lab.add_to(own), own);
+        }
+        assert_eq!(Selectors::default().add_to("`skep up`"), "`skep up`");
+    }
+
+    #[test]
+    fn every_selector_reaches_the_commands_that_take_it() {
+        let of_file = Selectors {
+            home: Some("'/a store'".into()),
+            file: Some("prod.toml".into()),
+            cluster: " --name lab".into(),
+            engine: None,
+        };
+        let of_engine = Selectors { engine: Some("ssh://me@host".into()), ..Selectors::default() };
+        for (selectors, advice, expected) in [
+            (&of_file, "up", "up --name lab --file prod.toml --home '/a store'"),
+            (&of_file, "up --name lab", "up --file prod.toml --home '/a store' --name lab"),
+            (&of_file, "up --workers 2", "up --name lab --home '/a store' --workers 2"),
+            (&of_file, "plan", "plan --name lab --file prod.toml --home '/a store'"),
+            (&of_file, "os ls", "os ls --home '/a store'"),
+            (&of_file, "service ps web", "service ps --cluster lab --home '/a store' web"),
+            (&of_engine, "stack rm shop", "stack rm --engine ssh://me@host shop"),
+            (&of_engine, "node rm --engine other a", "node rm --engine other a"),
+            (&of_engine, "image ls", "image ls"),
+        ] {
+            let command = selectors.add_to_command(advice);
+            assert_eq!(command, format!("skep {expected}"));
+            Cli::try_parse_from(shlex::split(&command).unwrap()).unwrap();
         }
     }
 }

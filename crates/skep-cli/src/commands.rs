@@ -43,7 +43,7 @@ use skep_model::ClusterName;
 use skep_process::Program;
 
 use crate::{
-    advice::{Flags, Selectors},
+    advice::note_command,
     args::{Cli, Command, format::TemplateListing},
     context::{self, Context},
     failure::Failure,
@@ -56,8 +56,7 @@ use crate::{
 /// # Errors
 /// A [`Failure`] with the exit code.
 pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failure> {
-    Flags::note(&context.command_line);
-    Selectors::note(&context.global, &command);
+    note_command(&context.command_line, &context.global, &command);
     Box::pin(team::prepare_store(context, &command)).await?;
     match command {
         Command::Up(args) if args.watch => Box::pin(watch::run(context, &args)).await,

@@ -1,4 +1,4 @@
-//! The `skep` command: arguments, advice, exit codes, signals, and nothing else.
+//! The `skep` command: arguments, input and output, signals, and nothing else.
 //!
 //! ```
 //! let reference = skep_cli::reference::markdown();
@@ -21,10 +21,8 @@ pub mod args;
 mod commands;
 mod completion;
 pub mod context;
-pub mod failure;
 pub mod input;
 pub mod log;
-pub mod persona;
 mod ports;
 pub mod reference;
 pub mod shell;
@@ -43,7 +41,7 @@ use std::{
 use clap::{CommandFactory, FromArgMatches, error::ErrorKind};
 use skep_model::{ClusterName, Event, Events};
 use skep_store::Layout;
-pub use skep_terminal::{filters, progress, screens, table, visible};
+pub use skep_terminal::{failure, filters, persona, progress, screens, table, visible};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 

@@ -34,17 +34,29 @@
 //! Functions that return text leave control characters outside of tables as they are: print it through
 //! [`visible::text`].
 //!
-//! **Never here:** command lines, exit codes, environment variables, standard output and standard error. The caller
-//! provides the stream, says whether it is a terminal, and words the libraries' advice.
+//! The feature `wording` is for the command `skep`: its modules `advice`, `failure` and `reports` are the only ones that
+//! name commands and exit codes. Other programs word the libraries' advice themselves.
+//!
+//! **Never here:** command lines, environment variables, standard output and standard error. The caller provides the
+//! stream, and says whether it is a terminal.
 //!
 //! **Start reading** at [`progress`].
 
+#[cfg(feature = "wording")]
+#[doc(hidden)]
+pub mod advice;
 #[cfg(feature = "cluster")]
 pub mod cluster;
 pub mod columns;
+#[cfg(feature = "wording")]
+#[doc(hidden)]
+pub mod failure;
 pub mod filters;
 pub mod format;
 pub mod logs;
+#[cfg(feature = "wording")]
+#[doc(hidden)]
+pub mod persona;
 pub mod probe_report;
 pub mod progress;
 pub mod screens;

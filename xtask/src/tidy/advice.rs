@@ -5,8 +5,14 @@ use super::{
     tree::{File, Tree},
 };
 
-/// The only crate with a command line.
-const COMMAND_LINE: &str = "crates/skep-cli/";
+/// The command line, and the modules that word its messages.
+const COMMAND_LINE: [&str; 5] = [
+    "crates/skep-cli/",
+    "crates/skep-terminal/src/advice",
+    "crates/skep-terminal/src/failure",
+    "crates/skep-terminal/src/persona",
+    "crates/skep-terminal/src/reports",
+];
 
 /// Text before a command's name, and commands that appear without it.
 const SIGNS: [&str; 4] = ["`skep ", "`machine ", "`up`", "`down`"];
@@ -38,7 +44,8 @@ const QEMU: &str = "crates/skep-machine/src/qemu";
 
 /// Checks the libraries' code, except comments and tests.
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
-    let libraries = tree.rust().filter(|file| !file.path.starts_with(COMMAND_LINE));
+    let libraries =
+        tree.rust().filter(|file| !COMMAND_LINE.iter().any(|own| file.path.starts_with(own)));
     libraries.flat_map(check_file).collect()
 }
 
@@ -51,7 +58,7 @@ fn check_file(file: &File) -> impl Iterator<Item = Finding> + '_ {
         rule: "advice",
         reason: "a library does not know the command line of the program that uses it".into(),
         fix: "describe the problem, and add a `skep_model::Advice`, which \
-              crates/skep-cli/src/advice.rs words"
+              crates/skep-terminal/src/advice.rs words"
             .into(),
     })
 }

@@ -31,8 +31,9 @@ pub(super) async fn deploy_dashboard(
     let port = args.port.unwrap_or(CONTAINER_PORT);
     let args = build_container_args(args, cluster.record().name.as_str());
     let deployment = Deployment { image, args, port };
-    let deployed =
-        deploy::deploy(&cluster, &services, deployment, context.now(), operation).await?;
+    let deployed = deploy::deploy(&cluster, &services, deployment, context.now(), operation)
+        .await
+        .map_err(to_failure)?;
     // Before anything else can fail, because only the password's digest is stored.
     let addresses = deploy::list_addresses(&cluster, port);
     let lines: String = addresses.iter().flatten().map(|one| format!("https://{one}\n")).collect();
@@ -74,14 +75,12 @@ fn build_container_args(args: &view::Dashboard, title: &str) -> Vec<String> {
     words.into_iter().map(str::to_owned).collect()
 }
 
-impl From<DeployError> for Failure {
-    fn from(error: DeployError) -> Self {
-        match error {
-            DeployError::Cluster(error) => error.into(),
-            DeployError::Service(error) => error.into(),
-            DeployError::Password(error) => error.into(),
-            error => Failure::usage(error.to_string()),
-        }
+fn to_failure(error: DeployError) -> Failure {
+    match error {
+        DeployError::Cluster(error) => error.into(),
+        DeployError::Service(error) => error.into(),
+        DeployError::Password(error) => error.into(),
+        error => Failure::usage(error.to_string()),
     }
 }
 

@@ -130,7 +130,7 @@ fn with_list(error: &(dyn Error + 'static)) -> Reason {
 }
 
 /// An error with its causes, and the libraries' advice.
-pub(crate) fn line_of(error: &(dyn Error + 'static)) -> Reason {
+pub fn line_of(error: &(dyn Error + 'static)) -> Reason {
     let join = |whole: Reason, next: Reason| Reason {
         text: format!("{}: {}", whole.text, next.text),
         advice: next.advice.or(whole.advice),
@@ -139,7 +139,7 @@ pub(crate) fn line_of(error: &(dyn Error + 'static)) -> Reason {
 }
 
 /// A machine's failure in one line, with its causes.
-pub(crate) fn machine_line(failure: &MachineFailure) -> Reason {
+pub fn machine_line(failure: &MachineFailure) -> Reason {
     let line = line_of(&failure.error);
     if names_machine(&failure.error) {
         line

@@ -56,7 +56,7 @@ impl From<SelectionError> for Failure {
 }
 
 /// The warning for a notice.
-pub(crate) fn describe_notice(notice: &Notice) -> String {
+pub fn describe_notice(notice: &Notice) -> String {
     match notice {
         Notice::ClusterByVariable(name) => {
             format!("cluster {name} is selected by SKEP_CLUSTER; --name overrides it")

@@ -6,8 +6,6 @@ use std::sync::OnceLock;
 use skep_environment::selection::{is_implied, worked_on};
 use skep_model::ClusterName;
 
-use crate::args::{Command, Global};
-
 static TYPED: OnceLock<Selectors> = OnceLock::new();
 
 /// Commands that do not take `--name`.
@@ -26,40 +24,25 @@ const WITH_ENGINE: [&str; 6] = ["config", "network", "node", "secret", "service"
 const BESIDE_FILE: [&str; 5] = ["--name", "--new-swarm", "--yes", "--dry-run", "--timeout"];
 
 /// ` --name NAME`, or an empty text for the default cluster.
-pub(crate) fn name_option(name: &ClusterName) -> String {
+pub fn name_option(name: &ClusterName) -> String {
     if is_implied(name) { String::new() } else { format!(" --name {name}") }
 }
 
 /// The values of selecting options, quoted for a shell. Those from the environment also apply to the next command.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Selectors {
-    home: Option<String>,
-    engine: Option<String>,
-    file: Option<String>,
+pub struct Selectors {
+    pub home: Option<String>,
+    pub engine: Option<String>,
+    pub file: Option<String>,
     /// ` --name NAME`, or empty.
-    cluster: String,
+    pub cluster: String,
 }
 
 impl Selectors {
     /// Stores the running command's options.
-    pub(crate) fn note(global: &Global, command: &Command) {
-        let quote = |text: &str| shlex::try_quote(text).ok().map(String::from);
-        let file = match command {
-            Command::Up(up) => up.which.file.as_ref(),
-            Command::Plan(plan) => plan.which.file.as_ref(),
-            _ => None,
-        };
-        let home = global
-            .home
-            .as_ref()
-            .filter(|home| Some(*home) != skep_environment::path("SKEP_HOME").as_ref());
+    pub fn note(self) {
         // Fails only if it is already set to the same value.
-        let _ = TYPED.set(Self {
-            home: home.and_then(|home| quote(&home.to_string_lossy())),
-            engine: global.engine.as_deref().filter(|_| global.engine_is_typed).and_then(quote),
-            file: file.and_then(|file| quote(&file.to_string_lossy())),
-            cluster: String::new(),
-        });
+        let _ = TYPED.set(self);
     }
 
     pub(super) fn of_this_command() -> Self {
@@ -68,7 +51,7 @@ impl Selectors {
     }
 
     /// Completes the commands in a text, which are quoted with backticks.
-    pub(super) fn add_to(&self, text: &str) -> String {
+    pub fn add_to(&self, text: &str) -> String {
         let complete = |(place, part): (usize, &str)| match part.strip_prefix("skep ") {
             Some(command) if place % 2 == 1 => self.add_to_command(command),
             _ => part.to_owned(),
@@ -76,7 +59,7 @@ impl Selectors {
         text.split('`').enumerate().map(complete).collect::<Vec<_>>().join("`")
     }
 
-    fn add_to_command(&self, command: &str) -> String {
+    pub fn add_to_command(&self, command: &str) -> String {
         let words: Vec<&str> = command.split(' ').collect();
         let noun = words[0];
         let has = |flag: &str| words.contains(&flag);
@@ -106,56 +89,5 @@ impl Selectors {
             words.split_at(if GROUPS.contains(&noun) { words.len().min(2) } else { 1 });
         let rest: String = rest.iter().map(|word| format!(" {word}")).collect();
         format!("skep {}{options}{rest}", verbs.join(" "))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::Parser as _;
-
-    use super::*;
-    use crate::args::Cli;
-
-    #[test]
-    fn commands_name_the_cluster_that_is_worked_on() {
-        let lab = Selectors { cluster: " --name lab".into(), ..Selectors::default() };
-        assert_eq!(
-            lab.add_to(
-                "`up` fails: `skep machine rm worker1` removes it, `skep up` resumes; see `skep ls`"
-            ),
-            "`up` fails: `skep machine rm --name lab worker1` removes it, `skep up --name lab` resumes; \
-             see `skep ls`"
-        );
-        assert_eq!(lab.add_to("`skep service rm web`"), "`skep service rm --cluster lab web`");
-        for own in ["`skep up --name other`", "`skep machine rm other/worker1`", "skep up"] {
-            assert_eq!(lab.add_to(own), own);
-        }
-        assert_eq!(Selectors::default().add_to("`skep up`"), "`skep up`");
-    }
-
-    #[test]
-    fn every_selector_reaches_the_commands_that_take_it() {
-        let of_file = Selectors {
-            home: Some("'/a store'".into()),
-            file: Some("prod.toml".into()),
-            cluster: " --name lab".into(),
-            engine: None,
-        };
-        let of_engine = Selectors { engine: Some("ssh://me@host".into()), ..Selectors::default() };
-        for (selectors, advice, expected) in [
-            (&of_file, "up", "up --name lab --file prod.toml --home '/a store'"),
-            (&of_file, "up --name lab", "up --file prod.toml --home '/a store' --name lab"),
-            (&of_file, "up --workers 2", "up --name lab --home '/a store' --workers 2"),
-            (&of_file, "plan", "plan --name lab --file prod.toml --home '/a store'"),
-            (&of_file, "os ls", "os ls --home '/a store'"),
-            (&of_file, "service ps web", "service ps --cluster lab --home '/a store' web"),
-            (&of_engine, "stack rm shop", "stack rm --engine ssh://me@host shop"),
-            (&of_engine, "node rm --engine other a", "node rm --engine other a"),
-            (&of_engine, "image ls", "image ls"),
-        ] {
-            let command = selectors.add_to_command(advice);
-            assert_eq!(command, format!("skep {expected}"));
-            Cli::try_parse_from(shlex::split(&command).unwrap()).unwrap();
-        }
     }
 }

@@ -10,7 +10,7 @@ use self::{
     causes::{Listed, cause_chain, listed_errors},
     fixes::several_swarms,
 };
-pub(crate) use self::{
+pub use self::{
     causes::{line_of, machine_line},
     fixes::{
         REPORT, is_permanent, of_cause, of_recovery, way_out_of, way_out_of_broken_managers,
@@ -20,7 +20,9 @@ pub(crate) use self::{
 };
 use crate::{
     advice::{self, name_option},
+    filters::FilterError,
     persona::Persona,
+    screens::list::ListError,
     visible,
 };
 use skep_cluster::{
@@ -32,7 +34,6 @@ use skep_model::{Advice, MachineName, Reason};
 use skep_service::{ServiceError, stack::StackError};
 use skep_store::{Damage, StoreError};
 use skep_swarm::{LocalNodeState, SwarmError};
-use skep_terminal::{filters::FilterError, screens::list::ListError};
 
 /// The exit codes, as `docs/exit-codes.md` publishes them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,13 +102,13 @@ impl Failure {
 
     /// Sets the fix unless the cause has one.
     #[must_use]
-    pub(crate) fn or_fix(self, fix: impl Into<Advice>) -> Self {
+    pub fn or_fix(self, fix: impl Into<Advice>) -> Self {
         if self.fix.is_some() { self } else { self.with_fix(fix) }
     }
 
     /// An error after `changed` changes; the same command resumes with the others. An interrupt and
     /// a result that is not the requested one keep their exit codes.
-    pub(crate) fn partly(error: impl Into<Self>, changed: usize) -> Self {
+    pub fn partly(error: impl Into<Self>, changed: usize) -> Self {
         let failure = error.into();
         match failure.exit {
             Exit::Failed | Exit::Usage | Exit::Preflight if changed > 0 => {
@@ -118,7 +119,7 @@ impl Failure {
     }
 
     /// Converts an error with its causes.
-    pub(crate) fn of(exit: Exit, error: &(dyn Error + 'static)) -> Self {
+    pub fn of(exit: Exit, error: &(dyn Error + 'static)) -> Self {
         let failure = Self::new(exit, advice::reason_of(error));
         let failure = match listed_errors(error) {
             Some(Listed::Checks(all)) => failure.listing(all.iter().map(with_fix).collect()),
@@ -131,7 +132,7 @@ impl Failure {
 
     /// Replaces the chain of causes with a list of problems.
     #[must_use]
-    pub(crate) fn listing<R: Into<Reason>>(self, causes: Vec<R>) -> Self {
+    pub fn listing<R: Into<Reason>>(self, causes: Vec<R>) -> Self {
         let causes = causes.into_iter().map(Into::into).collect();
         Self { causes, several: true, ..self }
     }
@@ -212,12 +213,12 @@ fn indent_lines(text: &str) -> String {
 }
 
 /// An error with its causes, in one line.
-pub(crate) fn one_line(error: &(dyn Error + 'static)) -> String {
+pub fn one_line(error: &(dyn Error + 'static)) -> String {
     one_line_as(error, Persona::Skep)
 }
 
 /// An error with its causes, in one line, with the commands of a persona.
-pub(crate) fn one_line_as(error: &(dyn Error + 'static), persona: Persona) -> String {
+pub fn one_line_as(error: &(dyn Error + 'static), persona: Persona) -> String {
     advice::format_reason(&line_of(error), persona)
 }
 
@@ -364,7 +365,7 @@ impl From<ClusterError> for Failure {
 }
 
 /// No machine can respond for the swarm, with the reason of each.
-pub(crate) fn cannot_be_asked(error: ClusterError, exit: Exit) -> Failure {
+pub fn cannot_be_asked(error: ClusterError, exit: Exit) -> Failure {
     let failure = Failure::of(exit, &error);
     let ClusterError::NotManager { machine, .. } = &error else { return failure };
     let tried = [MachineFailure { machine: machine.clone(), error }];

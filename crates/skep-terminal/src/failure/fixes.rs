@@ -21,11 +21,11 @@ use skep_swarm::{Cause, LocalNodeState, LocalState};
 use super::{Exit, Failure, causes::find_in_causes};
 
 /// The fix for an internal error.
-pub(crate) const REPORT: &str =
+pub const REPORT: &str =
     "this looks like a fault of skep: attach the file that `skep support` writes to a bug report";
 
 /// The fix for a cause that would also stop the next run.
-pub(crate) fn of_cause(error: &(dyn Error + 'static)) -> Option<String> {
+pub fn of_cause(error: &(dyn Error + 'static)) -> Option<String> {
     find_in_causes(error, |error| {
         if let Some(MachineError::KeyLost { machine, .. }) = error.downcast_ref() {
             return Some(format!(
@@ -48,7 +48,7 @@ pub(crate) fn of_cause(error: &(dyn Error + 'static)) -> Option<String> {
 }
 
 /// Whether a cause stays until something is corrected, so that the same command alone fails again.
-pub(crate) fn is_permanent(error: &(dyn Error + 'static)) -> bool {
+pub fn is_permanent(error: &(dyn Error + 'static)) -> bool {
     let lasting = |error: &(dyn Error + 'static)| {
         let guest = error.downcast_ref::<GuestError>();
         let is_lasting = error.is::<StackError>()
@@ -61,7 +61,7 @@ pub(crate) fn is_permanent(error: &(dyn Error + 'static)) -> bool {
 
 /// The fix for nodes in a swarm whose managers do not respond. It depends on whether the managers
 /// are off, slow or lost. `are_own`: the nodes only know managers that are machines of the cluster.
-pub(crate) fn without_managers(status: &Status, are_own: bool, option: &str) -> String {
+pub fn without_managers(status: &Status, are_own: bool, option: &str) -> String {
     let managers = status.machines.iter().filter(|machine| machine.role == Some(Role::Manager));
     let with = |is: fn(&MachineStatus) -> bool| -> Vec<&str> {
         managers
@@ -103,7 +103,7 @@ pub(crate) fn without_managers(status: &Status, are_own: bool, option: &str) -> 
 }
 
 /// The fix if no manager's node can start. The repair that keeps the swarm comes first.
-pub(crate) fn way_out_of_broken_managers<'a>(
+pub fn way_out_of_broken_managers<'a>(
     mut states: impl Iterator<Item = &'a LocalState>,
     option: &str,
 ) -> String {
@@ -118,7 +118,7 @@ pub(crate) fn way_out_of_broken_managers<'a>(
 }
 
 /// The fix for a refused backup, restoration or recovery; may be empty.
-pub(crate) fn of_recovery(error: &RecoveryError) -> String {
+pub fn of_recovery(error: &RecoveryError) -> String {
     let fix = match error {
         RecoveryError::Interrupted { backup: Some(file) } => {
             return format!(
@@ -224,7 +224,7 @@ fn format_hosts(swarm: &ObservedSwarm) -> String {
 }
 
 /// The fix if a node may have the swarm's state. It never destroys this state.
-pub(crate) fn way_out_of(doubt: &SwarmConflict, option: &str) -> String {
+pub fn way_out_of(doubt: &SwarmConflict, option: &str) -> String {
     match doubt {
         SwarmConflict::Several(_) => {
             format!("`skep status{option}` shows the swarm of each machine")
