@@ -111,7 +111,7 @@ jobs:
       - uses: ./.github/actions/rust
       - run: cargo test --locked --package skep-cluster --test simulation new_histories
 
-  # Programs for the last release must still compile. Nine crates are newer, and the library of `skep-cli` is internal.
+  # Programs for the last release must still compile. Ten crates are newer, and the library of `skep-cli` is internal.
   compatibility:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -126,7 +126,7 @@ jobs:
           cargo semver-checks --baseline-rev 5d01b9b --release-type minor
           --workspace --exclude skep --exclude skep-environment --exclude skep-terminal
           --exclude skep-access --exclude skep-data --exclude skep-deploy --exclude skep-spec
-          --exclude skep-lifecycle --exclude skep-recovery
+          --exclude skep-lifecycle --exclude skep-recovery --exclude skep-docker-machine
           --exclude skep-cluster --exclude skep-cli --exclude skep-tests --exclude xtask --exclude xtask-launcher
       # cargo-semver-checks does not see what `skep-cluster` re-exports from other crates. Its largest users are the
       # released command lines.

@@ -5,7 +5,6 @@ pub(crate) mod deprecated;
 pub mod docker;
 pub mod file;
 pub mod format;
-pub mod given;
 pub mod help;
 pub mod image;
 pub mod machine;
@@ -41,6 +40,8 @@ use self::format::InspectFormat;
 pub use self::node::{DrainArgs, Node, NodeLsArgs, Nodes};
 pub use self::os::Os;
 use self::verbs::{Deferred, Eager, Verbs};
+pub use skep_docker_machine::args::{DryRun, EnvArgs, Given};
+pub(crate) use skep_docker_machine::args::{TIMEOUT_VARIABLE, parse_timeout};
 pub use snapshot::{Clone, Snapshot};
 
 const ABOUT: &str = "Create and manage Docker Swarm clusters";
@@ -163,14 +164,6 @@ pub enum Format {
     Table,
     /// One JSON document
     Json,
-}
-
-/// `--dry-run`
-#[derive(Debug, Clone, Copy, Default, Args)]
-pub struct DryRun {
-    /// Preview the changes without making them
-    #[arg(long)]
-    pub dry_run: bool,
 }
 
 /// The commands.
@@ -308,7 +301,7 @@ pub enum Command<V: Verbs = Eager> {
 #[derive(Debug, Args)]
 pub struct MachineOptions {
     #[command(flatten)]
-    pub given: given::Given,
+    pub given: Given,
     /// Number of managers [default: 1, or unchanged]
     #[arg(long, value_name = "N", value_parser = parse_count, allow_negative_numbers = true)]
     pub managers: Option<usize>,
@@ -452,28 +445,6 @@ pub struct SupportArgs {
     pub file: Option<PathBuf>,
 }
 
-/// `skep env`
-#[derive(Debug, Args)]
-pub struct EnvArgs {
-    /// Machine [default: `default`, or the only manager]
-    pub machine: Vec<String>,
-    /// Shell syntax to print [default: the current shell's]
-    #[arg(long)]
-    pub shell: Option<String>,
-    /// Unset the variables
-    #[arg(long, short)]
-    pub unset: bool,
-    /// Add the machine's address to NO_PROXY
-    #[arg(long)]
-    pub no_proxy: bool,
-    /// Create a docker context instead and print its name
-    #[arg(long, conflicts_with_all = ["unset", "shell", "no_proxy"])]
-    pub context: bool,
-    /// Rejected: Docker Swarm is part of the engine
-    #[arg(long, hide = true)]
-    pub swarm: bool,
-}
-
 /// `dminit`, the shell function that `skep shell-init` defines: `skep env`, evaluated.
 #[derive(Debug, Parser)]
 #[command(name = "dminit")]
@@ -507,39 +478,4 @@ fn progress_parser() -> impl TypedValueParser<Value = Progress> {
 
 fn parse_count(text: &str) -> Result<usize, String> {
     text.parse().map_err(|_| "use a number of machines: 0, 1, 2, …".to_owned())
-}
-
-/// The longest timeout: a year, in seconds. Anything longer is a typing error.
-pub(crate) const MOST_SECONDS: u64 = 366 * 24 * 3600;
-
-/// The variable with the default of `--timeout`.
-pub(crate) const TIMEOUT_VARIABLE: &str = "SKEP_TIMEOUT";
-
-/// Parses a timeout.
-pub(crate) fn parse_timeout(text: &str) -> Result<Duration, String> {
-    let duration = humantime::parse_duration(text)
-        .map_err(|error| format!("{error}: use a form like 90s, 5m or 1h"))?;
-    match duration {
-        Duration::ZERO => {
-            Err("the time must be longer than 0: use a form like 90s, 5m or 1h".into())
-        }
-        long if long > Duration::from_secs(MOST_SECONDS) => {
-            Err("the time must be at most a year: use a form like 90s, 5m or 1h".into())
-        }
-        fine => Ok(fine),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_time_is_more_than_none_and_less_than_for_ever() {
-        assert_eq!(parse_timeout("90s"), Ok(Duration::from_secs(90)));
-        for wrong in ["0", "0s", "0ms", "-1s", "5", "", "500y", "99999999999999999999s"] {
-            let said = parse_timeout(wrong).unwrap_err();
-            assert!(said.ends_with("use a form like 90s, 5m or 1h"), "{wrong}: {said}");
-        }
-    }
 }

@@ -5,6 +5,7 @@ mod check;
 mod clone;
 mod clusters;
 mod confirmation;
+mod console;
 mod dashboard;
 mod doctor;
 mod dry_run;
@@ -13,13 +14,13 @@ mod image;
 mod inspect;
 mod lifecycle;
 mod live;
-mod machine;
 mod machine_options;
 mod network;
 mod node;
 mod objects;
 mod os;
 mod registry;
+mod remote;
 mod rollouts;
 mod service;
 mod snapshot;
@@ -39,8 +40,10 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use clap::CommandFactory;
 use skep_cluster::{Cluster, Home, machines::standby::StandbyMode};
+use skep_docker_machine::{shell, verbs};
 use skep_model::ClusterName;
 use skep_process::Program;
+use skep_terminal::session::to_document;
 
 use crate::{
     advice::note_command,
@@ -48,7 +51,7 @@ use crate::{
     context::{self, Context},
     failure::Failure,
     screens::list::List,
-    shell, visible,
+    visible,
 };
 
 /// Runs one command.
@@ -77,18 +80,12 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failu
         Command::Dashboard(args) => dashboard::run(context, &args).await,
         Command::Ls(listing) => clusters::ls(context, listing).await,
         Command::Use { chosen } => clusters::set_default(context, &chosen),
-        Command::Ssh(args) => {
-            let ended = machine::remote::ssh(context, &args).await;
-            machine::selection::or_service(context, args.machine.as_deref(), "exec", ended).await
-        }
-        Command::Logs { machine } => {
-            let ended = machine::console::logs(context, machine.as_deref()).await;
-            machine::selection::or_service(context, machine.as_deref(), "logs", ended).await
-        }
+        Command::Ssh(args) => remote::log_in(context, &args).await,
+        Command::Logs { machine } => remote::print_console(context, machine.as_deref()).await,
         Command::Doctor(args) => doctor::run(context, &args).await,
-        Command::Env(args) => machine::env::print_env(context, &args).await,
-        Command::ShellInit { shell } => machine::env::shell_init(shell.as_deref()),
-        Command::Machine(verb) => machine::run(context, verb).await,
+        Command::Env(args) => verbs::print_env(context.session(), &args).await,
+        Command::ShellInit { shell } => verbs::shell_init(context.session(), shell.as_deref()),
+        Command::Machine(verb) => verbs::run(context.session(), verb).await,
         Command::Cert(command) => cert::run(context, command).await,
         Command::Swarm(command) => swarm::run(context, command).await,
         Command::Node(command) => node::run(context, command).await,
@@ -130,7 +127,7 @@ fn completion_script(shell: clap_complete::Shell) -> String {
 /// Whether docker-machine's progress goes to standard output. It does not if the command prints
 /// data there.
 pub(crate) fn tells_steps(command: &Command) -> bool {
-    matches!(command, Command::Machine(verb) if machine::is_mutating(verb))
+    matches!(command, Command::Machine(verb) if verbs::is_mutating(verb))
 }
 
 /// This program, to run other commands on the same store and cluster.
@@ -197,11 +194,7 @@ pub(crate) fn print_json(name: &str, list: impl serde::Serialize) -> Result<(), 
 
 /// Prints a JSON object with `schema` as its first key.
 pub(crate) fn print_json_with(fields: serde_json::Value) -> Result<(), Failure> {
-    let mut document = serde_json::json!({ "schema": 1 });
-    if let (Some(all), serde_json::Value::Object(fields)) = (document.as_object_mut(), fields) {
-        all.extend(fields);
-    }
-    print_text(&visible::json(&format!("{document:#}\n")))
+    print_text(&to_document(fields))
 }
 
 /// The plural ending for a number.

@@ -7,7 +7,6 @@ pub(crate) mod project;
 use std::{
     env,
     ffi::OsString,
-    io::{self, Write as _},
     path::PathBuf,
     sync::{Mutex, PoisonError, atomic::AtomicU8},
     time::SystemTime,
@@ -24,6 +23,7 @@ pub(crate) use skep_environment::{docker_config, path as variable_path, variable
 use skep_model::Events;
 use skep_os::Prebuilt;
 use skep_service::Services;
+use skep_terminal::session::Session;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
@@ -112,6 +112,17 @@ impl Context {
         skep_context::Context::new(&self.events, &self.cancel)
     }
 
+    /// The session for the crates that word this program's messages.
+    pub(crate) fn session(&self) -> Session<'_> {
+        Session {
+            persona: self.persona,
+            selection: &self.selection,
+            events: &self.events,
+            cancel: &self.cancel,
+            console: self,
+        }
+    }
+
     /// A context for one command. There is no `command` for completions and for the ports of a machine.
     pub fn new(
         persona: Persona,
@@ -156,15 +167,6 @@ impl Context {
         let mut closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner);
         closing.push_str(&visible::text(text));
         closing.push('\n');
-    }
-
-    /// Prints a message of docker-machine to standard output. Does nothing as skep, which shows
-    /// steps instead.
-    pub fn message(&self, text: impl std::fmt::Display) {
-        if self.persona == Persona::DockerMachine {
-            // A closed standard output must not stop the work.
-            let _ = writeln!(io::stdout(), "{}", visible::text(&text.to_string()));
-        }
     }
 
     /// Takes the texts of [`Context::say`].

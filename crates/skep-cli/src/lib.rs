@@ -25,7 +25,6 @@ pub mod input;
 pub mod log;
 mod ports;
 pub mod reference;
-pub mod shell;
 mod suggestions;
 mod timeouts;
 

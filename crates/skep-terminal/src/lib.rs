@@ -60,6 +60,9 @@ pub mod persona;
 pub mod probe_report;
 pub mod progress;
 pub mod screens;
+#[cfg(feature = "wording")]
+#[doc(hidden)]
+pub mod session;
 pub mod table;
 #[cfg(feature = "ui")]
 pub mod ui;

@@ -6,12 +6,14 @@ use super::{
 };
 
 /// The command line, and the modules that word its messages.
-const COMMAND_LINE: [&str; 5] = [
+const COMMAND_LINE: [&str; 7] = [
     "crates/skep-cli/",
+    "crates/skep-docker-machine/",
     "crates/skep-terminal/src/advice",
     "crates/skep-terminal/src/failure",
     "crates/skep-terminal/src/persona",
     "crates/skep-terminal/src/reports",
+    "crates/skep-terminal/src/session",
 ];
 
 /// Text before a command's name, and commands that appear without it.

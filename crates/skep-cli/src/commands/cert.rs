@@ -19,7 +19,7 @@ use skep_terminal::cluster::certificates::{
     verifications_to_json,
 };
 
-use super::{dry_run, print_json, print_lines, print_text};
+use super::{print_json, print_lines, print_text};
 use crate::{
     advice::name_option,
     args::{Cert, DryRun, Format, Listing, Target},
@@ -129,7 +129,7 @@ async fn install_certificates(
     let scope = machine_scope(context, &cluster, &target.machine);
     let change = change::install_certificates(scope, &roots, registry.as_ref(), drain);
     if dry.dry_run {
-        return dry_run::show(context, &change.plan().await?);
+        return context.session().show_plan(&change.plan().await?);
     }
     let installed = change.execute().await?;
     say_off(context, &installed.off);
@@ -269,7 +269,11 @@ async fn remove_certificates(
     let change = change::remove_certificates(scope, &selectors, registry.as_ref(), drain);
     if dry.dry_run {
         let plan = change.plan().await?;
-        return if plan.steps.is_empty() { Err(missing()) } else { dry_run::show(context, &plan) };
+        return if plan.steps.is_empty() {
+            Err(missing())
+        } else {
+            context.session().show_plan(&plan)
+        };
     }
     let removal = change.execute().await?;
     let answers = all(removal.machines.answers)?;

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal as _, Write as _};
 
 use skep_cluster::change::{Consent, Question};
+use skep_terminal::session::no_answer_error;
 use tokio::sync::{mpsc::unbounded_channel, oneshot};
 
 use super::print_text;
@@ -31,12 +32,6 @@ pub(super) async fn ask_yes_no(context: &Context, question: &str) -> Result<Opti
 /// Whether a removal is confirmed: asks on a terminal only.
 pub(super) async fn may_go(context: &Context, question: &str) -> Result<bool, Failure> {
     Ok(!io::stdin().is_terminal() || ask_yes_no(context, question).await?.unwrap_or_default())
-}
-
-/// The error if the input ends before an answer.
-pub(super) fn no_answer_error(done: &str, option: &str) -> Failure {
-    Failure::failed(format!("confirmation required, nothing was {done}"))
-        .with_fix(format!("use {option} in scripts"))
 }
 
 /// Fails unless the user confirms the plan that was just shown, or has given `--yes`.

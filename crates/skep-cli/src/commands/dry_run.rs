@@ -7,8 +7,6 @@ use skep_cluster::{
     change::Change,
     plan::{ActionPlan, Operation},
 };
-use skep_service::drain::DrainPlan;
-use skep_terminal::cluster::plan::{describe_interruptions, render_steps};
 
 use super::print_text;
 use crate::{args::DryRun, context::Context, failure::Failure};
@@ -31,7 +29,7 @@ pub(super) async fn execute_and_print<T>(
     line: impl Fn(&Operation, bool) -> Option<String> + Sync,
 ) -> Result<Option<T>, Failure> {
     if dry.dry_run {
-        return show(context, &change.plan().await?).map(|()| None);
+        return context.session().show_plan(&change.plan().await?).map(|()| None);
     }
     let (ended, changed) = submit_and_print(context, change, line).await?;
     ended.map(Some).map_err(|error| Failure::partly(error, changed))
@@ -95,21 +93,5 @@ pub(super) fn show_all(context: &Context, plans: Vec<ActionPlan>) -> Result<(), 
         all.steps.extend(plan.steps);
         all.cluster = plan.cluster;
     }
-    show(context, &all)
-}
-
-pub(super) fn show(context: &Context, plan: &ActionPlan) -> Result<(), Failure> {
-    warn_of_interruptions(context, &plan.effects);
-    let heading = plan.cluster.as_ref().map_or("Swarm".into(), |name| format!("Cluster {name}"));
-    match &plan.steps[..] {
-        [] => print_text(&format!("{heading}: no changes.\n")),
-        steps => print_text(&format!("{heading}:\n{}", render_steps(steps))),
-    }
-}
-
-/// Warns of services that lose all running tasks briefly, or some permanently.
-pub(super) fn warn_of_interruptions(context: &Context, plan: &DrainPlan) {
-    for text in describe_interruptions(plan) {
-        context.events.warn("", text);
-    }
+    context.session().show_plan(&all)
 }

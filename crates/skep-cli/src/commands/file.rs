@@ -21,10 +21,10 @@ use skep_machine::DriverKind;
 use skep_model::{ClusterName, Events, Reason};
 use skep_service::Services;
 use skep_terminal::cluster::plan::{render_preview, to_json};
+use skep_terminal::session::no_answer_error;
 
 use super::{
-    confirmation::{ask_yes_no, no_answer_error, with_questions},
-    dry_run::warn_of_interruptions,
+    confirmation::{ask_yes_no, with_questions},
     hand_on, machine_options, print_json_with, print_text,
     rollouts::Rollouts,
     stack::{
@@ -65,7 +65,7 @@ async fn preview_change(
     let plan = change.plan().await?;
     let preview = plan.preview.ok_or_else(|| Failure::failed("the file has no plan"))?;
     preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
-    warn_of_interruptions(context, &plan.effects);
+    context.session().warn_of_interruptions(&plan.effects);
     Ok(preview)
 }
 
@@ -318,7 +318,7 @@ impl<'a> FileUp<'a> {
         let rollouts = Rollouts::default();
         let adjust = |spec: &mut _| self.adjust(spec);
         let on_plan = |preview: &Preview| {
-            warn_of_interruptions(context, &preview.effects);
+            context.session().warn_of_interruptions(&preview.effects);
             lock(&report).note_plan(preview);
         };
         let on_rollout = |event: RolloutEvent<'_>| {

@@ -14,10 +14,10 @@ use skep_cluster::{
 };
 use skep_engine::{Engine, image::ImageSummary};
 use skep_model::{MachineName, natural};
+use skep_terminal::session::no_answer_error;
 
 use super::{
-    confirmation::{ask_yes_no, no_answer_error},
-    dry_run, print_list, print_text,
+    confirmation::ask_yes_no, dry_run, print_list, print_text,
     service::change::registry_credentials,
 };
 use crate::{
@@ -237,7 +237,7 @@ async fn prune_images(
     let prune = change::prune_images(machine_scope(context, &cluster, machines), all);
     if dry.dry_run {
         let plan = prune.plan().await.map_err(|error| describe_error(error, "cannot prune images"));
-        return dry_run::show(context, &plan?);
+        return context.session().show_plan(&plan?);
     }
     let which = if all { "all images" } else { "all untagged images" };
     let question = format!("Remove {which} that no container or service uses? [y/N] ");

@@ -209,7 +209,7 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
     }
     let down = change::down(&home, &name, context.operation());
     if args.dry.dry_run {
-        return dry_run::show(context, &down.plan().await?);
+        return context.session().show_plan(&down.plan().await?);
     }
     let has_hosts =
         Cluster::open(&home, &name).is_ok_and(|one| one.record().driver == DriverKind::Ssh);
@@ -240,7 +240,7 @@ async fn remove_swarm(
 ) -> Result<(), Failure> {
     let dissolve = change::dissolve(home, name, context.operation());
     if args.dry.dry_run {
-        return dry_run::show(context, &dissolve.plan().await?);
+        return context.session().show_plan(&dissolve.plan().await?);
     }
     let question = down_question(home, name, args);
     let submit = async |consent| dissolve.submit(consent).await;

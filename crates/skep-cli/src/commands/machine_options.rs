@@ -6,18 +6,11 @@ use skep_cluster::{
     ClusterSpec,
     spec::{Nodes, resolve_mounts},
 };
+use skep_docker_machine::args::parse_driver;
 use skep_machine::{DriverKind, qemu};
 use skep_model::Size;
 
 use crate::{args::MachineOptions, context::Context, failure::Failure};
-
-/// The selected driver; `None` for `auto`.
-pub(super) fn parse_driver(name: &str) -> Result<Option<DriverKind>, Failure> {
-    match name {
-        "auto" => Ok(None),
-        name => name.parse().map(Some).map_err(usage_error),
-    }
-}
 
 /// The options of the driver `qemu`.
 fn qemu_options(options: &MachineOptions) -> Result<qemu::Options, Failure> {

@@ -39,7 +39,7 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
             }
         }
         Os::Build { vm, iso, engine_version } => {
-            let home = open_home_for(context, engine_version).await?;
+            let home = context.session().home_for(engine_version).await?;
             let (os, events, cancel) = (home.os()?, &context.events, &context.cancel);
             let mut digests = vec![os.ensure(events, cancel).await?.digest];
             if vm {
@@ -70,7 +70,7 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
                 (_, true) => Kind::Iso,
                 _ => Kind::Container,
             };
-            let os = open_home_for(context, engine_version).await?.os()?;
+            let os = context.session().home_for(engine_version).await?.os()?;
             let exported = os.export(kind, &file, &context.events, &context.cancel).await?;
             print_text(&format!("{}\n", exported.sha256))
         }
@@ -96,17 +96,6 @@ pub(super) async fn run(context: &Context, command: Os) -> Result<(), Failure> {
             Ok(())
         }
     }
-}
-
-/// Opens the store, for guest systems with the engine of `--engine-version`.
-pub(super) async fn open_home_for(
-    context: &Context,
-    wanted: Option<skep_model::EngineVersion>,
-) -> Result<Home, Failure> {
-    let home = context.home()?;
-    let Some(wanted) = wanted else { return Ok(home) };
-    let version = home.os()?.choose_engine(wanted, &context.events, &context.cancel).await?;
-    Ok(home.with_engine_version(Some(version)))
 }
 
 /// The guest systems to remove, each after its templates.

@@ -10,7 +10,7 @@ use skep_engine::registry_auth;
 use skep_guest::registry::{Pushed, Upstream};
 use skep_model::ClusterName;
 
-use super::{confirmation::ask_yes_no, dry_run, print_json, print_lines, print_text};
+use super::{confirmation::ask_yes_no, print_json, print_lines, print_text};
 use crate::{
     advice::name_option,
     args::{self, DryRun, Format, Listing},
@@ -34,7 +34,7 @@ pub(super) async fn run(
             let wanted = RegistryRequest { port, machine, upstream };
             let change = change::create_registry(&cluster, &wanted, context.operation());
             if dry.dry_run {
-                return dry_run::show(context, &change.plan().await?);
+                return context.session().show_plan(&change.plan().await?);
             }
             print_usage(context, &cluster.record().name, &change.execute().await?);
             Ok(())
@@ -108,7 +108,7 @@ async fn remove_registry(context: &Context, force: bool, dry: DryRun) -> Result<
     let cluster = context.cluster()?;
     let change = change::remove_registry(&cluster, force, context.operation()).await?;
     if dry.dry_run {
-        return dry_run::show(context, &change.plan().await?);
+        return context.session().show_plan(&change.plan().await?);
     }
     if !force && cluster.record().registry.is_some() && io::stdin().is_terminal() {
         let images = registry::list(&cluster, &context.cancel).await?;

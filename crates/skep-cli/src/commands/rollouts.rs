@@ -9,7 +9,7 @@ use skep_cluster::{
 };
 use skep_service::Services;
 
-use super::service::watch::{combine_failures, fallen_short, selecting_options};
+use super::service::watch::{combine_failures, fallen_short};
 use crate::{context::Context, failure::Failure};
 
 /// The rollouts that a command has begun.
@@ -61,7 +61,7 @@ impl Rollouts {
             let text = format!(
                 "the new version stays deployed for {}; `skep service rollback{} {first}` restores a previous one",
                 kept.join(", "),
-                selecting_options(context)
+                context.session().selecting_options()
             );
             failure.causes.push(text.into());
         }

@@ -9,10 +9,10 @@ use skep_cluster::{
     snapshots::{self, BEFORE, Snapshot, SnapshotError},
 };
 use skep_context::scaled;
+use skep_terminal::session::no_answer_error;
 
 use super::{
-    confirmation::{ask_yes_no, no_answer_error},
-    dry_run, plural_suffix, print_json, print_lines, print_text,
+    confirmation::ask_yes_no, dry_run, plural_suffix, print_json, print_lines, print_text,
 };
 use crate::{
     advice::name_option,
@@ -76,7 +76,7 @@ async fn restore_snapshot(
     let restore =
         |running_too| change::restore_snapshot(&home, &cluster, name, running_too, operation);
     if dry.dry_run {
-        return dry_run::show(context, &restore(true).plan().await?);
+        return context.session().show_plan(&restore(true).plan().await?);
     }
     let mut restored = restore(yes).execute().await;
     if let Err(ClusterError::Snapshot(SnapshotError::Runs { .. })) = &restored {

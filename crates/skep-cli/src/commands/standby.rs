@@ -12,7 +12,7 @@ use skep_model::{Advice, MachineState, Reason};
 use skep_service::{Services, api::Service, health::Trouble};
 use skep_swarm::Swarm;
 
-use super::{dry_run, plural_suffix};
+use super::plural_suffix;
 use crate::{
     advice::name_option,
     args::{DryRun, StartArgs},
@@ -35,7 +35,7 @@ pub(super) async fn stop_cluster(
     let record = cluster.record();
     let change = change::stop(&cluster, how, context.operation());
     if dry.dry_run {
-        return dry_run::show(context, &change.plan().await?);
+        return context.session().show_plan(&change.plan().await?);
     }
     let (name, option) = (&record.name, name_option(&record.name));
     // Query both now, while the machines run.
@@ -92,7 +92,7 @@ pub(super) async fn start_cluster(context: &Context, args: &StartArgs) -> Result
     let cluster = context.cluster()?;
     let change = change::start(&cluster, context.operation().within(args.timeout));
     if args.dry.dry_run {
-        return dry_run::show(context, &change.plan().await?);
+        return context.session().show_plan(&change.plan().await?);
     }
     let record = cluster.record();
     let option = name_option(&record.name);

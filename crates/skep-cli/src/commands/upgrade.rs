@@ -7,7 +7,7 @@ use skep_terminal::cluster::{
     upgrade::{render_checks, render_upgrade},
 };
 
-use super::{confirmation::confirm_plan, dry_run, print_json, print_json_with, print_text};
+use super::{confirmation::confirm_plan, print_json, print_json_with, print_text};
 use crate::{
     advice::name_option,
     args::{Format, upgrade::UpgradeArgs},
@@ -33,7 +33,7 @@ pub(super) async fn run(context: &Context, args: &UpgradeArgs) -> Result<(), Fai
         plan.steps.push(("- remove the clone".into(), ""));
     }
     match args.format {
-        Format::Table => dry_run::show(context, &plan)?,
+        Format::Table => context.session().show_plan(&plan)?,
         Format::Json if plan.steps.is_empty() => print_json("nodes", json!([]))?,
         Format::Json => context.say(render_steps(&plan.steps).trim_end()),
     }

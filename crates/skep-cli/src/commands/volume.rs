@@ -12,11 +12,9 @@ use skep_cluster::{
     volumes::{Volume, VolumePlace, export_volume, list_volumes, select_copies, select_copy},
 };
 use skep_terminal::cluster::volume_ls;
+use skep_terminal::session::no_answer_error;
 
-use super::{
-    confirmation::{ask_yes_no, no_answer_error},
-    dry_run, print_list, print_text,
-};
+use super::{confirmation::ask_yes_no, dry_run, print_list, print_text};
 use crate::{
     args::{DryRun, volume::Volume as Verb},
     context::Context,
@@ -125,7 +123,7 @@ async fn move_volume(
     let moving = change::move_volume(access, to, context.operation());
     let plan = moving.plan().await?;
     if dry.dry_run {
-        return dry_run::show(context, &plan);
+        return context.session().show_plan(&plan);
     }
     for operation in &plan.operations {
         if let Operation::MoveVolumes(one) = operation {

@@ -5,6 +5,7 @@ use std::{ffi::OsString, time::Duration};
 use clap::{Arg, ArgMatches, Command};
 use clap_complete::engine::CompletionCandidate;
 use skep_cluster::{Cluster, connect::find::everything, snapshots};
+use skep_docker_machine::shell::Shell;
 use skep_model::{Events, natural};
 use skep_service::{Services, find::Named, objects::ObjectKind, stack::Stacks};
 use tokio_util::sync::CancellationToken;
@@ -13,7 +14,6 @@ use crate::{
     args::Global,
     context::{self, Context},
     persona::Persona,
-    shell::Shell,
 };
 
 /// Timeout for querying a swarm, so that completion never hangs on a dead manager.

@@ -10,10 +10,7 @@ use skep_service::{Services, api::Id, drain::DrainOutcome};
 use super::change::select_nodes;
 use crate::{
     args::{DrainArgs, service::Wait},
-    commands::{
-        dry_run,
-        service::watch::{all_converged, selecting_options},
-    },
+    commands::{dry_run, service::watch::all_converged},
     context::Context,
     failure::{Exit, Failure},
 };
@@ -39,9 +36,9 @@ pub(super) async fn drain_nodes(context: &Context, args: &DrainArgs) -> Result<(
     });
     let moved: Vec<_> = groups.flat_map(|group| &group.services).collect();
     plan.unplaceable.retain(|one| moved.iter().all(|service| service.spec.name != one.service));
-    dry_run::warn_of_interruptions(context, &plan);
+    context.session().warn_of_interruptions(&plan);
     if args.nodes.dry.dry_run {
-        return dry_run::show(context, &preview);
+        return context.session().show_plan(&preview);
     }
     let line = |operation: &Operation, has_changed| {
         let Operation::UpdateNode { node, .. } = operation else { return None };
@@ -54,7 +51,7 @@ pub(super) async fn drain_nodes(context: &Context, args: &DrainArgs) -> Result<(
     }
     let watched = services.until_drained(&before, operation).await;
     let names = args.nodes.nodes.join(" ");
-    let option = selecting_options(context);
+    let option = context.session().selecting_options();
     match watched {
         Ok(DrainOutcome::Drained) => {
             let ids: Vec<_> = moved.iter().map(|service| service.id.clone()).collect();

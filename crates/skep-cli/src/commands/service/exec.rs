@@ -2,16 +2,14 @@
 
 use std::{ffi::OsString, io::IsTerminal as _};
 
+use skep_docker_machine::verbs::{ClusterMachine, machine_access};
 use skep_guest::{Command, command::quote};
 use skep_service::Services;
+use skep_terminal::session::Console as _;
 
 use super::change::resolve_variables;
 use crate::{
     args::service::ExecArgs,
-    commands::machine::{
-        lookup::ClusterMachine,
-        remote::{become_program, machine_access},
-    },
     context::Context,
     failure::{Exit, Failure},
 };
@@ -32,7 +30,7 @@ pub(super) fn not_running(task: &str) -> Failure {
 
 pub(super) async fn exec_in_task(context: &Context, args: &ExecArgs) -> Result<(), Failure> {
     let argv = way_into(context, args).await?;
-    become_program(&argv, "apt install openssh-client")
+    context.become_program(&argv, "apt install openssh-client")
 }
 
 /// The `ssh` command line that runs a command in a task's container; by default a shell.
@@ -59,7 +57,7 @@ pub(in crate::commands) async fn way_into(
         return Err(Failure::failed(text));
     };
     let found = ClusterMachine { machine: machine.clone(), cluster };
-    let access = machine_access(context, &found).await?;
+    let access = machine_access(context.session(), &found).await?;
     let terminal = args.tty
         || !args.interactive && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let mut words: Vec<String> = vec!["docker".into(), "exec".into()];

@@ -21,7 +21,6 @@ use skep_service::{
 };
 
 use crate::{
-    advice::name_option,
     args::service::{Wait, WatchArgs},
     commands::dry_run::submit_and_print,
     context::Context,
@@ -160,7 +159,7 @@ pub(in crate::commands) async fn fallen_short(
     if let Some(cause) = &short.cause {
         failure.causes.push(describe_cause(context, services, cause).await.into());
     }
-    let option = selecting_options(context);
+    let option = context.session().selecting_options();
     let name = &short.service;
     let lacking = short.cause.as_ref().and_then(Cause::missing_image);
     match short.reason {
@@ -206,7 +205,7 @@ fn image_advice(context: &Context, service: &str, image: &str) -> String {
     if context.global.engine.is_some() {
         return format!("push {image} to a registry that the nodes reach; {PRIVATE}");
     }
-    let option = selecting_options(context);
+    let option = context.session().selecting_options();
     let load = format!(
         "`skep image load{option} {image}` copies the image from this host to every machine; the swarm \
          then starts the tasks, and `skep service watch{option} {service}` waits for them"
@@ -222,7 +221,7 @@ fn image_advice(context: &Context, service: &str, image: &str) -> String {
 fn restart_advice(context: &Context, name: &str) -> String {
     format!(
         "`skep service update{} --force {name}` starts the tasks again",
-        selecting_options(context)
+        context.session().selecting_options()
     )
 }
 
@@ -244,7 +243,7 @@ pub(in crate::commands) async fn describe_cause(
 /// The commands that roll a paused update back if that changes the tasks, or continue it. The rollback comes first, because
 /// the service may be down, and the same version would fail again.
 async fn ways_on(context: &Context, services: &Services, name: &str) -> String {
-    let option = selecting_options(context);
+    let option = context.session().selecting_options();
     let again = format!(
         "once the cause is corrected, deploy again, or continue with `skep service update{option} {name}`"
     );
@@ -333,19 +332,10 @@ async fn left_alone(context: &Context, services: &Services, service: &Id) -> Fai
         Ok(Ok(service)) => service.spec.name,
         Ok(Err(_)) | Err(_) => service.short().to_owned(),
     };
-    let option = selecting_options(context);
+    let option = context.session().selecting_options();
     let message = format!("interrupted; the swarm continues to update service {name}");
     Failure::new(Exit::Interrupted, message).with_fix(format!(
         "`skep service ps{option} {name}` shows the tasks, `skep service watch{option} {name}` \
          keeps waiting"
     ))
-}
-
-/// The options that select the same cluster or engine in another command.
-pub(in crate::commands) fn selecting_options(context: &Context) -> String {
-    match (&context.global.engine, &context.global.name) {
-        (Some(engine), _) => format!(" --engine {engine}"),
-        (None, Some(name)) => name_option(name),
-        (None, None) => String::new(),
-    }
 }

@@ -25,9 +25,8 @@ use super::{read_compose_files, read_variables, say_urls};
 use crate::{
     args::{Format, stack::DeployArgs},
     commands::{
-        print_json_with, print_lines, print_text,
-        rollouts::Rollouts,
-        service::{change::registry_credentials, watch::selecting_options},
+        print_json_with, print_lines, print_text, rollouts::Rollouts,
+        service::change::registry_credentials,
     },
     context::Context,
     failure::{Exit, Failure},
@@ -64,7 +63,7 @@ pub(super) async fn deploy_stack(context: &Context, args: &DeployArgs) -> Result
     };
     match ended {
         Err(error) if error.is_cancelled() && !screen.rollouts.list().is_empty() => {
-            let option = selecting_options(context);
+            let option = context.session().selecting_options();
             let stack = &args.stack;
             let text = format!("interrupted; the swarm continues to update stack {stack}");
             return Err(Failure::new(Exit::Interrupted, text).with_fix(format!(

@@ -8,7 +8,7 @@ use skep_swarm::InitOptions;
 use super::{lock::unlock_text, settings};
 use crate::{
     args::swarm::InitArgs,
-    commands::{dry_run, print_text},
+    commands::print_text,
     context::Context,
     failure::{Exit, Failure, cannot_be_asked},
 };
@@ -52,7 +52,7 @@ pub(super) async fn init_swarm(context: &Context, args: &InitArgs) -> Result<(),
         error => error.into(),
     };
     if args.dry.dry_run {
-        return dry_run::show(context, &init.plan().await.map_err(refuse)?);
+        return context.session().show_plan(&init.plan().await.map_err(refuse)?);
     }
     let initialized = init.execute().await.map_err(refuse)?;
     let how = if initialized.existed { "is a manager already" } else { "is now a manager" };

@@ -19,6 +19,7 @@ use skep_cluster::{
     plan::{ActionPlan, Operation, preview},
     recovery::RecoveryOptions,
 };
+use skep_docker_machine::args::parse_driver;
 use skep_machine::subnet::MAX_MACHINES;
 use skep_read::limit;
 use skep_terminal::cluster::plan::render_plan;
@@ -29,7 +30,7 @@ use crate::{
         DryRun,
         recovery::{BackupArgs, KeyArgs, NewMachineArgs, RecoverArgs, RestoreArgs},
     },
-    commands::{confirmation::confirm_plan, dry_run, machine_options::parse_driver, print_text},
+    commands::{confirmation::confirm_plan, dry_run, print_text},
     context::Context,
     failure::{Exit, Failure},
     input,
@@ -144,7 +145,7 @@ async fn confirm_and_execute(
     dry: DryRun,
     yes: bool,
 ) -> Result<(), Failure> {
-    dry_run::show(context, plan)?;
+    context.session().show_plan(plan)?;
     if dry.dry_run || plan.steps.is_empty() {
         return Ok(());
     }

@@ -3,8 +3,9 @@
 
 use skep_machine::DriverKind;
 use skep_model::Size;
+use skep_terminal::failure::Failure;
 
-use crate::{args::machine::Create, failure::Failure};
+use crate::args::Create;
 
 /// A megabyte, as docker-machine's flags count memory and disks, in bytes.
 const MEGABYTE: u64 = 1 << 20;
@@ -139,7 +140,7 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::args::machine::{DockerMachine, Machine};
+    use crate::args::{Machine, tests::DockerMachine};
 
     fn create(flags: &[&str]) -> Create {
         let words = [&["docker-machine", "create", "m"], flags].concat();

@@ -7,14 +7,13 @@ use skep_cluster::{
 };
 use skep_machine::DriverKind;
 use skep_model::MachineState;
-
-use crate::{context::Context, failure::Failure, persona::Persona};
+use skep_terminal::{failure::Failure, persona::Persona, session::Session};
 
 /// One machine with its cluster, found by its name.
 #[derive(Debug, Clone)]
-pub(crate) struct ClusterMachine {
-    pub(crate) cluster: Cluster,
-    pub(crate) machine: MachineRecord,
+pub struct ClusterMachine {
+    pub cluster: Cluster,
+    pub machine: MachineRecord,
 }
 
 impl ClusterMachine {
@@ -22,8 +21,8 @@ impl ClusterMachine {
     ///
     /// # Errors
     /// A [`Failure`] if it does not exist.
-    pub(crate) fn of(context: &Context, name: &str) -> Result<Self, Failure> {
-        let cluster = context.selection.cluster_of(name)?;
+    pub(crate) fn of(session: Session<'_>, name: &str) -> Result<Self, Failure> {
+        let cluster = session.selection.cluster_of(name)?;
         let machine = cluster.machine(name)?.clone();
         Ok(Self { cluster, machine })
     }

@@ -1,35 +1,27 @@
 //! `skep env` and `skep shell-init`.
 
 use skep_cluster::connect::environment::{make_context, refused_by_cli};
+use skep_environment::variable;
+use skep_terminal::{failure::Failure, session::Session};
 
-use crate::{
-    args::EnvArgs,
-    commands::{
-        hand_on,
-        machine::{info::no_swarm_master, lookup::ClusterMachine, selection::named_one},
-        print_text,
-    },
-    context::{Context, variable},
-    failure::Failure,
-    shell::{self, Endpoint, Shell},
-};
+use super::{info::no_swarm_master, lookup::ClusterMachine, selection::named_one};
+use crate::args::EnvArgs;
+use crate::shell::{self, Endpoint, Shell};
 
-pub(in crate::commands) async fn print_env(
-    context: &Context,
-    args: &EnvArgs,
-) -> Result<(), Failure> {
+/// Prints the variables that connect docker to a machine, or creates a docker context for it.
+pub async fn print_env(session: Session<'_>, args: &EnvArgs) -> Result<(), Failure> {
     if args.unset && !args.machine.is_empty() {
         return Err(Failure::failed("--unset needs no machine")
             .with_theirs("Error: Expected no machine name when the -u flag is present"));
     }
     let found = match args.unset {
         true => None,
-        false => Some(ClusterMachine::of(context, &named_one(context, &args.machine)?)?),
+        false => Some(ClusterMachine::of(session, &named_one(session, &args.machine)?)?),
     };
     if let (true, Some(ClusterMachine { cluster, machine })) = (args.context, &found) {
-        let made = make_context(cluster, machine, &context.cancel).await?;
-        context.say(&format!("Use it:  docker --context {made} node ls"));
-        return print_text(&format!("{made}\n"));
+        let made = make_context(cluster, machine, session.cancel).await?;
+        session.console.say(&format!("Use it:  docker --context {made} node ls"));
+        return session.console.print(&format!("{made}\n"));
     }
     if let (true, Some(found)) = (args.swarm, &found) {
         return Err(no_swarm_master(found, "Error checking TLS connection"));
@@ -44,12 +36,12 @@ pub(in crate::commands) async fn print_env(
         None => Endpoint::unset(no_proxy("")),
         Some(found) => {
             let access = found.access()?;
-            let refused = refused_by_cli(&found.machine, &access, &context.cancel).await;
+            let refused = refused_by_cli(&found.machine, &access, session.cancel).await;
             if let Some(why) = refused {
                 let text = format!(
                     "this host's docker CLI refuses its engine: {why}; upgrade that engine"
                 );
-                context.events.warn(&found.machine.name, text);
+                session.events.warn(&found.machine.name, text);
             }
             let endpoint = Endpoint {
                 host: access.host,
@@ -59,14 +51,15 @@ pub(in crate::commands) async fn print_env(
             endpoint.settings(no_proxy(&access.address))
         }
     };
-    let text = shell::env(shell, &settings, &context.command_line)
+    let text = shell::env(shell, &settings, &session.selection.options().command_line)
         .map_err(|error| Failure::usage(error.to_string()))?;
-    hand_on(&text)
+    session.console.hand_on(&text)
 }
 
-pub(in crate::commands) fn shell_init(shell: Option<&str>) -> Result<(), Failure> {
+/// Prints the lines for a shell's startup file.
+pub fn shell_init(session: Session<'_>, shell: Option<&str>) -> Result<(), Failure> {
     let shell = which_shell(shell)?;
-    hand_on(&shell::shell_init(shell, "skep"))
+    session.console.hand_on(&shell::shell_init(shell, "skep"))
 }
 
 /// A path as text; other paths cannot be passed to a shell.

@@ -1,9 +1,6 @@
 //! `machine rm|provision|regenerate-certs|upgrade|import`: changes of existing machines.
 
-use std::{
-    io::{self, Write as _},
-    path::Path,
-};
+use std::path::Path;
 
 use skep_cluster::{
     Cluster, ClusterError, change,
@@ -12,39 +9,33 @@ use skep_cluster::{
     plan::MachineAction,
 };
 use skep_context::scaled;
+use skep_environment::path as variable_path;
 use skep_environment::selection::default_cluster;
 use skep_model::{ClusterName, Events, MachineName, Reason};
 use skep_terminal::cluster::plan::render_steps;
-
-use super::{lookup::ClusterMachine, selection::named_or_default};
-use crate::{
+use skep_terminal::{
     advice::format_reason,
-    args::{DryRun, machine::PowerArgs},
-    commands::{
-        confirmation::{ask_yes_no, no_answer_error},
-        dry_run, print_lines, print_text,
-    },
-    context::{Context, variable_path},
     failure::{Exit, Failure, one_line},
     persona::Persona,
-    visible,
+    session::{Session, no_answer_error},
 };
+
+use super::{lookup::ClusterMachine, selection::named_or_default};
+use crate::args::{DryRun, PowerArgs};
 
 /// Timeout for machines if the command has no option for it.
 const DEFAULT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(300);
 
 /// Prints a text before a question: where docker-machine prints it, or on standard error.
-fn print_preface(context: &Context, text: &str) {
-    match context.persona {
-        Persona::DockerMachine => context.message(text),
-        Persona::Skep => {
-            let _ = writeln!(io::stderr(), "{}", visible::text(text));
-        }
+fn print_preface(session: Session<'_>, text: &str) {
+    match session.persona {
+        Persona::DockerMachine => session.message(text),
+        Persona::Skep => session.console.note(text),
     }
 }
 
 pub(super) async fn remove_machines(
-    context: &Context,
+    session: Session<'_>,
     machines: &[String],
     force: bool,
     yes: bool,
@@ -55,7 +46,7 @@ pub(super) async fn remove_machines(
     // Each machine's name as given on the command line, possibly with its cluster.
     let mut called: Vec<(ClusterName, MachineName, &String)> = Vec::new();
     for name in machines {
-        match ClusterMachine::of(context, name) {
+        match ClusterMachine::of(session, name) {
             Err(failure) => failed.push((name.clone(), failure)),
             Ok(ClusterMachine { cluster, machine }) => {
                 let machine = machine.name;
@@ -81,20 +72,20 @@ pub(super) async fn remove_machines(
         let failure = |name| (called(cluster, name), Failure::failed(why.clone()));
         names.iter().map(failure).collect::<Vec<_>>()
     };
-    if asks || context.persona == Persona::DockerMachine {
-        print_preface(context, &format!("About to remove {}", machines.join(", ")));
+    if asks || session.persona == Persona::DockerMachine {
+        print_preface(session, &format!("About to remove {}", machines.join(", ")));
         print_preface(
-            context,
+            session,
             "WARNING: This action will delete both local reference and remote instance.",
         );
     }
     // Printed before the question, because it names the consequences.
     let mut cleared = Vec::new();
-    let operation = context.operation().within(scaled(DEFAULT_TIMEOUT));
+    let operation = session.operation().within(scaled(DEFAULT_TIMEOUT));
     for (cluster, names) in &found {
         match change::remove_machines(cluster, names, force, operation).await {
             Ok(removal) => {
-                dry_run::warn_of_interruptions(context, &removal.plan().await?.effects);
+                session.warn_of_interruptions(&removal.plan().await?.effects);
                 cleared.push((cluster, names, removal));
             }
             Err(error @ ClusterError::Guarded { .. }) => return Err(error.into()),
@@ -103,7 +94,7 @@ pub(super) async fn remove_machines(
         }
     }
     if asks {
-        match (ask_yes_no(context, "Are you sure? (y/n): ").await?, context.persona) {
+        match (session.console.ask("Are you sure? (y/n): ").await?, session.persona) {
             (Some(true), _) => {}
             (None, Persona::Skep) => return Err(no_answer_error("removed", "-y")),
             (Some(false) | None, _) => return Ok(()),
@@ -125,23 +116,23 @@ pub(super) async fn remove_machines(
     }
     let gone = machines.iter().filter(|name| !failed.iter().any(|(other, _)| other == *name));
     let gone: Vec<_> = gone.collect();
-    match context.persona {
+    match session.persona {
         Persona::DockerMachine => {
             gone.iter()
-                .for_each(|name| context.message(format_args!("Successfully removed {name}")));
+                .for_each(|name| session.message(format_args!("Successfully removed {name}")));
         }
-        Persona::Skep => print_lines(&gone)?,
+        Persona::Skep => session.print_lines(&gone)?,
     }
     if failed.is_empty() {
-        return still_listed(context, &stale, force);
+        return still_listed(session, &stale, force);
     }
     let mut failure = not_removed(&failed, gone.is_empty(), force);
-    if context.persona == Persona::DockerMachine {
+    if session.persona == Persona::DockerMachine {
         failure.exit = Exit::Failed;
     }
     // As in docker-machine, a failed removal is not an error with --force.
     if force {
-        context.say(failure.render(context.persona, false).trim_end());
+        session.console.say(failure.render(session.persona, false).trim_end());
         return Ok(());
     }
     Err(failure)
@@ -150,8 +141,12 @@ pub(super) async fn remove_machines(
 /// A removal is incomplete while the swarm still lists the machines as down nodes. Not an error as
 /// docker-machine with --force, which tolerates failures and knows no swarms; warnings were
 /// printed.
-fn still_listed(context: &Context, machines: &[MachineName], force: bool) -> Result<(), Failure> {
-    if machines.is_empty() || force || context.persona == Persona::DockerMachine {
+fn still_listed(
+    session: Session<'_>,
+    machines: &[MachineName],
+    force: bool,
+) -> Result<(), Failure> {
+    if machines.is_empty() || force || session.persona == Persona::DockerMachine {
         return Ok(());
     }
     let names = machines.iter().map(MachineName::as_str);
@@ -163,7 +158,7 @@ fn still_listed(context: &Context, machines: &[MachineName], force: bool) -> Res
 
 /// Rejects the operation if any cluster's swarm would lose its quorum, before any change.
 async fn check_quorum(
-    context: &Context,
+    session: Session<'_>,
     clusters: &[(Cluster, Vec<String>)],
     loss: Loss,
 ) -> Result<(), Failure> {
@@ -171,7 +166,7 @@ async fn check_quorum(
         let names = cluster.machine_names(names)?;
         // The operation itself prints the warnings.
         let quiet = Events::none();
-        let operation = skep_context::Context::new(&quiet, &context.cancel);
+        let operation = skep_context::Context::new(&quiet, session.cancel);
         guard(cluster, &names, loss, false, operation).await?;
     }
     Ok(())
@@ -201,14 +196,14 @@ fn not_removed(failed: &[(String, Failure)], all: bool, force: bool) -> Failure 
 
 /// Shows what an action would do to machines, by cluster.
 pub(super) async fn preview_action(
-    context: &Context,
+    session: Session<'_>,
     machines: &[String],
     action: MachineAction,
     force: bool,
 ) -> Result<(), Failure> {
-    for (cluster, names) in &context.selection.clusters_of(machines)? {
-        let change = change::machines(cluster, names, action, force, context.operation());
-        dry_run::show(context, &change.plan().await?)?;
+    for (cluster, names) in &session.selection.clusters_of(machines)? {
+        let change = change::machines(cluster, names, action, force, session.operation());
+        session.show_plan(&change.plan().await?)?;
     }
     Ok(())
 }
@@ -216,29 +211,29 @@ pub(super) async fn preview_action(
 /// Runs or previews an action. Unless forced, it is refused if a swarm would lose its quorum, before any machine of any
 /// cluster is changed.
 pub(super) async fn run_action(
-    context: &Context,
+    session: Session<'_>,
     args: &PowerArgs,
     action: MachineAction,
     force: bool,
 ) -> Result<(), Failure> {
-    let machines = named_or_default(context, &args.machines)?;
+    let machines = named_or_default(session, &args.machines)?;
     if args.dry.dry_run {
-        return preview_action(context, &machines, action, force).await;
+        return preview_action(session, &machines, action, force).await;
     }
-    let clusters = context.selection.clusters_of(&machines)?;
+    let clusters = session.selection.clusters_of(&machines)?;
     if let Some(loss) = action.loss().filter(|_| !force && clusters.len() > 1) {
-        check_quorum(context, &clusters, loss).await?;
+        check_quorum(session, &clusters, loss).await?;
     }
     for (place, (cluster, names)) in clusters.iter().enumerate() {
-        let operation = context.operation().within(args.timeout);
+        let operation = session.operation().within(args.timeout);
         let changed = change::machines(cluster, names, action, force, operation).execute().await;
         changed.map_err(|error| Failure::partly(error, place))?;
     }
-    print_done(context, &machines)
+    print_done(session, &machines)
 }
 
 pub(super) async fn regenerate_certs(
-    context: &Context,
+    session: Session<'_>,
     machines: &[String],
     force: bool,
     client: bool,
@@ -246,49 +241,49 @@ pub(super) async fn regenerate_certs(
 ) -> Result<(), Failure> {
     if dry.dry_run {
         let action = MachineAction::RenewCertificates { client };
-        return preview_action(context, &named_or_default(context, machines)?, action, force).await;
+        return preview_action(session, &named_or_default(session, machines)?, action, force).await;
     }
     if !force {
         // Look up machines before the question, but report missing ones after it, as docker-machine
         // does.
-        if let Ok(clusters) = named_or_default(context, machines)
-            .and_then(|all| Ok(context.selection.clusters_of(&all)?))
+        if let Ok(clusters) = named_or_default(session, machines)
+            .and_then(|all| Ok(session.selection.clusters_of(&all)?))
         {
-            check_quorum(context, &clusters, Loss::Restart).await?;
+            check_quorum(session, &clusters, Loss::Restart).await?;
         }
         let question = "Regenerate TLS machine certs?  Warning: this is irreversible. (y/n): ";
-        match ask_yes_no(context, question).await? {
+        match session.console.ask(question).await? {
             Some(true) => {}
             Some(false) => return Ok(()),
             None => return Err(no_answer_error("done", "--force").with_theirs("EOF")),
         }
     }
-    context.message("Regenerating TLS certificates");
-    let machines = named_or_default(context, machines)?;
-    let clusters = context.selection.clusters_of(&machines)?;
+    session.message("Regenerating TLS certificates");
+    let machines = named_or_default(session, machines)?;
+    let clusters = session.selection.clusters_of(&machines)?;
     if client {
-        context.message("Regenerating local certificates");
+        session.message("Regenerating local certificates");
     }
     for (place, (cluster, names)) in clusters.iter().enumerate() {
         // All machines share the store's client certificate.
         let action = MachineAction::RenewCertificates { client: client && place == 0 };
-        let operation = context.operation().within(scaled(DEFAULT_TIMEOUT));
+        let operation = session.operation().within(scaled(DEFAULT_TIMEOUT));
         let changed = change::machines(cluster, names, action, force, operation).execute().await;
         changed.map_err(|error| Failure::partly(error, place))?;
     }
-    print_done(context, &machines)
+    print_done(session, &machines)
 }
 
 /// Ends a command for machines. Prints their names, except as docker-machine.
-fn print_done(context: &Context, machines: &[String]) -> Result<(), Failure> {
-    match context.persona {
+fn print_done(session: Session<'_>, machines: &[String]) -> Result<(), Failure> {
+    match session.persona {
         Persona::DockerMachine => Ok(()),
-        Persona::Skep => print_lines(machines),
+        Persona::Skep => session.print_lines(machines),
     }
 }
 
 pub(super) async fn import_machines(
-    context: &Context,
+    session: Session<'_>,
     from: Option<&Path>,
     machines: &[String],
     renamed: &[(String, MachineName)],
@@ -301,16 +296,16 @@ pub(super) async fn import_machines(
     let from = from.ok_or_else(|| {
         Failure::usage("HOME is not set: name docker-machine's store with --from")
     })?;
-    let home = context.home()?;
+    let home = session.home()?;
     let source = MachineStore {
         from: &from,
         only: machines,
         renamed,
-        cluster: context.global.name.clone(),
+        cluster: session.selection.options().name.clone(),
         default_cluster: default_cluster(),
         dry_run,
     };
-    let operation = context.operation().within(scaled(DEFAULT_TIMEOUT));
+    let operation = session.operation().within(scaled(DEFAULT_TIMEOUT));
     let (imported, plan) = import_and_report(&home, &source, operation).await?;
     let mut failed = Vec::new();
     let mut taken = 0;
@@ -318,7 +313,7 @@ pub(super) async fn import_machines(
         match &one.outcome {
             Ok(name) => {
                 taken += 1;
-                print_text(&format!("{name}\n"))?;
+                session.console.print(&format!("{name}\n"))?;
             }
             Err(reason) => failed
                 .push(Reason { text: format!("{}: {}", one.entry, reason.text), ..reason.clone() }),
@@ -326,10 +321,10 @@ pub(super) async fn import_machines(
     }
     if dry_run && !plan.steps.is_empty() {
         // Not on standard output, where scripts read the names.
-        context.say(render_steps(&plan.steps).trim_end());
+        session.console.say(render_steps(&plan.steps).trim_end());
     }
     if failed.is_empty() {
-        context.say(&match (taken, dry_run) {
+        session.console.say(&match (taken, dry_run) {
             (0, _) => format!("No machines found in {}.", from.display()),
             _ if plan.steps.is_empty() => "They were imported before.".to_owned(),
             (_, true) => "They would be imported; nothing was changed.".to_owned(),

@@ -1,33 +1,26 @@
 //! `machine ssh|scp|mount`: runs ssh, scp, rsync or sshfs with the machine's connection options.
 
-use std::{
-    ffi::{OsStr, OsString},
-    io::IsTerminal as _,
-    os::unix::{ffi::OsStrExt as _, process::CommandExt as _},
-    path::Path,
-};
+use std::{ffi::OsStr, os::unix::ffi::OsStrExt as _, path::Path};
 
+use skep_environment::variable;
 use skep_guest::{
     Access,
     transfer::{Copying, End, plain, rsync, scp as scp_to, sshfs},
 };
 use skep_machine::System;
 use skep_model::MachineState;
+use skep_terminal::{failure::Failure, session::Session};
 
 use super::{info::is_url, lookup::ClusterMachine, selection::named_one};
-use crate::{
-    args::machine::{Scp, Ssh},
-    context::Context,
-    failure::Failure,
-};
+use crate::args::{Scp, Ssh};
 
 /// Replaces this process with `ssh`, which then owns the terminal, standard input and the exit
 /// status.
-pub(in crate::commands) async fn ssh(context: &Context, args: &Ssh) -> Result<(), Failure> {
+pub async fn ssh(session: Session<'_>, args: &Ssh) -> Result<(), Failure> {
     let command = args.command.as_slice();
     let names: Vec<String> = args.machine.iter().cloned().collect();
-    let found = ClusterMachine::of(context, &named_one(context, &names)?)?;
-    let access = machine_access(context, &found).await;
+    let found = ClusterMachine::of(session, &named_one(session, &names)?)?;
+    let access = machine_access(session, &found).await;
     // An existing SSH master proves that it runs; otherwise the driver is queried, which is much
     // faster than a connection timeout.
     let logged_in = access.as_ref().is_ok_and(|access| access.control.exists());
@@ -40,19 +33,21 @@ pub(in crate::commands) async fn ssh(context: &Context, args: &Ssh) -> Result<()
                 state.to_string().to_lowercase()
             ));
             return Err(failure
-                .with_fix(format!("start it with `{} start {name}`", context.persona.verbs()))
+                .with_fix(format!("start it with `{} start {name}`", session.persona.verbs()))
                 .with_theirs(format!(
                     "Error: Cannot run SSH command: Host \"{name}\" is not running"
                 )));
         }
     }
-    let terminal = command.is_empty() && std::io::stdin().is_terminal();
-    become_program(&access?.interactive(terminal, command)?, "apt install openssh-client")
+    let terminal = command.is_empty() && session.console.is_interactive();
+    session
+        .console
+        .become_program(&access?.interactive(terminal, command)?, "apt install openssh-client")
 }
 
 /// The connection options for a machine. Fetches a host's key first if it is unknown.
-pub(in crate::commands) async fn machine_access(
-    context: &Context,
+pub async fn machine_access(
+    session: Session<'_>,
     found: &ClusterMachine,
 ) -> Result<Access, Failure> {
     if is_url(found) {
@@ -63,32 +58,14 @@ pub(in crate::commands) async fn machine_access(
     }
     let access = found.cluster.access(&found.machine)?;
     if !access.known_hosts.exists() && found.machine.system() != System::Skep {
-        found.cluster.guest(&found.machine, &context.cancel).await?;
+        found.cluster.guest(&found.machine, session.cancel).await?;
     }
     Ok(access)
 }
 
-/// Replaces this process with another program. Returns only if that fails.
-pub(in crate::commands) fn become_program(argv: &[OsString], install: &str) -> Result<(), Failure> {
-    let Some((program, arguments)) = argv.split_first() else { return Ok(()) };
-    tracing::debug!("program {} replaces this process", program.display());
-    #[expect(clippy::disallowed_methods, reason = "nothing is started here: skep becomes it")]
-    let error = std::process::Command::new(program).args(arguments).exec();
-    if error.kind() == std::io::ErrorKind::NotFound {
-        let message = format!("program `{}` not found on this host", program.to_string_lossy());
-        return Err(Failure::failed(message).with_fix(format!("install it: `{install}`")));
-    }
-    Err(error.into())
-}
-
 /// Checks that a program exists before any other check, as docker-machine does.
-fn require_program(
-    context: &Context,
-    program: &str,
-    purpose: &str,
-    install: &str,
-) -> Result<(), Failure> {
-    let path = context.environment("PATH").unwrap_or_default();
+fn require_program(program: &str, purpose: &str, install: &str) -> Result<(), Failure> {
+    let path = variable("PATH").unwrap_or_default();
     if std::env::split_paths(&path).any(|directory| directory.join(program).is_file()) {
         return Ok(());
     }
@@ -97,21 +74,23 @@ fn require_program(
 }
 
 /// Copies between this host and machines.
-pub(super) async fn scp(context: &Context, args: &Scp) -> Result<(), Failure> {
+pub(super) async fn scp(session: Session<'_>, args: &Scp) -> Result<(), Failure> {
     if args.delta {
-        require_program(context, "rsync", "--delta option", "apt install rsync")?;
+        require_program("rsync", "--delta option", "apt install rsync")?;
     }
     let (source, destination) =
         (CopyEndpoint::parse(&args.source), CopyEndpoint::parse(&args.destination));
-    let (way_from, way_to) = (source.way(context).await?, destination.way(context).await?);
+    let (way_from, way_to) = (source.way(session).await?, destination.way(session).await?);
     let from = source.end(&args.source, way_from.as_ref());
     let to = destination.end(&args.destination, way_to.as_ref());
     let how = Copying { recursive: args.recursive, quiet: args.quiet };
     if !args.delta {
-        return become_program(&scp_to(from, to, how)?, "apt install openssh-client");
+        return session
+            .console
+            .become_program(&scp_to(from, to, how)?, "apt install openssh-client");
     }
     match rsync(from, to, how)? {
-        Some(argv) => become_program(&argv, "apt install rsync"),
+        Some(argv) => session.console.become_program(&argv, "apt install rsync"),
         None => Err(Failure::usage("--delta cannot copy between two machines")
             .with_fix("omit --delta, or copy to this host first")),
     }
@@ -144,11 +123,11 @@ impl<'a> CopyEndpoint<'a> {
         }
     }
 
-    async fn way(self, context: &Context) -> Result<Option<Access>, Failure> {
+    async fn way(self, session: Session<'_>) -> Result<Option<Access>, Failure> {
         match self {
             CopyEndpoint::Here => Ok(None),
             CopyEndpoint::There { machine, .. } => {
-                machine_access(context, &ClusterMachine::of(context, machine)?).await.map(Some)
+                machine_access(session, &ClusterMachine::of(session, machine)?).await.map(Some)
             }
         }
     }
@@ -170,30 +149,32 @@ fn local_path(text: &OsStr) -> &OsStr {
 
 /// Mounts a directory of a machine, or unmounts it.
 pub(super) async fn mount(
-    context: &Context,
+    session: Session<'_>,
     source: &str,
     mountpoint: Option<&Path>,
     unmount: bool,
 ) -> Result<(), Failure> {
     let place = CopyEndpoint::parse(OsStr::new(source));
     if unmount {
-        require_program(context, "fusermount", "unmount option", "apt install fuse3")?;
+        require_program("fusermount", "unmount option", "apt install fuse3")?;
         let where_to = match (mountpoint, place) {
             (Some(mountpoint), _) => mountpoint,
             (None, CopyEndpoint::There { path, .. }) => Path::new(path),
             (None, CopyEndpoint::Here) => Path::new(source),
         };
         let argv = ["fusermount".into(), "-u".into(), plain(where_to.as_os_str())];
-        return become_program(&argv, "apt install fuse3");
+        return session.console.become_program(&argv, "apt install fuse3");
     }
-    require_program(context, "sshfs", "mount feature", "apt install sshfs")?;
+    require_program("sshfs", "mount feature", "apt install sshfs")?;
     let CopyEndpoint::There { user, machine, path } = place else {
         return Err(Failure::usage(format!("`{source}` does not name a machine"))
             .with_fix("write MACHINE:PATH"));
     };
-    let access = machine_access(context, &ClusterMachine::of(context, machine)?).await?;
+    let access = machine_access(session, &ClusterMachine::of(session, machine)?).await?;
     let mountpoint = mountpoint.unwrap_or(Path::new(path));
-    become_program(&sshfs(&access, user, path, mountpoint.as_os_str())?, "apt install sshfs")
+    session
+        .console
+        .become_program(&sshfs(&access, user, path, mountpoint.as_os_str())?, "apt install sshfs")
 }
 
 #[cfg(test)]

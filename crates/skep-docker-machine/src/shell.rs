@@ -12,11 +12,13 @@ mod quote;
 
 use std::{fmt, fmt::Write as _, str::FromStr};
 
-pub(crate) use completion::completion_function;
+#[doc(hidden)]
+pub use completion::completion_function;
 pub use init::shell_init;
 
 /// A shell, or a program with its own syntax.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Shell {
     /// Any POSIX shell: sh, dash, ash, ksh.
     Sh,
@@ -96,6 +98,7 @@ impl fmt::Display for Shell {
     if .name.is_empty() { "unknown shell".into() } else { format!("unsupported shell `{}`", .name) },
     Shell::ALL.map(Shell::name).join("|")
 )]
+#[non_exhaustive]
 pub struct UnknownShell {
     pub name: String,
 }
@@ -122,6 +125,7 @@ impl FromStr for Shell {
 
 /// A variable to set or unset.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Setting {
     pub name: String,
     /// Its value; `None` unsets it.
@@ -130,6 +134,7 @@ pub struct Setting {
 
 /// The variables that connect `docker` to a machine's engine.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Endpoint {
     /// The engine's address: `tcp://172.28.0.2:2376`.
     pub host: String,
@@ -139,6 +144,11 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
+    /// The endpoint of `machine`, whose engine is at `host`.
+    pub fn new(machine: &str, host: &str, cert_path: &str) -> Self {
+        Self { host: host.into(), cert_path: cert_path.into(), machine: machine.into() }
+    }
+
     /// The variables to set, including `no_proxy` (see [`no_proxy`]) if given.
     pub fn settings(&self, no_proxy: Option<Setting>) -> Vec<Setting> {
         let set = |name: &str, value: &str| Setting {
@@ -187,6 +197,7 @@ pub fn no_proxy(lower: Option<&str>, upper: Option<&str>, address: &str) -> Sett
     "the value of {name} contains the control character {character:?}, which cannot be passed to a \
      shell safely; choose another path with SKEP_HOME"
 )]
+#[non_exhaustive]
 pub struct UnquotableValue {
     pub name: String,
     pub character: char,

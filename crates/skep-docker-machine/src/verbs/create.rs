@@ -8,6 +8,7 @@ use skep_cluster::{
 };
 use skep_environment::downloads::{read_netrc, read_network};
 use skep_environment::selection::default_cluster;
+use skep_environment::{path as variable_path, variable};
 use skep_guest::adopt::{own_key, resolve};
 use skep_machine::{
     DriverKind, DriverOptions,
@@ -18,35 +19,34 @@ use skep_machine::{
 use skep_model::{MachineName, Size, Verdict};
 use skep_os::{Import, import::Origin};
 use skep_pki::Purpose;
-
-use super::flags;
-use crate::{
+use skep_terminal::{
     advice,
-    args::machine::{ClassicSwarm, Create, EngineFlags, Generic, VirtualBox},
-    commands::{cert, dry_run, machine_options, print_lines},
-    context::{Context, variable, variable_path},
     failure::{Exit, Failure, one_line_as},
     persona::Persona,
+    session::Session,
 };
 
-pub(super) async fn create_machine(context: &Context, args: Create) -> Result<(), Failure> {
+use super::flags;
+use crate::args::{ClassicSwarm, Create, EngineFlags, Generic, VirtualBox, parse_driver};
+
+pub(super) async fn create_machine(session: Session<'_>, args: Create) -> Result<(), Failure> {
     refuse_classic_swarm(&args.swarm)?;
     let name = machine_name(&args)?;
-    let driver = select_driver(context, &args)?;
-    let home = crate::commands::os::open_home_for(context, args.engine.engine_version).await?;
+    let driver = select_driver(session, &args)?;
+    let home = session.home_for(args.engine.engine_version).await?;
     check_name(&home, &name).map_err(creation_failure)?;
     let ca_certificates =
-        cert::read_certificates(context, &home, &args.ca_certificates, Purpose::System).await?;
+        session.console.read_certificates(&home, &args.ca_certificates, Purpose::System).await?;
     let others = flags::of_others(driver, &args)?;
     for ignored in others.ignored {
-        context.events.warn(&name, ignored);
+        session.events.warn(&name, ignored);
     }
     let timeout = args.timeout;
     let (options, size) = match driver {
         Some(DriverKind::None) => (Some(none_options(&args)?), Size::default()),
         Some(DriverKind::Ssh) => (Some(ssh_options(&args.generic).await?), Size::default()),
         Some(DriverKind::Virtualbox) => {
-            let (mut options, own) = virtualbox_options(context, &home, &args.virtualbox).await?;
+            let (mut options, own) = virtualbox_options(session, &home, &args.virtualbox).await?;
             // A stock VirtualBox does not allow docker-machine's default.
             if !args.given.has("virtualbox_hostonly_cidr") {
                 options.host_only = VirtualBoxOptions::ANY_NETWORK;
@@ -62,7 +62,7 @@ pub(super) async fn create_machine(context: &Context, args: Create) -> Result<()
     };
     let machine = NewMachine {
         name: name.clone(),
-        cluster: context.global.name.clone(),
+        cluster: session.selection.options().name.clone(),
         default_cluster: default_cluster(),
         driver: options,
         size,
@@ -74,30 +74,30 @@ pub(super) async fn create_machine(context: &Context, args: Create) -> Result<()
         force: args.generic.force,
     };
     let on_stage = |stage| match stage {
-        Stage::Looking => context.message("Running pre-create checks..."),
-        Stage::Making => context.message("Creating machine..."),
+        Stage::Looking => session.message("Running pre-create checks..."),
+        Stage::Making => session.message("Creating machine..."),
         Stage::Waiting => {
-            context.message("Waiting for machine to be running, this may take a few minutes...");
+            session.message("Waiting for machine to be running, this may take a few minutes...");
         }
-        Stage::Ready => context.message("Docker is up and running!"),
+        Stage::Ready => session.message("Docker is up and running!"),
     };
-    let operation = context.operation().within(timeout);
+    let operation = session.operation().within(timeout);
     let change = change::create_machine(&home, &machine, on_stage, operation);
     if args.dry.dry_run {
-        return dry_run::show(context, &change.plan().await.map_err(creation_failure)?);
+        return session.show_plan(&change.plan().await.map_err(creation_failure)?);
     }
     change.execute().await.map_err(creation_failure)?;
-    context.message(format_args!(
+    session.message(format_args!(
         "To see how to connect your Docker Client to the Docker Engine running on this virtual \
          machine, run: docker-machine env {name}"
     ));
-    if context.persona == Persona::DockerMachine {
+    if session.persona == Persona::DockerMachine {
         return Ok(());
     }
-    context.say(&format!(
+    session.console.say(&format!(
         "Connect docker:  eval \"$(skep env {name})\"\nRemove it:       skep machine rm {name}"
     ));
-    print_lines([name])
+    session.print_lines([name])
 }
 
 /// The error of a failed creation, with docker-machine's message.
@@ -167,13 +167,13 @@ fn refuse_classic_swarm(swarm: &ClassicSwarm) -> Result<(), Failure> {
 }
 
 /// The driver of the command line, else of the environment, else the default.
-fn select_driver(context: &Context, args: &Create) -> Result<Option<DriverKind>, Failure> {
+fn select_driver(session: Session<'_>, args: &Create) -> Result<Option<DriverKind>, Failure> {
     let named = args.driver.clone().or_else(|| variable("MACHINE_DRIVER"));
-    let default = match context.persona {
+    let default = match session.persona {
         Persona::Skep => "auto",
         Persona::DockerMachine => "virtualbox",
     };
-    machine_options::parse_driver(named.as_deref().unwrap_or(default))
+    parse_driver(named.as_deref().unwrap_or(default))
 }
 
 fn machine_size(args: &Create) -> Size {
@@ -249,7 +249,7 @@ fn private_key_path(generic: &Generic) -> Option<PathBuf> {
 
 /// VirtualBox's options, and the machine's size from its flags.
 async fn virtualbox_options(
-    context: &Context,
+    session: Session<'_>,
     home: &Home,
     flags: &VirtualBox,
 ) -> Result<(VirtualBoxOptions, Size), Failure> {
@@ -282,7 +282,7 @@ async fn virtualbox_options(
     };
     let iso = match given(&flags.virtualbox_boot2docker_url) {
         None => Iso::Skep,
-        Some(url) => Iso::Boot2docker(import_boot2docker(context, home, &url).await?),
+        Some(url) => Iso::Boot2docker(import_boot2docker(session, home, &url).await?),
     };
     let options = VirtualBoxOptions {
         iso,
@@ -303,7 +303,11 @@ async fn virtualbox_options(
 }
 
 /// Imports a boot2docker.iso from a path or URL into the cache.
-async fn import_boot2docker(context: &Context, home: &Home, url: &str) -> Result<PathBuf, Failure> {
+async fn import_boot2docker(
+    session: Session<'_>,
+    home: &Home,
+    url: &str,
+) -> Result<PathBuf, Failure> {
     // docker-machine expects `file://` URLs for files.
     let text = url.strip_prefix("file://").unwrap_or(url);
     let origin: Origin = text
@@ -312,7 +316,7 @@ async fn import_boot2docker(context: &Context, home: &Home, url: &str) -> Result
     let import = Import::new(home.layout().os(), origin)
         .with_network(read_network())
         .with_netrc(read_netrc());
-    match import.run(&context.events, &context.cancel).await {
+    match import.run(session.events, session.cancel).await {
         Ok(imported) => Ok(imported.iso),
         Err(skep_os::import::ImportError::Cancelled) => {
             Err(Failure::new(Exit::Interrupted, "interrupted"))

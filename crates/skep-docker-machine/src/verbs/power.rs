@@ -6,15 +6,15 @@ use skep_cluster::{
 };
 use skep_machine::MachineError;
 use skep_model::MachineState;
-
-use super::selection::named_or_default;
-use crate::{
+use skep_terminal::{
     advice::format_reason,
-    args::machine::PowerArgs,
-    context::Context,
     failure::{Exit, Failure, one_line},
     persona::Persona,
+    session::Session,
 };
+
+use super::selection::named_or_default;
+use crate::args::PowerArgs;
 
 /// docker-machine's message at the start.
 fn start_message(power: Power) -> &'static str {
@@ -47,17 +47,17 @@ fn unchanged_state(power: Power) -> Option<(MachineState, &'static str)> {
 
 /// Starts, stops or restarts machines. As docker-machine, fails if one is already in the requested state.
 pub(super) async fn switch(
-    context: &Context,
+    session: Session<'_>,
     args: &PowerArgs,
     power: Power,
     force: bool,
 ) -> Result<(), Failure> {
     let action = MachineAction::Power(power);
-    if context.persona == Persona::Skep || args.dry.dry_run {
-        return super::maintenance::run_action(context, args, action, force).await;
+    if session.persona == Persona::Skep || args.dry.dry_run {
+        return super::maintenance::run_action(session, args, action, force).await;
     }
-    let clusters = &context.selection.clusters_of(&named_or_default(context, &args.machines)?)?;
-    let operation = context.operation().within(args.timeout);
+    let clusters = &session.selection.clusters_of(&named_or_default(session, &args.machines)?)?;
+    let operation = session.operation().within(args.timeout);
     let mut wrong = Vec::new();
     for (cluster, names) in clusters {
         let found = states(cluster).await?;
@@ -67,7 +67,7 @@ pub(super) async fn switch(
         };
         let mut meant = Vec::new();
         for name in names {
-            context.message(format_args!("{} \"{name}\"...", start_message(power)));
+            session.message(format_args!("{} \"{name}\"...", start_message(power)));
             match unchanged_state(power) {
                 Some((already, word)) if state(name) == already => {
                     wrong.push(format!("Machine \"{name}\" is already {word}."));
@@ -85,11 +85,11 @@ pub(super) async fn switch(
         let failed = |name: &String| failures.iter().any(|one| one.machine.as_str() == name);
         for name in meant.iter().filter(|name| !failed(name)) {
             if let Some(ended) = end_message(power) {
-                context.message(format_args!("Machine \"{name}\" was {ended}."));
+                session.message(format_args!("Machine \"{name}\" was {ended}."));
             }
         }
         if matches!(power, Power::On | Power::Again) && meant.iter().any(|name| !failed(name)) {
-            context.message(format_args!(
+            session.message(format_args!(
                 "{}ed machines may have new IP addresses. You may need to re-run the \
                  `docker-machine env` command.",
                 start_message(power).trim_end_matches("ing")

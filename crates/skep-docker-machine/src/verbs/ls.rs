@@ -8,7 +8,14 @@ use skep_cluster::{
     connect::{engines::EngineQuery, environment, find::everything},
     state::status::states,
 };
+use skep_environment::variable;
 use skep_model::{ClusterName, MachineState, natural};
+use skep_terminal::{
+    advice::format_reason,
+    failure::Failure,
+    persona::Persona,
+    session::{Session, to_document},
+};
 use skep_terminal::{
     cluster::machine_ls::{MachineFilters, MachineRow, TIMEOUT_STATE, parse_format, render},
     format::ListFormat,
@@ -18,35 +25,28 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{info::version_error, inspect::usage_exit, lookup::driver_name};
-use crate::{
-    advice::format_reason,
-    args::machine::Ls,
-    commands::{hand_on, print_json, print_lines},
-    context::{Context, variable},
-    failure::Failure,
-    persona::Persona,
-};
+use crate::args::Ls;
 
 /// Lists the machines of one cluster, or of all if none is named.
-pub(super) async fn list_machines(context: &Context, listing: &Ls) -> Result<(), Failure> {
+pub(super) async fn list_machines(session: Session<'_>, listing: &Ls) -> Result<(), Failure> {
     let filters = MachineFilters::parse(&listing.filter)?;
-    let format = check_format(context.persona, &listing.format)?;
-    let (clusters, damaged) = open_clusters(context)?;
+    let format = check_format(session.persona, &listing.format)?;
+    let (clusters, damaged) = open_clusters(session)?;
     let mut broken = Vec::new();
     for (name, error) in &damaged {
-        broken.extend(list_damaged(context, name, error));
+        broken.extend(list_damaged(session, name, error));
     }
     let quick = listing.quiet && !filters.need_states() && !filters.need_roles();
     let limit = Duration::from_secs(listing.timeout);
-    let asked = clusters.into_iter().map(|cluster| query_states(context, cluster, limit, quick));
+    let asked = clusters.into_iter().map(|cluster| query_states(session, cluster, limit, quick));
     let mut rows: Vec<MachineRow> =
         join_all(asked).await.into_iter().flatten().chain(broken).collect();
     // skep queries the engines for swarm membership. docker-machine's list shows its records
     // instead.
-    let roles = context.persona == Persona::Skep;
+    let roles = session.persona == Persona::Skep;
     let early = roles && filters.need_roles() || filters.need_engines();
     if early {
-        query_engines(context, &mut rows, limit, roles).await;
+        query_engines(session, &mut rows, limit, roles).await;
     }
     rows.retain(|row| filters.matches(row));
     rows.sort_by(|a, b| {
@@ -54,23 +54,24 @@ pub(super) async fn list_machines(context: &Context, listing: &Ls) -> Result<(),
         natural(&lower(a), &lower(b)).then_with(|| natural(&a.name, &b.name))
     });
     if !listing.quiet && !early {
-        query_engines(context, &mut rows, limit, roles).await;
+        query_engines(session, &mut rows, limit, roles).await;
         // An unresponsive engine overrides the driver's state.
         rows.retain(|row| filters.matches(row));
     }
-    if context.cancel.is_cancelled() {
+    if session.cancel.is_cancelled() {
         return Err(ClusterError::Cancelled.into());
     }
     if listing.quiet {
-        print_lines(rows.iter().map(|row| &row.name))?;
+        session.print_lines(rows.iter().map(|row| &row.name))?;
     } else if let Some(text) = render(&format, &rows)? {
-        hand_on(&text)?;
+        session.console.hand_on(&text)?;
     } else {
-        print_json("machines", rows.iter().map(MachineRow::to_json).collect::<Vec<_>>())?;
+        let machines = Vec::from_iter(rows.iter().map(MachineRow::to_json));
+        session.console.print(&to_document(serde_json::json!({ "machines": machines })))?;
     }
     match damaged.into_iter().next() {
         // docker-machine shows the error in the last column.
-        Some((_, error)) if context.persona == Persona::Skep => Err(error),
+        Some((_, error)) if session.persona == Persona::Skep => Err(error),
         _ => Ok(()),
     }
 }
@@ -78,9 +79,9 @@ pub(super) async fn list_machines(context: &Context, listing: &Ls) -> Result<(),
 /// All clusters, and the names of those with an unreadable record.
 type LoadedClusters = (Vec<Cluster>, Vec<(ClusterName, Failure)>);
 
-fn open_clusters(context: &Context) -> Result<LoadedClusters, Failure> {
-    let home = context.home()?;
-    if let Some(name) = &context.global.name {
+fn open_clusters(session: Session<'_>) -> Result<LoadedClusters, Failure> {
+    let home = session.home()?;
+    if let Some(name) = &session.selection.options().name {
         return Ok((vec![Cluster::open(&home, name)?], Vec::new()));
     }
     let everything = everything(&home)?;
@@ -90,7 +91,7 @@ fn open_clusters(context: &Context) -> Result<LoadedClusters, Failure> {
 
 /// A cluster's machines with their states, queried from the driver in parallel.
 async fn query_states(
-    context: &Context,
+    session: Session<'_>,
     cluster: Cluster,
     limit: Duration,
     quick: bool,
@@ -105,7 +106,7 @@ async fn query_states(
                 (own.map_or(MachineState::Absent, |(_, state)| *state).to_string(), None)
             }
             Ok(Err(error)) => {
-                (MachineState::Failed.to_string(), Some(crate::failure::one_line(error)))
+                (MachineState::Failed.to_string(), Some(skep_terminal::failure::one_line(error)))
             }
             Err(_) => (TIMEOUT_STATE.to_owned(), None),
         };
@@ -113,7 +114,7 @@ async fn query_states(
         MachineRow {
             name: machine.name.to_string(),
             state,
-            driver: driver_name(context.persona, cluster.record().driver),
+            driver: driver_name(session.persona, cluster.record().driver),
             is_active: url.is_some() && url == variable("DOCKER_HOST"),
             url,
             role: machine.role,
@@ -128,9 +129,9 @@ async fn query_states(
 
 /// The machines of a cluster with a damaged record, by their directories, or the cluster itself
 /// if there are none.
-fn list_damaged(context: &Context, cluster: &ClusterName, failure: &Failure) -> Vec<MachineRow> {
+fn list_damaged(session: Session<'_>, cluster: &ClusterName, failure: &Failure) -> Vec<MachineRow> {
     let names = || {
-        let names = context.home().ok()?.layout().cluster(cluster).machine_names().ok()?;
+        let names = session.home().ok()?.layout().cluster(cluster).machine_names().ok()?;
         (!names.is_empty()).then(|| names.iter().map(ToString::to_string).collect())
     };
     let names = names().unwrap_or_else(|| vec![cluster.to_string()]);
@@ -146,8 +147,13 @@ fn list_damaged(context: &Context, cluster: &ClusterName, failure: &Failure) -> 
 }
 
 /// Queries the engines of running machines in parallel for their versions and roles.
-async fn query_engines(context: &Context, rows: &mut [MachineRow], limit: Duration, roles: bool) {
-    join_all(rows.iter_mut().map(|row| query_engine(row, limit, roles, &context.cancel))).await;
+async fn query_engines(
+    session: Session<'_>,
+    rows: &mut [MachineRow],
+    limit: Duration,
+    roles: bool,
+) {
+    join_all(rows.iter_mut().map(|row| query_engine(row, limit, roles, session.cancel))).await;
 }
 
 /// Queries the engine's version if the machine runs, and with `roles` its swarm membership.
@@ -195,7 +201,7 @@ fn check_format(persona: Persona, format: &str) -> Result<ListFormat, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::failure::Exit;
+    use skep_terminal::failure::Exit;
 
     fn refused(format: &str) -> Failure {
         check_format(Persona::Skep, format).unwrap_err()

@@ -3,21 +3,20 @@
 use serde_json::Value;
 use skep_template::{Template, Type};
 use skep_terminal::cluster::machine_inspect;
+use skep_terminal::{
+    failure::{Exit, Failure},
+    persona::Persona,
+    session::Session,
+    visible,
+};
 
 use super::{
     lookup::{ClusterMachine, driver_name},
     selection::named_one,
 };
-use crate::{
-    commands::hand_on,
-    context::Context,
-    failure::{Exit, Failure},
-    persona::Persona,
-    visible,
-};
 
 pub(super) async fn inspect_machines(
-    context: &Context,
+    session: Session<'_>,
     machines: &[String],
     format: Option<&str>,
 ) -> Result<(), Failure> {
@@ -25,12 +24,12 @@ pub(super) async fn inspect_machines(
     let template = match format {
         None | Some("") => None,
         Some(format) => Some(Template::parse(format).map_err(|error| {
-            let exit = usage_exit(context.persona);
+            let exit = usage_exit(session.persona);
             Failure::new(exit, format!("template parsing error: {error}"))
         })?),
     };
-    let found = ClusterMachine::of(context, &named_one(context, machines)?)?;
-    let driver = driver_name(context.persona, found.cluster.record().driver);
+    let found = ClusterMachine::of(session, &named_one(session, machines)?)?;
+    let driver = driver_name(session.persona, found.cluster.record().driver);
     let config = machine_inspect::to_json(&found.cluster, &found.machine, &driver);
     let text = match template {
         None => visible::json(&pretty_json(&config)?),
@@ -38,7 +37,7 @@ pub(super) async fn inspect_machines(
             .render(&config, Type::Json)
             .map_err(|error| Failure::failed(error.to_string()))?,
     };
-    hand_on(&format!("{text}\n"))
+    session.console.hand_on(&format!("{text}\n"))
 }
 
 /// docker-machine exits with 1 for an invalid template, not with a code for wrong usage.

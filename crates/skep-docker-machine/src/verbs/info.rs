@@ -8,18 +8,14 @@ use skep_cluster::{
 };
 use skep_context::scaled;
 use skep_engine::EngineError;
+use skep_environment::variable;
 use skep_model::{MachineState, Protocol, Reason};
 use skep_pki::store::{AUTHORITY, CLIENT, CLIENT_KEY};
+use skep_terminal::{failure::Failure, persona::Persona, session::Session};
 
 use super::{
     lookup::ClusterMachine,
     selection::{named_one, named_or_default},
-};
-use crate::{
-    commands::{print_lines, print_text},
-    context::Context,
-    failure::Failure,
-    persona::Persona,
 };
 
 /// Timeout for querying the ports that a swarm publishes.
@@ -29,18 +25,18 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 const UNREACHABLE: &str = "Cannot connect to the docker engine endpoint";
 
 /// Prints addresses in the given order. Reports machines without one at the end.
-pub(super) async fn print_ip(context: &Context, machines: &[String]) -> Result<(), Failure> {
+pub(super) async fn print_ip(session: Session<'_>, machines: &[String]) -> Result<(), Failure> {
     let mut failed = Vec::new();
     let mut addresses = Vec::new();
-    for name in named_or_default(context, machines)? {
+    for name in named_or_default(session, machines)? {
         let address = async {
-            let found = ClusterMachine::of(context, &name)?;
-            answer_ports(context, &found).await;
-            match context.persona {
+            let found = ClusterMachine::of(session, &name)?;
+            answer_ports(session, &found).await;
+            match session.persona {
                 Persona::Skep => Ok(found.address()?),
                 Persona::DockerMachine => {
                     let address = found.address_for_scripts()?;
-                    name_ports(context, &found)?;
+                    name_ports(session, &found)?;
                     Ok::<_, Failure>(address)
                 }
             }
@@ -51,11 +47,11 @@ pub(super) async fn print_ip(context: &Context, machines: &[String]) -> Result<(
         }
     }
     let asked = addresses.len() + failed.len();
-    print_lines(addresses)?;
+    session.print_lines(addresses)?;
     match failed.len() {
         0 => Ok(()),
         1 => Err(failed.remove(0).1),
-        _ if context.persona == Persona::DockerMachine => Err(failed.remove(0).1),
+        _ if session.persona == Persona::DockerMachine => Err(failed.remove(0).1),
         count => {
             let causes = failed.into_iter().map(|(name, failure)| Reason {
                 text: format!("{name}: {}", failure.message.text),
@@ -69,8 +65,8 @@ pub(super) async fn print_ip(context: &Context, machines: &[String]) -> Result<(
 
 /// Users of the address expect the swarm's published ports to work, so forward them first. Does not
 /// wait for an unresponsive engine.
-async fn answer_ports(context: &Context, found: &ClusterMachine) {
-    let (machine, cancel) = (&found.machine, &context.cancel);
+async fn answer_ports(session: Session<'_>, found: &ClusterMachine) {
+    let (machine, cancel) = (&found.machine, session.cancel);
     let runs = async { matches!(found.state().await, Ok(MachineState::Running)) };
     if !found.cluster.forwards_ports() || !runs.await {
         return;
@@ -82,14 +78,14 @@ async fn answer_ports(context: &Context, found: &ClusterMachine) {
             None => found.cluster.engine(machine, cancel).await,
         };
         if let Ok(engine) = engine {
-            found.cluster.publish_all(&engine, context.operation()).await;
+            found.cluster.publish_all(&engine, session.operation()).await;
         }
     };
     let _ = tokio::time::timeout(scaled(QUERY_TIMEOUT), answer).await;
 }
 
 /// Names the URLs of published ports where they respond at another address than the one for scripts.
-fn name_ports(context: &Context, found: &ClusterMachine) -> Result<(), Failure> {
+fn name_ports(session: Session<'_>, found: &ClusterMachine) -> Result<(), Failure> {
     let own = found.address()?;
     let cluster = &found.cluster;
     if own == found.address_for_scripts()? {
@@ -101,26 +97,26 @@ fn name_ports(context: &Context, found: &ClusterMachine) -> Result<(), Failure> 
     let urls: Vec<_> = ports.map(|port| format!("http://{own}:{}", port.host)).collect();
     if !urls.is_empty() {
         let (name, urls) = (&found.machine.name, urls.join(" "));
-        context.say(&format!("On this host, {name}'s published ports respond at {urls}"));
+        session.console.say(&format!("On this host, {name}'s published ports respond at {urls}"));
     }
     Ok(())
 }
 
-pub(super) async fn print_url(context: &Context, machines: &[String]) -> Result<(), Failure> {
-    let found = ClusterMachine::of(context, &named_one(context, machines)?)?;
-    print_lines([found.url()?])
+pub(super) async fn print_url(session: Session<'_>, machines: &[String]) -> Result<(), Failure> {
+    let found = ClusterMachine::of(session, &named_one(session, machines)?)?;
+    session.print_lines([found.url()?])
 }
 
-pub(super) async fn print_status(context: &Context, machines: &[String]) -> Result<(), Failure> {
-    let found = ClusterMachine::of(context, &named_one(context, machines)?)?;
-    print_lines([found.state().await?])
+pub(super) async fn print_status(session: Session<'_>, machines: &[String]) -> Result<(), Failure> {
+    let found = ClusterMachine::of(session, &named_one(session, machines)?)?;
+    session.print_lines([found.state().await?])
 }
 
 /// Prints the first machine whose URL is `DOCKER_HOST`. Reads only the store, so there is no wait.
-pub(super) async fn print_active(context: &Context, _seconds: u64) -> Result<(), Failure> {
-    let host = context.environment("DOCKER_HOST").unwrap_or_default();
+pub(super) async fn print_active(session: Session<'_>, _seconds: u64) -> Result<(), Failure> {
+    let host = variable("DOCKER_HOST").unwrap_or_default();
     let mut names = Vec::new();
-    for cluster in everything(&context.home()?)?.clusters {
+    for cluster in everything(&session.home()?)?.clusters {
         for machine in cluster.record().machines.clone() {
             let found = ClusterMachine { cluster: cluster.clone(), machine };
             if found.url().is_ok_and(|url| url == host) {
@@ -130,7 +126,7 @@ pub(super) async fn print_active(context: &Context, _seconds: u64) -> Result<(),
     }
     names.sort_by(|a, b| skep_model::natural(a.as_str(), b.as_str()));
     match names.first() {
-        Some(name) => print_lines([name]),
+        Some(name) => session.print_lines([name]),
         None => {
             let none = Failure::failed("no active machine: DOCKER_HOST does not match any machine");
             Err(none.with_theirs("No active host found"))
@@ -140,17 +136,17 @@ pub(super) async fn print_active(context: &Context, _seconds: u64) -> Result<(),
 
 /// Prints the docker CLI's connection options for a machine's engine.
 pub(super) async fn print_config(
-    context: &Context,
+    session: Session<'_>,
     machines: &[String],
     swarm: bool,
 ) -> Result<(), Failure> {
-    let found = ClusterMachine::of(context, &named_one(context, machines)?)?;
+    let found = ClusterMachine::of(session, &named_one(session, machines)?)?;
     if swarm {
         return Err(no_swarm_master(&found, "Error running connection boilerplate"));
     }
     let access = found.access()?;
     let file = |name: &str| access.certificates.join(name).display().to_string();
-    print_text(&format!(
+    session.console.print(&format!(
         "--tlsverify\n--tlscacert=\"{}\"\n--tlscert=\"{}\"\n--tlskey=\"{}\"\n-H={}\n",
         file(AUTHORITY),
         file(CLIENT),
@@ -172,30 +168,33 @@ pub(crate) fn no_swarm_master(found: &ClusterMachine, before: &str) -> Failure {
 }
 
 /// Prints this program's version, or that of a machine's engine.
-pub(super) async fn print_version(context: &Context, machines: &[String]) -> Result<(), Failure> {
+pub(super) async fn print_version(
+    session: Session<'_>,
+    machines: &[String],
+) -> Result<(), Failure> {
     if machines.is_empty() {
         let version = env!("CARGO_PKG_VERSION");
-        return match context.persona {
-            Persona::Skep => print_lines([format!("skep {version}")]),
+        return match session.persona {
+            Persona::Skep => session.print_lines([format!("skep {version}")]),
             Persona::DockerMachine => {
-                print_lines([format!("docker-machine version {version}, build skep")])
+                session.print_lines([format!("docker-machine version {version}, build skep")])
             }
         };
     }
-    let found = ClusterMachine::of(context, &named_one(context, machines)?)?;
+    let found = ClusterMachine::of(session, &named_one(session, machines)?)?;
     let name = found.machine.name.as_str();
-    let asked = engine_release(&found.cluster, name, &context.cancel).await;
+    let asked = engine_release(&found.cluster, name, session.cancel).await;
     let logs_in = found.machine.system().has_login();
     let release = match asked {
         // The machine may still be reachable over SSH if its TCP port is not.
         Err(error) if logs_in && !error.is_cancelled() => {
-            let engine = found.cluster.engine(&found.machine, &context.cancel).await;
+            let engine = found.cluster.engine(&found.machine, session.cancel).await;
             engine.map(|engine| engine.release().to_owned())
         }
         asked => asked,
     };
     match release {
-        Ok(release) => print_lines([release]),
+        Ok(release) => session.print_lines([release]),
         Err(error) => {
             let theirs = version_error(&error);
             Err(Failure::from(error).with_theirs(theirs))
@@ -209,7 +208,7 @@ pub(super) fn version_error(error: &ClusterError) -> String {
         ClusterError::Engine(EngineError::Refused { .. } | EngineError::NoSocket { .. }) => {
             UNREACHABLE.to_owned()
         }
-        error => crate::failure::one_line(error),
+        error => skep_terminal::failure::one_line(error),
     };
     format!("Unable to query docker version: {why}")
 }

@@ -4,7 +4,7 @@ use super::Shell;
 
 /// The completion function of a shell for `skep`, `dminit`, and `docker-machine` unless that is `another` program.
 /// `None` for unsupported shells.
-pub(crate) fn completion_function(shell: Shell, another: bool) -> Option<String> {
+pub fn completion_function(shell: Shell, another: bool) -> Option<String> {
     let names = if another { "skep dminit" } else { "skep dminit docker-machine" };
     Some(match shell {
         Shell::Bash => BASH.replace("NAMES", names),

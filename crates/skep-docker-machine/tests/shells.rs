@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, io::Write as _, path::Path};
 
-use skep_cli::shell::{Endpoint, Setting, Shell, env, no_proxy, shell_init};
+use skep_docker_machine::shell::{Endpoint, Setting, Shell, env, no_proxy, shell_init};
 use skep_process::{ProcessError, Program};
 use tokio_util::sync::CancellationToken;
 
@@ -130,11 +130,7 @@ fn printed(directory: &Path, name: &str, text: &str) -> String {
 }
 
 fn settings(path: &str) -> Vec<Setting> {
-    let endpoint = Endpoint {
-        host: "tcp://[fd00::2]:2376".into(),
-        cert_path: path.into(),
-        machine: "web1".into(),
-    };
+    let endpoint = Endpoint::new("web1", "tcp://[fd00::2]:2376", path);
     endpoint.settings(Some(no_proxy(None, Some("*.example, 10.0.0.0/8"), "fd00::2")))
 }
 
