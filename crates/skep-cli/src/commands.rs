@@ -1,7 +1,6 @@
 //! The commands: each calls the libraries and prints the result.
 
 mod cert;
-mod check;
 mod clone;
 mod clusters;
 mod confirmation;
@@ -21,7 +20,6 @@ mod objects;
 mod os;
 mod registry;
 mod remote;
-mod rollouts;
 mod service;
 mod snapshot;
 mod stack;
@@ -195,11 +193,6 @@ pub(crate) fn print_json(name: &str, list: impl serde::Serialize) -> Result<(), 
 /// Prints a JSON object with `schema` as its first key.
 pub(crate) fn print_json_with(fields: serde_json::Value) -> Result<(), Failure> {
     print_text(&to_document(fields))
-}
-
-/// The plural ending for a number.
-fn plural_suffix(count: usize) -> &'static str {
-    if count == 1 { "" } else { "s" }
 }
 
 #[cfg(test)]

@@ -59,6 +59,9 @@ pub mod logs;
 pub mod persona;
 pub mod probe_report;
 pub mod progress;
+#[cfg(feature = "wording")]
+#[doc(hidden)]
+pub mod reports;
 pub mod screens;
 #[cfg(feature = "wording")]
 #[doc(hidden)]

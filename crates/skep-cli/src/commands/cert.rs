@@ -7,21 +7,19 @@ use std::{
 
 use skep_cluster::{
     Cluster, ClusterError, Home,
-    certificates::{self, Installed, trust},
+    certificates::{self, Installed},
     change,
     connect::answers::{Scope, all, sort},
 };
-use skep_guest::certificate::{Handshake, Verification};
-use skep_model::{MachineName, MachineState};
 use skep_pki::{CaCertificate, CaCertificates, MAX_FILE, Purpose, Registry, Server};
 use skep_terminal::cluster::certificates::{
     InstalledCertificate, installed_to_json, render_installed, render_verifications,
     verifications_to_json,
 };
+use skep_terminal::reports::certificates::{explain_verifications, say_behind, say_off};
 
 use super::{print_json, print_lines, print_text};
 use crate::{
-    advice::name_option,
     args::{Cert, DryRun, Format, Listing, Target},
     context::Context,
     failure::Failure,
@@ -81,39 +79,6 @@ fn machine_scope<'a>(
     Scope { cluster, machines, context: context.operation() }
 }
 
-/// Lists stopped machines, which get the change when they start.
-fn say_off(context: &Context, off: &[(MachineName, MachineState)]) {
-    for (machine, state) in off {
-        let text = match state {
-            MachineState::Absent => "does not exist; will be updated when it is created".to_owned(),
-            state => {
-                format!("is {}; will be updated when it starts", state.to_string().to_lowercase())
-            }
-        };
-        context.events.warn(machine, text);
-    }
-}
-
-/// Lists machines that were not queried because they are off, and those with outdated certificates.
-fn say_behind(context: &Context, cluster: &Cluster, off: &[(MachineName, MachineState)]) {
-    for (machine, state) in off {
-        let state = state.to_string().to_lowercase();
-        context.events.warn(machine, format!("is {state} and was skipped"));
-    }
-    for behind in trust::outdated_machines(cluster.home(), cluster.record()) {
-        let name = &behind.machine;
-        if off.contains(&(name.clone(), MachineState::Absent)) {
-            continue;
-        }
-        let takes = if off.iter().any(|(machine, _)| machine == name) {
-            format!("update it with `skep machine start {name}`")
-        } else {
-            format!("update it with `skep up{}`", name_option(&cluster.record().name))
-        };
-        context.events.warn(name, format!("{behind}; {takes}"));
-    }
-}
-
 async fn install_certificates(
     context: &Context,
     files: &[PathBuf],
@@ -132,7 +97,7 @@ async fn install_certificates(
         return context.session().show_plan(&change.plan().await?);
     }
     let installed = change.execute().await?;
-    say_off(context, &installed.off);
+    say_off(context.session(), &installed.off);
     for (machine, Installed { new, repaired, .. }) in all(installed.answers)? {
         context.say(&match new {
             0 if repaired => {
@@ -157,7 +122,7 @@ async fn list_certificates(
     let mut lines = Vec::new();
     // An unresponsive machine must not hide the others' results.
     let listed = certificates::list(scope).await?;
-    say_behind(context, &cluster, &listed.off);
+    say_behind(context.session(), &cluster, &listed.off);
     let (answers, failed) = sort(listed.answers);
     for (machine, listed) in answers {
         for found in listed {
@@ -202,7 +167,7 @@ async fn verify_server(
     };
     let registry = Some(&server);
     let verified = certificates::verify(scope, &server, &roots, registry).await?;
-    say_behind(context, &cluster, &verified.off);
+    say_behind(context.session(), &cluster, &verified.off);
     let answers = all(verified.answers)?;
     if answers.is_empty() {
         return Err(Failure::failed("no machine is running to check from")
@@ -215,7 +180,6 @@ async fn verify_server(
             context.events.warn(machine, text);
         }
     }
-    let proven = answers.iter().all(|(_, verification)| verification.passed());
     if listing.quiet {
         let trusting = answers.iter().filter(|(_, verification)| verification.passed());
         print_lines(trusting.map(|(machine, _)| machine))?;
@@ -224,19 +188,7 @@ async fn verify_server(
     } else {
         print_text(&render_verifications(&answers))?;
     }
-    if proven {
-        return Ok(());
-    }
-    let unreachable = |(_, verification): &(MachineName, Verification)| {
-        matches!(verification.machine, Handshake::Unreachable { .. })
-    };
-    if answers.iter().any(unreachable) {
-        return Err(Failure::failed(format!("some machines cannot reach {server}"))
-            .with_fix("choose a reachable server with --server HOST:PORT"));
-    }
-    Err(Failure::failed(format!("some machines do not trust {server}")).with_fix(
-        "install the root certificate of the server's chain with `skep cert install FILE`",
-    ))
+    explain_verifications(&server, &answers)
 }
 
 async fn remove_certificates(
@@ -280,7 +232,7 @@ async fn remove_certificates(
     if removal.named.is_empty() {
         return Err(missing());
     }
-    say_off(context, &removal.machines.off);
+    say_off(context.session(), &removal.machines.off);
     for (machine, removed) in answers {
         context.say(&match removed {
             0 => format!("{machine}: nothing to remove"),

@@ -11,7 +11,7 @@ use skep_cluster::{
     Cluster, ClusterError, ClusterRecord, ClusterSpec, Home,
     change::{self, Change, Consent, FileOptions, Question},
     execute::{Report, check_spec},
-    file::{ClusterFile, File},
+    file::File,
     plan::Preview,
     rollout::RolloutEvent,
     watch::Watcher,
@@ -19,29 +19,24 @@ use skep_cluster::{
 use skep_environment::selection::SelectedFile;
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, Events, Reason};
-use skep_service::Services;
-use skep_terminal::cluster::plan::{render_preview, to_json};
+use skep_terminal::cluster::plan::to_json;
+use skep_terminal::reports::{
+    rollouts::Rollouts,
+    up::{UpReport, describe_preview, not_applied, not_named, without_known_notes},
+};
 use skep_terminal::session::no_answer_error;
 
 use super::{
     confirmation::{ask_yes_no, with_questions},
     hand_on, machine_options, print_json_with, print_text,
-    rollouts::Rollouts,
-    stack::{
-        report::{UpReport, without_known_notes},
-        say_urls,
-    },
+    stack::say_urls,
 };
 use crate::{
     args::{self, Format},
     context::Context,
-    failure::{Exit, Failure, is_permanent},
+    failure::{Exit, Failure},
+    progress::Progress,
 };
-
-/// A preview as text.
-fn describe_preview(found: &SelectedFile<'_>, preview: &Preview) -> String {
-    render_preview(preview, &format!(" with {}", found.file.path().display()))
-}
 
 /// The change to a file.
 fn to_change<'a>(
@@ -78,7 +73,7 @@ async fn confirm_file(
     question: Question,
 ) -> Result<bool, Failure> {
     let shown = match &question.preview {
-        Some(preview) => describe_preview(found, preview),
+        Some(preview) => describe_preview(&found.file, preview),
         None => question.risks.iter().map(|risk| format!("! {risk}\n")).collect(),
     };
     if question.preview.is_some_and(|preview| preview.plan.loses()) {
@@ -91,19 +86,6 @@ async fn confirm_file(
         None if yes => Err(not_named(&found.file, name)),
         None => Err(no_answer_error("changed", "--yes")),
     }
-}
-
-/// The error if `--yes` does not permit deletions in this cluster.
-fn not_named(file: &ClusterFile, name: &ClusterName) -> Failure {
-    let path = file.path().display();
-    let text = format!(
-        "{path} does not name cluster {name}, so --yes does not permit deleting its machines \
-         or data: nothing was changed"
-    );
-    Failure::preflight(text).with_fix(match file.content().name {
-        Some(_) => "run the command without --yes, and answer its question".to_owned(),
-        None => format!("select the cluster with --name {name}"),
-    })
 }
 
 pub(super) async fn run(context: &Context, command: args::file::File) -> Result<(), Failure> {
@@ -163,7 +145,7 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     }
     match args.format {
         Format::Json => print_json_with(to_json(&preview))?,
-        Format::Table => print_text(&describe_preview(&found, &preview))?,
+        Format::Table => print_text(&describe_preview(&found.file, &preview))?,
     }
     let differs = !preview.plan.steps.is_empty() || !preview.additional.is_empty();
     if args.detailed_exitcode && !differs && !preview.is_empty() {
@@ -306,7 +288,7 @@ impl<'a> FileUp<'a> {
         let change =
             to_change(self.context, self.found, (self.home, self.name), options, self.args.timeout);
         let preview = preview_change(self.context, change).await?;
-        print_text(&describe_preview(self.found, &preview))?;
+        print_text(&describe_preview(&self.found.file, &preview))?;
         let Some(Reason { text, advice }) = preview.refusal else { return Ok(()) };
         Err(Failure { fix: advice.map(|advice| *advice), ..Failure::preflight(text) })
     }
@@ -314,7 +296,13 @@ impl<'a> FileUp<'a> {
     async fn submit(&self, consent: Consent) -> Result<(), Failure> {
         let Self { context, args, found, home, name, .. } = *self;
         lock(&self.watched).iter_mut().for_each(|watched| watched.consent = consent.clone());
-        let report = Mutex::new(UpReport::begin(context, self.before.is_none()));
+        let may_shorten = context.global.progress == Progress::Auto;
+        let report = Mutex::new(UpReport::begin(
+            context.session(),
+            &context.display,
+            may_shorten,
+            self.before.is_none(),
+        ));
         let rollouts = Rollouts::default();
         let adjust = |spec: &mut _| self.adjust(spec);
         let on_plan = |preview: &Preview| {
@@ -339,7 +327,7 @@ impl<'a> FileUp<'a> {
             Ok(applied) => self.finish(applied.map(|_| report)).await,
             Err(ClusterError::Unconfirmed { .. }) => Ok(()),
             Err(error) if report.has_plan() => {
-                Err(not_applied(context, home, name, &rollouts, error).await)
+                Err(not_applied(context.session(), home, name, &rollouts, error).await)
             }
             Err(error) => Err(error.into()),
         }
@@ -376,38 +364,6 @@ impl<'a> FileUp<'a> {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// The error if a plan was not fully applied. Says whether the same command resumes it.
-async fn not_applied(
-    context: &Context,
-    home: &Home,
-    name: &ClusterName,
-    rollouts: &Rollouts,
-    error: ClusterError,
-) -> Failure {
-    let services =
-        async { Ok(Services::new(&Cluster::open(home, name)?.manager(&context.cancel).await?.0)) };
-    let error = match rollouts.explain(context, services, error).await {
-        Ok(failure) => return failure,
-        Err(error) => error,
-    };
-    // The machines already exist at this point. A stack may need a secret that can only be created
-    // now.
-    let is_stack = matches!(error, ClusterError::Stack(_));
-    let resumable =
-        is_stack || error.is_cancelled() || matches!(error, ClusterError::Partly { .. });
-    let stays = is_permanent(&error);
-    let is_cancelled = error.is_cancelled();
-    let mut failure = Failure::from(error);
-    if is_stack && failure.exit != Exit::Interrupted {
-        failure.exit = Exit::Partly;
-    }
-    match resumable {
-        true if is_cancelled || !stays => failure.with_fix("`skep up` resumes where it stopped"),
-        true => failure.or_fix("correct that first; then `skep up` resumes where it stopped"),
-        false => failure,
-    }
 }
 
 /// The first flag that conflicts with a cluster file.

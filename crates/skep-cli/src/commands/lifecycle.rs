@@ -6,27 +6,30 @@ use skep_cluster::{
     Cluster, ClusterError, ClusterRecord, Home,
     change::{self, Consent},
     create_from_snapshot,
-    execute::{Report, SwarmConflict, up as bring_up},
+    execute::up as bring_up,
     machines::down::Removed,
     plan::{Operation, preview},
-    snapshots,
     spec::Certificates,
 };
 use skep_machine::DriverKind;
-use skep_model::{ClusterName, Role};
+use skep_model::ClusterName;
 use skep_pki::Purpose;
-use skep_swarm::{SwarmError, quorum};
+use skep_swarm::quorum;
 use skep_terminal::cluster::plan::render_plan;
+use skep_terminal::reports::lifecycle::{
+    describe_deletion, describe_dissolution, describe_release, down_question, explain_up,
+    format_summary, nothing_to_remove,
+};
 
 use super::{
     confirmation::{may_go, with_questions},
-    dry_run, machine_options, plural_suffix, print_lines, print_text,
+    dry_run, machine_options, print_lines, print_text,
 };
 use crate::{
     advice::name_option,
     args::{Down, Up},
     context::Context,
-    failure::{Failure, of_cause, one_line},
+    failure::Failure,
 };
 
 pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
@@ -66,18 +69,8 @@ pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
         context.say(&format_summary(&home, &report));
         return Ok(());
     }
-    let report = bring_up(&home, &name, &spec, operation).await.map_err(|error| {
-        let resumable = error.is_cancelled()
-            || matches!(
-                error,
-                ClusterError::Partly { .. }
-                    | ClusterError::Swarm(SwarmError::NotReady { .. })
-                    | ClusterError::NoSwarm { doubt: SwarmConflict::NoManager, .. }
-            );
-        let resumable = resumable && of_cause(&error).is_none();
-        let failure = Failure::from(error);
-        if resumable { failure.with_fix(resume_hint(&name)) } else { failure }
-    })?;
+    let report =
+        bring_up(&home, &name, &spec, operation).await.map_err(|error| explain_up(&name, error))?;
     if driver.is_none() {
         machine_options::warn_of_ignored(context, report.record.driver, &args.machines);
     }
@@ -87,65 +80,6 @@ pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
         super::registry::print_usage(context, &name, own);
     }
     Ok(())
-}
-
-/// The commands to resume and to abandon the run.
-fn resume_hint(name: &ClusterName) -> String {
-    let option = name_option(name);
-    format!("resume with `skep up{option}`, or delete the cluster with `skep down{option}`")
-}
-
-/// The result, and the next commands.
-fn format_summary(home: &Home, report: &Report) -> String {
-    let record = &report.record;
-    let option = name_option(&record.name);
-    let count = |role| record.machines.iter().filter(|machine| machine.role == Some(role)).count();
-    let (managers, workers) = (count(Role::Manager), count(Role::Worker));
-    let joined = report.joined.iter().filter(|name| !report.created.contains(name)).count();
-    let parts =
-        [(report.created.len(), "created"), (report.started.len(), "started"), (joined, "joined")];
-    let parts: Vec<_> = parts.iter().filter(|(count, _)| *count > 0).collect();
-    let listed: Vec<_> = parts.iter().map(|(count, what)| format!("{count} {what}")).collect();
-    let did = match parts.as_slice() {
-        [] if report.resumed => "is running; an interrupted command was completed".to_owned(),
-        [] => "is running already".to_owned(),
-        [(_, "started")] => format!("is running again, {}", listed.join(", ")),
-        _ => format!("is up, {}", listed.join(", ")),
-    };
-    let manager = record.machines.iter().find(|machine| machine.role == Some(Role::Manager));
-    let manager = manager.map_or("manager1", |machine| machine.name.as_str());
-    let several = home.clusters().is_ok_and(|clusters| clusters.len() > 1);
-    let option = if several { option } else { String::new() };
-    format!(
-        "Swarm {} {did}: {managers} manager{}, {workers} worker{}.\nList nodes:         skep node \
-         ls{option}\nConnect docker:     eval \"$(skep env{option} {manager})\"\nLog in:             \
-         skep machine ssh{option} {manager}\nDelete the cluster: skep down{option}",
-        record.name,
-        plural_suffix(managers),
-        plural_suffix(workers),
-    )
-}
-
-/// The confirmation of `down`; `None` without a cluster.
-fn down_question(home: &Home, name: &ClusterName, args: &Down) -> Option<String> {
-    let record = match ClusterRecord::load(home, name) {
-        Ok(record) => record.filter(|record| !record.machines.is_empty())?,
-        Err(error) => {
-            let why = one_line(&error);
-            return Some(format!(
-                "Cannot determine what cluster {name} contains ({why}). Delete it anyway? [y/N] "
-            ));
-        }
-    };
-    let machines: Vec<_> = record.machines.iter().map(|machine| machine.name.as_str()).collect();
-    let machines = machines.join(", ");
-    Some(if args.keep_machines {
-        format!("Remove the swarm of cluster {name} and all tasks on {machines}? [y/N] ")
-    } else if record.driver == DriverKind::Ssh {
-        format!("Remove cluster {name}, and release its hosts: {machines}? [y/N] ")
-    } else {
-        format!("Delete cluster {name} with its machines and their data: {machines}? [y/N] ")
-    })
 }
 
 /// Submits a removal, after the `question` unless the command has `--yes`. Returns `None` if the user has declined.
@@ -213,7 +147,7 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
     }
     let has_hosts =
         Cluster::open(&home, &name).is_ok_and(|one| one.record().driver == DriverKind::Ssh);
-    let question = down_question(&home, &name, args);
+    let question = down_question(&home, &name, args.keep_machines);
     match submit_removal(context, args, question, async |consent| down.submit(consent).await)
         .await?
     {
@@ -242,51 +176,11 @@ async fn remove_swarm(
     if args.dry.dry_run {
         return context.session().show_plan(&dissolve.plan().await?);
     }
-    let question = down_question(home, name, args);
+    let question = down_question(home, name, args.keep_machines);
     let submit = async |consent| dissolve.submit(consent).await;
     let Some(count) = submit_removal(context, args, question, submit).await?? else {
         return Ok(());
     };
-    let option = name_option(name);
-    context.say(&format!(
-        "Removed the swarm of cluster {name}; its {count} machine{} remain{}.\nCreate a new \
-         one:   skep up{option}\nDelete the cluster: skep down{option}",
-        plural_suffix(count),
-        if count == 1 { "s" } else { "" },
-    ));
+    context.say(&describe_dissolution(name, count));
     Ok(())
-}
-
-fn describe_release(name: &ClusterName, count: usize) -> String {
-    format!(
-        "Released the {count} host{} of cluster {name}. The swarm is still online, with its services, secrets and \
-         volumes.\nTo end it, run `docker swarm leave --force` on each host.",
-        plural_suffix(count)
-    )
-}
-
-fn describe_deletion(home: &Home, name: &ClusterName, count: usize) -> String {
-    let text = format!("Deleted cluster {name}: {count} machine{} removed.", plural_suffix(count));
-    let kept = snapshots::list(home, name).unwrap_or_default();
-    if kept.is_empty() {
-        return text;
-    }
-    let names = Vec::from_iter(kept.iter().map(|snapshot| snapshot.name.as_str())).join(" ");
-    let option = name_option(name);
-    format!(
-        "{text}\nRemaining snapshots: {names}\nRestore one:         skep snapshot \
-         restore{option} NAME\nRemove them:         skep snapshot rm{option} {names}"
-    )
-}
-
-/// The cluster does not exist. This may be a typo, but scripts also delete clusters that may not
-/// exist.
-fn nothing_to_remove(home: &Home, name: &ClusterName) -> String {
-    let there = home.clusters().unwrap_or_default();
-    let names: Vec<_> = there.iter().map(ClusterName::as_str).collect();
-    let others = match names.as_slice() {
-        [] => String::new(),
-        names => format!(" (existing clusters: {})", names.join(", ")),
-    };
-    format!("Cluster {name} does not exist; nothing to remove{others}.")
 }

@@ -9,11 +9,10 @@ use skep_cluster::{
     snapshots::{self, BEFORE, Snapshot, SnapshotError},
 };
 use skep_context::scaled;
+use skep_terminal::reports::plural_suffix;
 use skep_terminal::session::no_answer_error;
 
-use super::{
-    confirmation::ask_yes_no, dry_run, plural_suffix, print_json, print_lines, print_text,
-};
+use super::{confirmation::ask_yes_no, dry_run, print_json, print_lines, print_text};
 use crate::{
     advice::name_option,
     args::{self, DryRun, Format, Listing},

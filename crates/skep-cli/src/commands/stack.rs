@@ -1,7 +1,6 @@
 //! `skep stack …`: as `docker stack`, with a preview before and a wait after the deployment.
 
 mod deploy;
-pub(super) mod report;
 
 use std::{
     collections::BTreeMap,

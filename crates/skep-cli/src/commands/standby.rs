@@ -11,8 +11,8 @@ use skep_context::scaled;
 use skep_model::{Advice, MachineState, Reason};
 use skep_service::{Services, api::Service, health::Trouble};
 use skep_swarm::Swarm;
+use skep_terminal::reports::{lifecycle::describe_standby, plural_suffix};
 
-use super::plural_suffix;
 use crate::{
     advice::name_option,
     args::{DryRun, StartArgs},
@@ -32,12 +32,10 @@ pub(super) async fn stop_cluster(
     dry: DryRun,
 ) -> Result<(), Failure> {
     let cluster = context.cluster()?;
-    let record = cluster.record();
     let change = change::stop(&cluster, how, context.operation());
     if dry.dry_run {
         return context.session().show_plan(&change.plan().await?);
     }
-    let (name, option) = (&record.name, name_option(&record.name));
     // Query both now, while the machines run.
     let runs = |(_, state): &(_, MachineState)| *state == MachineState::Running;
     let (end, key) = match how {
@@ -51,21 +49,7 @@ pub(super) async fn stop_cluster(
         context.events.warn("", Reason::new(text, Advice::NoteUnlockKey));
     }
     change.execute().await?;
-    let (did, next) = match how {
-        StandbyMode::Stopped => ("stopped", "Start it again:     skep start"),
-        StandbyMode::Suspended => ("suspended", "Resume it:          skep resume"),
-    };
-    let machines = record.machines.len();
-    context.say(&format!(
-        "Cluster {name} is {did}: {machines} machine{}.\n{next}{option}\nDelete the cluster: skep \
-         down{option}",
-        plural_suffix(machines)
-    ));
-    if let Some(end) = end {
-        context.say(&format!(
-            "Start it before:    {end}. The nodes' certificates expire then, and it needs `skep swarm recover`."
-        ));
-    }
+    context.say(&describe_standby(&cluster, how, end));
     Ok(())
 }
 

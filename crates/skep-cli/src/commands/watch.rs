@@ -3,8 +3,6 @@
 //! It begins with a complete `skep up`. As long as the [`Outline`] stays, a change only applies the stacks, and the wait for
 //! their services runs beside the logs and the next change.
 
-mod brief;
-
 use std::{
     collections::BTreeMap,
     convert::Infallible,
@@ -25,12 +23,14 @@ use skep_cluster::{
 };
 use skep_environment::selection::{default_cluster, find_file};
 use skep_model::{ClusterName, Events};
-use skep_service::{Kind, Services, routes::Route, stack::Action};
+use skep_service::{Services, routes::Route};
+use skep_terminal::reports::{
+    brief::{SeenWarnings, one_line_for_each_step},
+    rollouts::{Rollouts, describe_updates},
+};
 
-use self::brief::{SeenWarnings, one_line_for_each_step};
 use super::{
     file::{Watched, up_and_follow},
-    rollouts::Rollouts,
     service::logs::{list_of_stacks, print_sources},
 };
 use crate::{
@@ -70,7 +70,7 @@ pub(super) async fn run(context: &Context, args: &Up) -> Result<(), Failure> {
     let seen = SeenWarnings::default();
     let events = &context.events;
     let (of_deployments, of_syncs) = match context.global.progress {
-        Progress::Auto => (seen.filter(events), one_line_for_each_step(events)),
+        Progress::Auto => (seen.filter(events), one_line_for_each_step(events, print_line)),
         _ => (events.clone(), events.clone()),
     };
     let session = Session { context, args, of_deployments, of_syncs };
@@ -219,7 +219,7 @@ impl Session<'_> {
         error: ClusterError,
     ) -> Failure {
         let services = async { Ok(Services::new(&cluster.manager(&self.context.cancel).await?.0)) };
-        Box::pin(rollouts.explain(self.context, services, error))
+        Box::pin(rollouts.explain(self.context.session(), services, error))
             .await
             .unwrap_or_else(Failure::from)
     }
@@ -251,16 +251,6 @@ impl Session<'_> {
     }
 }
 
-fn describe_updates(rollouts: &Rollouts) -> String {
-    let rollouts = rollouts.list();
-    let steps = rollouts.iter().flat_map(|rollout| &rollout.plan().steps);
-    let updated = steps.filter(|step| step.kind == Kind::Service && step.action != Action::Keep);
-    match Vec::from_iter(updated.map(|step| step.name.as_str())).join(", ") {
-        names if names.is_empty() => "the services are up to date".into(),
-        names => format!("updating {names}"),
-    }
-}
-
 /// Returns a path from the current directory, if it is below that.
 fn shorten_path(path: &Path) -> &Path {
     let here = std::env::current_dir().ok();
@@ -283,6 +273,11 @@ async fn follow_logs(
         &options,
     )
     .await
+}
+
+fn print_line(line: &str) {
+    // A closed standard error must not stop the watch.
+    let _ = writeln!(io::stderr(), "{line}");
 }
 
 fn say_now(context: &Context, text: &str) {

@@ -8,10 +8,11 @@ use skep_dashboard::deploy::{
     self, ACCESS_FILE, CONTAINER_PORT, DeployError, Deployment, ENGINE_SOCKET,
 };
 use skep_service::Services;
+use skep_terminal::reports::images::split_results;
 
 use crate::{
     args::{service::Wait, view},
-    commands::{image, print_text, service::watch::until_converged},
+    commands::{print_text, service::watch::until_converged},
     context::Context,
     failure::Failure,
     timeouts::read_convergence_timeout,
@@ -26,7 +27,7 @@ pub(super) async fn deploy_dashboard(
     let services = Services::new(&context.manager().await?);
     let (image, operation) = (format!("skep:{}", env!("CARGO_PKG_VERSION")), context.operation());
     let loaded = deploy::load_image(&cluster, &env::current_exe()?, &image, operation).await?;
-    image::split_results(loaded, "skep's image is missing").1?;
+    split_results(loaded, "skep's image is missing").1?;
 
     let port = args.port.unwrap_or(CONTAINER_PORT);
     let args = build_container_args(args, cluster.record().name.as_str());

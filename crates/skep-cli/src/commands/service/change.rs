@@ -17,10 +17,9 @@ use skep_service::{
     make::Resolve,
     spec::{ServiceUpdate, Swapping, env, image},
 };
+use skep_terminal::reports::services::{combine_failures, show_rollback};
 
-use super::watch::{
-    all_converged, combine_failures, show_rollback, submit_rollback, until_converged,
-};
+use super::watch::{all_converged, submit_rollback, until_converged};
 use crate::{
     args::{
         DryRun,
@@ -99,7 +98,7 @@ pub(super) async fn roll_back(context: &Context, name: &str, wait: &Wait) -> Res
     let services = context.services().await?;
     let service = services.client().service(name, &context.cancel).await?;
     if !wait.quiet {
-        show_rollback(context, services.client(), &service).await;
+        show_rollback(context.session(), services.client(), &service).await;
     }
     let rollback =
         services.roll_back(&service, wait.into(), context.operation().within(wait.timeout));

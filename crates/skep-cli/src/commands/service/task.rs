@@ -5,9 +5,10 @@ use std::{io, net::Ipv4Addr, sync::atomic::Ordering};
 use futures_util::future::try_join_all;
 use skep_cluster::tasks::{find_containers, forward_port};
 use skep_service::{Services, logs::Stream};
+use skep_terminal::reports::services::describe_cause;
 use tokio::net::TcpListener;
 
-use super::{exec::not_running, watch::describe_cause};
+use super::exec::not_running;
 use crate::{
     args::service::RunArgs,
     commands::print_text,
@@ -38,7 +39,9 @@ pub(super) async fn run_command(context: &Context, args: &RunArgs) -> Result<(),
                 format!("the task for {} has not started", short.service),
             );
             if let Some(cause) = &short.cause {
-                failure.causes.push(describe_cause(context, &services, cause).await.into());
+                failure
+                    .causes
+                    .push(describe_cause(context.session(), &services, cause).await.into());
             }
             Err(failure)
         }

@@ -9,8 +9,8 @@ use skep_service::{
     rows::{Names, TaskRow},
 };
 use skep_swarm::Swarm;
+use skep_terminal::reports::services::warn_of_paused;
 
-use super::watch::warn_of_paused;
 use crate::{
     args::{
         format::InspectFormat,
@@ -38,7 +38,7 @@ pub(super) async fn list_services(context: &Context, args: &LsArgs) -> Result<()
         service_ls::row_json,
     )?;
     if args.listing.format.is_table() && !args.listing.quiet {
-        warn_of_paused(context, &services).await?;
+        warn_of_paused(context.session(), &services).await?;
     }
     Ok(())
 }

@@ -20,14 +20,12 @@ use skep_service::{
     spec::image,
     stack::{Action, LoadOptions, Project},
 };
+use skep_terminal::reports::rollouts::Rollouts;
 
 use super::{read_compose_files, read_variables, say_urls};
 use crate::{
     args::{Format, stack::DeployArgs},
-    commands::{
-        print_json_with, print_lines, print_text, rollouts::Rollouts,
-        service::change::registry_credentials,
-    },
+    commands::{print_json_with, print_lines, print_text, service::change::registry_credentials},
     context::Context,
     failure::{Exit, Failure},
     progress::Progress,
@@ -72,7 +70,7 @@ pub(super) async fn deploy_stack(context: &Context, args: &DeployArgs) -> Result
         }
         Err(error) => {
             let services = async { Ok(access.services()) };
-            return Err(screen.rollouts.explain(context, services, error).await?);
+            return Err(screen.rollouts.explain(context.session(), services, error).await?);
         }
         Ok(()) => screen.failure.into_inner().map_or(Ok(()), Err)?,
     }

@@ -2,7 +2,8 @@
 
 use secrecy::{ExposeSecret as _, SecretString};
 use skep_cluster::{Cluster, change, state::survey::survey};
-use skep_swarm::{Cause, LocalNodeState, Swarm, SwarmError, Unlocked};
+use skep_swarm::{Cause, LocalNodeState, Swarm, Unlocked};
+use skep_terminal::reports::quorum::explain_unlocking;
 
 use super::connect_member;
 use crate::{
@@ -10,7 +11,7 @@ use crate::{
     args::DryRun,
     commands::{dry_run, print_text},
     context::Context,
-    failure::{Exit, Failure},
+    failure::Failure,
     input,
 };
 
@@ -88,34 +89,7 @@ pub(super) async fn unlock_nodes(
                      others.",
         );
     }
-    combine_failures(failed, of)
-}
-
-fn combine_failures(failed: Vec<(Option<String>, SwarmError)>, of: usize) -> Result<(), Failure> {
-    let count = failed.len();
-    let mut failures = failed.into_iter();
-    let Some((name, error)) = failures.next() else { return Ok(()) };
-    let cause = error.cause();
-    let mut failure = Failure::from(error);
-    if let Some(cause @ Cause::WrongKey) = cause {
-        // docker's message, with separate advice.
-        failure.message = cause.to_string().into();
-        failure.causes.clear();
-        failure.fix = Some(
-            "use the key from `skep swarm unlock-key`; a manager that missed a key rotation needs \
-             the previous key"
-                .into(),
-        );
-    }
-    let names: Vec<String> =
-        name.into_iter().chain(failures.filter_map(|(name, _)| name)).collect();
-    if !names.is_empty() {
-        failure.message.text = format!("{}: {}", names.join(", "), failure.message.text);
-    }
-    if count < of {
-        failure.exit = Exit::Partly;
-    }
-    Err(failure)
+    explain_unlocking(failed, of)
 }
 
 /// The locked nodes to unlock.

@@ -7,31 +7,33 @@ use skep_cluster::{
     ClusterError,
     rollout::{Rollout, RolloutEvent},
 };
-use skep_service::Services;
+use skep_service::{Kind, Services, stack::Action};
 
-use super::service::watch::{combine_failures, fallen_short};
-use crate::{context::Context, failure::Failure};
+use super::services::{combine_failures, fallen_short};
+use crate::{failure::Failure, session::Session};
 
 /// The rollouts that a command has begun.
-#[derive(Default)]
-pub(super) struct Rollouts(Mutex<Vec<Arc<Rollout>>>);
+#[derive(Debug, Default)]
+pub struct Rollouts(Mutex<Vec<Arc<Rollout>>>);
 
 impl Rollouts {
-    pub(super) fn note(&self, event: RolloutEvent<'_>) {
+    /// Remembers the rollout of an event.
+    pub fn note(&self, event: RolloutEvent<'_>) {
         if let RolloutEvent::Planned(rollout) = event {
             self.0.lock().unwrap_or_else(PoisonError::into_inner).push(rollout.clone());
         }
     }
 
-    pub(super) fn list(&self) -> Vec<Arc<Rollout>> {
+    /// The rollouts so far.
+    pub fn list(&self) -> Vec<Arc<Rollout>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Explains services that have not converged as `skep service watch` does, and what the rollouts have left behind.
     /// Another error is returned as it is.
-    pub(super) async fn explain(
+    pub async fn explain(
         &self,
-        context: &Context,
+        session: Session<'_>,
         connect: impl Future<Output = Result<Services, ClusterError>>,
         error: ClusterError,
     ) -> Result<Failure, ClusterError> {
@@ -42,7 +44,7 @@ impl Rollouts {
         };
         let services = connect.await?;
         let failures =
-            join_all(all.iter().map(|short| fallen_short(context, &services, short))).await;
+            join_all(all.iter().map(|short| fallen_short(session, &services, short))).await;
         let mut failure =
             combine_failures(failures).err().ok_or(ClusterError::SeveralNotConverged(all))?;
 
@@ -54,17 +56,28 @@ impl Rollouts {
         }
         // Swarm rolls back each service on its own. Without an answer, the failure only lacks this remark.
         let each =
-            join_all(rollouts.iter().map(|rollout| rollout.list_updated(&context.cancel))).await;
+            join_all(rollouts.iter().map(|rollout| rollout.list_updated(session.cancel))).await;
         let mut kept: Vec<_> = each.into_iter().flatten().flatten().collect();
         kept.sort();
         if let Some(first) = kept.first() {
             let text = format!(
                 "the new version stays deployed for {}; `skep service rollback{} {first}` restores a previous one",
                 kept.join(", "),
-                context.session().selecting_options()
+                session.selecting_options()
             );
             failure.causes.push(text.into());
         }
         Ok(failure)
+    }
+}
+
+/// Names the services that rollouts update.
+pub fn describe_updates(rollouts: &Rollouts) -> String {
+    let rollouts = rollouts.list();
+    let steps = rollouts.iter().flat_map(|rollout| &rollout.plan().steps);
+    let updated = steps.filter(|step| step.kind == Kind::Service && step.action != Action::Keep);
+    match Vec::from_iter(updated.map(|step| step.name.as_str())).join(", ") {
+        names if names.is_empty() => "the services are up to date".into(),
+        names => format!("updating {names}"),
     }
 }

@@ -3,16 +3,22 @@
 use std::path::Path;
 
 use skep_cluster::{
-    Cluster, ClusterRecord, Home,
+    Cluster, ClusterError, ClusterRecord, Home,
     file::ClusterFile,
     plan::{Operation, Preview, Step},
     rollout::RolloutEvent,
 };
 use skep_model::{ClusterName, Event, Events, Reason};
+use skep_service::Services;
 
+use super::{plural_suffix, rollouts::Rollouts};
 use crate::{
-    advice::name_option, commands::plural_suffix, context::Context, progress::Progress,
+    advice::name_option,
+    cluster::plan::render_preview,
+    failure::{Exit, Failure, is_permanent},
+    progress::DisplayControl,
     screens::stack_plan::announce_step,
+    session::Session,
 };
 
 /// The reasons of notes about Compose keys that a service works the same without.
@@ -26,8 +32,12 @@ const HARMLESS: [&str; 6] = [
 ];
 
 /// The output of one `skep up`.
-pub(in crate::commands) struct UpReport<'a> {
-    context: &'a Context,
+#[derive(Debug)]
+pub struct UpReport<'a> {
+    session: Session<'a>,
+    display: &'a DisplayControl,
+    /// Whether the display may be shortened, because the user has not chosen its style.
+    may_shorten: bool,
     is_new_cluster: bool,
     /// Known with the plan.
     changes: Option<usize>,
@@ -38,9 +48,16 @@ pub(in crate::commands) struct UpReport<'a> {
 
 impl<'a> UpReport<'a> {
     /// Begins before the builds, whose result in an existing cluster is the line of their service.
-    pub(in crate::commands) fn begin(context: &'a Context, is_new_cluster: bool) -> Self {
+    pub fn begin(
+        session: Session<'a>,
+        display: &'a DisplayControl,
+        may_shorten: bool,
+        is_new_cluster: bool,
+    ) -> Self {
         let report = Self {
-            context,
+            session,
+            display,
+            may_shorten,
             is_new_cluster,
             changes: None,
             is_only_deployment: false,
@@ -50,10 +67,8 @@ impl<'a> UpReport<'a> {
         report
     }
 
-    pub(in crate::commands) fn note_plan(
-        &mut self,
-        Preview { plan, additional, changes, .. }: &Preview,
-    ) {
+    /// Shortens the display if the plan only deploys.
+    pub fn note_plan(&mut self, Preview { plan, additional, changes, .. }: &Preview) {
         let has_own_lines = |step: &Step| {
             let Step::Stack { stack, .. } = step else { return false };
             changes.get(stack).into_iter().flatten().any(|change| change.object.is_some())
@@ -68,16 +83,18 @@ impl<'a> UpReport<'a> {
         self.set_brief(self.is_only_deployment);
     }
 
-    pub(in crate::commands) fn has_plan(&self) -> bool {
+    /// Whether the plan is known.
+    pub fn has_plan(&self) -> bool {
         self.changes.is_some()
     }
 
-    pub(in crate::commands) fn note_rollout(&self, event: RolloutEvent<'_>) {
+    /// Prints the line of an object that changes.
+    pub fn note_rollout(&self, event: RolloutEvent<'_>) {
         match event {
             RolloutEvent::Planned(_) if !self.has_later_steps => self.set_brief(true),
             RolloutEvent::Object(step) => {
                 if let Some(line) = announce_step(step) {
-                    self.context.display.print_line(&line);
+                    self.display.print_line(&line);
                 }
             }
             _ => {}
@@ -85,7 +102,7 @@ impl<'a> UpReport<'a> {
     }
 
     /// Says that the cluster matches `file`, and for a new one what to do next.
-    pub(in crate::commands) fn finish(self, cluster: &Cluster, file: &Path) {
+    pub fn finish(self, cluster: &Cluster, file: &Path) {
         let ClusterRecord { name, machines, .. } = cluster.record();
         let mut text = format!("Cluster {name} is up to date with {}", file.display());
         if !self.is_only_deployment {
@@ -94,18 +111,17 @@ impl<'a> UpReport<'a> {
             text +=
                 &format!(": {count} machine{machines_suffix}, {changes} change{changes_suffix}");
         }
-        self.context.say(&format!("{text}."));
+        self.session.console.say(&format!("{text}."));
         if self.is_new_cluster {
             let option = name_option(name);
-            self.context.say(&format!(
+            self.session.console.say(&format!(
                 "List nodes:         skep node ls{option}\nDelete the cluster: skep down{option}"
             ));
         }
     }
 
     fn set_brief(&self, is_brief: bool) {
-        let is_chosen = self.context.global.progress != Progress::Auto;
-        self.context.display.set_brief(is_brief && !is_chosen);
+        self.display.set_brief(is_brief && self.may_shorten);
     }
 }
 
@@ -128,7 +144,7 @@ fn is_preparation(operation: &Operation) -> bool {
 
 /// Returns the stream for reading a file, which only has warnings. It omits harmless ones if the cluster has all stacks of
 /// the file.
-pub(in crate::commands) fn without_known_notes(
+pub fn without_known_notes(
     events: &Events,
     home: &Home,
     name: &ClusterName,
@@ -153,6 +169,56 @@ fn is_harmless(warning: &str) -> bool {
     // `ignore-unsupported` has the same reasons for keys that do matter.
     !warning.contains(": ignored: ")
         && HARMLESS.iter().any(|reason| warning.contains(&format!(": {reason}")))
+}
+
+/// A preview as text.
+pub fn describe_preview(file: &ClusterFile, preview: &Preview) -> String {
+    render_preview(preview, &format!(" with {}", file.path().display()))
+}
+
+/// The error if `--yes` does not permit deletions in this cluster.
+pub fn not_named(file: &ClusterFile, name: &ClusterName) -> Failure {
+    let path = file.path().display();
+    let text = format!(
+        "{path} does not name cluster {name}, so --yes does not permit deleting its machines \
+         or data: nothing was changed"
+    );
+    Failure::preflight(text).with_fix(match file.content().name {
+        Some(_) => "run the command without --yes, and answer its question".to_owned(),
+        None => format!("select the cluster with --name {name}"),
+    })
+}
+
+/// The error if a plan was not fully applied. Says whether the same command resumes it.
+pub async fn not_applied(
+    session: Session<'_>,
+    home: &Home,
+    name: &ClusterName,
+    rollouts: &Rollouts,
+    error: ClusterError,
+) -> Failure {
+    let services =
+        async { Ok(Services::new(&Cluster::open(home, name)?.manager(session.cancel).await?.0)) };
+    let error = match rollouts.explain(session, services, error).await {
+        Ok(failure) => return failure,
+        Err(error) => error,
+    };
+    // The machines already exist at this point. A stack may need a secret that can only be created
+    // now.
+    let is_stack = matches!(error, ClusterError::Stack(_));
+    let resumable =
+        is_stack || error.is_cancelled() || matches!(error, ClusterError::Partly { .. });
+    let stays = is_permanent(&error);
+    let is_cancelled = error.is_cancelled();
+    let mut failure = Failure::from(error);
+    if is_stack && failure.exit != Exit::Interrupted {
+        failure.exit = Exit::Partly;
+    }
+    match resumable {
+        true if is_cancelled || !stays => failure.with_fix("`skep up` resumes where it stopped"),
+        true => failure.or_fix("correct that first; then `skep up` resumes where it stopped"),
+        false => failure,
+    }
 }
 
 #[cfg(test)]

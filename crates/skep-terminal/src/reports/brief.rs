@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeSet,
-    io::{self, Write as _},
     sync::{Arc, Mutex, PoisonError},
     time::Instant,
 };
@@ -12,12 +11,12 @@ use skep_model::{Event, Events, Reason, StepId, event::Outcome};
 use crate::visible;
 
 /// The warnings that the user has seen.
-#[derive(Default)]
-pub(super) struct SeenWarnings(Arc<Mutex<BTreeSet<String>>>);
+#[derive(Debug, Default)]
+pub struct SeenWarnings(Arc<Mutex<BTreeSet<String>>>);
 
 impl SeenWarnings {
     /// Returns a stream that passes only new warnings on to `events`.
-    pub(super) fn filter(&self, events: &Events) -> Events {
+    pub fn filter(&self, events: &Events) -> Events {
         let events = events.clone();
         let seen = self.0.clone();
         Events::new(move |event| {
@@ -34,13 +33,12 @@ impl SeenWarnings {
 }
 
 /// Returns a stream that passes warnings on to `events`, and prints a line for each outermost step that is done.
-pub(super) fn one_line_for_each_step(events: &Events) -> Events {
+pub fn one_line_for_each_step(events: &Events, print: fn(&str)) -> Events {
     let events = events.clone();
     let step = Mutex::new(OutermostStep::default());
     Events::new(move |event| {
         if let Some(line) = step.lock().unwrap_or_else(PoisonError::into_inner).note(&event) {
-            // A closed standard error must not stop the watch.
-            let _ = writeln!(io::stderr(), "{}", visible::line(&line));
+            print(&visible::line(&line));
         }
         pass_on_warning(&events, event);
     })

@@ -1,0 +1,17 @@
+//! What the commands of `skep` say about their results: summaries, warnings, and failures with the next command to try.
+//! A report may ask the cluster for the cause of a problem, and never changes it.
+
+pub mod brief;
+pub mod certificates;
+pub mod images;
+pub mod lifecycle;
+pub mod quorum;
+pub mod rollouts;
+pub mod services;
+pub mod status;
+pub mod up;
+
+/// The plural ending for a number.
+pub fn plural_suffix(count: usize) -> &'static str {
+    if count == 1 { "" } else { "s" }
+}
