@@ -54,9 +54,13 @@ pub mod certificates;
 pub mod change;
 mod compat;
 mod consent;
+#[doc(hidden)]
+pub mod doctor;
 pub mod execute;
 mod executor;
 mod from_snapshot;
+#[doc(hidden)]
+pub mod guest_system_removal;
 pub mod hosts;
 pub mod images;
 pub mod import;
@@ -65,7 +69,8 @@ mod observe;
 mod operation;
 mod planner;
 pub mod recovery;
-
+#[doc(hidden)]
+pub mod resumed;
 pub mod state;
 pub mod support;
 pub mod watch;

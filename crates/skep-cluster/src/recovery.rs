@@ -7,3 +7,9 @@ pub use skep_recovery::{
     diagnosis::{RecoveryOptions, check_recovered},
     swarm::Recovery,
 };
+
+/// Whether a restoration must first create its cluster.
+#[doc(hidden)]
+pub fn needs_new_cluster(home: &skep_access::Home, name: &skep_model::ClusterName) -> bool {
+    !home.layout().cluster(name).record().exists()
+}

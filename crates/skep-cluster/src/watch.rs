@@ -1,6 +1,8 @@
 //! Follows the files of stacks: copies them into running tasks, or tells the caller to deploy again.
 //! [`skep_deploy::watch`] describes which files count.
 
+mod outline;
+
 use std::{path::PathBuf, sync::Arc};
 
 use futures_util::future::try_join_all;
@@ -15,6 +17,8 @@ use skep_service::stack::StackService;
 use skep_spec::ClusterSpec;
 use tokio::sync::Mutex;
 
+#[doc(hidden)]
+pub use self::outline::{Outline, open_if_deployable};
 use crate::{
     change::{Change, Consent},
     executor::{Executor, Pending},

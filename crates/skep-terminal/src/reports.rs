@@ -3,6 +3,7 @@
 
 pub mod brief;
 pub mod certificates;
+mod guest_systems;
 pub mod images;
 pub mod lifecycle;
 pub mod quorum;

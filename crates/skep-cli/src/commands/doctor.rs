@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use skep_cluster::doctor::diagnose_host;
 use skep_cluster::{Choice, ClusterError, ClusterRecord, choose, file::NAME};
 use skep_environment::selection::{default_cluster, find_file};
 use skep_machine::{DriverKind, Request, subnet::overlay_pools};
@@ -27,41 +28,7 @@ pub(super) async fn run(context: &Context, args: &DoctorArgs) -> Result<(), Fail
         machine_options::warn_of_ignored(context, driver, &args.machines);
     }
     let name = context.global.name.clone().unwrap_or_else(default_cluster);
-    // Options that `up` would reject for a new cluster.
-    let mut record = ClusterRecord::new(name, named.unwrap_or(DriverKind::Container));
-    spec.apply_to(&mut record, &BTreeSet::new()).map_err(ClusterError::from)?;
-    let request = Request {
-        cluster: record.name,
-        new_machines: record.machines.len(),
-        subnet: args.machines.subnet,
-        new_network: true,
-        size: record.size,
-        publish: record.publish,
-        mounts: record.mounts,
-        options: spec.driver_options(named.unwrap_or(DriverKind::Qemu)),
-    };
-    let mut choice = match named {
-        None => choose(&home, &request, &context.cancel).await,
-        Some(kind) => {
-            let driver = home.provider(request.options.clone());
-            let checks = driver.preflight(&request, context.operation()).await;
-            let driver = is_usable(&checks).then_some(kind);
-            let reason = if driver.is_some() {
-                "selected with --driver"
-            } else {
-                "the selected driver is unavailable"
-            };
-            Choice { driver, reason, checks: vec![(kind, checks)] }
-        }
-    };
-    if context.cancel.is_cancelled() {
-        return Err(Failure::new(Exit::Interrupted, "interrupted"));
-    }
-    // Overlay networks must not overlap this host's routes, which the machines use too.
-    let (_, pool) = overlay_pools(&home.settings().host_root, &[]);
-    for (_, checks) in &mut choice.checks {
-        checks.extend(pool.clone());
-    }
+    let choice = diagnose_host(&home, name, &spec, context.operation()).await?;
     match args.format {
         Format::Table => print_text(&render_choice(&choice))?,
         Format::Json => print_json_with(to_json(&choice, word_fix))?,

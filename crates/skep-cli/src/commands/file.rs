@@ -103,9 +103,9 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
         }
         args::file::File::Show(which) => {
             let found = context.selection.require_file(which.file.as_deref())?;
-            let load = |home| ClusterRecord::load(&home, &found.cluster(&home)).ok()?;
-            let record = context.selection.existing_home().and_then(load);
-            let text = found.file.to_expanded_text(record.as_ref());
+            let open = |home| Cluster::open(&home, &found.cluster(&home)).ok();
+            let cluster = context.selection.existing_home().and_then(open);
+            let text = found.file.to_expanded_text(cluster.as_ref().map(Cluster::record));
             hand_on(&text.map_err(|error| Failure::usage(error.to_string()))?)
         }
         args::file::File::Validate(which) => {
@@ -233,7 +233,7 @@ struct FileUp<'a> {
     name: &'a ClusterName,
     /// The desired state that the flags describe.
     of_flags: ClusterSpec,
-    before: Option<ClusterRecord>,
+    before: Option<Cluster>,
     notes: Events,
     watched: Mutex<Option<&'a mut Watched>>,
 }
@@ -253,7 +253,7 @@ impl<'a> FileUp<'a> {
             home,
             name,
             of_flags: machine_options::to_spec(&args.machines)?,
-            before: ClusterRecord::load(home, name).ok().flatten(),
+            before: Cluster::open(home, name).ok(),
             notes: without_known_notes(&context.events, home, name, &found.file),
             watched: Mutex::new(watched),
         })
@@ -261,7 +261,11 @@ impl<'a> FileUp<'a> {
 
     /// Without a driver in the file, the driver of a new cluster is only known afterwards.
     fn known_driver(&self) -> Option<DriverKind> {
-        self.found.file.content().driver.or(self.before.as_ref().map(|record| record.driver))
+        self.found
+            .file
+            .content()
+            .driver
+            .or(self.before.as_ref().map(|cluster| cluster.record().driver))
     }
 
     fn adjust(&self, spec: &mut ClusterSpec) -> Result<(), ClusterError> {

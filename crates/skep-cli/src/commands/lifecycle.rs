@@ -3,12 +3,12 @@
 use std::io::{self, IsTerminal as _};
 
 use skep_cluster::{
-    Cluster, ClusterError, ClusterRecord, Home,
+    Cluster, ClusterError, ClusterRecord, ClusterSpec, Home,
     change::{self, Consent},
     create_from_snapshot,
     execute::up as bring_up,
     machines::down::Removed,
-    plan::{Operation, preview},
+    plan::{Operation, Preview, preview},
     spec::Certificates,
 };
 use skep_machine::DriverKind;
@@ -22,6 +22,7 @@ use skep_terminal::reports::lifecycle::{
 };
 
 use super::{
+    cert::read_certificates,
     confirmation::{may_go, with_questions},
     dry_run, machine_options, print_lines, print_text,
 };
@@ -37,31 +38,25 @@ pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
     if Box::pin(super::file::up(context, &args)).await? {
         return Ok(());
     }
-    let mut spec = machine_options::to_spec(&args.machines)?;
-    (spec.replace_swarm, spec.remove_failed) = (args.new_swarm, !args.keep_failed);
-    spec.engine_versions = args.engine_version.iter().cloned().collect();
-    spec.registry = args.registry.then_some(true);
+    apply_flags(context, args).await
+}
+
+async fn apply_flags(context: &Context, args: Up) -> Result<(), Failure> {
+    let mut spec = to_spec(&args)?;
     let home = if args.build { context.home()?.with_build() } else { context.home()? };
     let name = context.selection.cluster_name(&home)?;
-    let before = ClusterRecord::load(&home, &name).ok().flatten();
+    let before = Cluster::open(&home, &name).ok();
     // With `--driver auto`, the driver of a new cluster is only known afterwards.
-    let driver = spec.driver.or(before.as_ref().map(|record| record.driver));
+    let driver = spec.driver.or(before.as_ref().map(|cluster| cluster.record().driver));
     if let Some(driver) = driver {
         machine_options::warn_of_ignored(context, driver, &args.machines);
     }
-    let certificates =
-        super::cert::read_certificates(context, &home, &args.ca_certificates, Purpose::System)
-            .await?;
-    spec.certificates = Certificates::Including(certificates);
-    if let Some(advice) = args.machines.managers.filter(|&count| count > 0).and_then(quorum::advice)
-    {
-        context.events.warn("", advice);
-    }
+    let certificates = read_certificates(context, &home, &args.ca_certificates, Purpose::System);
+    spec.certificates = Certificates::Including(certificates.await?);
+    warn_of_quorum(context, &args);
     let operation = context.operation().within(args.timeout);
     if args.dry_run {
-        let preview = preview(&home, &name, &spec, operation).await?;
-        preview.warnings.into_iter().for_each(|warning| context.events.warn("", warning));
-        return print_text(&render_plan(&preview.plan, &preview.additional, &[], ""));
+        return print_preview(context, preview(&home, &name, &spec, operation).await?);
     }
     if let Some(from) = &args.from
         && let Some(report) = create_from_snapshot(&home, &name, from, &spec, operation).await?
@@ -75,11 +70,33 @@ pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
         machine_options::warn_of_ignored(context, report.record.driver, &args.machines);
     }
     context.say(&format_summary(&home, &report));
-    let had_registry = before.is_some_and(|record| record.registry.is_some());
+    let had_registry = before.is_some_and(|cluster| cluster.record().registry.is_some());
     if let Some(own) = report.record.registry.as_ref().filter(|_| !had_registry) {
         super::registry::print_usage(context, &name, own);
     }
     Ok(())
+}
+
+/// The desired state of the flags, except the certificates.
+fn to_spec(args: &Up) -> Result<ClusterSpec, Failure> {
+    let mut spec = machine_options::to_spec(&args.machines)?;
+    spec.replace_swarm = args.new_swarm;
+    spec.remove_failed = !args.keep_failed;
+    spec.engine_versions = args.engine_version.iter().cloned().collect();
+    spec.registry = args.registry.then_some(true);
+    Ok(spec)
+}
+
+fn warn_of_quorum(context: &Context, args: &Up) {
+    if let Some(advice) = args.machines.managers.filter(|&count| count > 0).and_then(quorum::advice)
+    {
+        context.events.warn("", advice);
+    }
+}
+
+fn print_preview(context: &Context, preview: Preview) -> Result<(), Failure> {
+    preview.warnings.into_iter().for_each(|warning| context.events.warn("", warning));
+    print_text(&render_plan(&preview.plan, &preview.additional, &[], ""))
 }
 
 /// Submits a removal, after the `question` unless the command has `--yes`. Returns `None` if the user has declined.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use skep_cluster::{
     Cluster, ClusterError, certificates::lifetimes::lifetimes, change,
-    machines::standby::StandbyMode, state::status::states,
+    machines::standby::StandbyMode, resumed::await_services, state::status::states,
 };
 use skep_context::scaled;
 use skep_model::{Advice, MachineState, Reason};
@@ -22,9 +22,6 @@ use crate::{
 
 /// Timeout for queries before the cluster is stopped.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How long a start waits for the tasks of services.
-const TASKS_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn stop_cluster(
     context: &Context,
@@ -82,11 +79,19 @@ pub(super) async fn start_cluster(context: &Context, args: &StartArgs) -> Result
     let option = name_option(&record.name);
     let rested = change.execute().await?;
     if rested && record.swarm.is_some() {
-        match await_services(context, &cluster, args.timeout).await {
+        match await_services(&cluster, context.now(), context.operation().within(args.timeout))
+            .await
+        {
             Err(error) if error.is_cancelled() => return Err(error.into()),
             // The machines run, which is what the command promises.
             Err(error) => context.events.warn("", format!("cannot check the services: {error}")),
-            Ok(()) => {}
+            Ok(all) => {
+                for short in all {
+                    let text =
+                        format!("{short}; `skep service ps{option} {}` shows why", short.service);
+                    context.events.warn("", text);
+                }
+            }
         }
     }
     let machines = record.machines.len() - skep_cluster::recovery::list_gone(&cluster)?.len();
@@ -96,25 +101,5 @@ pub(super) async fn start_cluster(context: &Context, args: &StartArgs) -> Result
         record.name,
         plural_suffix(machines)
     ));
-    Ok(())
-}
-
-/// Waits for the services that lack tasks, and warns of those that still do.
-async fn await_services(
-    context: &Context,
-    cluster: &Cluster,
-    timeout: Duration,
-) -> Result<(), ClusterError> {
-    let services = Services::new(&cluster.manager(&context.cancel).await?.0);
-    let is_server = |service: &Service| !service.spec.mode.is_job();
-    let mut unhealthy = services.unhealthy(is_server, context.now(), &context.cancel).await?;
-    unhealthy.retain(|one| matches!(one.trouble, Trouble::Lacking { .. }));
-    let ids: Vec<_> = unhealthy.into_iter().map(|one| one.service.id).collect();
-    let operation = context.operation().within(timeout.min(scaled(TASKS_TIMEOUT)));
-    for short in services.converge_all(&ids, operation).await? {
-        let option = name_option(&cluster.record().name);
-        let text = format!("{short}; `skep service ps{option} {}` shows why", short.service);
-        context.events.warn("", text);
-    }
     Ok(())
 }

@@ -19,7 +19,7 @@ use skep_cluster::{
     connect::nodes::SwarmAccess,
     file::{ClusterFile, NAME, find_other_origin},
     rollout::RolloutEvent,
-    watch::{AppliedStacks, Watcher},
+    watch::{AppliedStacks, Outline, Watcher, open_if_deployable},
 };
 use skep_environment::selection::{default_cluster, find_file};
 use skep_model::{ClusterName, Events};
@@ -42,14 +42,6 @@ use crate::{
 
 /// A deployment that takes longer also has a line at its beginning.
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(3);
-
-/// What only a complete `skep up` may change, because it asks before removals, and prints URLs.
-#[derive(PartialEq)]
-struct Outline {
-    cluster_file: Vec<u8>,
-    /// The ports and host names by service.
-    services: BTreeMap<String, (Value, Option<Route>)>,
-}
 
 /// The files, as they were read.
 struct Loaded {
@@ -93,17 +85,11 @@ pub(super) async fn run(context: &Context, args: &Up) -> Result<(), Failure> {
         say_now(context, "Watching for changes. Ctrl-C ends this, and leaves the cluster running.");
         let home = context.home()?;
         let cluster = watched.cluster.as_ref().and_then(|name| Cluster::open(&home, name).ok());
-        let logs = async {
-            if let Some(cluster) = &cluster
-                && let Err(failure) = follow_logs(context, cluster, since).await
-            {
-                print_failure(context, &failure);
-            }
-            pending().await
-        };
+        let logs = keep_printing_logs(context, cluster.as_ref(), since);
         let outline = before.ok().filter(|_| is_complete).map(|loaded| loaded.outline);
         let changed = Box::pin(session.follow(&mut watched, cluster.as_ref(), outline));
-        let changed = tokio::select! { biased; path = changed => path, never = logs => never };
+        let changed =
+            tokio::select! { biased; path = changed => path, never = logs => match never {} };
         let Some(path) = changed else { return Ok(()) };
         say_now(context, &format!("{} has changed.", shorten_path(&path).display()));
     }
@@ -146,12 +132,12 @@ impl Session<'_> {
     ) -> Result<Option<(AppliedStacks, Rollouts)>, Failure> {
         let context = self.context;
         let started = Instant::now();
-        let loaded = self.load(Some(name), &self.of_deployments).await?;
-        let Some(cluster) = self.open_if_deployable(name, &loaded).await else { return Ok(None) };
-        if loaded.outline != *outline {
-            return Ok(None);
-        }
-        watcher.follow(&loaded.spec.deployments, &loaded.file.list_files())?;
+        let Loaded { file, spec, outline: new } =
+            self.load(Some(name), &self.of_deployments).await?;
+        let cluster =
+            open_if_deployable(&context.home()?, name, &file, &spec, &context.cancel).await;
+        let Some(cluster) = cluster.filter(|_| new == *outline) else { return Ok(None) };
+        watcher.follow(&spec.deployments, &file.list_files())?;
 
         let changed = format!("{} has changed", shorten_path(cause).display());
         let rollouts = Rollouts::default();
@@ -159,20 +145,8 @@ impl Session<'_> {
             let note = |event: RolloutEvent<'_>| rollouts.note(event);
             // Only a complete `up` asks.
             let consent = consent.clone().asking(async |question: Question| !question.is_required);
-            let mut applying = Box::pin(watcher.submit_stacks(
-                &cluster,
-                &loaded.spec,
-                consent,
-                &note,
-                self.operation(),
-            ));
-            match tokio::time::timeout(ANNOUNCEMENT_DELAY, &mut applying).await {
-                Ok(ended) => ended,
-                Err(_) => {
-                    say_now(context, &format!("{changed}: deploying…"));
-                    applying.await
-                }
-            }
+            let applying = watcher.submit_stacks(&cluster, &spec, consent, &note, self.operation());
+            announce_if_slow(context, &changed, Box::pin(applying)).await
         };
         let applied = match ended {
             Ok(applied) => applied,
@@ -182,19 +156,6 @@ impl Session<'_> {
         let seconds = started.elapsed().as_secs_f64();
         say_now(context, &format!("{changed}: {} ({seconds:.1} s)", describe_updates(&rollouts)));
         Ok(Some((applied, rollouts)))
-    }
-
-    /// Returns the cluster if it belongs to the file, has its stacks, and all its nodes answer.
-    async fn open_if_deployable(&self, name: &ClusterName, loaded: &Loaded) -> Option<Cluster> {
-        // A complete `up` meets each of these errors again, and repairs or reports it.
-        let home = self.context.home().ok()?;
-        let cluster = Cluster::open(&home, name).ok()?;
-        let access = SwarmAccess::of_cluster(&cluster, &self.context.cancel).await.ok()?;
-        let mut stacks = loaded.spec.stacks.iter().flatten();
-        let is_deployable = find_other_origin(&home, name, loaded.file.path()).ok()?.is_none()
-            && stacks.all(|project| cluster.record().stacks.contains(&project.stack))
-            && access.list_unreached().iter().all(|node| cluster.machine_of(node).is_none());
-        is_deployable.then_some(cluster)
     }
 
     /// Waits for the services of a deployment, and reports those that fail.
@@ -237,11 +198,7 @@ impl Session<'_> {
         let spec =
             Box::pin(file.to_spec(&context.home()?, &name, context.selection.user(), operation))
                 .await?;
-        let services = spec.stacks.iter().flatten().flat_map(|project| &project.services);
-        let services = services.map(|one| {
-            (one.name.clone(), (one.spec["EndpointSpec"].clone(), Route::of_spec(&one.spec)))
-        });
-        let outline = Outline { cluster_file, services: services.collect() };
+        let outline = Outline::new(cluster_file, &spec);
         Ok(Loaded { file, spec, outline })
     }
 
@@ -255,6 +212,31 @@ impl Session<'_> {
 fn shorten_path(path: &Path) -> &Path {
     let here = std::env::current_dir().ok();
     here.and_then(|here| path.strip_prefix(here).ok()).unwrap_or(path)
+}
+
+async fn announce_if_slow<T>(
+    context: &Context,
+    changed: &str,
+    mut applying: impl Future<Output = T> + Unpin,
+) -> T {
+    if let Ok(ended) = tokio::time::timeout(ANNOUNCEMENT_DELAY, &mut applying).await {
+        return ended;
+    }
+    say_now(context, &format!("{changed}: deploying…"));
+    applying.await
+}
+
+async fn keep_printing_logs(
+    context: &Context,
+    cluster: Option<&Cluster>,
+    since: SystemTime,
+) -> Infallible {
+    if let Some(cluster) = cluster
+        && let Err(failure) = follow_logs(context, cluster, since).await
+    {
+        print_failure(context, &failure);
+    }
+    pending().await
 }
 
 async fn follow_logs(

@@ -17,7 +17,7 @@ use skep_cluster::{
     error::RecoveryError,
     execute::up,
     plan::{ActionPlan, Operation, preview},
-    recovery::RecoveryOptions,
+    recovery::{RecoveryOptions, needs_new_cluster},
 };
 use skep_docker_machine::args::parse_driver;
 use skep_machine::subnet::MAX_MACHINES;
@@ -73,7 +73,7 @@ pub(super) async fn restore_swarm(context: &Context, args: &RestoreArgs) -> Resu
     let home = context.home()?;
     let name = context.selection.cluster_name(&home)?;
     let backup = open_backup(context, &args.file, &args.key).await?;
-    let is_new = !home.layout().cluster(&name).record().exists();
+    let is_new = needs_new_cluster(&home, &name);
     let nodes = backup.manifest().nodes.len();
     if is_new && nodes > MAX_MACHINES {
         let text = format!("the backup has {nodes} nodes; a cluster has up to {MAX_MACHINES}");
