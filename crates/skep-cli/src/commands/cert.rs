@@ -16,7 +16,9 @@ use skep_terminal::cluster::certificates::{
     InstalledCertificate, installed_to_json, render_installed, render_verifications,
     verifications_to_json,
 };
-use skep_terminal::reports::certificates::{explain_verifications, say_behind, say_off};
+use skep_terminal::reports::certificates::{
+    explain_verifications, say_behind, say_off, warn_of_restarts,
+};
 
 use super::{print_json, print_lines, print_text};
 use crate::{
@@ -173,13 +175,7 @@ async fn verify_server(
         return Err(Failure::failed("no machine is running to check from")
             .with_fix("start one with `skep machine start`"));
     }
-    for (machine, verification) in &answers {
-        if verification.restart_due {
-            let text = "its engine has not loaded the latest root certificates: run `skep cert \
-                        install` again, or restart the engine";
-            context.events.warn(machine, text);
-        }
-    }
+    warn_of_restarts(context.session(), &answers);
     if listing.quiet {
         let trusting = answers.iter().filter(|(_, verification)| verification.passed());
         print_lines(trusting.map(|(machine, _)| machine))?;
@@ -198,18 +194,7 @@ async fn remove_certificates(
     drain: bool,
     dry: DryRun,
 ) -> Result<(), Failure> {
-    let home = context.home()?;
-    // A file selects the certificates in it; other texts are a fingerprint or a subject.
-    let mut selectors = Vec::new();
-    for text in certificates {
-        if Path::new(text).is_file() {
-            let roots =
-                read_certificates(context, &home, &[PathBuf::from(text)], Purpose::Naming).await?;
-            selectors.extend(roots.iter().map(|root| root.fingerprint().to_owned()));
-        } else {
-            selectors.push(text.clone());
-        }
-    }
+    let selectors = read_selectors(context, certificates).await?;
     let registry = parse_registry(target)?;
     let cluster = context.selection.cluster_with(&target.machine)?;
     let scope = machine_scope(context, &cluster, &target.machine);
@@ -241,4 +226,23 @@ async fn remove_certificates(
         });
     }
     Ok(())
+}
+
+/// A file selects the certificates in it; other texts are a fingerprint or a subject.
+async fn read_selectors(
+    context: &Context,
+    certificates: &[String],
+) -> Result<Vec<String>, Failure> {
+    let home = context.home()?;
+    let mut selectors = Vec::new();
+    for text in certificates {
+        if Path::new(text).is_file() {
+            let roots =
+                read_certificates(context, &home, &[PathBuf::from(text)], Purpose::Naming).await?;
+            selectors.extend(roots.iter().map(|root| root.fingerprint().to_owned()));
+        } else {
+            selectors.push(text.clone());
+        }
+    }
+    Ok(selectors)
 }

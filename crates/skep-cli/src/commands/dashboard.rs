@@ -35,36 +35,15 @@ pub(super) async fn run(context: &Context, args: &view::Dashboard) -> Result<(),
     }
     // Fail here, not in the browser, if the cluster does not exist.
     context.manager().await?;
-    let cluster = match &context.global.engine {
-        None => Some(context.cluster()?),
-        Some(_) => None,
-    };
-    let programs = cluster.as_ref().map(own_program).transpose()?;
-    let has_plan = cluster.as_ref().is_some_and(|cluster| context.selection.has_file_of(cluster));
-    let own = cluster.clone();
-    let reach = move |place: &NodePort, port| {
-        // Machines and forwarded ports may have changed since the dashboard started.
-        let open = |cluster: &Cluster| Cluster::open(cluster.home(), &cluster.record().name);
-        let cluster = cluster.as_ref().map(open).transpose().map_err(|error| line_of(&error))?;
-        node_address(cluster.as_ref(), place, port)
-    };
+    let cluster = context.own_cluster()?;
     let (sender, certificates) = watch::channel(Vec::new());
-    let options = Options {
-        title: args.title.clone().map_or_else(|| live::view_title(context), Ok)?,
-        allows_changes: args.allow_changes,
-        opens_metrics: args.open_metrics,
-        reach: Some(Arc::new(reach)),
-        probed: args.probe.clone(),
-        programs,
-        has_plan,
-        certificates: Some(certificates),
-    };
+    let options = to_options(context, args, cluster.clone(), certificates)?;
     let port = args.port.unwrap_or_default();
     let opened = match &args.entry {
         None => Dashboard::open(port, options).await,
         Some(file) => Dashboard::open_to_all(port, remote_access(file)?, options).await,
     };
-    let dashboard = opened.map_err(|error| cannot_listen(port, &error))?.with_cluster(own);
+    let dashboard = opened.map_err(|error| cannot_listen(port, &error))?.with_cluster(cluster);
     if let Some(address) = dashboard.address() {
         print_text(&format!("{address}\n"))?;
     }
@@ -86,6 +65,32 @@ pub(super) async fn run(context: &Context, args: &view::Dashboard) -> Result<(),
         Box::pin(context.cancel.run_until_cancelled(read_machines(context, &shown, &sender)));
     let (served, (), _) = tokio::join!(served, kept, looked);
     Ok(served?)
+}
+
+fn to_options(
+    context: &Context,
+    args: &view::Dashboard,
+    cluster: Option<Cluster>,
+    certificates: watch::Receiver<Vec<Lifetime>>,
+) -> Result<Options, Failure> {
+    let programs = cluster.as_ref().map(own_program).transpose()?;
+    let has_plan = cluster.as_ref().is_some_and(|cluster| context.selection.has_file_of(cluster));
+    let reach = move |place: &NodePort, port| {
+        // Machines and forwarded ports may have changed since the dashboard started.
+        let open = |cluster: &Cluster| Cluster::open(cluster.home(), &cluster.record().name);
+        let cluster = cluster.as_ref().map(open).transpose().map_err(|error| line_of(&error))?;
+        node_address(cluster.as_ref(), place, port)
+    };
+    Ok(Options {
+        title: args.title.clone().map_or_else(|| live::view_title(context), Ok)?,
+        allows_changes: args.allow_changes,
+        opens_metrics: args.open_metrics,
+        reach: Some(Arc::new(reach)),
+        probed: args.probe.clone(),
+        programs,
+        has_plan,
+        certificates: Some(certificates),
+    })
 }
 
 /// Takes the readings regularly.

@@ -1,20 +1,17 @@
 //! `skep doctor`: prints all checks that `up` makes before its first change.
 
-use std::collections::BTreeSet;
-
 use skep_cluster::doctor::diagnose_host;
-use skep_cluster::{Choice, ClusterError, ClusterRecord, choose, file::NAME};
+use skep_cluster::{Choice, file::NAME};
 use skep_environment::selection::{default_cluster, find_file};
-use skep_machine::{DriverKind, Request, subnet::overlay_pools};
 use skep_model::Advice;
-use skep_terminal::cluster::checks::{is_usable, render_checks, to_json};
+use skep_terminal::cluster::checks::{render_checks, to_json};
 
 use super::{machine_options, print_json_with, print_text};
 use crate::{
     advice,
     args::{DoctorArgs, Format},
     context::Context,
-    failure::{Exit, Failure},
+    failure::Failure,
     persona::Persona,
 };
 

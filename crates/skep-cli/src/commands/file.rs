@@ -8,7 +8,7 @@ use std::{
 };
 
 use skep_cluster::{
-    Cluster, ClusterError, ClusterRecord, ClusterSpec, Home,
+    Cluster, ClusterError, ClusterSpec, Home,
     change::{self, Change, Consent, FileOptions, Question},
     execute::{Report, check_spec},
     file::File,

@@ -4,7 +4,8 @@ use std::io::{self, IsTerminal as _};
 
 use secrecy::SecretString;
 use skep_cluster::{
-    Cluster, change,
+    Cluster,
+    change::{self, Change},
     connect::answers::Scope,
     images::{self},
 };
@@ -142,21 +143,8 @@ async fn remove_images(
     let scope = machine_scope(context, &cluster, machines);
     let removals: Vec<_> =
         images.iter().map(|image| change::remove_image(scope, image, force)).collect();
-    let missing =
-        |absent: &[&str]| Failure::failed(format!("no machine has {}", absent.join(", ")));
     if dry.dry_run {
-        let describe = |place: usize, error| {
-            describe_error(error, &format!("cannot remove {}", images[place]))
-        };
-        let plans = dry_run::plan_each(context, &removals, describe).await?;
-        let absent = images.iter().zip(&plans).filter(|(_, plan)| plan.steps.is_empty());
-        let absent = Vec::from_iter(absent.map(|(image, _)| image.as_str()));
-        match absent.len() {
-            0 => {}
-            count if count == images.len() => return Err(missing(&absent)),
-            _ => dry_run::warn_of_failure(context, &missing(&absent)),
-        }
-        return dry_run::show_all(context, plans);
+        return preview_removals(context, images, &removals).await;
     }
     let (mut removed, mut absent) = (0, Vec::new());
     for (image, removal) in images.iter().zip(removals) {
@@ -174,6 +162,28 @@ async fn remove_images(
         return Ok(());
     }
     Err(Failure::partly(missing(&absent), removed))
+}
+
+async fn preview_removals<T>(
+    context: &Context,
+    images: &[String],
+    removals: &[Change<'_, T>],
+) -> Result<(), Failure> {
+    let describe =
+        |place: usize, error| describe_error(error, &format!("cannot remove {}", images[place]));
+    let plans = dry_run::plan_each(context, removals, describe).await?;
+    let absent = images.iter().zip(&plans).filter(|(_, plan)| plan.steps.is_empty());
+    let absent = Vec::from_iter(absent.map(|(image, _)| image.as_str()));
+    match absent.len() {
+        0 => {}
+        count if count == images.len() => return Err(missing(&absent)),
+        _ => dry_run::warn_of_failure(context, &missing(&absent)),
+    }
+    dry_run::show_all(context, plans)
+}
+
+fn missing(absent: &[&str]) -> Failure {
+    Failure::failed(format!("no machine has {}", absent.join(", ")))
 }
 
 async fn prune_images(

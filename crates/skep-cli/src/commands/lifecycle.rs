@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _};
 
 use skep_cluster::{
-    Cluster, ClusterError, ClusterRecord, ClusterSpec, Home,
+    Cluster, ClusterError, ClusterSpec, Home,
     change::{self, Consent},
     create_from_snapshot,
     execute::up as bring_up,

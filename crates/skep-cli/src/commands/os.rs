@@ -1,28 +1,22 @@
 //! `skep os …`: guest systems of the machines.
 
-use std::collections::BTreeSet;
-
 use skep_cluster::{
     Home,
     guest_system_removal::{list_engine_only, order_removal, remove_built},
-    snapshots::guest_systems::{User, users},
+    snapshots::guest_systems::users,
 };
 use skep_environment::downloads::{read_netrc, read_network};
-use skep_machine::{MachineError, container::GuestImage};
 use skep_model::EngineVersion;
 use skep_os::{
-    Entry, Import, OsError,
+    Import,
     archive::Kind,
     cache,
     import::{self, ImportError},
 };
-use skep_terminal::cluster::guest_systems::{
-    GuestSystemRow, render_engines, render_table, summarize_users,
-};
+use skep_terminal::cluster::guest_systems::{GuestSystemRow, render_engines, render_table};
 
 use super::{print_json, print_lines, print_text};
 use crate::{
-    advice::name_option,
     args::{Format, Listing, Os},
     context::Context,
     failure::{Exit, Failure},

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use skep_cluster::{
-    Cluster, ClusterError, certificates::lifetimes::lifetimes, change,
-    machines::standby::StandbyMode, resumed::await_services, state::status::states,
+    Cluster, certificates::lifetimes::lifetimes, change, machines::standby::StandbyMode,
+    resumed::await_services, state::status::states,
 };
 use skep_context::scaled;
 use skep_model::{Advice, MachineState, Reason};
-use skep_service::{Services, api::Service, health::Trouble};
 use skep_swarm::Swarm;
 use skep_terminal::reports::{lifecycle::describe_standby, plural_suffix};
 

@@ -73,19 +73,7 @@ async fn connect_member(
 }
 
 async fn join_swarm(context: &Context, args: &JoinArgs) -> Result<(), Failure> {
-    for (flag, address) in [
-        ("--advertise-addr", &args.advertise_addr),
-        ("--data-path-addr", &args.data_path_addr),
-        ("--listen-addr", &args.listen_addr),
-    ] {
-        let ip = address.as_ref().and_then(skep_swarm::NodeAddress::ip);
-        if args.machines.len() > 1 && ip.is_some_and(|ip| !ip.is_unspecified()) {
-            return Err(Failure::usage(format!(
-                "{flag}: several machines cannot share an address: name one machine, or an \
-                 interface that all of them have"
-            )));
-        }
-    }
+    check_addresses(args)?;
     let cluster = cluster_of(context, &args.machines)?;
     let role = if args.manager { Role::Manager } else { Role::Worker };
     let mut request = JoinRequest::new(role);
@@ -119,6 +107,23 @@ async fn join_swarm(context: &Context, args: &JoinArgs) -> Result<(), Failure> {
         .with_fix(format!("promote them with `skep node promote {workers}`")))
 }
 
+fn check_addresses(args: &JoinArgs) -> Result<(), Failure> {
+    for (flag, address) in [
+        ("--advertise-addr", &args.advertise_addr),
+        ("--data-path-addr", &args.data_path_addr),
+        ("--listen-addr", &args.listen_addr),
+    ] {
+        let ip = address.as_ref().and_then(skep_swarm::NodeAddress::ip);
+        if args.machines.len() > 1 && ip.is_some_and(|ip| !ip.is_unspecified()) {
+            return Err(Failure::usage(format!(
+                "{flag}: several machines cannot share an address: name one machine, or an \
+                 interface that all of them have"
+            )));
+        }
+    }
+    Ok(())
+}
+
 async fn join_token(
     context: &Context,
     role: Role,
@@ -137,15 +142,7 @@ async fn join_token(
         }
         None => swarm.tokens(&context.cancel).await?,
     };
-    let warn = |text: &str| context.events.warn("", text.to_owned());
-    match swarm.is_rotating_ca(&context.cancel).await {
-        Ok(false) => {}
-        Ok(true) => warn("the swarm's CA is being rotated: this token only works until that ends"),
-        Err(error) if context.cancel.is_cancelled() => return Err(error.into()),
-        Err(error) => {
-            warn(&format!("it is unknown whether a CA rotation replaces this token: {error}"));
-        }
-    }
+    warn_of_rotation(context, &swarm).await?;
     // The only command that prints the token, on request.
     let token = tokens.of(role).expose_secret();
     if quiet {
@@ -166,6 +163,19 @@ async fn join_token(
          docker swarm join --token {token} {}\n\n",
         manager_address(&local),
     ))
+}
+
+async fn warn_of_rotation(context: &Context, swarm: &Member) -> Result<(), Failure> {
+    let warn = |text: &str| context.events.warn("", text.to_owned());
+    match swarm.is_rotating_ca(&context.cancel).await {
+        Ok(false) => {}
+        Ok(true) => warn("the swarm's CA is being rotated: this token only works until that ends"),
+        Err(error) if context.cancel.is_cancelled() => return Err(error.into()),
+        Err(error) => {
+            warn(&format!("it is unknown whether a CA rotation replaces this token: {error}"));
+        }
+    }
+    Ok(())
 }
 
 /// A manager's address for other nodes: the advertised one, else the machine's with the default

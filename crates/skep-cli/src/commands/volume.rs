@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, IsTerminal as _},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use skep_cluster::{
@@ -24,47 +24,25 @@ use crate::{
 };
 
 pub(super) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
-    let (access, operation) = (&context.reach_nodes().await?, context.operation());
+    let access = &context.reach_nodes().await?;
     for node in access.list_unreached() {
         context.events.warn(node.called(), "its engine is not reached, so its volumes are unknown");
     }
     let with_sizes =
         matches!(&verb, Verb::Ls(how) if !how.quiet) || matches!(verb, Verb::Inspect { .. });
     let all = &list_volumes(access, with_sizes, &context.cancel).await?;
-    let select = |names: &[String]| {
-        names
-            .iter()
-            .map(|name| select_copies(all, name))
-            .collect::<Result<Vec<_>, _>>()
-            .map(|all| all.concat())
-    };
-    let place = |node: &str, name: &str| VolumePlace { node: node.into(), name: name.into() };
     match verb {
         Verb::Ls(how) => {
             print_list(&volume_ls::LIST, &how, all, volume_ls::row_fields, volume_ls::row_json)
         }
         Verb::Inspect { volumes } => print_text(&docker_json(
-            &select(&volumes)?.into_iter().map(volume_ls::describe_volume).collect::<Vec<_>>(),
+            &select_all(all, &volumes)?
+                .into_iter()
+                .map(volume_ls::describe_volume)
+                .collect::<Vec<_>>(),
         )),
         Verb::Copy { from, to, dry } => {
-            let from = select_copy(all, &from)?;
-            let to = match to.split_once(':') {
-                Some((node, name)) => place(node, if name.is_empty() { &from.name } else { name }),
-                None if access
-                    .nodes()
-                    .iter()
-                    .any(|node| node.called().eq_ignore_ascii_case(&to)) =>
-                {
-                    place(&to, &from.name)
-                }
-                None => place(&from.node, &to),
-            };
-            if to == from.into() {
-                return Err(Failure::usage(format!("{to} is both source and target")));
-            }
-            dry_run::execute(context, dry, change::copy_volume(access, from, &to, operation))
-                .await
-                .map(drop)
+            copy_volume(context, access, select_copy(all, &from)?, &to, dry).await
         }
         Verb::Move { volume, node, dry } => {
             move_volume(context, access, &place(&node, &volume), dry).await
@@ -74,44 +52,97 @@ pub(super) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
                 .await
         }
         Verb::Import { volume, file, dry } => {
-            let to = match volume.split_once(':') {
-                Some((node, name)) => place(node, name),
-                None => select_copy(all, &volume)
-                    .map_err(|error| {
-                        Failure::from(error).with_fix(format!("name its node: NODE:{volume}"))
-                    })?
-                    .into(),
-            };
-            let file = match file == Path::new(STDIN) {
-                true if io::stdin().is_terminal() => {
-                    return Err(Failure::usage("no archive")
-                        .with_fix("name a file, or redirect standard input"));
-                }
-                true => "/dev/stdin".into(),
-                false => file,
-            };
-            dry_run::execute(context, dry, change::import_volume(access, &file, &to, operation))
-                .await
-                .map(drop)
+            import_volume(context, access, &choose_target(all, &volume)?, file, dry).await
         }
         Verb::Rm { volumes, force, dry } => {
-            remove_volumes(context, access, &select(&volumes)?, force, dry).await
+            remove_volumes(context, access, &select_all(all, &volumes)?, force, dry).await
         }
         Verb::Prune { all: named, force, dry } => {
-            let unused: Vec<_> =
-                all.iter().filter(|one| one.is_unused() && (named || one.is_anonymous())).collect();
-            if !force && !dry.dry_run && !unused.is_empty() {
-                let names: String =
-                    unused.iter().map(|one| format!("  {}\n", VolumePlace::from(*one))).collect();
-                let answer =
-                    ask_yes_no(context, &format!("{names}Delete these volumes? [y/N] ")).await?;
-                if !answer.ok_or_else(|| no_answer_error("removed", "--force"))? {
-                    return Ok(());
-                }
-            }
-            remove_volumes(context, access, &unused, false, dry).await
+            prune_volumes(context, access, all, named, force, dry).await
         }
     }
+}
+
+fn select_all<'v>(all: &'v [Volume], names: &[String]) -> Result<Vec<&'v Volume>, Failure> {
+    let each = names.iter().map(|name| select_copies(all, name));
+    Ok(each.collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+fn place(node: &str, name: &str) -> VolumePlace {
+    VolumePlace { node: node.into(), name: name.into() }
+}
+
+async fn copy_volume(
+    context: &Context,
+    access: &SwarmAccess,
+    from: &Volume,
+    to: &str,
+    dry: DryRun,
+) -> Result<(), Failure> {
+    let to = match to.split_once(':') {
+        Some((node, name)) => place(node, if name.is_empty() { &from.name } else { name }),
+        None if access.nodes().iter().any(|node| node.called().eq_ignore_ascii_case(to)) => {
+            place(to, &from.name)
+        }
+        None => place(&from.node, to),
+    };
+    if to == from.into() {
+        return Err(Failure::usage(format!("{to} is both source and target")));
+    }
+    dry_run::execute(context, dry, change::copy_volume(access, from, &to, context.operation()))
+        .await
+        .map(drop)
+}
+
+/// The volume that an archive is imported into.
+fn choose_target(all: &[Volume], volume: &str) -> Result<VolumePlace, Failure> {
+    if let Some((node, name)) = volume.split_once(':') {
+        return Ok(place(node, name));
+    }
+    let fix = format!("name its node: NODE:{volume}");
+    Ok(select_copy(all, volume).map_err(|error| Failure::from(error).with_fix(fix))?.into())
+}
+
+async fn import_volume(
+    context: &Context,
+    access: &SwarmAccess,
+    to: &VolumePlace,
+    file: PathBuf,
+    dry: DryRun,
+) -> Result<(), Failure> {
+    let file = match file == Path::new(STDIN) {
+        true if io::stdin().is_terminal() => {
+            return Err(
+                Failure::usage("no archive").with_fix("name a file, or redirect standard input")
+            );
+        }
+        true => "/dev/stdin".into(),
+        false => file,
+    };
+    dry_run::execute(context, dry, change::import_volume(access, &file, to, context.operation()))
+        .await
+        .map(drop)
+}
+
+async fn prune_volumes(
+    context: &Context,
+    access: &SwarmAccess,
+    all: &[Volume],
+    named: bool,
+    force: bool,
+    dry: DryRun,
+) -> Result<(), Failure> {
+    let unused: Vec<_> =
+        all.iter().filter(|one| one.is_unused() && (named || one.is_anonymous())).collect();
+    if !force && !dry.dry_run && !unused.is_empty() {
+        let names: String =
+            unused.iter().map(|one| format!("  {}\n", VolumePlace::from(*one))).collect();
+        let answer = ask_yes_no(context, &format!("{names}Delete these volumes? [y/N] ")).await?;
+        if !answer.ok_or_else(|| no_answer_error("removed", "--force"))? {
+            return Ok(());
+        }
+    }
+    remove_volumes(context, access, &unused, false, dry).await
 }
 
 async fn move_volume(

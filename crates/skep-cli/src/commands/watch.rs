@@ -4,7 +4,6 @@
 //! their services runs beside the logs and the next change.
 
 use std::{
-    collections::BTreeMap,
     convert::Infallible,
     future::pending,
     io::{self, IsTerminal as _, Write as _},
@@ -12,18 +11,16 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use serde_json::Value;
 use skep_cluster::{
     Cluster, ClusterError, ClusterSpec,
     change::{Consent, Question},
-    connect::nodes::SwarmAccess,
-    file::{ClusterFile, NAME, find_other_origin},
+    file::{ClusterFile, NAME},
     rollout::RolloutEvent,
     watch::{AppliedStacks, Outline, Watcher, open_if_deployable},
 };
 use skep_environment::selection::{default_cluster, find_file};
 use skep_model::{ClusterName, Events};
-use skep_service::{Services, routes::Route};
+use skep_service::Services;
 use skep_terminal::reports::{
     brief::{SeenWarnings, one_line_for_each_step},
     rollouts::{Rollouts, describe_updates},

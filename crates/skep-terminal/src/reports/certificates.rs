@@ -59,3 +59,14 @@ pub fn explain_verifications(
         "install the root certificate of the server's chain with `skep cert install FILE`",
     ))
 }
+
+/// Warns of engines that trust less than their machines.
+pub fn warn_of_restarts(session: Session<'_>, answers: &[(MachineName, Verification)]) {
+    for (machine, verification) in answers {
+        if verification.restart_due {
+            let text = "its engine has not loaded the latest root certificates: run `skep cert \
+                        install` again, or restart the engine";
+            session.events.warn(machine, text);
+        }
+    }
+}

@@ -6,10 +6,11 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use skep_environment::command_time;
 use skep_service::{
-    Services,
+    ServiceError, Services,
     api::{Id, Service},
     cause::Cause,
     converge::{Reason, Shortfall},
+    drain::DrainOutcome,
     health::Trouble,
     rollback::Rollback,
     stack::Change,
@@ -238,4 +239,35 @@ async fn left_alone(session: Session<'_>, services: &Services, service: &Id) -> 
         "`skep service ps{option} {name}` shows the tasks, `skep service watch{option} {name}` \
          keeps waiting"
     ))
+}
+
+/// Fails unless the tasks of drained nodes run elsewhere.
+pub fn explain_drain(
+    session: Session<'_>,
+    nodes: &[String],
+    watched: Result<DrainOutcome, ServiceError>,
+) -> Result<(), Failure> {
+    let names = nodes.join(" ");
+    let option = session.selecting_options();
+    match watched {
+        Ok(DrainOutcome::Drained) => Ok(()),
+        Ok(DrainOutcome::NotDrained(stuck)) => {
+            let text = format!("{names}: drained, but some tasks were not placed on other nodes");
+            let mut failure = Failure::new(Exit::NotConverged, text);
+            failure.causes = stuck.iter().map(|one| one.to_string().into()).collect();
+            Err(failure.with_fix(format!(
+                "run the command again to keep waiting, or use `skep node activate{option} \
+                 {names}` to undo"
+            )))
+        }
+        Err(error) if error.is_cancelled() => Err(Failure::new(
+            Exit::Interrupted,
+            format!("interrupted; {names} stays drained, and tasks keep moving"),
+        )
+        .with_fix(format!(
+            "keep waiting with `skep node drain{option} --wait {names}`, or undo with `skep node \
+             activate{option} {names}`"
+        ))),
+        Err(error) => Err(error.into()),
+    }
 }

@@ -5,36 +5,33 @@ use skep_cluster::{
     connect::nodes::SwarmAccess,
     plan::{ActionPlan, Operation},
 };
-use skep_service::{Services, api::Id, drain::DrainOutcome};
+use skep_service::{
+    Services,
+    api::{Id, Service},
+};
+use skep_terminal::reports::services::explain_drain;
 
 use super::change::select_nodes;
 use crate::{
     args::{DrainArgs, service::Wait},
     commands::{dry_run, service::watch::all_converged},
     context::Context,
-    failure::{Exit, Failure},
+    failure::Failure,
 };
 
 pub(super) async fn drain_nodes(context: &Context, args: &DrainArgs) -> Result<(), Failure> {
     let selected = select_nodes(context, &args.nodes).await?;
-
     let services = Services::new(selected.swarm().engine());
     let targets: Vec<_> =
         selected.nodes().iter().map(|(_, one)| Id::new(one.id.as_str())).collect();
     let (mut plan, before) = services.before_drain(&targets, &context.cancel).await?;
-
-    let access =
-        SwarmAccess::connect(services.engine(), context.own_cluster()?.as_ref(), &context.cancel)
-            .await?;
+    let cluster = context.own_cluster()?;
+    let access = SwarmAccess::connect(services.engine(), cluster.as_ref(), &context.cancel).await?;
     let operation = context.operation().within(args.timeout);
     let drain = selected.drain(args.move_volumes.then_some(&access), args.nodes.force, operation);
     let is_previewed = args.move_volumes || args.nodes.dry.dry_run;
     let preview = if is_previewed { drain.plan().await? } else { ActionPlan::default() };
-    let groups = preview.operations.iter().filter_map(|operation| match operation {
-        Operation::MoveVolumes(one) => Some(&one.group),
-        _ => None,
-    });
-    let moved: Vec<_> = groups.flat_map(|group| &group.services).collect();
+    let moved = list_moved(&preview);
     plan.unplaceable.retain(|one| moved.iter().all(|service| service.spec.name != one.service));
     context.session().warn_of_interruptions(&plan);
     if args.nodes.dry.dry_run {
@@ -50,38 +47,19 @@ pub(super) async fn drain_nodes(context: &Context, args: &DrainArgs) -> Result<(
         return Ok(());
     }
     let watched = services.until_drained(&before, operation).await;
-    let names = args.nodes.nodes.join(" ");
-    let option = context.session().selecting_options();
-    match watched {
-        Ok(DrainOutcome::Drained) => {
-            let ids: Vec<_> = moved.iter().map(|service| service.id.clone()).collect();
-            all_converged(
-                context,
-                &services,
-                &ids,
-                &Wait { detach: false, quiet: false, timeout: args.timeout },
-            )
-            .await
-        }
-        Ok(DrainOutcome::NotDrained(stuck)) => {
-            let text = format!("{names}: drained, but some tasks were not placed on other nodes");
-            let mut failure = Failure::new(Exit::NotConverged, text);
-            failure.causes = stuck.iter().map(|one| one.to_string().into()).collect();
-            Err(failure.with_fix(format!(
-                "run the command again to keep waiting, or use `skep node activate{option} \
-                 {names}` to undo"
-            )))
-        }
-        Err(error) if error.is_cancelled() => Err(Failure::new(
-            Exit::Interrupted,
-            format!("interrupted; {names} stays drained, and tasks keep moving"),
-        )
-        .with_fix(format!(
-            "keep waiting with `skep node drain{option} --wait {names}`, or undo with `skep node \
-             activate{option} {names}`"
-        ))),
-        Err(error) => Err(error.into()),
-    }
+    explain_drain(context.session(), &args.nodes.nodes, watched)?;
+    let ids: Vec<_> = moved.iter().map(|service| service.id.clone()).collect();
+    let wait = Wait { detach: false, quiet: false, timeout: args.timeout };
+    all_converged(context, &services, &ids, &wait).await
+}
+
+/// The services whose volumes a drain moves.
+fn list_moved(preview: &ActionPlan) -> Vec<&Service> {
+    let groups = preview.operations.iter().filter_map(|operation| match operation {
+        Operation::MoveVolumes(one) => Some(&one.group),
+        _ => None,
+    });
+    groups.flat_map(|group| &group.services).collect()
 }
 
 fn drained_line(name: &str, changed: bool) -> String {

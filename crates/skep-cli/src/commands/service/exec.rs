@@ -60,6 +60,23 @@ pub(in crate::commands) async fn way_into(
     let access = machine_access(context.session(), &found).await?;
     let terminal = args.tty
         || !args.interactive && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+    let mut words = begin_exec(context, &found, &variables).await?;
+    words.extend((args.interactive || !args.tty).then(|| "-i".into()));
+    words.extend(terminal.then(|| "-t".into()));
+    words.extend(args.user.iter().map(|user| format!("--user={user}")));
+    words.extend(args.workdir.iter().map(|path| format!("--workdir={path}")));
+    words.push(running.container);
+    words.extend(args.command.iter().cloned().chain(args.command.is_empty().then(|| SHELL.into())));
+    let words: Vec<OsString> = words.iter().map(|word| quote(word).into()).collect();
+    Ok(access.interactive(terminal && std::io::stdin().is_terminal(), &words)?)
+}
+
+/// The first words of the command, which pass it the variables.
+async fn begin_exec(
+    context: &Context,
+    found: &ClusterMachine,
+    variables: &[String],
+) -> Result<Vec<String>, Failure> {
     let mut words: Vec<String> = vec!["docker".into(), "exec".into()];
     if !variables.is_empty() {
         let save =
@@ -73,12 +90,5 @@ pub(in crate::commands) async fn way_into(
         words.splice(..0, ["sh".into(), "-c".into(), PASS_VARIABLES.into(), saved.text()]);
         words.push("--env-file=/dev/fd/3".into());
     }
-    words.extend((args.interactive || !args.tty).then(|| "-i".into()));
-    words.extend(terminal.then(|| "-t".into()));
-    words.extend(args.user.iter().map(|user| format!("--user={user}")));
-    words.extend(args.workdir.iter().map(|path| format!("--workdir={path}")));
-    words.push(running.container);
-    words.extend(args.command.iter().cloned().chain(args.command.is_empty().then(|| SHELL.into())));
-    let words: Vec<OsString> = words.iter().map(|word| quote(word).into()).collect();
-    Ok(access.interactive(terminal && std::io::stdin().is_terminal(), &words)?)
+    Ok(words)
 }

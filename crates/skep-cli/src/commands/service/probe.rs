@@ -25,17 +25,37 @@ pub(super) async fn probe_service(context: &Context, args: &ProbeArgs) -> Result
     let mut ask = build_request(args)?;
     let services = Services::new(&context.manager().await?);
     // Open the record now, because it must contain the ports that were just forwarded.
-    let cluster = match &context.global.engine {
-        None => Some(context.cluster()?),
-        Some(_) => None,
-    };
+    let cluster = context.own_cluster()?;
     let cluster = cluster.as_ref();
+    let (probe, route) = open_probe(context, &services, args).await?;
+    if let Some(route) = &route {
+        let host = args.host.as_ref().unwrap_or(&route.hosts[0]);
+        ask = Box::pin(prepare_https(context, &probe, cluster, ask, host)).await?;
+    }
+    let report = send_requests(context, args, &probe, cluster, &ask).await?;
+    match args.format {
+        Format::Table => print_text(&report.to_text())?,
+        Format::Json => print_json_with(report.to_json())?,
+    }
+    let Some(message) = report.describe_failure() else { return Ok(()) };
+    let mut failure = Failure::new(Exit::NotConverged, message);
+    failure.causes = report.problems.into_iter().map(Into::into).collect();
+    failure.causes.dedup();
+    Err(failure)
+}
+
+/// Returns the probe of a service, and its route if the requests go through the proxy.
+async fn open_probe<'s>(
+    context: &Context,
+    services: &'s Services,
+    args: &ProbeArgs,
+) -> Result<(Probe<'s>, Option<Route>), Failure> {
     let cancel = &context.cancel;
     let service = services.service(&args.service, cancel).await?;
     let route = Route::of_service(&service).filter(|_| args.port.is_none());
     let probe = match &route {
-        Some(_) => Probe::through_proxy(&services, service, cancel).await,
-        None => Probe::of(&services, &args.service, args.port, cancel).await,
+        Some(_) => Probe::through_proxy(services, service, cancel).await,
+        None => Probe::of(services, &args.service, args.port, cancel).await,
     };
     let probe = probe.map_err(|error| match error {
         ProbeError::Service(error) => error.into(),
@@ -47,14 +67,20 @@ pub(super) async fn probe_service(context: &Context, args: &ProbeArgs) -> Result
         return Err(Failure::new(Exit::NotConverged, reason)
             .with_fix(format!("`skep service ps {}` shows the reason", args.service)));
     }
+    Ok((probe, route))
+}
+
+async fn send_requests(
+    context: &Context,
+    args: &ProbeArgs,
+    probe: &Probe<'_>,
+    cluster: Option<&Cluster>,
+    ask: &ProbeRequest,
+) -> Result<ProbeReport, Failure> {
     let reach = |place: &NodePort, port| node_address(cluster, place, port);
-    if let Some(route) = &route {
-        let host = args.host.as_ref().unwrap_or(&route.hosts[0]);
-        ask = Box::pin(prepare_https(context, &probe, cluster, ask, host)).await?;
-    }
     let operation = context.operation();
     let (lines, watched) = if args.watch {
-        let watch = probe.watch(&ask, args.rate.into(), args.duration, reach, operation);
+        let watch = probe.watch(ask, args.rate.into(), args.duration, reach, operation);
         let (lines, watched) = Box::pin(watch).await;
         if let Some(Err(error)) = &watched.ended
             && !error.is_cancelled()
@@ -64,27 +90,18 @@ pub(super) async fn probe_service(context: &Context, args: &ProbeArgs) -> Result
         (lines, Some(watched))
     } else {
         let concurrency = usize::try_from(args.concurrency).unwrap_or(usize::MAX);
-        let lines = probe.count(&ask, args.requests, concurrency, reach, operation).await;
+        let lines = probe.count(ask, args.requests, concurrency, reach, operation).await;
         (lines.ok_or_else(|| Failure::new(Exit::Interrupted, "interrupted"))?, None)
     };
     let problems = probe.problems(&lines, async |node| has_ipvs(cluster?, node).await).await;
     let problems = problems.iter().map(|one| format_reason(one, Persona::Skep)).collect();
-    let report = ProbeReport {
+    Ok(ProbeReport {
         service: probe.service().to_owned(),
         header: args.header.clone(),
         lines,
         watched,
         problems,
-    };
-    match args.format {
-        Format::Table => print_text(&report.to_text())?,
-        Format::Json => print_json_with(report.to_json())?,
-    }
-    let Some(message) = report.describe_failure() else { return Ok(()) };
-    let mut failure = Failure::new(Exit::NotConverged, message);
-    failure.causes = report.problems.into_iter().map(Into::into).collect();
-    failure.causes.dedup();
-    Err(failure)
+    })
 }
 
 /// Returns the request for `host` over HTTPS, if the proxy runs and has a valid certificate for it.

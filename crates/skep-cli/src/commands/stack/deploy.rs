@@ -61,12 +61,7 @@ pub(super) async fn deploy_stack(context: &Context, args: &DeployArgs) -> Result
     };
     match ended {
         Err(error) if error.is_cancelled() && !screen.rollouts.list().is_empty() => {
-            let option = context.session().selecting_options();
-            let stack = &args.stack;
-            let text = format!("interrupted; the swarm continues to update stack {stack}");
-            return Err(Failure::new(Exit::Interrupted, text).with_fix(format!(
-                "`skep stack ps{option} {stack}` shows the tasks; run the command again to complete it"
-            )));
+            return Err(interrupted(context, &args.stack));
         }
         Err(error) => {
             let services = async { Ok(access.services()) };
@@ -79,6 +74,14 @@ pub(super) async fn deploy_stack(context: &Context, args: &DeployArgs) -> Result
         say_urls(context, &cluster, &[&args.stack]).await;
     }
     Ok(())
+}
+
+fn interrupted(context: &Context, stack: &str) -> Failure {
+    let option = context.session().selecting_options();
+    let text = format!("interrupted; the swarm continues to update stack {stack}");
+    Failure::new(Exit::Interrupted, text).with_fix(format!(
+        "`skep stack ps{option} {stack}` shows the tasks; run the command again to complete it"
+    ))
 }
 
 async fn read_deployment(context: &Context, args: &DeployArgs) -> Result<Deployment, Failure> {

@@ -1,6 +1,10 @@
 //! `skep swarm init`
 
-use skep_cluster::{ClusterError, change, recovery::read_node_addresses};
+use skep_cluster::{
+    Cluster, ClusterError, MachineRecord,
+    change::{self, Initialized},
+    recovery::read_node_addresses,
+};
 use skep_machine::subnet::overlay_pools;
 use skep_model::Role;
 use skep_swarm::InitOptions;
@@ -28,10 +32,32 @@ pub(super) async fn init_swarm(context: &Context, args: &InitArgs) -> Result<(),
             .find(|machine| machine.role == Some(Role::Manager))
             .ok_or_else(|| Failure::usage("the cluster has no manager: name a machine"))?,
     };
+    let mut options = to_options(context, args, &cluster, machine).await?;
+    options.settings = settings;
+    let init =
+        change::init_swarm(&cluster, &machine.name, &options, args.force, context.operation());
+    let refuse = |error| match error {
+        ClusterError::NotManager { .. } => cannot_be_asked(error, Exit::Preflight),
+        error => error.into(),
+    };
+    if args.dry.dry_run {
+        return context.session().show_plan(&init.plan().await.map_err(refuse)?);
+    }
+    let initialized = init.execute().await.map_err(refuse)?;
+    print_result(context, args, initialized)
+}
+
+/// All options except the settings.
+async fn to_options(
+    context: &Context,
+    args: &InitArgs,
+    cluster: &Cluster,
+    machine: &MachineRecord,
+) -> Result<InitOptions, Failure> {
     let mut options = InitOptions::new(cluster.address(machine)?);
     options.availability = args.availability.clone();
     if args.force_new_cluster && args.advertise_addr.is_none() {
-        options.addresses = read_node_addresses(&cluster, machine, &context.cancel).await?;
+        options.addresses = read_node_addresses(cluster, machine, &context.cancel).await?;
     }
     options.addresses = options.addresses.with(
         args.advertise_addr.as_ref(),
@@ -43,18 +69,15 @@ pub(super) async fn init_swarm(context: &Context, args: &InitArgs) -> Result<(),
     let (pools, _) = overlay_pools(host, &args.default_addr_pool);
     options.pools = pools;
     options.subnet_size = args.default_addr_pool_mask_length;
-    options.settings = settings;
     options.force_new_cluster = args.force_new_cluster;
-    let init =
-        change::init_swarm(&cluster, &machine.name, &options, args.force, context.operation());
-    let refuse = |error| match error {
-        ClusterError::NotManager { .. } => cannot_be_asked(error, Exit::Preflight),
-        error => error.into(),
-    };
-    if args.dry.dry_run {
-        return context.session().show_plan(&init.plan().await.map_err(refuse)?);
-    }
-    let initialized = init.execute().await.map_err(refuse)?;
+    Ok(options)
+}
+
+fn print_result(
+    context: &Context,
+    args: &InitArgs,
+    initialized: Initialized,
+) -> Result<(), Failure> {
     let how = if initialized.existed { "is a manager already" } else { "is now a manager" };
     if args.force_new_cluster {
         context.say(

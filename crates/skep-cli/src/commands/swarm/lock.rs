@@ -105,24 +105,10 @@ async fn locked_nodes(
             state => Err(not_locked("", state)),
         };
     };
-    let mut targets = Vec::new();
     if !names.is_empty() {
-        for name in names {
-            let swarm = connect_member(context, cluster, cluster.machine(name)?).await?;
-            match swarm.local(&context.cancel).await?.state {
-                LocalNodeState::Locked => targets.push((Some(name.clone()), swarm)),
-                // Unlocked nodes do not prevent unlocking others.
-                LocalNodeState::Active if names.len() > 1 => {
-                    context.events.warn(name, "swarm is not locked");
-                }
-                state => return Err(not_locked(&format!("{name}: "), state)),
-            }
-        }
-        if targets.is_empty() {
-            return Err(not_locked("", LocalNodeState::Active));
-        }
-        return Ok(targets);
+        return named_nodes(context, cluster, names).await;
     }
+    let mut targets = Vec::new();
     let found = survey(cluster, &context.cancel).await?;
     for name in found.locked() {
         if let Some(engine) = found.engine(&name) {
@@ -136,6 +122,30 @@ async fn locked_nodes(
             "`skep status{}` shows the state of each machine",
             name_option(name)
         )));
+    }
+    Ok(targets)
+}
+
+/// The locked ones of the named nodes.
+async fn named_nodes(
+    context: &Context,
+    cluster: &Cluster,
+    names: &[String],
+) -> Result<Vec<Target>, Failure> {
+    let mut targets = Vec::new();
+    for name in names {
+        let swarm = connect_member(context, cluster, cluster.machine(name)?).await?;
+        match swarm.local(&context.cancel).await?.state {
+            LocalNodeState::Locked => targets.push((Some(name.clone()), swarm)),
+            // Unlocked nodes do not prevent unlocking others.
+            LocalNodeState::Active if names.len() > 1 => {
+                context.events.warn(name, "swarm is not locked");
+            }
+            state => return Err(not_locked(&format!("{name}: "), state)),
+        }
+    }
+    if targets.is_empty() {
+        return Err(not_locked("", LocalNodeState::Active));
     }
     Ok(targets)
 }
