@@ -13,6 +13,7 @@ mod hosts;
 mod packages;
 mod reading;
 mod sources;
+mod thin;
 pub(crate) mod tree;
 mod unknown;
 mod words;
@@ -65,6 +66,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     findings.extend(docs::check(&tree));
     findings.extend(features::check(work).await?);
     findings.extend(sources::check(&tree));
+    findings.extend(thin::check(&tree));
     findings.extend(reading::check(&tree));
     findings.extend(unknown::check(&tree));
     findings.extend(documents::check(&tree));
