@@ -214,9 +214,9 @@ pub fn describe_stranded(data: &Data) -> String {
     let text =
         format!("{data} stays on {node}, and the tasks of {} {effect}", data.format_services());
     match data.kind {
-        DataKind::Named => format!(
-            "{text}; a drain with the option `move-volumes` moves those of services with one task"
-        ),
+        DataKind::Named => {
+            format!("{text}; a drain with --move-volumes moves those of services with one task")
+        }
         _ => text,
     }
 }
