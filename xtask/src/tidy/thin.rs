@@ -6,10 +6,11 @@ use super::{Finding, tree::Tree};
 const COMMAND_LINE: &str = "crates/skep-cli/src/";
 
 /// The names through which code reaches locks, records, marks and journals.
-const SIGNS: [&str; 10] = [
+const SIGNS: [&str; 11] = [
     "locks::",
     "lock_hosts",
-    "Lock::",
+    " Lock::",
+    "::Lock",
     ".lock_",
     "ClusterRecord",
     ".layout().cluster(",
@@ -44,7 +45,7 @@ mod tests {
         let text = "fn a() { locks::cluster(home); }\n\
                     fn b() { ClusterRecord::load(home, name); }\n\
                     fn c() { files.journal(); }\n\
-                    fn d() { stdout().lock(); cluster.record().name; }\n";
+                    fn d() { stdout().lock(); OnceLock::new(); cluster.record().name; }\n";
         let files = [("crates/skep-cli/src/a.rs", text), ("crates/skep-cluster/src/a.rs", text)];
         let found = check(&tree(&files)).into_iter().map(|one| (one.path, one.line));
         let expected = [1, 2, 3].map(|line| ("crates/skep-cli/src/a.rs".to_owned(), line));
