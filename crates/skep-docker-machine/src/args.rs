@@ -1,7 +1,7 @@
 //! `skep machine …` and `docker-machine …`: docker-machine's verbs and flags.
 
 mod given;
-mod shared;
+mod options;
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
@@ -9,10 +9,10 @@ use clap::{Args, Subcommand};
 use skep_context::scaled;
 use skep_model::{Bytes, MachineName, Port};
 
-use self::shared::MOST_SECONDS;
+use self::options::MOST_SECONDS;
 pub use self::{
     given::Given,
-    shared::{DryRun, TIMEOUT_VARIABLE, parse_driver, parse_timeout},
+    options::{DryRun, TIMEOUT_VARIABLE, parse_driver, parse_timeout},
 };
 
 /// docker-machine's global options. Those without a meaning here are accepted and ignored.

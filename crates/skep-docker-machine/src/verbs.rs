@@ -14,6 +14,7 @@ mod ls;
 mod maintenance;
 mod power;
 mod remote;
+mod remove;
 mod selection;
 
 use skep_cluster::{
@@ -76,7 +77,7 @@ pub async fn run(session: Session<'_>, verb: Machine) -> Result<(), Failure> {
             maintenance::preview_action(session, &machines, MachineAction::Remove, force).await
         }
         Machine::Rm { machines, force, yes, .. } => {
-            maintenance::remove_machines(session, &machines, force, yes).await
+            remove::remove_machines(session, &machines, force, yes).await
         }
         Machine::Scp(args) => remote::scp(session, &args).await,
         Machine::Ssh(args) => remote::ssh(session, &args).await,

@@ -1,9 +1,9 @@
-//! `machine rm|provision|regenerate-certs|upgrade|import`: changes of existing machines.
+//! `machine provision|regenerate-certs|upgrade|import`: changes of existing machines.
 
 use std::path::Path;
 
 use skep_cluster::{
-    Cluster, ClusterError, change,
+    Cluster, change,
     guard::{Loss, guard},
     import::{MachineStore, import_and_report},
     plan::MachineAction,
@@ -11,150 +11,19 @@ use skep_cluster::{
 use skep_context::scaled;
 use skep_environment::path as variable_path;
 use skep_environment::selection::default_cluster;
-use skep_model::{ClusterName, Events, MachineName, Reason};
+use skep_model::{Events, MachineName, Reason};
 use skep_terminal::cluster::plan::render_steps;
 use skep_terminal::{
-    advice::format_reason,
-    failure::{Exit, Failure, one_line},
+    failure::{Exit, Failure},
     persona::Persona,
     session::{Session, no_answer_error},
 };
 
-use super::{lookup::ClusterMachine, selection::named_or_default};
+use super::selection::named_or_default;
 use crate::args::{DryRun, PowerArgs};
 
 /// Timeout for machines if the command has no option for it.
-const DEFAULT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(300);
-
-/// Prints a text before a question: where docker-machine prints it, or on standard error.
-fn print_preface(session: Session<'_>, text: &str) {
-    match session.persona {
-        Persona::DockerMachine => session.message(text),
-        Persona::Skep => session.console.note(text),
-    }
-}
-
-pub(super) async fn remove_machines(
-    session: Session<'_>,
-    machines: &[String],
-    force: bool,
-    yes: bool,
-) -> Result<(), Failure> {
-    let asks = !force && !yes;
-    let mut failed: Vec<(String, Failure)> = Vec::new();
-    let mut found: Vec<(Cluster, Vec<MachineName>)> = Vec::new();
-    // Each machine's name as given on the command line, possibly with its cluster.
-    let mut called: Vec<(ClusterName, MachineName, &String)> = Vec::new();
-    for name in machines {
-        match ClusterMachine::of(session, name) {
-            Err(failure) => failed.push((name.clone(), failure)),
-            Ok(ClusterMachine { cluster, machine }) => {
-                let machine = machine.name;
-                called.push((cluster.record().name.clone(), machine.clone(), name));
-                match found
-                    .iter_mut()
-                    .find(|(other, _)| other.record().name == cluster.record().name)
-                {
-                    Some((_, machines)) => machines.push(machine),
-                    None => found.push((cluster, vec![machine])),
-                }
-            }
-        }
-    }
-    let called = |cluster: &Cluster, machine: &MachineName| {
-        let own =
-            called.iter().find(|(of, name, _)| *of == cluster.record().name && name == machine);
-        own.map_or_else(|| machine.to_string(), |(_, _, called)| (*called).clone())
-    };
-    // The machines of a cluster that were left unchanged, with the reason.
-    let not_done = |cluster: &Cluster, names: &[MachineName], error: &ClusterError| {
-        let why = one_line(error);
-        let failure = |name| (called(cluster, name), Failure::failed(why.clone()));
-        names.iter().map(failure).collect::<Vec<_>>()
-    };
-    if asks || session.persona == Persona::DockerMachine {
-        print_preface(session, &format!("About to remove {}", machines.join(", ")));
-        print_preface(
-            session,
-            "WARNING: This action will delete both local reference and remote instance.",
-        );
-    }
-    // Printed before the question, because it names the consequences.
-    let mut cleared = Vec::new();
-    let operation = session.operation().within(scaled(DEFAULT_TIMEOUT));
-    for (cluster, names) in &found {
-        match change::remove_machines(cluster, names, force, operation).await {
-            Ok(removal) => {
-                session.warn_of_interruptions(&removal.plan().await?.effects);
-                cleared.push((cluster, names, removal));
-            }
-            Err(error @ ClusterError::Guarded { .. }) => return Err(error.into()),
-            Err(error) if error.is_cancelled() => return Err(error.into()),
-            Err(error) => failed.extend(not_done(cluster, names, &error)),
-        }
-    }
-    if asks {
-        match (session.console.ask("Are you sure? (y/n): ").await?, session.persona) {
-            (Some(true), _) => {}
-            (None, Persona::Skep) => return Err(no_answer_error("removed", "-y")),
-            (Some(false) | None, _) => return Ok(()),
-        }
-    }
-    let mut stale = Vec::new();
-    for (cluster, names, removal) in cleared {
-        match removal.execute().await {
-            Ok(still) => stale.extend(still),
-            Err(error) if error.is_cancelled() => return Err(error.into()),
-            Err(ClusterError::NotRemoved { failures, .. }) => {
-                for failure in failures {
-                    let name = called(cluster, &failure.machine);
-                    failed.push((name, failure.error.into()));
-                }
-            }
-            Err(error) => failed.extend(not_done(cluster, names, &error)),
-        }
-    }
-    let gone = machines.iter().filter(|name| !failed.iter().any(|(other, _)| other == *name));
-    let gone: Vec<_> = gone.collect();
-    match session.persona {
-        Persona::DockerMachine => {
-            gone.iter()
-                .for_each(|name| session.message(format_args!("Successfully removed {name}")));
-        }
-        Persona::Skep => session.print_lines(&gone)?,
-    }
-    if failed.is_empty() {
-        return still_listed(session, &stale, force);
-    }
-    let mut failure = not_removed(&failed, gone.is_empty(), force);
-    if session.persona == Persona::DockerMachine {
-        failure.exit = Exit::Failed;
-    }
-    // As in docker-machine, a failed removal is not an error with --force.
-    if force {
-        session.console.say(failure.render(session.persona, false).trim_end());
-        return Ok(());
-    }
-    Err(failure)
-}
-
-/// A removal is incomplete while the swarm still lists the machines as down nodes. Not an error as
-/// docker-machine with --force, which tolerates failures and knows no swarms; warnings were
-/// printed.
-fn still_listed(
-    session: Session<'_>,
-    machines: &[MachineName],
-    force: bool,
-) -> Result<(), Failure> {
-    if machines.is_empty() || force || session.persona == Persona::DockerMachine {
-        return Ok(());
-    }
-    let names = machines.iter().map(MachineName::as_str);
-    let names: Vec<_> = names.collect();
-    let text = format!("the swarm still lists {}: no manager responded", names.join(", "));
-    let fix = format!("when a manager responds, run `skep node rm --force {}`", names.join(" "));
-    Err(Failure::new(Exit::Partly, text).with_fix(fix))
-}
+pub(super) const DEFAULT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(300);
 
 /// Rejects the operation if any cluster's swarm would lose its quorum, before any change.
 async fn check_quorum(
@@ -170,28 +39,6 @@ async fn check_quorum(
         guard(cluster, &names, loss, false, operation).await?;
     }
     Ok(())
-}
-
-/// The machines that could not be removed, with reasons.
-fn not_removed(failed: &[(String, Failure)], all: bool, force: bool) -> Failure {
-    let reason = |failure: &Failure, persona| {
-        let chain = std::iter::once(&failure.message).chain(&failure.causes);
-        chain.map(|reason| format_reason(reason, persona)).collect::<Vec<_>>().join(": ")
-    };
-    let names: Vec<_> = failed.iter().map(|(name, _)| name.as_str()).collect();
-    let theirs = failed.iter().map(|(name, failure)| {
-        let text = failure.theirs.clone();
-        let text = text.unwrap_or_else(|| reason(failure, Persona::DockerMachine));
-        let forced = if force { format!("\nCan't remove \"{name}\"") } else { String::new() };
-        format!("Error removing host \"{name}\": {text}{forced}")
-    });
-    let theirs = theirs.collect::<Vec<_>>().join("\n");
-    let causes =
-        failed.iter().map(|(name, failure)| format!("{name}: {}", reason(failure, Persona::Skep)));
-    let exit = if all { Exit::Failed } else { Exit::Partly };
-    Failure::new(exit, format!("{} could not be removed", names.join(" and ")))
-        .listing(causes.collect::<Vec<_>>())
-        .with_theirs(theirs)
 }
 
 /// Shows what an action would do to machines, by cluster.

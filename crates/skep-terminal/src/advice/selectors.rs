@@ -59,6 +59,7 @@ impl Selectors {
         text.split('`').enumerate().map(complete).collect::<Vec<_>>().join("`")
     }
 
+    /// Completes one command, which is given without the program's name.
     pub fn add_to_command(&self, command: &str) -> String {
         let words: Vec<&str> = command.split(' ').collect();
         let noun = words[0];
