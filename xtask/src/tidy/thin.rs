@@ -10,7 +10,7 @@ const SIGNS: [&str; 11] = [
     "locks::",
     "lock_hosts",
     " Lock::",
-    "::Lock",
+    "skep_store::Lock",
     ".lock_",
     "ClusterRecord",
     ".layout().cluster(",
@@ -45,7 +45,7 @@ mod tests {
         let text = "fn a() { locks::cluster(home); }\n\
                     fn b() { ClusterRecord::load(home, name); }\n\
                     fn c() { files.journal(); }\n\
-                    fn d() { stdout().lock(); OnceLock::new(); cluster.record().name; }\n";
+                    fn d() { stdout().lock(); OnceLock::new(); State::Locked; cluster.record().name; }\n";
         let files = [("crates/skep-cli/src/a.rs", text), ("crates/skep-cluster/src/a.rs", text)];
         let found = check(&tree(&files)).into_iter().map(|one| (one.path, one.line));
         let expected = [1, 2, 3].map(|line| ("crates/skep-cli/src/a.rs".to_owned(), line));
