@@ -107,7 +107,7 @@ fn list_phases(recovery: Recovery) -> Vec<Phase> {
 /// contents, and removes the machine. `spec` may choose its driver, size and subnet.
 ///
 /// # Errors
-/// Those of [`up`] and [`restore_swarm`]; [`ClusterError::Guarded`] if objects are missing.
+/// Those of [`apply_spec`] and [`restore_swarm`]; [`ClusterError::Guarded`] if objects are missing.
 pub async fn verify_backup(
     home: &Home,
     backup: &Arc<Backup>,
