@@ -79,7 +79,7 @@ const GUARDS: [Guard; 7] = [
                 "service",
                 Shell("unnamed service rm blog_mailer", "error: cluster prod is protected…"),
             ),
-            ("library", Shell("! program cautiously", "Error: Protected…")),
+            ("library", Shell("program cautiously", "Error: Protected…")),
             (
                 "watch",
                 Shell(
@@ -104,7 +104,7 @@ const GUARDS: [Guard; 7] = [
             (
                 "library",
                 Shell(
-                    "write_blog 82 mailer cron && ! program cautiously",
+                    "write_blog 82 mailer cron && program cautiously",
                     "Error: Unconfirmed…has deployed commit…",
                 ),
             ),
