@@ -79,6 +79,8 @@ pub(crate) fn the_merged_files_mean_what_they_do_for_compose() {
 fn compare(name: &str, directory: &Path) -> Result<(), String> {
     let files: Vec<_> = MERGED.into_iter().filter(|file| directory.join(file).exists()).collect();
     let (wanted, text) = match (ask_compose(directory, &files), merge(directory, &files)) {
+        // Compose also validates the services of inactive profiles, which skep leaves out.
+        (Err(_), text) if name.ends_with("(unchecked)") => return text.map(drop),
         (Err(_), Err(error))
             if name.starts_with("misspelled") && error.contains("did you mean") =>
         {
