@@ -1,6 +1,7 @@
 //! A store with the fake driver, for the tests of several modules.
 
 mod certificates;
+mod guards;
 mod machines;
 
 use std::{sync::Arc, time::Duration};

@@ -180,15 +180,15 @@ impl UpPlan {
         Review::of_preview(&self.spec, &self.preview)
     }
 
-    pub(super) async fn check_unchanged(
+    /// Returns the current preview, and refuses one with other steps than the user has seen.
+    pub(super) async fn preview_again(
         &self,
         executor: &Executor<'_>,
-    ) -> Result<(), ClusterError> {
+    ) -> Result<Preview, ClusterError> {
         let name = &self.preview.plan.cluster;
-        if preview(&self.home, name, &self.spec, executor.context()).await?.plan
-            == self.preview.plan
-        {
-            return Ok(());
+        let current = preview(&self.home, name, &self.spec, executor.context()).await?;
+        if current.plan == self.preview.plan {
+            return Ok(current);
         }
         let text = format!("cluster {name} changed after the plan was shown; nothing was done");
         Err(ClusterError::refusal(text, "run the command again, and confirm its new plan"))

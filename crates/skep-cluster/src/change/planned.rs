@@ -122,12 +122,13 @@ impl<'a, T> Change<'a, T> {
 
         request.attach(&executor).await?;
         let _hosts = request.lock_hosts(&executor).await?;
-        let (mut plan, review) = request.plan(&executor, &claim).await?;
-        review.check_ownership()?;
-        executor.check_protection(&review)?;
+        let (mut plan, mut review) = request.plan(&executor, &claim).await?;
+        executor.check_ownership_and_protection(&review)?;
         let warnings = executor.warn(&review).await;
         if let Some(question) = executor.prepare_question(&review, warnings) {
-            plan = request.ask(&executor, &claim, plan, question).await?;
+            (plan, review) = request.ask(&executor, &claim, plan, question).await?;
+            // Another command may have run while the user was deciding.
+            executor.check_ownership_and_protection(&review)?;
         }
         let routes = executor.prepare_routes(review.operations()).await;
         let ended = plan.run(&executor, &on_done).await;

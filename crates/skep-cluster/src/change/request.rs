@@ -37,7 +37,9 @@ impl Request<'_> {
         let (plan, review) = match self {
             Self::Phases(planner) => {
                 let phases = planner().await?;
-                (executor.preview(&phases).await?, Review::of_phases(&phases))
+                let review = review_phases(executor, &phases).await?;
+                review.check_ownership()?;
+                (executor.preview(&phases).await?, review)
             }
             Self::State(state) => Box::pin(state.preview(executor)).await?,
         };
@@ -77,8 +79,7 @@ impl Request<'_> {
             match self {
                 Self::Phases(planner) => {
                     let (phases, locks) = executor.plan_under_locks(claim, planner()).await?;
-                    let mut review = Review::of_phases(&phases);
-                    review.refusal = Box::pin(find_refusal(executor, review.operations())).await?;
+                    let review = review_phases(executor, &phases).await?;
                     Ok((Planned::Phases(phases, locks), review))
                 }
                 Self::State(state) => {
@@ -90,14 +91,14 @@ impl Request<'_> {
         })
     }
 
-    /// Asks the user, who may take long, without the locks of this store. Returns the plan if it still holds afterwards.
+    /// Asks the user, who may take long, without the locks of this store. Returns the plan that holds afterwards.
     pub(super) fn ask<'r>(
         &'r self,
         executor: &'r Executor<'_>,
         claim: &'r Claim,
         plan: Planned,
         question: Question,
-    ) -> Pending<'r, Planned> {
+    ) -> Pending<'r, (Planned, Review)> {
         Box::pin(async move {
             match plan {
                 Planned::Phases(phases, locks) => {
@@ -109,15 +110,16 @@ impl Request<'_> {
                         None => drop(Box::pin(executor.preview(&phases)).await?),
                     }
                     executor.ask(question).await?;
-                    Ok(self.plan(executor, claim).await?.0)
+                    self.plan(executor, claim).await
                 }
                 Planned::State(plan) => {
                     let has_waited = question.is_required;
                     executor.ask(question).await?;
+                    let mut review = plan.review();
                     if has_waited {
-                        Box::pin(plan.check_unchanged(executor)).await?;
+                        review.refusal = Box::pin(plan.preview_again(executor)).await?.refusal;
                     }
-                    Ok(Planned::State(plan))
+                    Ok((Planned::State(plan), review))
                 }
             }
         })
@@ -137,6 +139,12 @@ impl Planned {
             Self::State(plan) => Box::pin(plan.run(executor)),
         }
     }
+}
+
+async fn review_phases(executor: &Executor<'_>, phases: &[Phase]) -> Result<Review, ClusterError> {
+    let mut review = Review::of_phases(phases);
+    review.refusal = Box::pin(find_refusal(executor, review.operations())).await?;
+    Ok(review)
 }
 
 /// Returns why operations must not deploy the stacks of a cluster file: one of them belongs to another project.

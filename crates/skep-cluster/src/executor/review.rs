@@ -28,7 +28,7 @@ pub(crate) struct Review {
     deletes: bool,
     /// Whether its own file says `protect`, which the cluster may not know yet.
     protects: bool,
-    /// Whether it needs a confirmation, whatever its risks are.
+    /// Whether it needs a confirmation even without risks.
     loses: bool,
     risks: Vec<String>,
     confirms_risks: bool,
@@ -110,8 +110,12 @@ impl Executor<'_> {
         !self.consent().is_named
     }
 
-    /// Refuses a deletion in a protected cluster that the user has not named.
-    pub(crate) fn check_protection(&self, review: &Review) -> Result<(), ClusterError> {
+    /// Refuses to replace the stack of another project, and to delete in a protected cluster that the user has not named.
+    pub(crate) fn check_ownership_and_protection(
+        &self,
+        review: &Review,
+    ) -> Result<(), ClusterError> {
+        review.check_ownership()?;
         match &self.place {
             Some((home, name))
                 if review.deletes
@@ -173,7 +177,7 @@ impl Executor<'_> {
 
     /// Applies the guards to what a running change has found.
     pub(super) async fn pass_guards(&self, review: &Review) -> Result<(), ClusterError> {
-        self.check_protection(review)?;
+        self.check_ownership_and_protection(review)?;
         match self.prepare_question(review, Vec::new()) {
             Some(question) => self.ask(question).await,
             None => Ok(()),
