@@ -31,6 +31,12 @@ pub fn format_label(volume: &str) -> String {
     format!("{LABEL_PREFIX}{volume}")
 }
 
+/// Returns the volumes that are pinned to the node with these labels, also those that are being moved.
+#[doc(hidden)]
+pub fn list_pinned_volumes(labels: &BTreeMap<String, String>) -> Vec<&str> {
+    labels.keys().filter_map(|label| label.strip_prefix(LABEL_PREFIX)).collect()
+}
+
 fn format_constraint(volume: &str) -> String {
     format!("node.labels.{LABEL_PREFIX}{volume}=={HERE}")
 }

@@ -7,7 +7,7 @@ use skep_context::scaled;
 use skep_data::volumes::{Data, DataKind, Inventory, WARNING_TIMEOUT, read_machines};
 use skep_machine::DriverKind;
 use skep_model::MachineName;
-use skep_service::{api::Service, pins::LABEL_PREFIX, stack::NAMESPACE_LABEL};
+use skep_service::{api::Service, pins::list_pinned_volumes, stack::NAMESPACE_LABEL};
 use skep_swarm::{Availability, Node};
 use tokio::time::timeout;
 
@@ -176,8 +176,7 @@ fn list_pinned(cluster: &Cluster, machine: &MachineName, nodes: &[Node]) -> Vec<
     let own = nodes
         .iter()
         .filter(|node| cluster.machine_of(node).is_some_and(|one| one.name == *machine));
-    let labels = own.flat_map(|node| node.labels.keys());
-    labels.filter_map(|label| Some(label.strip_prefix(LABEL_PREFIX)?.to_owned())).collect()
+    own.flat_map(|node| list_pinned_volumes(&node.labels)).map(str::to_owned).collect()
 }
 
 fn name_data(data: &Data) -> String {

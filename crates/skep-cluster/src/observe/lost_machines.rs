@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use skep_access::{ClusterError, ClusterRecord, Home, MachineRecord, state::survey::Survey};
 use skep_machine::DriverKind;
 use skep_model::{Check, MachineName, MachineState};
-use skep_service::pins::LABEL_PREFIX;
+use skep_service::pins::list_pinned_volumes;
 
 /// Returns a warning for each machine that was deleted outside of skep, for example by `docker system prune`, and
 /// that `returns`. Also describes the pinned volumes that return empty.
@@ -42,8 +42,7 @@ pub(super) async fn check_lost_machines(
         .unwrap_or_default();
     let describe_risk = |machine: &&MachineRecord| {
         let node = nodes.iter().find(|node| Some(&node.id) == machine.node.as_ref())?;
-        let pinned =
-            Vec::from_iter(node.labels.keys().filter_map(|label| label.strip_prefix(LABEL_PREFIX)));
+        let pinned = list_pinned_volumes(&node.labels);
         (!pinned.is_empty() && !disks.contains(&machine.name)).then(|| {
             format!(
                 "services start with an empty volume {}, because the disk of {} was deleted; to keep the data, remove \
