@@ -57,7 +57,7 @@ use crate::{
 /// # Errors
 /// A [`Failure`] with the exit code.
 pub(crate) async fn run(context: &Context, command: Command) -> Result<(), Failure> {
-    note_command(&context.command_line, &context.global, &command);
+    note_command(&context.selection.options().command_line, &context.global, &command);
     Box::pin(team::prepare_store(context, &command)).await?;
     match command {
         Command::Up(args) if args.watch => Box::pin(watch::run(context, &args)).await,

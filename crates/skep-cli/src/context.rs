@@ -51,8 +51,6 @@ pub struct Context {
     /// Shortens the display of steps, and prints lines between them.
     pub display: DisplayControl,
     pub cancel: CancellationToken,
-    /// The command line as typed.
-    pub command_line: String,
     /// Texts to print after the progress display has ended.
     closing: Mutex<String>,
     /// That of a task, with which skep ends.
@@ -123,7 +121,7 @@ impl Context {
         }
     }
 
-    /// A context for one command. There is no `command` for completions and for the ports of a machine.
+    /// Creates the context of one command. Completions and the process for the ports of a machine pass `None`.
     pub fn new(
         persona: Persona,
         global: Global,
@@ -138,7 +136,7 @@ impl Context {
             engine: global.engine.clone(),
             engine_is_typed: global.engine_is_typed,
             root: global.root(),
-            command_line: command_line.clone(),
+            command_line,
             deletes: command.is_some_and(destructive::is_destructive),
             ignores_clusters: persona == Persona::DockerMachine,
         };
@@ -155,7 +153,6 @@ impl Context {
             events,
             display: DisplayControl::default(),
             cancel,
-            command_line,
             closing: Mutex::default(),
             exit_code: AtomicU8::new(0),
             engine: OnceCell::new(),

@@ -337,7 +337,7 @@ impl<'a> FileUp<'a> {
         }
     }
 
-    /// Says that the cluster matches the file. There is no `report` if it has matched before.
+    /// Says that the cluster matches the file. `report` is `None` if the command has changed nothing.
     async fn finish(&self, report: Option<UpReport<'_>>) -> Result<(), Failure> {
         let cluster = Cluster::open(self.home, self.name)?;
         let file = &self.found.file;

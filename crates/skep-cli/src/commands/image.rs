@@ -161,7 +161,7 @@ async fn remove_images(
     if absent.is_empty() {
         return Ok(());
     }
-    Err(Failure::partly(missing(&absent), removed))
+    Err(Failure::partly(not_found_error(&absent), removed))
 }
 
 async fn preview_removals<T>(
@@ -176,13 +176,13 @@ async fn preview_removals<T>(
     let absent = Vec::from_iter(absent.map(|(image, _)| image.as_str()));
     match absent.len() {
         0 => {}
-        count if count == images.len() => return Err(missing(&absent)),
-        _ => dry_run::warn_of_failure(context, &missing(&absent)),
+        count if count == images.len() => return Err(not_found_error(&absent)),
+        _ => dry_run::warn_of_failure(context, &not_found_error(&absent)),
     }
     dry_run::show_all(context, plans)
 }
 
-fn missing(absent: &[&str]) -> Failure {
+fn not_found_error(absent: &[&str]) -> Failure {
     Failure::failed(format!("no machine has {}", absent.join(", ")))
 }
 

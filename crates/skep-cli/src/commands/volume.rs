@@ -45,7 +45,7 @@ pub(super) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
             copy_volume(context, access, select_copy(all, &from)?, &to, dry).await
         }
         Verb::Move { volume, node, dry } => {
-            move_volume(context, access, &place(&node, &volume), dry).await
+            move_volume(context, access, &to_volume_place(&node, &volume), dry).await
         }
         Verb::Export { volume, output } => {
             write_archive(context, access, &select_copy(all, &volume)?.into(), output.as_deref())
@@ -68,7 +68,7 @@ fn select_all<'v>(all: &'v [Volume], names: &[String]) -> Result<Vec<&'v Volume>
     Ok(each.collect::<Result<Vec<_>, _>>()?.concat())
 }
 
-fn place(node: &str, name: &str) -> VolumePlace {
+fn to_volume_place(node: &str, name: &str) -> VolumePlace {
     VolumePlace { node: node.into(), name: name.into() }
 }
 
@@ -80,11 +80,13 @@ async fn copy_volume(
     dry: DryRun,
 ) -> Result<(), Failure> {
     let to = match to.split_once(':') {
-        Some((node, name)) => place(node, if name.is_empty() { &from.name } else { name }),
-        None if access.nodes().iter().any(|node| node.called().eq_ignore_ascii_case(to)) => {
-            place(to, &from.name)
+        Some((node, name)) => {
+            to_volume_place(node, if name.is_empty() { &from.name } else { name })
         }
-        None => place(&from.node, to),
+        None if access.nodes().iter().any(|node| node.called().eq_ignore_ascii_case(to)) => {
+            to_volume_place(to, &from.name)
+        }
+        None => to_volume_place(&from.node, to),
     };
     if to == from.into() {
         return Err(Failure::usage(format!("{to} is both source and target")));
@@ -97,7 +99,7 @@ async fn copy_volume(
 /// The volume that an archive is imported into.
 fn choose_target(all: &[Volume], volume: &str) -> Result<VolumePlace, Failure> {
     if let Some((node, name)) = volume.split_once(':') {
-        return Ok(place(node, name));
+        return Ok(to_volume_place(node, name));
     }
     let fix = format!("name its node: NODE:{volume}");
     Ok(select_copy(all, volume).map_err(|error| Failure::from(error).with_fix(fix))?.into())

@@ -61,7 +61,7 @@ pub(super) async fn deploy_stack(context: &Context, args: &DeployArgs) -> Result
     };
     match ended {
         Err(error) if error.is_cancelled() && !screen.rollouts.list().is_empty() => {
-            return Err(interrupted(context, &args.stack));
+            return Err(interruption_error(context, &args.stack));
         }
         Err(error) => {
             let services = async { Ok(access.services()) };
@@ -76,7 +76,7 @@ pub(super) async fn deploy_stack(context: &Context, args: &DeployArgs) -> Result
     Ok(())
 }
 
-fn interrupted(context: &Context, stack: &str) -> Failure {
+fn interruption_error(context: &Context, stack: &str) -> Failure {
     let option = context.session().selecting_options();
     let text = format!("interrupted; the swarm continues to update stack {stack}");
     Failure::new(Exit::Interrupted, text).with_fix(format!(
