@@ -73,7 +73,8 @@ impl Checkout {
             run(&["config", "--get", "remote.origin.url"]),
             run(&["status", "--porcelain", "--untracked-files=no"]),
         );
-        let (place, history) = (place?, history?);
+        let place = place?;
+        let history = history?;
         let (is_shallow, directory) = place.split_once('\n').unwrap_or((&place, ""));
         let mut history = history.lines().filter_map(|line| line.split_once(' '));
         let (time, commit) = history.next()?;

@@ -66,7 +66,8 @@ pub(super) async fn print_ip(session: Session<'_>, machines: &[String]) -> Resul
 /// Users of the address expect the swarm's published ports to work, so forward them first. Does not
 /// wait for an unresponsive engine.
 async fn answer_ports(session: Session<'_>, found: &ClusterMachine) {
-    let (machine, cancel) = (&found.machine, session.cancel);
+    let machine = &found.machine;
+    let cancel = session.cancel;
     let runs = async { matches!(found.state().await, Ok(MachineState::Running)) };
     if !found.cluster.forwards_ports() || !runs.await {
         return;

@@ -80,7 +80,8 @@ pub(super) async fn scp(session: Session<'_>, args: &Scp) -> Result<(), Failure>
     }
     let (source, destination) =
         (CopyEndpoint::parse(&args.source), CopyEndpoint::parse(&args.destination));
-    let (way_from, way_to) = (source.way(session).await?, destination.way(session).await?);
+    let way_from = source.way(session).await?;
+    let way_to = destination.way(session).await?;
     let from = source.end(&args.source, way_from.as_ref());
     let to = destination.end(&args.destination, way_to.as_ref());
     let how = Copying { recursive: args.recursive, quiet: args.quiet };

@@ -41,7 +41,8 @@ pub fn format_summary(home: &Home, report: &Report) -> String {
     let record = &report.record;
     let option = name_option(&record.name);
     let count = |role| record.machines.iter().filter(|machine| machine.role == Some(role)).count();
-    let (managers, workers) = (count(Role::Manager), count(Role::Worker));
+    let managers = count(Role::Manager);
+    let workers = count(Role::Worker);
     let joined = report.joined.iter().filter(|name| !report.created.contains(name)).count();
     let parts =
         [(report.created.len(), "created"), (report.started.len(), "started"), (joined, "joined")];
@@ -168,7 +169,8 @@ pub fn describe_clones(
 ) -> String {
     let machines: usize =
         running.iter().chain(suspended).map(|cluster| cluster.record().machines.len()).sum();
-    let (names, first) = (names.iter().map(ToString::to_string).collect::<Vec<_>>(), &names[0]);
+    let first = &names[0];
+    let names = Vec::from_iter(names.iter().map(ToString::to_string));
     let (what, are) =
         if names.len() == 1 { ("Cluster", "is a copy") } else { ("Clusters", "are copies") };
     let option = name_option(first);

@@ -89,8 +89,10 @@ pub async fn print_manager_view(
     let quorum =
         Quorum { members: managers.len(), reachable: managers.iter().filter(heard).count() };
     let leader = rows.iter().find(|row| row.manager == Some(ManagerRank::Leader));
-    let (swarm, needed) = (local.cluster.unwrap_or_default(), needed(quorum.members));
-    let (leader, workers) = (leader.map(|row| row.hostname.as_str()), rows.len() - quorum.members);
+    let swarm = local.cluster.unwrap_or_default();
+    let needed = needed(quorum.members);
+    let leader = leader.map(|row| row.hostname.as_str());
+    let workers = rows.len() - quorum.members;
     if is_quiet {
         session.console.print(&format!("{swarm}\n"))?;
     } else if is_json {

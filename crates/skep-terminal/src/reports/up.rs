@@ -106,7 +106,8 @@ impl<'a> UpReport<'a> {
         let ClusterRecord { name, machines, .. } = cluster.record();
         let mut text = format!("Cluster {name} is up to date with {}", file.display());
         if !self.is_only_deployment {
-            let (count, changes) = (machines.len(), self.changes.unwrap_or_default());
+            let count = machines.len();
+            let changes = self.changes.unwrap_or_default();
             let (machines_suffix, changes_suffix) = (plural_suffix(count), plural_suffix(changes));
             text +=
                 &format!(": {count} machine{machines_suffix}, {changes} change{changes_suffix}");
