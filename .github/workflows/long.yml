@@ -84,6 +84,22 @@ jobs:
       - run: cargo clippy --locked -p skep-machine --no-default-features --features ${{ matrix.driver }} -- -D warnings
 
   # In a build of the workspace, a crate also gets the features that only other crates enable.
+  alone:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - run: |
+          cargo metadata --no-deps --format-version 1 |
+            jq -r '.packages[] | select(.publish != []) | "\(.name) \("", (.features | keys[]))"' |
+            while read -r crate feature; do
+              cargo check --locked --lib --package "$crate" --no-default-features --features "$feature"
+            done
+
+  # The same holds for the tests of a crate.
   single-crates:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -131,7 +147,7 @@ jobs:
       # cargo-semver-checks does not see what `skep-cluster` re-exports from other crates. Its largest users are the
       # released command lines.
       - run: |
-          for release in 81998b12 aa8af321; do
+          for release in 81998b12 aa8af321 3b8796a5; do
             git restore --source "$release" --staged --worktree crates/skep-cli
             cargo check --package skep-cli
           done

@@ -10,6 +10,7 @@ mod docs;
 mod documents;
 mod features;
 mod hosts;
+mod optional;
 mod packages;
 mod reading;
 mod sources;
@@ -65,6 +66,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     findings.extend(circles::check(&tree));
     findings.extend(docs::check(&tree));
     findings.extend(features::check(work).await?);
+    findings.extend(optional::check(&tree));
     findings.extend(sources::check(&tree));
     findings.extend(thin::check(&tree));
     findings.extend(reading::check(&tree));
