@@ -152,6 +152,23 @@ fn a_cluster_is_chosen_until_another_is_named() {
 }
 
 #[test]
+fn a_cluster_that_has_outlived_its_namesake_can_be_the_default() {
+    let lab = store_with_two_clusters();
+    let inner = lab.store().join("namesakes/2");
+    fs_err::create_dir_all(inner.join("clusters")).unwrap();
+    fs_err::write(inner.join("store.json"), r#"{"schema": 1, "id": "222222222222"}"#).unwrap();
+    fs_err::rename(lab.store().join("clusters/web"), inner.join("clusters/web")).unwrap();
+    let address = || lab.bare(["machine", "ip", "manager1"]).succeeds().text().to_owned();
+    assert_eq!(address(), "192.168.99.100");
+    lab.bare(["use", "web"]).succeeds();
+    assert_eq!(address(), "192.168.98.100");
+    let ran = lab.bare(["ls"]).succeeds();
+    assert!(ran.stdout.contains("web *") && !ran.stdout.contains("lab *"), "{ran}");
+    lab.bare(["use", "lab"]).succeeds();
+    assert_eq!(address(), "192.168.99.100");
+}
+
+#[test]
 fn without_a_name_the_only_manager_is_meant() {
     let lab = store_with_two_clusters();
     for words in ["machine url", "env", "ssh", "logs"] {

@@ -9,7 +9,7 @@ use skep_pki::store::{AUTHORITY, CLIENT, CLIENT_KEY};
 use skep_process::Program;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cluster, ClusterError, ClusterRecord, MachineRecord};
+use crate::{Cluster, ClusterError, ClusterRecord, Home, MachineRecord};
 
 /// The docker CLI's settings for a machine's engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -139,8 +139,19 @@ pub fn context_name(cluster: &ClusterName, machine: &MachineName) -> String {
     format!("{CONTEXT_PREFIX}{cluster}-{machine}")
 }
 
-/// Creates or updates the docker context for a machine's engine, and returns its name: `skep-CLUSTER-MACHINE`. The
-/// cluster's record keeps the name, so that the context is removed with the cluster.
+/// As [`context_name`], for a cluster of this store. The contexts of clusters of one name differ by the number of their
+/// inner store, as in `skep-prod.2-web1`; no cluster has a dot in its name.
+#[doc(hidden)]
+pub fn context_name_in(home: &Home, cluster: &ClusterName, machine: &MachineName) -> String {
+    match home.inner_number() {
+        Some(number) => format!("{CONTEXT_PREFIX}{cluster}.{number}-{machine}"),
+        None => context_name(cluster, machine),
+    }
+}
+
+/// Creates or updates the docker context for a machine's engine, and returns its name: `skep-CLUSTER-MACHINE`, with a
+/// number after `CLUSTER` for a further cluster of that name. The cluster's record keeps the name, so that the context is
+/// removed with the cluster.
 ///
 /// # Errors
 /// [`ClusterError::Docker`] if the docker CLI is missing or fails; as [`engine_access`].
@@ -151,7 +162,7 @@ pub async fn make_context(
 ) -> Result<String, ClusterError> {
     let access = engine_access(cluster, machine)?;
     let record = cluster.record();
-    let name = context_name(&record.name, &machine.name);
+    let name = context_name_in(cluster.home(), &record.name, &machine.name);
     let _lock = cluster.home().lock(&record.name)?;
     if let Some(mut record) = ClusterRecord::load(cluster.home(), &record.name)?
         && !record.contexts.contains(&name)

@@ -253,6 +253,21 @@ impl Home {
         Ok(store)
     }
 
+    /// Returns the number of an [inner store](Self::list_stores), or `None` for the user's own.
+    pub(crate) fn inner_number(&self) -> Option<usize> {
+        let root = self.layout.root();
+        let number = root.file_name()?.to_str()?.parse().ok()?;
+        root.parent()?.ends_with(NAMESAKES).then_some(number)
+    }
+
+    /// Opens the user's own store, which is this one unless it is an inner store.
+    fn open_outer(&self) -> Result<Self, StoreError> {
+        match self.inner_number().and(self.layout.root().ancestors().nth(2)) {
+            Some(root) => self.open_at(root.to_owned()),
+            None => Ok(self.clone()),
+        }
+    }
+
     /// Returns whether the store has a cluster, even a damaged one.
     #[doc(hidden)]
     pub fn has_cluster(&self, name: &ClusterName) -> bool {
@@ -269,8 +284,10 @@ impl Home {
     /// Returns the default cluster, if one was selected and still exists.
     pub fn chosen(&self) -> Option<ClusterName> {
         // An unreadable selection counts as none, because the user can easily repeat it.
-        let chosen = skep_store::read_json::<Chosen>(&self.layout.chosen(), SCHEMA).ok()??;
-        self.layout.cluster(&chosen.cluster).record().exists().then_some(chosen.cluster)
+        let outer = self.open_outer().ok()?;
+        let name = skep_store::read_json::<Chosen>(&outer.layout.chosen(), SCHEMA).ok()??.cluster;
+        let has_record = |store: &Self| store.layout.cluster(&name).record().exists();
+        (has_record(&outer) || outer.list_stores().ok()?.iter().any(has_record)).then_some(name)
     }
 
     /// Selects the default cluster.
@@ -279,7 +296,7 @@ impl Home {
     /// [`StoreError`].
     pub fn choose(&self, cluster: &ClusterName) -> Result<(), StoreError> {
         let chosen = Chosen { schema: SCHEMA, cluster: cluster.clone() };
-        skep_store::write_json(&self.layout.chosen(), &chosen)
+        skep_store::write_json(&self.open_outer()?.layout.chosen(), &chosen)
     }
 
     /// Returns the CA that issues the certificates of the engines' TCP endpoints. It is created with the store's first

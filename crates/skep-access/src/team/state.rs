@@ -14,7 +14,7 @@ use skep_store::{Journal, Lock, StoreError, file};
 
 use crate::{
     Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
-    connect::environment::{context_name, remove_context},
+    connect::environment::{context_name_in, remove_context},
     store::{
         home::fresh_id,
         marks,
@@ -231,7 +231,9 @@ async fn replace_state(
             Some(kept) => kept.options = machine.options.clone(),
             None => {
                 forget_machine(cluster, machine, context).await?;
-                record.contexts.retain(|one| *one != context_name(&own.name, &machine.name));
+                record
+                    .contexts
+                    .retain(|one| *one != context_name_in(home, &own.name, &machine.name));
             }
         }
     }
@@ -275,7 +277,7 @@ async fn forget_machine(
     let home = cluster.home();
     let record = cluster.record();
     Guest::forget(&cluster.login(machine).access(None), context.cancel).await?;
-    let docker_context = context_name(&record.name, &machine.name);
+    let docker_context = context_name_in(home, &record.name, &machine.name);
     if record.contexts.contains(&docker_context) {
         // A context that remains is harmless: it points to no engine.
         let _ = remove_context(&docker_context, context.cancel).await;

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use skep_cluster::{Cluster, connect::find::everything, file::NAME, state::status::states};
 use skep_environment::selection::cluster_here;
 use skep_model::ClusterName;
-use skep_terminal::cluster::cluster_ls::{StateCounts, render_table, to_json};
+use skep_terminal::cluster::cluster_ls::{StateCounts, render_table_by, to_json_by};
 
 use super::{print_json, print_lines, print_text};
 use crate::{
@@ -28,11 +28,14 @@ pub(super) async fn ls(context: &Context, listing: Listing) -> Result<(), Failur
         return print_lines(all.clusters.iter().map(|cluster| &cluster.record().name));
     }
     let meant = context.selection.cluster_name(&home).ok();
+    let is_default = |cluster: &Cluster| {
+        cluster.home().id() == home.id() && meant.as_ref() == Some(&cluster.record().name)
+    };
     let asked = all.clusters.iter().map(async |cluster| (cluster, count_states(cluster).await));
     let found = join_all(asked).await;
     match listing.format {
-        Format::Table => print_text(&render_table(&found, meant.as_ref()))?,
-        Format::Json => print_json("clusters", to_json(&found, meant.as_ref()))?,
+        Format::Table => print_text(&render_table_by(&found, is_default))?,
+        Format::Json => print_json("clusters", to_json_by(&found, is_default))?,
     }
     if context.global.named_by_environment
         && let Some(name) = &context.global.name
@@ -56,7 +59,8 @@ async fn count_states(cluster: &Cluster) -> StateCounts {
 
 pub(super) fn set_default(context: &Context, name: &ClusterName) -> Result<(), Failure> {
     let home = context.selection.outer_home()?;
-    Cluster::open(&home, name)?;
+    let stores = home.list_stores()?;
+    Cluster::open(stores.iter().find(|store| store.has_cluster(name)).unwrap_or(&home), name)?;
     home.choose(name)?;
     context.say(&format!("Default cluster: {name}"));
     // A setting that takes precedence over `skep use`.

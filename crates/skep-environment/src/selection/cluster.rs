@@ -46,9 +46,10 @@ impl Selection {
             return Some(name);
         }
         let home = self.existing_home()?;
-        match &home.clusters().ok()?[..] {
-            [only] => Some(only.clone()),
-            _ => Some(home.chosen().unwrap_or_else(default_cluster)),
+        match (home.chosen(), &home.clusters().ok()?[..]) {
+            (Some(chosen), _) => Some(chosen),
+            (None, [only]) => Some(only.clone()),
+            (None, _) => Some(default_cluster()),
         }
     }
 

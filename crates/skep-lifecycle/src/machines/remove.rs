@@ -179,7 +179,8 @@ pub(crate) async fn delete_from_store(
     let patient = CancellationToken::new();
     let lock = locks::lock_cluster(home, cluster, context.ended_by(&patient)).await?;
     let Some(mut record) = ClusterRecord::load(home, cluster)? else { return Ok(()) };
-    let contexts = machines.iter().map(|machine| environment::context_name(cluster, machine));
+    let contexts =
+        machines.iter().map(|machine| environment::context_name_in(home, cluster, machine));
     let contexts: Vec<_> = contexts.filter(|context| record.contexts.contains(context)).collect();
     for context in &contexts {
         // A context that remains is harmless: it points to no engine.

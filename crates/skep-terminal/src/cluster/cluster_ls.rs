@@ -13,6 +13,15 @@ pub type StateCounts = Result<BTreeMap<String, usize>, String>;
 
 /// A JSON object for each cluster.
 pub fn to_json(clusters: &[(&Cluster, StateCounts)], default: Option<&ClusterName>) -> Vec<Value> {
+    to_json_by(clusters, |cluster| default == Some(&cluster.record().name))
+}
+
+/// As [`to_json`], for clusters whose names may repeat.
+#[doc(hidden)]
+pub fn to_json_by(
+    clusters: &[(&Cluster, StateCounts)],
+    is_default: impl Fn(&Cluster) -> bool,
+) -> Vec<Value> {
     let value = |(cluster, states): &(&Cluster, StateCounts)| {
         let record = cluster.record();
         json!({
@@ -21,7 +30,7 @@ pub fn to_json(clusters: &[(&Cluster, StateCounts)], default: Option<&ClusterNam
             "machines": record.machines.len(),
             "states": states.as_ref().ok(),
             "problem": states.as_ref().err(),
-            "default": default == Some(&record.name),
+            "default": is_default(cluster),
         })
     };
     clusters.iter().map(value).collect()
@@ -29,10 +38,19 @@ pub fn to_json(clusters: &[(&Cluster, StateCounts)], default: Option<&ClusterNam
 
 /// A table in which the default cluster is marked with a star, like docker's current context.
 pub fn render_table(clusters: &[(&Cluster, StateCounts)], default: Option<&ClusterName>) -> String {
+    render_table_by(clusters, |cluster| default == Some(&cluster.record().name))
+}
+
+/// As [`render_table`], for clusters whose names may repeat.
+#[doc(hidden)]
+pub fn render_table_by(
+    clusters: &[(&Cluster, StateCounts)],
+    is_default: impl Fn(&Cluster) -> bool,
+) -> String {
     let mut table = Table::new(["CLUSTER", "DRIVER", "MACHINES", "STATE"]);
     for (cluster, states) in clusters {
         let record = cluster.record();
-        let star = if default == Some(&record.name) { " *" } else { "" };
+        let star = if is_default(cluster) { " *" } else { "" };
         table.row([
             format!("{}{star}", record.name),
             record.driver.to_string(),
