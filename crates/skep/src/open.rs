@@ -1,6 +1,6 @@
 //! A store, and the context of its operations.
 
-use std::{path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use skep_cluster::{ClusterError, ClusterSpec, Home, hosts::find_store};
 use skep_context::Context;
@@ -119,12 +119,16 @@ impl Skep {
         cluster.open().map(|_| cluster)
     }
 
-    /// The names of all clusters in the store.
+    /// The names of all clusters in the store. A name that the clusters of several projects have is listed once.
     ///
     /// # Errors
     /// [`ClusterError::Store`].
     pub fn clusters(&self) -> Result<Vec<ClusterName>, ClusterError> {
-        Ok(self.home.clusters()?)
+        let mut names = BTreeSet::new();
+        for store in self.home.list_stores()? {
+            names.extend(store.clusters()?);
+        }
+        Ok(Vec::from_iter(names))
     }
 
     /// Creates a cluster with a unique name, which is removed when the result is dropped: for tests.
@@ -161,7 +165,8 @@ impl Skep {
 
 #[cfg(test)]
 mod tests {
-    use skep_cluster::spec::Conflict;
+    use skep_cluster::{ClusterRecord, spec::Conflict};
+    use skep_machine::DriverKind;
 
     use super::*;
 
@@ -176,5 +181,20 @@ mod tests {
         assert!(matches!(error, ClusterError::NoCluster { .. }), "{error}");
         let error = skep.cluster("no name").unwrap_err();
         assert!(error.to_string().contains("no-name"), "{error}");
+    }
+
+    #[test]
+    fn the_clusters_of_inner_stores_are_listed() {
+        let directory = tempfile::tempdir().unwrap();
+        let skep = Skep::at(directory.path()).unwrap();
+        let [lab, prod]: [ClusterName; 2] = ["lab", "prod"].map(|name| name.parse().unwrap());
+        let add = |home: &Home, name: &ClusterName| {
+            ClusterRecord::new(name.clone(), DriverKind::Ssh).save(home).unwrap();
+        };
+        add(skep.home(), &prod);
+        let inner = skep.home().open_vacant_store(&prod).unwrap();
+        add(&inner, &prod);
+        add(&inner, &lab);
+        assert_eq!(skep.clusters().unwrap(), [lab, prod]);
     }
 }
