@@ -164,6 +164,13 @@ fn a_cluster_that_has_outlived_its_namesake_can_be_the_default() {
     assert_eq!(address(), "192.168.98.100");
     let ran = lab.bare(["ls"]).succeeds();
     assert!(ran.stdout.contains("web *") && !ran.stdout.contains("lab *"), "{ran}");
+    // A default that has become ambiguous does not select another cluster.
+    let third = lab.store().join("namesakes/3");
+    fs_err::create_dir_all(third.join("clusters/web")).unwrap();
+    fs_err::write(third.join("store.json"), r#"{"schema": 1, "id": "333333333333"}"#).unwrap();
+    let record = "clusters/web/cluster.json";
+    fs_err::copy(inner.join(record), third.join(record)).unwrap();
+    lab.bare(["down", "--dry-run"]).exits(3).says("2 clusters are called web");
     lab.bare(["use", "lab"]).succeeds();
     assert_eq!(address(), "192.168.99.100");
 }

@@ -89,6 +89,9 @@ impl Selection {
         if let Some((name, Some(_))) = self.selected.get() {
             return Ok(name.clone());
         }
+        if let Some(chosen) = home.chosen() {
+            return Ok(chosen);
+        }
         let there = home.clusters()?;
         match there.as_slice() {
             [] => Ok(default_cluster()),
