@@ -86,6 +86,11 @@ pub struct DeployOptions {
     /// Whether read-only binds of this host's files are copied to the nodes, unless a mount has them. The caller then
     /// runs [`Preparations::copies`].
     pub copies_binds: bool,
+    /// Whether services get a health check and a log limit, and a rollback restores the whole stack. This is the key
+    /// `safe-deploy` of a cluster file.
+    pub has_safeguards: bool,
+    /// Whether the stack returns to its last good revision if its services do not converge.
+    pub rolls_back: bool,
     /// The proxy of the stack's cluster file: see [`Proxy::add_to`].
     pub proxy: Option<Arc<Proxy>>,
     /// The stack's cluster file.

@@ -392,6 +392,8 @@ mod tests {
             "project",
             "protect",
             "confirm-risks",
+            "safe-deploy",
+            "auto-rollback",
             "known-hosts",
             "proxy",
         ] {

@@ -115,6 +115,11 @@ impl ClusterFile {
         self.production.protect
     }
 
+    /// Returns the value of `safe-deploy`.
+    pub fn deploys_safely(&self) -> Option<bool> {
+        self.production.safe_deploy
+    }
+
     /// Returns the path of `known-hosts`.
     pub fn known_hosts(&self) -> Option<PathBuf> {
         Some(self.directory().join(self.production.known_hosts.as_ref()?))
@@ -248,7 +253,11 @@ impl ClusterFile {
         }
         checkout.source.machines = nodes.iter().map(|node| node.name.clone()).collect();
         let checkout = Arc::new(checkout);
-        deployments.iter_mut().for_each(|one| one.options.checkout = Some(checkout.clone()));
+        for Deployment { options, .. } in &mut deployments {
+            options.checkout = Some(checkout.clone());
+            options.has_safeguards = self.deploys_safely() == Some(true);
+            options.rolls_back = self.production.auto_rollback.unwrap_or(options.has_safeguards);
+        }
         Ok(ClusterSpec {
             protects: self.protects(),
             checkout: Some(checkout),

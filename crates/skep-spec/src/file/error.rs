@@ -18,8 +18,8 @@ pub enum FileError {
 }
 
 /// The keys of `ProductionKeys`.
-pub(super) const PRODUCTION_KEYS: [&str; 5] =
-    ["project", "protect", "confirm-risks", "known-hosts", "proxy"];
+pub(super) const PRODUCTION_KEYS: [&str; 7] =
+    ["project", "protect", "confirm-risks", "safe-deploy", "auto-rollback", "known-hosts", "proxy"];
 
 /// The similarity from which a known key is suggested.
 const ALIKE: f64 = 0.75;

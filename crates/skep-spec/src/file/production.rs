@@ -1,5 +1,5 @@
-//! The keys `project`, `protect`, `confirm-risks`, `known-hosts` and `proxy`. Programs construct [`File`](super::File), which
-//! therefore cannot get fields for them.
+//! Keys such as `project`, `protect` and `proxy`. Programs construct [`File`](super::File), which therefore cannot get
+//! fields for them.
 
 use std::path::PathBuf;
 
@@ -19,6 +19,12 @@ pub(crate) struct ProductionKeys {
     /// Whether a deployment asks before it undoes that of a colleague, or starts a service without its lost data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) confirm_risks: Option<bool>,
+    /// Whether services get a health check and a log limit, and a rollback restores the whole stack.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) safe_deploy: Option<bool>,
+    /// Whether a deployment that fails returns to the last version that worked. Default: the value of `safe-deploy`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) auto_rollback: Option<bool>,
     /// Whether deletions of machines, stacks and data need the cluster's name on the command line.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) protect: Option<bool>,
