@@ -17,6 +17,7 @@ mod clearance;
 mod data_warnings;
 mod dispatch;
 mod failed_machines;
+mod failed_stacks;
 mod guests;
 mod locks;
 mod membership;

@@ -83,7 +83,7 @@ pub use skep_access::{
     error, store, team,
 };
 pub use skep_data::volumes;
-pub use skep_deploy::{deployment, proxy, rollout, tasks};
+pub use skep_deploy::{deployment, proxy, revisions, rollout, tasks};
 pub use skep_lifecycle::{guard, restarts, snapshots, upgrade};
 pub use skep_machine::HostEngine;
 pub use skep_recovery::backup;

@@ -132,6 +132,7 @@ impl Watcher {
         let deploy = |project| {
             let mut deployment = Box::new(describe_deployment(project, &spec, cluster.record()));
             deployment.project.services.iter_mut().for_each(StackService::update_quickly);
+            deployment.options.is_draft = true;
             self.files.keep_synced_images(&mut deployment.project);
             Operation::DeployStack { deployment, changes: Vec::new() }
         };

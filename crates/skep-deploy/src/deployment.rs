@@ -13,11 +13,13 @@ mod bind_copies;
 mod binds;
 mod build;
 mod data;
-mod history;
 mod images;
 mod pins;
+mod previous_versions;
 mod processors;
 mod proxy_stack;
+mod pruning;
+mod restoration;
 mod unreached;
 
 use std::{
@@ -41,13 +43,14 @@ use skep_service::{
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::bind_copies::remove_old_copies;
 pub(crate) use self::build::Builder;
-pub(crate) use self::history::record_deployment;
+pub(crate) use self::previous_versions::record_deployment;
+pub(crate) use self::pruning::prune_nodes;
+pub(crate) use self::restoration::describe_migrations;
 pub use self::{
     bind_copies::BindCopy, binds::list_host_binds, build::ImageBuilds,
-    data::warn_of_new_anonymous_volumes, history::plan_rollback, images::remove_old_images,
-    pins::VolumePin,
+    data::warn_of_new_anonymous_volumes, pins::VolumePin, previous_versions::plan_rollback,
+    pruning::remove_old_images,
 };
 use crate::{
     images::{ImageSource, ImageTransfer},
@@ -65,6 +68,7 @@ pub struct Deployment {
     pub options: DeployOptions,
     workflow: Workflow,
     builds: Vec<build::ImageBuild>,
+    pub(crate) restoration: Option<Box<restoration::Restoration>>,
     /// What the plan of a cluster knows beyond the cluster's record. Its planner sets this.
     pub outlook: Outlook,
 }
@@ -91,6 +95,9 @@ pub struct DeployOptions {
     pub has_safeguards: bool,
     /// Whether the stack returns to its last good revision if its services do not converge.
     pub rolls_back: bool,
+    /// Whether the deployment follows an edit during a watch, and so gets no revision.
+    #[doc(hidden)]
+    pub is_draft: bool,
     /// The proxy of the stack's cluster file: see [`Proxy::add_to`].
     pub proxy: Option<Arc<Proxy>>,
     /// The stack's cluster file.
@@ -172,6 +179,7 @@ impl Deployment {
             options: DeployOptions::default(),
             workflow,
             builds,
+            restoration: None,
             outlook: Outlook::default(),
         }
     }
@@ -241,10 +249,9 @@ impl Deployment {
             needs =
                 Box::pin(self.resolve_binds(&mut project, cluster.record(), Some(access), cancel))
                     .await?;
-            if !needs.copies.is_empty() {
-                let stack = &project.stack;
+            if !needs.copies.is_empty() || self.restoration.is_some() && self.options.copies_binds {
                 Box::pin(bind_copies::plan_copies(
-                    stack,
+                    &project,
                     &mut needs,
                     &mut warnings,
                     access,
@@ -268,11 +275,12 @@ impl Deployment {
             Box::pin(proxy::entrance::check_free_ports(access, &current.services, node, cancel))
                 .await?;
         }
-        let stacks = stacks
-            .clone()
-            .with_local_images(choices.iter().map(images::ImageChoice::to_entry).collect());
+        let local = choices.iter().map(images::ImageChoice::to_entry);
+        let stacks =
+            stacks.clone().with_local_images(local.chain(self.list_restored_images()).collect());
         let mut plan = Box::pin(stacks.plan(&project, self.resolve, cancel)).await?;
         plan.restart_dependents(&self.workflow);
+        Box::pin(self.respect_revisions(&mut plan, access, cancel)).await?;
         let desired = pins::list_desired(&project, Some(&current));
         Box::pin(unreached::check_new_images(&desired, &plan, &current, cancel)).await?;
         needs.transfers =

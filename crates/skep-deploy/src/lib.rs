@@ -22,6 +22,7 @@
 //! |---|---|
 //! | [`rollout`] | the phases: build, send, pin, apply in order, wait, prune |
 //! | [`deployment`] | what a stack needs on the nodes: builds, images, pinned volumes, directories of this host |
+//! | [`revisions`] | the last deployments of each stack, for rollbacks |
 //! | [`images`] | images on all machines, without a registry |
 //! | [`proxy`] | HTTPS by host name, with Caddy as a service |
 //! | [`watch`] | follows the files of stacks |
@@ -37,6 +38,7 @@ pub mod images;
 #[doc(hidden)]
 pub mod ownership;
 pub mod proxy;
+pub mod revisions;
 pub mod rollout;
 pub mod tasks;
 pub mod tree;

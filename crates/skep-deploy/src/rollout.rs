@@ -7,6 +7,7 @@
 //!
 //! Images are named by their content, so the phases after a build are only known once it has run.
 
+mod attempt;
 mod change;
 
 use std::{
@@ -28,11 +29,13 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
+#[doc(hidden)]
+pub use self::attempt::WayBack;
 pub use self::change::StackChange;
 use crate::{
     deployment::{
-        Deployment, ImageBuilds, Preparations, VolumePin, record_deployment, remove_old_copies,
-        remove_old_images, warn_of_new_anonymous_volumes,
+        Deployment, ImageBuilds, Preparations, VolumePin, prune_nodes, record_deployment,
+        warn_of_new_anonymous_volumes,
     },
     images::{ImageSource, ImageTransfer},
     ownership::record_stack,
@@ -100,6 +103,8 @@ struct Progress {
     /// The services to wait for.
     unsettled: Vec<Id>,
     is_pruned: bool,
+    attempt: Option<attempt::Attempt>,
+    way_back: Option<WayBack>,
 }
 
 impl Rollout {
@@ -175,7 +180,7 @@ impl Rollout {
             proxy: options.proxy.clone(),
             coming: Vec::new(),
             keeps_previous: !is_settled,
-            awaits_certificates: is_settled,
+            awaits_certificates: is_settled && self.restores().is_none(),
         })
     }
 
@@ -203,8 +208,11 @@ impl Rollout {
     pub async fn record(&self, cancel: &CancellationToken) -> Result<(), ClusterError> {
         let Some(cluster) = &self.access.cluster else { return Ok(()) };
         let checkout = self.deployment.options.checkout.as_deref();
-        Box::pin(record_stack(cluster, checkout, &self.plan, cancel)).await?;
-        record_deployment(cluster, &self.access.manager, &self.plan, cancel).await
+        let is_rollback = self.restores().is_some();
+        if !is_rollback {
+            Box::pin(record_stack(cluster, checkout, &self.plan, cancel)).await?;
+        }
+        record_deployment(cluster, &self.access.manager, &self.plan, is_rollback, cancel).await
     }
 
     /// Creates and updates the objects. `now` tells the time.
@@ -226,6 +234,7 @@ impl Rollout {
             observer(RolloutEvent::Object(step));
         };
         self.record(context.cancel).await?;
+        self.begin_revision(now(), context).await;
         let applied = match deployment.options.detaches {
             true => stacks.apply(plan, tell, warn, context.cancel).await,
             false => {
@@ -259,7 +268,10 @@ impl Rollout {
         let events = if self.deployment.options.is_quiet { &silent } else { context.events };
         let waiting = Context { events, ..self.limit(context) };
         let unsettled = self.progress().unsettled.clone();
-        let broken = self.stacks.services().converge_all(&unsettled, waiting).await?;
+        // A service that is down must not wait for the others before it gets its old version back.
+        let is_fatal = |name: &str| self.can_roll_back() && self.may_have_broken(name);
+        let broken =
+            Box::pin(self.stacks.services().converge_until(&unsettled, &is_fatal, waiting)).await?;
         warn_of_new_anonymous_volumes(&self.access, &self.plan, &self.needs, context).await;
         self.progress().updated.retain(|name| broken.iter().all(|one| one.service != *name));
         if broken.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(broken)) }
@@ -280,10 +292,7 @@ impl Rollout {
         }
         self.progress().is_pruned = true;
         self.stacks.remove_old_versions(&self.plan, tell, cancel).await?;
-        if self.deployment.options.copies_binds {
-            remove_old_copies(&self.access, cancel).await?;
-        }
-        remove_old_images(&self.access, &self.plan, cancel).await
+        prune_nodes(&self.access, &self.plan, self.deployment.options.copies_binds, cancel).await
     }
 
     /// Returns the services that this rollout has updated, and that have neither failed nor been rolled back.

@@ -282,7 +282,7 @@ impl Services {
         services: &[Id],
         context: Context<'_>,
     ) -> Result<Vec<Shortfall>, ServiceError> {
-        several::converge_all(&self.watching(services.len()), services, context).await
+        self.converge_until(services, &|_| false, context).await
     }
 
     /// Evaluates the current observation: `None` while more are needed.

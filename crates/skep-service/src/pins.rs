@@ -56,6 +56,16 @@ pub fn add_constraint(spec: &mut Value, volume: &str) {
     *constraints = all.into();
 }
 
+/// Removes the constraints for all volumes from a `ServiceSpec`. Returns whether it had any.
+#[doc(hidden)]
+pub fn remove_constraints(spec: &mut Value) -> bool {
+    let Some(Value::Array(all)) = spec.pointer_mut("/TaskTemplate/Placement/Constraints") else {
+        return false;
+    };
+    let prefix = format!("node.labels.{LABEL_PREFIX}");
+    all.extract_if(.., |one| one.as_str().is_some_and(|text| text.starts_with(&prefix))).count() > 0
+}
+
 fn list_volume_mounts(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &Value)> {
     let mounts = spec.task_template.container_spec.rest.get("Mounts").and_then(Value::as_array);
     let volumes = mounts.into_iter().flatten().filter(|mount| mount["Type"] == "volume");

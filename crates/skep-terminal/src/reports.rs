@@ -9,6 +9,7 @@ pub mod images;
 pub mod lifecycle;
 pub mod mistaken;
 pub mod quorum;
+pub mod revisions;
 pub mod rollouts;
 pub mod services;
 pub mod status;

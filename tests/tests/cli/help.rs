@@ -125,6 +125,7 @@ const COMMANDS: &[&str] = &[
     "stack ps",
     "stack services",
     "stack logs",
+    "stack history",
     "stack rollback",
     "stack rm",
     "volume",

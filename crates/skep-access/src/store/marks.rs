@@ -6,7 +6,7 @@
 //! | [`addresses`] | the addresses of a node that leaves to join again | `recovery::addresses` |
 //! | [`command`] | an `up` or `down` was not completed | `recovery::unfinished` |
 //! | [`creation`] | a machine is being created individually | `machines::create` |
-//! | [`deployment`] | the versions that the last deployment of a stack replaced; it stays | `deployment::history` |
+//! | [`deployment`] | the versions that the last deployment of a stack replaced; it stays | `deployment::previous_versions` |
 //! | [`drained`] | the node is drained for a restart, with its previous availability | `restarts::drained` |
 //! | [`engine`] | the engine that a machine gets instead of the default; it stays | `machines::engine_versions` |
 //! | [`foreign_login`] | the host's login is still that of the colleague who has added it | `machines::attach` |

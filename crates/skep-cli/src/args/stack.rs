@@ -6,7 +6,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use skep_service::stack::{ResolveImage, Unsupported};
 
 use super::{
-    DryRun, Format,
+    DryRun, Format, Listing,
     format::TemplateListing,
     service::{LogOptions, TaskListing, Wait},
 };
@@ -59,10 +59,20 @@ pub enum Stack {
         #[command(flatten)]
         options: LogOptions,
     },
-    /// Roll back the last deployment of a stack
+    /// List the last deployments of a stack
+    History {
+        /// Stack [default: that of skep.toml]
+        stack: Option<String>,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// Return a stack to the last version that worked
     Rollback {
         /// Stack [default: that of skep.toml]
         stack: Option<String>,
+        /// Restore this revision of the stack's history
+        #[arg(long, value_name = "REVISION")]
+        to: Option<u32>,
         #[command(flatten)]
         dry: DryRun,
         #[command(flatten)]

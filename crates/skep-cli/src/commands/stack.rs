@@ -1,6 +1,7 @@
 //! `skep stack …`: as `docker stack`, with a preview before and a wait after the deployment.
 
 mod deploy;
+mod revisions;
 
 use std::{
     collections::BTreeMap,
@@ -20,12 +21,11 @@ use skep_service::{
 use skep_terminal::reports::services::note_completed;
 
 use super::{
-    hand_on, print_lines, print_list, print_text,
-    service::{logs, view, watch},
+    hand_on, print_list, print_text,
+    service::{logs, view},
 };
 use crate::{
     args::{
-        DryRun,
         format::{ListFormat, TemplateListing},
         service::{LogOptions, TaskListing, Wait},
         stack::{Stack, VariableArgs},
@@ -61,8 +61,11 @@ pub(super) async fn run(context: &Context, command: Stack) -> Result<(), Failure
             list_services(context, &choose_stack(context, stack)?, &filter, &listing).await
         }
         Stack::Logs { stack, options } => print_logs(context, stack, &options).await,
-        Stack::Rollback { stack, dry, wait } => {
-            roll_back(context, &choose_stack(context, stack)?, dry, &wait).await
+        Stack::History { stack, listing } => {
+            revisions::print_history(context, &choose_stack(context, stack)?, listing).await
+        }
+        Stack::Rollback { stack, to, dry, wait } => {
+            revisions::roll_back(context, &choose_stack(context, stack)?, to, dry, &wait).await
         }
         Stack::Rm { stacks, wait } => remove_stacks(context, &stacks, &wait).await,
     }
@@ -164,35 +167,6 @@ async fn print_logs(
         [] => Err(Failure::failed(format!("nothing found in stack: {}", stacks.join(", ")))),
         sources => logs::print_sources(context, &services, sources, options).await,
     }
-}
-
-async fn roll_back(
-    context: &Context,
-    stack: &str,
-    dry: DryRun,
-    wait: &Wait,
-) -> Result<(), Failure> {
-    let services = context.services().await?;
-    let rollback =
-        services.roll_back_stack(stack, wait.into(), context.operation().within(wait.timeout));
-    let count = if dry.dry_run {
-        let steps = rollback.plan().await?.steps;
-        print_lines(steps.iter().map(|(step, _)| step))?;
-        steps.len()
-    } else {
-        watch::submit_rollback(context, services.client(), rollback, |name| {
-            format!("Rolling back service {name}")
-        })
-        .await?
-    };
-    if count > 0 {
-        return Ok(());
-    }
-    let text = format!(
-        "the last deployment of {stack} has updated no service, or they have changed since"
-    );
-    Err(Failure::preflight(text)
-        .with_fix("`skep service rollback SERVICE` undoes the last change of one"))
 }
 
 async fn list_stacks(context: &Context, how: &TemplateListing) -> Result<(), Failure> {

@@ -23,6 +23,7 @@ pub(super) fn is_destructive(command: &Command) -> bool {
         // `--deploy` replaces an earlier dashboard and its password.
         Command::Dashboard(args) => args.deploy || args.remove,
         Command::Stack(Stack::Deploy(args)) => args.prune && !args.dry_run,
+        Command::Stack(Stack::Rollback { to, dry, .. }) => to.is_some() && !dry.dry_run,
         Command::Swarm(Swarm::Init(args)) => args.force_new_cluster,
         Command::Swarm(Swarm::Ca(args)) => args.rotate,
         Command::Swarm(Swarm::JoinToken { rotate, .. } | Swarm::UnlockKey { rotate, .. }) => {
@@ -110,7 +111,7 @@ pub(super) fn is_destructive(command: &Command) -> bool {
         | Command::Stack(
             Stack::Config { .. } | Stack::Ls(_) | Stack::Ps { .. } | Stack::Services { .. },
         )
-        | Command::Stack(Stack::Logs { .. } | Stack::Rollback { .. })
+        | Command::Stack(Stack::Logs { .. } | Stack::History { .. })
         | Command::Volume(Volume::Ls(_) | Volume::Inspect { .. } | Volume::Move { .. } | Volume::Export { .. })
         | Command::Registry(Registry::Create { .. } | Registry::Ls(_) | Registry::Push { .. })
         | Command::Image(Image::Load { .. } | Image::Ls { .. } | Image::Pull { .. })

@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skep_access::{Cluster, ClusterError};
+use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
-use skep_deploy::{deployment::plan_rollback, rollout::RolloutObserver};
+use skep_deploy::{
+    deployment::{Deployment, plan_rollback},
+    revisions::refuse_without_logins,
+    rollout::RolloutObserver,
+};
 use skep_service::{
     ServiceError, Services,
     api::{Mode, Service, ServiceVersions},
@@ -15,7 +19,7 @@ use skep_service::{
 };
 use skep_swarm::Swarm;
 
-use super::planned::Change;
+use super::{planned::Change, stacks::plan_deployment};
 use crate::{
     executor::{Executor, services::StackRemoval},
     operation::{Operation, Order, Phase, ServiceAction, ServiceChange},
@@ -173,16 +177,59 @@ impl SwarmServices {
         wait: RollbackWait,
         context: Context<'a>,
     ) -> Change<'a, Vec<Made>> {
-        let planner = move || async move {
-            let due =
-                plan_rollback(self.cluster.as_ref(), self.client.engine(), stack, context.cancel)
-                    .await?;
-            let all = self.client.list(context.cancel).await?;
-            let services =
-                due.iter().filter_map(|(_, id)| all.iter().find(|one| one.id == *id).cloned());
-            self.plan_rollbacks(services.collect(), wait, context).await
-        };
+        let planner = move || self.plan_previous_versions(stack, wait, context);
         Change::new(self.create_executor(context), planner).with_all_results()
+    }
+
+    /// Returns a stack to its [revision](skep_deploy::revisions) `to`, or else to the last one that worked. Runs no job.
+    ///
+    /// Without `to`, services are only created and removed if the stack was deployed with
+    /// [safeguards](skep_deploy::deployment::DeployOptions::has_safeguards). Another stack is rolled back as by
+    /// [`roll_back_stack`](Self::roll_back_stack), unless that would restore a failed version.
+    pub fn restore_stack<'a>(
+        &'a self,
+        stack: &'a str,
+        to: Option<u32>,
+        wait: RollbackWait,
+        on_rollout: RolloutObserver<'a>,
+        context: Context<'a>,
+    ) -> Change<'a, ()> {
+        Change::new(self.create_executor(context).with_rollouts(on_rollout), move || async move {
+            let Some(mut deployment) = self.find_restoration(stack, to, context).await? else {
+                return self.plan_previous_versions(stack, wait, context).await;
+            };
+            deployment.options.detaches = wait == RollbackWait::Never;
+            deployment.options.is_quiet = wait != RollbackWait::WithEvents;
+            Ok(plan_deployment(deployment).into())
+        })
+    }
+
+    async fn find_restoration(
+        &self,
+        stack: &str,
+        to: Option<u32>,
+        context: Context<'_>,
+    ) -> Result<Option<Deployment>, ClusterError> {
+        let Some(cluster) = &self.cluster else {
+            return to.map_or(Ok(None), |_| Err(refuse_without_logins()));
+        };
+        let access =
+            SwarmAccess::connect(self.client.engine(), Some(cluster), context.cancel).await?;
+        Deployment::of_rollback(&access, stack, to, cluster.home().now(), context.cancel).await
+    }
+
+    async fn plan_previous_versions(
+        &self,
+        stack: &str,
+        wait: RollbackWait,
+        context: Context<'_>,
+    ) -> Result<Vec<Phase>, ClusterError> {
+        let due = plan_rollback(self.cluster.as_ref(), self.client.engine(), stack, context.cancel)
+            .await?;
+        let all = self.client.list(context.cancel).await?;
+        let services =
+            due.iter().filter_map(|(_, id)| all.iter().find(|one| one.id == *id).cloned());
+        self.plan_rollbacks(services.collect(), wait, context).await
     }
 
     async fn plan_rollbacks(

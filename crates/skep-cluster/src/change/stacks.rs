@@ -38,12 +38,14 @@ pub fn deploy_stack<'a>(
         .with_rollouts(on_rollout);
     Change::new(executor, move || async move {
         let builds = plan_builds([deployment], host, Some(access), context).await;
-        let deployment = Box::new(deployment.clone());
-        let wait =
-            Operation::AwaitServices { stacks: Vec::new(), healthy: Vec::new(), is_last: false };
-        let deploy = Operation::DeployStack { deployment, changes: Vec::new() };
-        Ok(vec![builds, Phase::from(deploy), Phase::from(wait)])
+        Ok([builds].into_iter().chain(plan_deployment(deployment.clone())).collect())
     })
+}
+
+pub(super) fn plan_deployment(deployment: Deployment) -> [Phase; 2] {
+    let deploy = Operation::DeployStack { deployment: deployment.into(), changes: Vec::new() };
+    let wait = Operation::AwaitServices { stacks: Vec::new(), healthy: Vec::new(), is_last: false };
+    [deploy.into(), wait.into()]
 }
 
 /// Updates the proxy for a change of services without a deployment. `now` is the current time.

@@ -116,16 +116,16 @@ impl Executor<'_> {
         review: &Review,
     ) -> Result<(), ClusterError> {
         review.check_ownership()?;
-        match &self.place {
-            Some((home, name))
-                if review.deletes
-                    && self.may_be_protected()
-                    && (review.protects || is_protected(home, name)) =>
-            {
-                Err(ClusterError::protected(name))
-            }
-            _ => Ok(()),
+        if review.deletes && self.refuses_deletions(review.protects) {
+            return Err(ClusterError::protected(self.place()?.1));
         }
+        Ok(())
+    }
+
+    /// `protects` is the value of `protect` in the change's own file, which the cluster may not know yet.
+    pub(super) fn refuses_deletions(&self, protects: bool) -> bool {
+        self.may_be_protected()
+            && self.place.as_ref().is_some_and(|(home, name)| protects || is_protected(home, name))
     }
 
     /// Warns of what a plan does to data and to other projects, once for each change. Returns these warnings.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use skep_access::{Cluster, ClusterError, store::edit::update_record};
+use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::edit::update_record};
 use skep_context::Context;
-use skep_deploy::rollout::RolloutEvent;
+use skep_deploy::{revisions::delete_revisions, rollout::RolloutEvent};
 use skep_model::Events;
 use skep_service::{
     Services,
@@ -133,12 +133,19 @@ pub(super) async fn remove_stack(
     forget_stack(cluster, stack, context).await
 }
 
-/// Ends the claim that a project has on the name of a stack.
+/// Deletes the revisions of a removed stack, and ends the claim that a project has on its name.
 async fn forget_stack(
     cluster: &Cluster,
     stack: &str,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
+    let deleted = async {
+        let access = SwarmAccess::of_cluster(cluster, context.cancel).await?;
+        delete_revisions(&access, stack, context.cancel).await
+    };
+    if let Err(error) = Box::pin(deleted).await {
+        context.events.warn("", format!("the revisions of stack {stack} remain: {error}"));
+    }
     let record = cluster.record();
     if record.stacks.iter().all(|other| other != stack) {
         return Ok(());

@@ -9,7 +9,7 @@ use skep_deploy::{
     proxy::RouteUpdate,
     rollout::{DeployPhase, Rollout},
 };
-use skep_service::{api::Id, routes::PROXY_SERVICE, stack::Stacks};
+use skep_service::{api::Id, converge::Shortfall, routes::PROXY_SERVICE, stack::Stacks};
 
 use super::{Executor, Observer, Review, Run, locks::HeldLocks, services::settle_others};
 use crate::operation::{Operation, Order, Phase};
@@ -67,6 +67,32 @@ impl Run<'_> {
         &self,
         deployment: &Deployment,
     ) -> Result<Arc<Rollout>, ClusterError> {
+        let error = match self.prepare_rollout(deployment).await {
+            Ok(rollout) => match self.apply_rollout(&rollout).await {
+                Ok(()) => return Ok(rollout),
+                Err(error) if error.is_cancelled() => return Err(error),
+                Err(error) => {
+                    self.abandon_rollout(&rollout).await;
+                    error
+                }
+            },
+            Err(error) => error,
+        };
+        // The file's earlier stacks have changed already, and may need their own rollback.
+        if deployment.options.rolls_back
+            && !deployment.options.is_draft
+            && !error.is_cancelled()
+            && let Err(other) = Box::pin(self.await_services(&[], &[], false)).await
+        {
+            self.executor.context.events.warn("", other.to_string());
+        }
+        Err(error)
+    }
+
+    pub(super) async fn prepare_rollout(
+        &self,
+        deployment: &Deployment,
+    ) -> Result<Arc<Rollout>, ClusterError> {
         let executor = self.executor;
         let access = executor.reach_nodes().await?;
         let stacks = deployment.connect(&access);
@@ -81,9 +107,18 @@ impl Run<'_> {
             .await?;
         }
         rollout.announce(executor.on_rollout, executor.context.events);
-        self.update_routes(rollout.plan_routes_before()).await?;
-        self.run_nested(Phase::of_deployment([DeployPhase::Apply(rollout.clone())])).await?;
         Ok(rollout)
+    }
+
+    pub(super) async fn apply_rollout(&self, rollout: &Arc<Rollout>) -> Result<(), ClusterError> {
+        match self.update_routes(rollout.plan_routes_before()).await {
+            // A broken proxy must not prevent a rollback.
+            Err(error) if rollout.restores().is_some() && !error.is_cancelled() => {
+                self.executor.context.events.warn("", error.to_string());
+            }
+            updated => updated?,
+        }
+        self.run_nested(Phase::of_deployment([DeployPhase::Apply(rollout.clone())])).await
     }
 
     async fn update_routes(&self, update: Option<RouteUpdate>) -> Result<(), ClusterError> {
@@ -91,16 +126,12 @@ impl Run<'_> {
         self.run_nested(Operation::UpdateRoutes(update.into()).into()).await
     }
 
-    /// Waits for the deployed stacks, prunes those that run, and updates the proxy. If one does not converge, or with `is_last`, also waits for
-    /// the other services of `stacks` and for those that were `healthy`, so that the error names all that do not.
-    pub(super) async fn await_services(
+    /// Waits for applied stacks, prunes those that run, and updates the proxy. Returns the services that do not converge.
+    pub(super) async fn settle_rollouts(
         &self,
-        stacks: &[String],
-        healthy: &[Id],
-        is_last: bool,
-    ) -> Result<(), ClusterError> {
+        rollouts: &[Arc<Rollout>],
+    ) -> Result<Vec<Shortfall>, ClusterError> {
         let executor = self.executor;
-        let rollouts = executor.take_outputs::<Arc<Rollout>>();
         let each = rollouts.iter().cloned().map(|rollout| {
             let phases = [DeployPhase::Wait(rollout.clone()), DeployPhase::Prune(rollout)];
             self.run_nested(Phase::of_deployment(phases))
@@ -120,6 +151,23 @@ impl Run<'_> {
                 }
                 updated => updated?,
             }
+        }
+        Ok(broken)
+    }
+
+    /// Completes the deployed stacks, or rolls them back. If one does not converge, or with `is_last`, also waits for the
+    /// other services of `stacks` and for those that were `healthy`, so that the error names all that do not.
+    pub(super) async fn await_services(
+        &self,
+        stacks: &[String],
+        healthy: &[Id],
+        is_last: bool,
+    ) -> Result<(), ClusterError> {
+        let executor = self.executor;
+        let rollouts = executor.take_outputs::<Arc<Rollout>>();
+        let mut broken = self.settle_rollouts(&rollouts).await?;
+        for rollout in &rollouts {
+            self.conclude_rollout(rollout, &broken).await;
         }
         let has_others = !stacks.is_empty() || !healthy.is_empty();
         if has_others && (is_last || !broken.is_empty()) {

@@ -22,6 +22,8 @@ pub(crate) struct Guest {
     /// The system's additional CA certificates, by path.
     roots: BTreeMap<String, String>,
     daemon_json: String,
+    /// The history of the only stack.
+    revisions: String,
     has_registry: bool,
     is_restart_due: bool,
     /// The process ID of the engine.
@@ -64,7 +66,7 @@ impl Guest {
 
     /// Runs a command. `role` is the one in the certificate of the machine's node.
     pub(crate) fn run(&mut self, command: &Command, role: Option<Role>) -> Output {
-        let needs_space = ["writing volume ", "saving the swarm's state"];
+        let needs_space = ["writing volume ", "writing revisions", "saving the swarm's state"];
         if self.has_full_disk && needs_space.iter().any(|one| command.what().starts_with(one)) {
             return Output { code: 2, ..Output::default() };
         }
@@ -115,6 +117,9 @@ impl Guest {
                 self.roots.retain(|path, _| !words_of(command).contains(path));
             }
             "updating the system's root certificates" => self.is_restart_due = true,
+
+            "reading revisions" => output.stdout.clone_from(&self.revisions),
+            "writing revisions" => self.revisions = input(),
 
             "`test`" => output.code = (!self.has_registry).into(),
             "starting the registry" => self.has_registry = true,

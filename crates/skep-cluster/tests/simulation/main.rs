@@ -27,6 +27,7 @@ mod random;
 mod readiness;
 mod regressions;
 mod repair;
+mod revisions;
 mod sizes;
 mod volumes;
 mod world;

@@ -127,8 +127,21 @@ pub(crate) async fn play(history: &[Event], is_loud: bool) -> Result<Played, Str
     Ok(player.played.take())
 }
 
+/// Drops a command once it has waited so many times. Returns its result if it ends before.
+pub(crate) async fn kill_after<T>(mut steps: usize, command: impl Future<Output = T>) -> Option<T> {
+    let mut command = pin!(command);
+    let killed = poll_fn(|context| {
+        steps = steps.saturating_sub(1);
+        match command.as_mut().poll(context) {
+            Poll::Pending if steps == 0 => Poll::Ready(None),
+            polled => polled.map(Some),
+        }
+    });
+    killed.await
+}
+
 impl Player {
-    fn new(is_loud: bool) -> Self {
+    pub(crate) fn new(is_loud: bool) -> Self {
         let announced = Arc::<Mutex<Vec<String>>>::default();
         let (steps, start) = (announced.clone(), tokio::time::Instant::now());
         let warnings = Arc::<Mutex<Vec<String>>>::default();
@@ -245,19 +258,9 @@ impl Player {
     async fn run_event(&self, event: &Event) -> Outcome {
         let cancel = CancellationToken::new();
         let run = |command| Box::pin(self.run_command(command, event.fault.is_none(), &cancel));
-        let mut command = run(&event.command);
+        let command = run(&event.command);
         match &event.fault {
-            Some(Fault::Kill(steps)) => {
-                let mut left = *steps;
-                let killed = poll_fn(|context| {
-                    left = left.saturating_sub(1);
-                    match command.as_mut().poll(context) {
-                        Poll::Pending if left == 0 => Poll::Ready(None),
-                        polled => polled.map(Some),
-                    }
-                });
-                killed.await
-            }
+            Some(Fault::Kill(steps)) => kill_after(*steps, command).await,
             Some(Fault::Interrupt(after)) => {
                 let interrupt = pin!(async {
                     sleep(*after).await;

@@ -20,7 +20,7 @@ use skep_access::{
 };
 use skep_context::Context;
 use skep_guest::Command;
-use skep_service::stack::NAMESPACE_LABEL;
+use skep_service::stack::{NAMESPACE_LABEL, Project, Release};
 use tokio_util::sync::CancellationToken;
 
 use self::archive::{CONTENT, pack_tree};
@@ -157,10 +157,11 @@ async fn list_copies(
     Ok(listed.lines().map(str::to_owned).collect())
 }
 
-/// Returns the digests of the copies that services or tasks refer to, also for a rollback.
-fn find_digests(objects: &[Value]) -> BTreeSet<String> {
-    let places = ["/Spec/TaskTemplate", "/PreviousSpec/TaskTemplate", "/Spec"];
-    let tasks = objects.iter().flat_map(|one| places.map(|place| one.pointer(place))).flatten();
+/// Returns the digests of the copies that services, tasks or specifications refer to, also for a rollback.
+pub(super) fn find_digests<'v>(objects: impl IntoIterator<Item = &'v Value>) -> BTreeSet<String> {
+    let places = ["/Spec/TaskTemplate", "/PreviousSpec/TaskTemplate", "/Spec", "/TaskTemplate"];
+    let tasks =
+        objects.into_iter().flat_map(|one| places.map(|place| one.pointer(place))).flatten();
     let mounts = tasks.filter_map(|task| task["ContainerSpec"]["Mounts"].as_array()).flatten();
     let digest = |mount: &Value| {
         let below = mount["Source"].as_str()?.strip_prefix(DIRECTORY)?.strip_prefix('/')?;
@@ -171,12 +172,13 @@ fn find_digests(objects: &[Value]) -> BTreeSet<String> {
 
 /// Reduces the copies in `needs` to those that nodes lack, and adds the earlier versions that new nodes need.
 pub(super) async fn plan_copies(
-    stack: &str,
+    project: &Project,
     needs: &mut Preparations,
     warnings: &mut Vec<String>,
     access: &SwarmAccess,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
+    let stack = project.stack.as_str();
     let held = access.ask_nodes(cancel, |node| list_copies(access, node, cancel)).await?;
     for node in &held.silent {
         let text = format!("cannot copy the bound files of stack {stack}: {node}");
@@ -188,11 +190,17 @@ pub(super) async fn plan_copies(
     let mut services: Vec<Value> = access.manager.get_json("/services", &[], cancel).await?;
     services.retain(|one| one["Spec"]["Labels"][NAMESPACE_LABEL] == stack);
     let mut origins = BTreeMap::new();
-    for digest in find_digests(&services) {
+    let wanted = find_digests(project.services.iter().map(|one| &one.spec));
+    for digest in &find_digests(&services) | &wanted {
         let holder = held.answered.iter().find(|(_, all)| all.contains(&digest));
         origins.extend(holder.map(|(node, _)| (digest, Origin::Node(Box::new((*node).clone())))));
     }
     origins.extend(needs.copies.drain(..).map(|copy| (copy.digest, copy.origin)));
+    if wanted.iter().any(|digest| !origins.contains_key(digest)) {
+        let text =
+            format!("no reachable node has the bound files of this version of stack {stack}");
+        return Err(ClusterError::refusal(text, "deploy that version again from its files"));
+    }
     for (digest, origin) in origins {
         let lacking = held.answered.iter().filter(|(_, all)| !all.contains(&digest));
         let to = Vec::from_iter(lacking.map(|(node, _)| (*node).clone()));
@@ -202,8 +210,9 @@ pub(super) async fn plan_copies(
 }
 
 /// Removes the copies that neither a task nor a rollback needs.
-pub(crate) async fn remove_old_copies(
+pub(super) async fn remove_old_copies(
     access: &SwarmAccess,
+    kept: &[Release],
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     let running = skep_engine::filters_json(&[("desired-state", "running")]);
@@ -212,7 +221,9 @@ pub(crate) async fn remove_old_copies(
         access.manager.get_json("/services", &[], cancel),
         access.manager.get_json("/tasks", &query, cancel)
     )?;
-    let needed = &(&find_digests(&services) | &find_digests(&tasks));
+    let needed = &find_digests(
+        services.iter().chain(&tasks).chain(kept.iter().flat_map(Release::list_servers)),
+    );
     let each = access.reached.iter().map(|node| async move {
         let old = &list_copies(access, node, cancel).await? - needed;
         if !old.is_empty() {

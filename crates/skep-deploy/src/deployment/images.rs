@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::try_join_all;
 use serde_json::Value;
 use skep_access::{
     ClusterError,
@@ -29,7 +29,6 @@ use super::{
 };
 use crate::images::{
     FoundImage, ImageSource, ImageTransfer, connect_to_host, is_same_architecture,
-    list_needed_images,
 };
 
 /// A registry that takes longer counts as one without the image.
@@ -94,7 +93,10 @@ impl Deployment {
         loaded: &[ImageSource],
         cancel: &CancellationToken,
     ) -> Result<ImageChoices, ClusterError> {
-        let services = &self.project.services;
+        // In a rollback, a name must not mean the newest image. Only names from an image's content are looked up.
+        let is_open =
+            |one: &&StackService| self.restoration.is_none() || one.image.starts_with(NO_REGISTRY);
+        let services = Vec::from_iter(self.project.services.iter().filter(is_open));
         let mut all = ImageChoices::default();
         let names: BTreeSet<_> = services
             .iter()
@@ -437,41 +439,4 @@ pub(super) async fn plan_transfers(
         }
     }
     Ok(transfers)
-}
-
-/// Removes the earlier builds of a plan's services that no rollback needs. One that a stopped container uses stays until a later call.
-///
-/// # Errors
-/// [`ClusterError::Engine`] if the services cannot be listed.
-pub async fn remove_old_images(
-    access: &SwarmAccess,
-    plan: &Plan,
-    cancel: &CancellationToken,
-) -> Result<(), ClusterError> {
-    let images = plan
-        .steps
-        .iter()
-        .filter_map(|step| step.image())
-        .filter(|name| name.starts_with(NO_REGISTRY));
-    let repositories: &BTreeSet<_> =
-        &images.filter_map(|name| Some(name.rsplit_once(':')?.0)).collect();
-    if repositories.is_empty() {
-        return Ok(());
-    }
-    let needed = &list_needed_images(&access.manager, cancel).await?;
-    let each = access.reached.iter().map(|node| async move {
-        // A node that does not answer keeps its images until a later call.
-        for image in node.engine.images(cancel).await.unwrap_or_default() {
-            for name in &image.repo_tags {
-                let is_own = name.rsplit_once(':').is_some_and(|(one, tag)| {
-                    repositories.contains(one) && !tag.starts_with("build-")
-                });
-                if is_own && !needed.contains(name) {
-                    let _ = node.engine.remove_image(name, false, cancel).await;
-                }
-            }
-        }
-    });
-    join_all(each).await;
-    Ok(())
 }

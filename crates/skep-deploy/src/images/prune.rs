@@ -4,15 +4,20 @@ use std::collections::BTreeSet;
 
 use skep_access::{
     Cluster, ClusterError, MachineFailure,
-    connect::answers::{Answer, Scope},
+    connect::{
+        answers::{Answer, Scope},
+        nodes::SwarmAccess,
+    },
 };
 use skep_engine::{Engine, EngineError};
 use skep_service::{
     api::{Container, ServiceVersions},
-    stack::PREVIOUS_IMAGE_LABEL,
+    stack::{PREVIOUS_IMAGE_LABEL, Release},
 };
 use skep_swarm::LocalNodeState;
 use tokio_util::sync::CancellationToken;
+
+use crate::revisions::list_kept_releases;
 
 /// Removes images that no container uses and no service names: those without a name, or `all`. Returns the bytes that each
 /// machine has reclaimed.
@@ -42,20 +47,25 @@ pub(super) async fn list_service_images(
         }
         found => found?.0,
     };
-    list_needed_images(&manager, cancel).await
+    let access = SwarmAccess::connect(&manager, Some(cluster), cancel).await?;
+    let kept = Box::pin(list_kept_releases(&access, cancel)).await?;
+    list_needed_images(&manager, &kept, cancel).await
 }
 
-/// The same for a manager's swarm.
+/// Returns the images of a swarm's services, of their previous versions, and of the `kept` releases.
 pub(crate) async fn list_needed_images(
     manager: &Engine,
+    kept: &[Release],
     cancel: &CancellationToken,
 ) -> Result<BTreeSet<String>, ClusterError> {
     let services: Vec<ServiceVersions> = manager.get_json("/services", &[], cancel).await?;
     let specs = services.iter().flat_map(|one| one.previous_spec.iter().chain([&one.spec]));
     let images = specs.map(|spec| &spec.task_template.container_spec.image);
     let earlier = services.iter().filter_map(|one| one.spec.labels.get(PREVIOUS_IMAGE_LABEL));
+    let all =
+        images.chain(earlier).map(String::as_str).chain(kept.iter().flat_map(Release::list_images));
     // A service may run a plugin instead.
-    Ok(images.chain(earlier).filter(|name| !name.is_empty()).cloned().collect())
+    Ok(all.filter(|name| !name.is_empty()).map(str::to_owned).collect())
 }
 
 async fn prune_engine(

@@ -28,13 +28,13 @@ pub struct Repository {
     remote: Option<String>,
     /// The directory of the cluster file, from the top.
     directory: String,
-    pub(super) commit: String,
+    pub(crate) commit: String,
     /// The commits before it.
     ancestors: Vec<String>,
     /// The time of the commit, in seconds since 1970.
     time: u64,
     /// Whether tracked files differ from the commit.
-    pub(super) is_modified: bool,
+    pub(crate) is_modified: bool,
 }
 
 /// Where a checkout is, seen from a deployed commit.

@@ -91,6 +91,11 @@ impl fmt::Display for Deployer {
     }
 }
 
+/// Returns the user of a store as colleagues see them: `ann@laptop`.
+pub(crate) fn name_deployer(cluster: &Cluster) -> String {
+    Deployer::of_store(cluster).to_string()
+}
+
 fn digest_directory(checkout: &Checkout) -> String {
     short_digest(checkout.path.parent().unwrap_or(&checkout.path).as_os_str().as_encoded_bytes())
 }

@@ -12,7 +12,7 @@ use skep_service::{
 
 use super::PORTS;
 
-const NETWORK: &str = "skep-proxy_default";
+pub(crate) const NETWORK: &str = "skep-proxy_default";
 
 pub(crate) fn list_routes(project: &Project) -> Vec<Route> {
     project.services.iter().filter_map(|one| Route::of_spec(&one.spec)).collect()

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use skep_context::Context;
 use skep_model::Events;
 
@@ -12,9 +12,26 @@ use crate::{ServiceError, Services, api::Id};
 /// The most services that each have a step of their own.
 const OWN_STEPS: usize = 20;
 
-pub(super) async fn converge_all(
+impl Services {
+    /// As [`Services::converge_all`], but ends as soon as a service fails whose name `is_fatal` accepts.
+    ///
+    /// # Errors
+    /// As [`Services::converge`].
+    #[doc(hidden)]
+    pub async fn converge_until(
+        &self,
+        services: &[Id],
+        is_fatal: &(dyn Fn(&str) -> bool + Sync),
+        context: Context<'_>,
+    ) -> Result<Vec<Shortfall>, ServiceError> {
+        converge_all(&self.watching(services.len()), services, is_fatal, context).await
+    }
+}
+
+async fn converge_all(
     client: &Services,
     services: &[Id],
+    is_fatal: &(dyn Fn(&str) -> bool + Sync),
     context: Context<'_>,
 ) -> Result<Vec<Shortfall>, ServiceError> {
     let count = services.len();
@@ -23,7 +40,7 @@ pub(super) async fn converge_all(
     let silent = Events::none();
     let events = if whole.is_some() { &silent } else { context.events };
     let ended = AtomicU64::new(0);
-    let each = services.iter().map(|id| async {
+    let each = services.iter().map(async |id| {
         let outcome = client.converge(id, Context { events, ..context }).await?;
         let done = ended.fetch_add(1, Ordering::Relaxed) + 1;
         if let Some(whole) = &whole {
@@ -31,15 +48,24 @@ pub(super) async fn converge_all(
         }
         Ok::<_, ServiceError>(match outcome {
             Convergence::Converged => None,
-            Convergence::NotConverged(short) => Some(*short),
+            Convergence::NotConverged(short) => {
+                Some((services.iter().position(|one| one == id), *short))
+            }
         })
     });
-    let outcomes: Result<Vec<_>, _> = join_all(each).await.into_iter().collect();
-    let short: Vec<_> = outcomes?.into_iter().flatten().collect();
+    let mut each = FuturesUnordered::from_iter(each);
+    let mut short: Vec<(_, Shortfall)> = Vec::new();
+    while !short.last().is_some_and(|(_, one)| is_fatal(&one.service))
+        && let Some(outcome) = each.next().await
+    {
+        short.extend(outcome?);
+    }
+    drop(each);
+    short.sort_by_key(|(place, _)| *place);
     match whole {
         Some(whole) if short.is_empty() => whole.done(),
         Some(whole) => whole.failed(format!("{} have not converged", short.len())),
         None => {}
     }
-    Ok(short)
+    Ok(short.into_iter().map(|(_, one)| one).collect())
 }

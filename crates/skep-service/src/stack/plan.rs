@@ -5,6 +5,7 @@ mod images;
 mod networks;
 mod ports;
 mod quick;
+mod release;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,7 @@ use skep_engine::ApiVersion;
 use skep_model::Advice;
 use tokio_util::sync::CancellationToken;
 
-pub use self::{effect::TaskEffect, images::LocalImage};
+pub use self::{effect::TaskEffect, images::LocalImage, release::Release};
 use super::{
     NAMESPACE_LABEL, Stacks,
     fault::{Obstacle, StackError},
@@ -304,6 +305,20 @@ fn find_changed_volume<'s>(old: &Value, new: &'s Value) -> Option<&'s str> {
     named_volumes(new).find(differs).map(|(name, _)| name)
 }
 
+/// Returns a specification with its networks as files have them: by name, and sorted. The engine stores IDs.
+fn name_networks(spec: &Value, names: &BTreeMap<String, String>) -> Value {
+    let mut spec = spec.clone();
+    if let Some(list) = spec.pointer_mut("/TaskTemplate/Networks").and_then(Value::as_array_mut) {
+        for network in list.iter_mut() {
+            if let Some(name) = names.get(text_at(network, "/Target")) {
+                network["Target"] = name.as_str().into();
+            }
+        }
+        list.sort_by(|one, other| text_at(one, "/Target").cmp(text_at(other, "/Target")));
+    }
+    spec
+}
+
 fn service_step(
     stack: &str,
     wanted: &StackService,
@@ -320,17 +335,7 @@ fn service_step(
     }
     // Keep the update counter, because a change would replace all tasks.
     spec["TaskTemplate"]["ForceUpdate"] = known["Spec"]["TaskTemplate"]["ForceUpdate"].clone();
-    let mut old = known["Spec"].clone();
-    // Compare networks by name, because the engine stores IDs.
-    let attached = old.pointer_mut("/TaskTemplate/Networks").and_then(Value::as_array_mut);
-    for network in attached.into_iter().flatten() {
-        if let Some(name) = found.network_names.get(text_at(network, "/Target")) {
-            network["Target"] = name.as_str().into();
-        }
-    }
-    if let Some(list) = old.pointer_mut("/TaskTemplate/Networks").and_then(Value::as_array_mut) {
-        list.sort_by(|one, other| text_at(one, "/Target").cmp(text_at(other, "/Target")));
-    }
+    let old = name_networks(&known["Spec"], &found.network_names);
     let mode = |spec: &Value| spec["Mode"].as_object().and_then(|mode| mode.keys().next().cloned());
     if mode(&old) != mode(&spec) {
         let problem = format!("service {name} has another mode, which cannot be changed");

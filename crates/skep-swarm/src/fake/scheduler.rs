@@ -66,7 +66,7 @@ impl State {
                     Some(node) if self.is_down(node) || !is_allowed(node, service) => "shutdown",
                     Some(node) if node.spec["Availability"] == "drain" => "shutdown",
                     Some(node) if !self.runs(node) => task.state,
-                    Some(_) if task.has_ended => "failed",
+                    Some(_) if task.has_ended || now >= task.due && task.crashes() => "failed",
                     Some(_) if now >= task.due => "running",
                     Some(_) if now + START_TIME >= task.due => "starting",
                     Some(_) => task.state,

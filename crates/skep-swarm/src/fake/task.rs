@@ -30,6 +30,11 @@ impl Task {
         self.state == "running" && !self.has_ended
     }
 
+    /// Whether its command is `false`.
+    pub(super) fn crashes(&self) -> bool {
+        self.service["Spec"]["TaskTemplate"]["ContainerSpec"]["Args"][0] == "false"
+    }
+
     pub(super) fn is_on(&self, node: &Node) -> bool {
         self.node.as_ref() == Some(&node.id)
     }

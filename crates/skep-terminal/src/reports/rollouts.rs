@@ -1,16 +1,29 @@
-//! What `up` and `stack deploy` say when services do not converge.
+//! What `up`, `stack deploy` and `stack rollback` say about their rollouts, above all when services do not converge.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use futures_util::future::join_all;
 use skep_cluster::{
     ClusterError,
-    rollout::{Rollout, RolloutEvent},
+    connect::nodes::SwarmAccess,
+    rollout::{Rollout, RolloutEvent, WayBack},
 };
-use skep_service::{Kind, Services, stack::Action};
+use skep_model::Advice;
+use skep_service::{
+    Kind, Services,
+    converge::{Reason, Shortfall},
+    stack::{Action, NAMESPACE_LABEL, Step},
+};
 
 use super::services::{combine_failures, fallen_short};
-use crate::{failure::Failure, session::Session};
+use crate::{
+    failure::{Exit, Failure},
+    screens::stack_plan::{announce_step, format_in_words},
+    session::Session,
+};
 
 /// The rollouts that a command has begun.
 #[derive(Debug, Default)]
@@ -37,18 +50,37 @@ impl Rollouts {
         connect: impl Future<Output = Result<Services, ClusterError>>,
         error: ClusterError,
     ) -> Result<Failure, ClusterError> {
+        let rollouts = self.list();
+        let mut ways = Vec::from_iter(rollouts.iter().filter_map(|rollout| rollout.way_back()));
         let all = match error {
             ClusterError::NotConverged(short) => vec![*short],
             ClusterError::SeveralNotConverged(all) => all,
-            error => return Err(error),
+            error if ways.iter().all(|way| way.taken.is_none()) => return Err(error),
+            error => return Ok(describe_ways_back(session, error.into(), &ways)),
         };
         let services = connect.await?;
         let failures =
             join_all(all.iter().map(|short| fallen_short(session, &services, short))).await;
-        let mut failure =
-            combine_failures(failures).err().ok_or(ClusterError::SeveralNotConverged(all))?;
+        let Err(mut failure) = combine_failures(failures) else {
+            return Err(ClusterError::SeveralNotConverged(all));
+        };
+        if ways.is_empty() && rollouts.iter().all(|rollout| rollout.restores().is_none()) {
+            ways = Box::pin(find_earlier_ways(session, &services, &all)).await.unwrap_or_default();
+        }
+        // The advice for a single service is to roll it back, or concerns tasks that a rollback has replaced.
+        let is_paused = |short: &Shortfall| {
+            matches!(short.reason, Reason::UpdatePaused(_) | Reason::RollbackPaused(_))
+        };
+        let lacks_image =
+            all[0].cause.as_ref().is_some_and(|cause| cause.missing_image().is_some());
+        if !lacks_image && ways.iter().any(|way| way.taken.is_some() || is_paused(&all[0])) {
+            failure.fix = None;
+        }
 
-        let rollouts = self.list();
+        let stays = |one: &&Arc<Rollout>| {
+            one.restores().is_none() && one.way_back().is_none_or(|way| way.taken.is_none())
+        };
+        let rollouts = Vec::from_iter(rollouts.iter().filter(stays));
         let left: Vec<_> = rollouts.iter().flat_map(|rollout| rollout.list_unpruned()).collect();
         if !left.is_empty() {
             let text = format!("nothing was pruned; {} still running", left.join(", "));
@@ -59,16 +91,91 @@ impl Rollouts {
             join_all(rollouts.iter().map(|rollout| rollout.list_updated(session.cancel))).await;
         let mut kept: Vec<_> = each.into_iter().flatten().flatten().collect();
         kept.sort();
-        if let Some(first) = kept.first() {
-            let text = format!(
-                "the new version stays deployed for {}; `skep service rollback{} {first}` restores a previous one",
-                kept.join(", "),
-                session.selecting_options()
-            );
-            failure.causes.push(text.into());
+        if !kept.is_empty() {
+            failure
+                .causes
+                .push(format!("the new version stays deployed for {}", kept.join(", ")).into());
         }
-        Ok(failure)
+        Ok(describe_ways_back(session, failure, &ways))
     }
+
+    /// Returns the lines of `--dry-run`, if the command restores a revision.
+    pub fn preview_restoration(&self) -> Option<Vec<String>> {
+        let plan = format_in_words(self.list().last()?.plan(), false, true);
+        Some(plan.lines().map(str::to_owned).collect())
+    }
+
+    /// Returns the last line of a command that restores a revision.
+    pub fn describe_restoration(&self, is_preview: bool, is_detached: bool) -> Option<String> {
+        let rollout = self.list().pop()?;
+        let verb = match rollout.list_service_changes()[..] {
+            [] => "already runs",
+            _ if is_preview => "would return to",
+            _ if is_detached => "is returning to",
+            _ => "has returned to",
+        };
+        Some(format!("Stack {} {verb} revision {}.", rollout.plan().stack, rollout.restores()?))
+    }
+}
+
+/// Returns the line for an object that a rollback changes.
+pub fn describe_restored_step(step: &Step) -> Option<String> {
+    match step.action {
+        Action::Update(_) => Some(format!("Rolling back {} {}", step.kind, step.name)),
+        _ => announce_step(step),
+    }
+}
+
+/// Returns the ways back from deployments of earlier commands. Without an answer, the failure only lacks that advice.
+async fn find_earlier_ways(
+    session: Session<'_>,
+    services: &Services,
+    broken: &[Shortfall],
+) -> Option<Vec<WayBack>> {
+    let cancel = session.cancel;
+    let cluster = session.selection.options().engine.is_none().then(|| session.cluster())?.ok()?;
+    let access = SwarmAccess::connect(services.engine(), Some(&cluster), cancel).await.ok()?;
+    let mut all = services.list(cancel).await.ok()?;
+    all.retain(|one| broken.iter().any(|short| short.service == one.spec.name));
+    let stacks =
+        BTreeSet::from_iter(all.iter().filter_map(|one| one.spec.labels.get(NAMESPACE_LABEL)));
+    let each =
+        stacks.into_iter().map(|stack| WayBack::find(&access, stack, cluster.home().now(), cancel));
+    Some(join_all(each).await.into_iter().flatten().flatten().collect())
+}
+
+/// Adds to a failure which revisions run now, and the commands that restore them.
+fn describe_ways_back(session: Session<'_>, mut failure: Failure, ways: &[WayBack]) -> Failure {
+    let option = session.selecting_options();
+    let mut fixes = Vec::new();
+    for WayBack { stack, revision, migration_note, taken } in ways {
+        let command = format!("`skep stack rollback --to {revision}{option} {stack}`");
+        let (state, fix) = match taken {
+            None => (None, format!("{command} restores the last version that worked")),
+            Some(Ok(())) => (
+                Some(format!("stack {stack} runs revision {revision}, the last one that worked")),
+                format!("{command} restores this revision at any time"),
+            ),
+            Some(Err(reason)) => (
+                Some(format!("the rollback of stack {stack} has failed, too: {reason}")),
+                format!("{command} tries the rollback again"),
+            ),
+        };
+        failure.causes.extend(state.into_iter().chain(migration_note.clone()).map(Into::into));
+        fixes.push(Advice::from(fix));
+        if taken.is_some() {
+            failure.exit =
+                if session.cancel.is_cancelled() { Exit::Interrupted } else { Exit::NotConverged };
+        }
+    }
+    if fixes.is_empty() {
+        return failure;
+    }
+    fixes.insert(
+        0,
+        failure.fix.take().unwrap_or("correct the cause above, and deploy again".into()),
+    );
+    failure.with_fix(Advice::All(fixes))
 }
 
 /// Names the services that rollouts update.

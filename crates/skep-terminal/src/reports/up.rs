@@ -1,6 +1,9 @@
 //! What `skep up` says about the stacks of a cluster file: a line for each object that changes, instead of the steps.
 
-use std::path::Path;
+use std::{
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use skep_cluster::{
     Cluster, ClusterError, ClusterRecord, Home,
@@ -11,7 +14,10 @@ use skep_cluster::{
 use skep_model::{ClusterName, Event, Events, Reason};
 use skep_service::Services;
 
-use super::{plural_suffix, rollouts::Rollouts};
+use super::{
+    plural_suffix,
+    rollouts::{Rollouts, describe_restored_step},
+};
 use crate::{
     advice::name_option,
     cluster::plan::render_preview,
@@ -44,6 +50,7 @@ pub struct UpReport<'a> {
     is_only_deployment: bool,
     /// Whether steps follow the stacks, which only their own lines would show.
     has_later_steps: bool,
+    is_rolling_back: AtomicBool,
 }
 
 impl<'a> UpReport<'a> {
@@ -62,6 +69,7 @@ impl<'a> UpReport<'a> {
             changes: None,
             is_only_deployment: false,
             has_later_steps: false,
+            is_rolling_back: AtomicBool::new(false),
         };
         report.set_brief(!is_new_cluster);
         report
@@ -91,9 +99,16 @@ impl<'a> UpReport<'a> {
     /// Prints the line of an object that changes.
     pub fn note_rollout(&self, event: RolloutEvent<'_>) {
         match event {
+            RolloutEvent::Planned(rollout) if rollout.restores().is_some() => {
+                self.is_rolling_back.store(true, Ordering::Relaxed);
+            }
             RolloutEvent::Planned(_) if !self.has_later_steps => self.set_brief(true),
             RolloutEvent::Object(step) => {
-                if let Some(line) = announce_step(step) {
+                let line = match self.is_rolling_back.load(Ordering::Relaxed) {
+                    true => describe_restored_step(step),
+                    false => announce_step(step),
+                };
+                if let Some(line) = line {
                     self.display.print_line(&line);
                 }
             }

@@ -17,6 +17,7 @@ use skep_service::{
     make::Resolve,
     spec::{ServiceUpdate, Swapping, env, image},
 };
+use skep_terminal::reports::rollouts::Rollouts;
 use skep_terminal::reports::services::{combine_failures, show_rollback};
 
 use super::watch::{all_converged, submit_rollback, until_converged};
@@ -102,7 +103,9 @@ pub(super) async fn roll_back(context: &Context, name: &str, wait: &Wait) -> Res
     }
     let rollback =
         services.roll_back(&service, wait.into(), context.operation().within(wait.timeout));
-    submit_rollback(context, services.client(), rollback, |_| name.to_owned()).await.map(drop)
+    submit_rollback(context, services.client(), rollback, &Rollouts::default(), |_| name.to_owned())
+        .await
+        .map(drop)
 }
 
 pub(super) async fn restart_services(

@@ -4,8 +4,11 @@ use std::sync::{Mutex, PoisonError};
 
 use skep_cluster::{ClusterError, change::RollbackWait, plan::Operation};
 use skep_model::Events;
-use skep_service::{Services, api::Id, make::Made};
-use skep_terminal::reports::services::{explain_interrupt, explain_shortfalls};
+use skep_service::{Services, api::Id};
+use skep_terminal::reports::{
+    rollouts::Rollouts,
+    services::{explain_interrupt, explain_shortfalls},
+};
 
 use crate::{
     args::service::{Wait, WatchArgs},
@@ -47,11 +50,13 @@ pub(in crate::commands) async fn all_converged(
     }
 }
 
-/// Submits a rollback, and prints the `line` of each service. Returns their number.
-pub(in crate::commands) async fn submit_rollback(
+/// Submits a rollback, and prints the `line` of each service. Returns their number. `rollouts` has the rollout
+/// of a rollback to a revision.
+pub(in crate::commands) async fn submit_rollback<T>(
     context: &Context,
     services: &Services,
-    rollback: skep_cluster::change::Change<'_, Vec<Made>>,
+    rollback: skep_cluster::change::Change<'_, T>,
+    rollouts: &Rollouts,
     line: impl Fn(&str) -> String + Sync,
 ) -> Result<usize, Failure> {
     let names = Mutex::new(Vec::new());
@@ -63,6 +68,10 @@ pub(in crate::commands) async fn submit_rollback(
     .await?;
     match ended {
         Ok(_) => {}
+        Err(error) if !rollouts.list().is_empty() => {
+            let connect = async { Ok(services.clone()) };
+            return Err(rollouts.explain(context.session(), connect, error).await?);
+        }
         Err(ClusterError::SeveralNotConverged(all)) => {
             explain_shortfalls(context.session(), services, &all).await?;
         }

@@ -14,7 +14,7 @@ use crate::{
 
 /// Predefined networks of every node. Services can be attached to them through swarm networks whose
 /// IDs are in no list.
-const PREDEFINED: [&str; 2] = ["bridge", "host"];
+pub(super) const PREDEFINED: [&str; 2] = ["bridge", "host"];
 
 impl Stacks {
     /// The names of all networks for services, by ID, as the files give them: an external network

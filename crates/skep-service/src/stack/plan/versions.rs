@@ -171,7 +171,7 @@ fn is_refused_with(error: &EngineError, words: &str) -> bool {
 }
 
 /// The path of a `ServiceSpec`'s references to objects of a kind, and the key of their names.
-fn locate_references(kind: Kind) -> (&'static str, &'static str) {
+pub(super) fn locate_references(kind: Kind) -> (&'static str, &'static str) {
     match kind {
         Kind::Secret => ("/TaskTemplate/ContainerSpec/Secrets", "SecretName"),
         _ => ("/TaskTemplate/ContainerSpec/Configs", "ConfigName"),

@@ -1,4 +1,5 @@
-//! Which services the last deployment of a stack has updated. A swarm only knows the previous version of each.
+//! Swarm's own rollback, for stacks without `safe-deploy`. A swarm only knows the previous version of each service, so a
+//! mark says which services the last deployment has updated.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -54,18 +55,20 @@ fn is_job(Service { id, spec, .. }: &Service, tasks: &[Task]) -> bool {
     spec.mode.is_job() || ignores_failures && has_ended
 }
 
-/// Records the versions that a plan is about to replace.
+/// Records the versions that a plan is about to replace. After a rollback, there are none to return to.
 pub(crate) async fn record_deployment(
     cluster: &Cluster,
     manager: &Engine,
     plan: &Plan,
+    is_rollback: bool,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     if plan.is_done() {
         return Ok(());
     }
     let services = list_services(manager, &plan.stack, cancel).await?;
-    let updates = plan.steps.iter().filter(|step| matches!(step.action, Action::Update(_)));
+    let updates =
+        plan.steps.iter().filter(|step| !is_rollback && matches!(step.action, Action::Update(_)));
     let updated = updates
         .filter_map(|step| services.iter().find(|(one, _)| step.id.as_ref() == Some(&one.id)));
     let replaced = updated.map(|(_, written)| short_digest(written.spec.to_string())).collect();

@@ -1,0 +1,203 @@
+//! Deployments with revisions, and the invariant that a failed or killed one leaves the last good version or the new one.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use skep_cluster::{
+    Cluster, ClusterError,
+    change::{self, RollbackWait, SwarmServices},
+    connect::nodes::SwarmAccess,
+    deployment::Deployment,
+    revisions::{Outcome, list_revisions},
+};
+use skep_service::stack::Workflow;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    commands::load_stack,
+    history::Command,
+    images::IMAGE,
+    player::{Player, kill_after},
+};
+
+/// The version whose web server crashes.
+const BROKEN: &str = "false";
+
+/// Enough seconds for a swarm to replace all tasks.
+const SETTLING_TIME: u32 = 30;
+
+struct Site {
+    player: Player,
+    cluster: Cluster,
+    cancel: CancellationToken,
+}
+
+impl Site {
+    /// Creates a cluster, and deploys these versions.
+    async fn launch(managers: usize, versions: &[&str]) -> Self {
+        let player = Player::new(false);
+        let cancel = CancellationToken::new();
+        let up = Command::Up { managers, workers: 1 };
+        Box::pin(player.run_command(&up, true, &cancel)).await.unwrap();
+        let site = Self { cluster: player.open_cluster().unwrap(), player, cancel };
+        for version in versions {
+            assert_eq!(site.deploy(version, true).await.is_err(), *version == BROKEN);
+        }
+        site
+    }
+
+    /// Each version changes two services, one of them with a volume, and has a third that no other version has.
+    async fn deploy(&self, version: &str, is_safe: bool) -> Result<(), ClusterError> {
+        let project = load_stack(format!(
+            "x-quick: &quick {{image: {IMAGE}, deploy: {{update_config: {{monitor: 100ms}}, restart_policy: {{delay: 100ms}}}}}}
+services:
+  db: {{<<: *quick, command: [db-{version}], volumes: ['data:/data']}}
+  web: {{<<: *quick, command: ['{version}']}}
+  only-{version}: {{<<: *quick, command: [only-{version}]}}
+volumes: {{data: {{}}}}"
+        ));
+        let mut deployment = Deployment::new(project, Workflow::default());
+        deployment.pins_volumes = true;
+        deployment.options.prunes = true;
+        deployment.options.rolls_back = is_safe;
+        let access = SwarmAccess::of_cluster(&self.cluster, &self.cancel).await?;
+        let home = self.cluster.home();
+        let context = self.player.context(&self.cancel);
+        let change =
+            change::deploy_stack(&deployment, &access, home.engine(), home.now(), &|_| {}, context);
+        Box::pin(change.execute()).await
+    }
+
+    async fn roll_back(&self, to: Option<u32>) -> Result<(), ClusterError> {
+        let access = SwarmAccess::of_cluster(&self.cluster, &self.cancel).await?;
+        let services = SwarmServices::new(access.services(), Some(self.cluster.clone()));
+        let context = self.player.context(&self.cancel);
+        Box::pin(
+            services.restore_stack("shop", to, RollbackWait::Quietly, &|_| {}, context).execute(),
+        )
+        .await
+    }
+
+    async fn list_outcomes(&self) -> Vec<Outcome> {
+        let access = SwarmAccess::of_cluster(&self.cluster, &self.cancel).await.unwrap();
+        let revisions = list_revisions(&access, "shop", self.cluster.home().now(), &self.cancel);
+        revisions.await.unwrap().iter().map(|one| one.outcome).collect()
+    }
+
+    /// Returns the commands of the tasks that run once the swarm has settled, in simulated time.
+    async fn list_running(&self) -> BTreeSet<String> {
+        let world = &self.player.bench.world;
+        for _ in 0..SETTLING_TIME {
+            world.follow_tasks();
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+        self.player.check_data().unwrap();
+        let path = "/Spec/TaskTemplate/ContainerSpec/Args/0";
+        let tasks = world.follow_tasks();
+        tasks
+            .iter()
+            .map(|task| task.service.pointer(path).unwrap().as_str().unwrap().into())
+            .collect()
+    }
+
+    fn fill_disk(&self, machine: &str) {
+        self.player
+            .bench
+            .world
+            .damage(&machine.parse().unwrap(), |guest| guest.has_full_disk = true);
+    }
+}
+
+fn list_commands(version: &str) -> BTreeSet<String> {
+    ["", "db-", "only-"].map(|prefix| format!("{prefix}{version}")).into()
+}
+
+/// Returns the steps at which a command is killed. The later ones are further apart, because most of them only wait.
+fn list_kills() -> impl Iterator<Item = usize> {
+    std::iter::successors(Some(10), |at| Some(at + if *at < 36 { 1 } else { at / 2 }))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_deployment_is_undone_and_rollbacks_skip_it() {
+    let site = Site::launch(1, &["one", "two", BROKEN]).await;
+    assert_eq!(site.list_running().await, list_commands("two"));
+    site.roll_back(None).await.unwrap();
+    assert_eq!(site.list_outcomes().await, [Outcome::Good, Outcome::Good, Outcome::Failed]);
+
+    site.deploy("four", true).await.unwrap();
+    for version in ["two", "one"] {
+        site.roll_back(None).await.unwrap();
+        assert_eq!(site.list_running().await, list_commands(version));
+    }
+    let error = site.roll_back(None).await.unwrap_err();
+    assert!(error.to_string().contains("no earlier revision"), "{error}");
+    site.roll_back(Some(4)).await.unwrap();
+    assert_eq!(site.list_running().await, list_commands("four"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_safeguards_a_rollback_creates_and_removes_no_service() {
+    let site = Site::launch(1, &[]).await;
+    site.deploy("one", false).await.unwrap();
+    site.deploy(BROKEN, false).await.unwrap_err();
+    assert!(!site.list_running().await.contains("one"));
+    site.deploy("three", false).await.unwrap();
+    site.roll_back(None).await.unwrap();
+    assert_eq!(Vec::from_iter(site.list_running().await), ["db-one", "one", "only-three"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_killed_deployment_leaves_the_last_good_version_or_the_new_one() {
+    for new in ["two", BROKEN] {
+        let mut states = BTreeSet::new();
+        for steps in list_kills() {
+            let site = Site::launch(1, &["one"]).await;
+            if kill_after(steps, site.deploy(new, true)).await.is_some() {
+                break;
+            }
+            let running = site.list_running().await;
+            assert!(
+                running.is_subset(&(&list_commands("one") | &list_commands(new))),
+                "{running:?}"
+            );
+            let outcomes = site.list_outcomes().await;
+            let is_confirmed = outcomes.get(1) == Some(&Outcome::Good);
+            assert_eq!(
+                is_confirmed,
+                running.is_superset(&list_commands(new)),
+                "{steps}: {running:?}"
+            );
+            if outcomes.len() > 1 {
+                site.roll_back(None).await.unwrap();
+            }
+            assert_eq!(site.list_running().await, list_commands("one"), "{steps}: {running:?}");
+            states.insert(running);
+        }
+        assert!(states.len() > 3, "{states:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_killed_rollback_is_completed() {
+    for steps in list_kills().step_by(3) {
+        let site = Site::launch(1, &["one", "two"]).await;
+        if kill_after(steps, site.roll_back(Some(1))).await.is_some() {
+            return assert!(steps > 20, "only {steps} steps");
+        }
+        site.roll_back(Some(1)).await.unwrap();
+        assert_eq!(site.list_running().await, list_commands("one"), "{steps}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_disks_prevent_neither_a_deployment_nor_its_rollback() {
+    let site = Site::launch(3, &["one"]).await;
+    site.fill_disk("manager1");
+    site.deploy("two", true).await.unwrap();
+    assert_eq!(site.list_outcomes().await, [Outcome::Good; 2]);
+
+    site.fill_disk("manager2");
+    site.fill_disk("manager3");
+    site.deploy("three", true).await.unwrap();
+    site.deploy(BROKEN, true).await.unwrap_err();
+    assert_eq!(site.list_running().await, list_commands("three"));
+}
