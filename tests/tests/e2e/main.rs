@@ -146,6 +146,7 @@ fn main() -> ExitCode {
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], production::{
         faults_are_refused_or_survived,
+        rollbacks_restore_whole_stacks,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Release], installed::{
         from_a_package_on_stable,

@@ -18,6 +18,8 @@ const PROJECTS: &str = include_str!("../../fixtures/sessions/projects.md");
 const HTTPS: &str = include_str!("../../fixtures/sessions/https.md");
 const PACKAGE: &str = include_str!("../../fixtures/sessions/newer-package.md");
 const UNCHANGED: &str = include_str!("../../fixtures/sessions/team-unchanged.md");
+const BROKEN: &str = include_str!("../../fixtures/sessions/example-broken.md");
+const ROLLBACKS: &str = include_str!("../../fixtures/sessions/rollbacks.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
 pub(crate) fn the_page_is_followed_with_two_stores() {
@@ -34,6 +36,7 @@ pub(crate) fn the_page_is_followed_with_two_stores() {
         as_bob.follow(together);
         as_ann.follow(UNCHANGED);
         guards::play_all(lab, as_ann);
+        as_ann.follow(BROKEN);
     });
 }
 
@@ -41,6 +44,13 @@ pub(crate) fn faults_are_refused_or_survived() {
     on_three_hosts(|_, base, as_ann, _| {
         as_ann.follow(describe_small_app(base).split_once("```console").unwrap().0);
         [SMALL_APP, HTTPS, PACKAGE, TEAM, PROJECTS].iter().for_each(|text| as_ann.follow(text));
+    });
+}
+
+pub(crate) fn rollbacks_restore_whole_stacks() {
+    on_three_hosts(|_, base, as_ann, _| {
+        as_ann.follow(describe_small_app(base).split_once("```console").unwrap().0);
+        [SMALL_APP, ROLLBACKS].iter().for_each(|text| as_ann.follow(text));
     });
 }
 
