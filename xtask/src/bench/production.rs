@@ -1,4 +1,5 @@
-//! A second store, and changes behind the proxy, on three existing hosts: the steps of `production.sh`.
+//! A second store, and changes behind the proxy, on three existing hosts: the steps of `production.sh` and
+//! `releases.sh`.
 
 use std::time::Duration;
 
@@ -8,12 +9,22 @@ use skep_process::Program;
 
 use super::{
     Bench,
-    figures::{Figure, Unit},
+    figures::{Figure, Unit, median},
 };
 use crate::images;
 
 /// For the build of the program that starts the hosts, and for the script.
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// The changes that run under load, each with the start of its line in the scripts' output.
+const PROBED: [(&str, &str); 6] = [
+    ("update ", "rolling update"),
+    ("routes ", "eight changed routes"),
+    ("crash ", "a release that crashes"),
+    ("loopback ", "a release on 127.0.0.1"),
+    ("port ", "a release on another port"),
+    ("status ", "a release that answers 500"),
+];
 
 impl Bench<'_> {
     pub(super) async fn measure_production(&self, runs: usize) -> Result<Vec<Figure>> {
@@ -42,7 +53,27 @@ impl Bench<'_> {
             &first,
             2.0,
         )];
-        for (name, change) in [("update ", "rolling update"), ("routes ", "eight changed routes")] {
+        let [plain, safe, crash, loads] =
+            ["plain ", "safe ", "undo-crash ", "loads "].map(|name| {
+                median(&Vec::from_iter(values(name).filter_map(|value| value.parse().ok())))
+            });
+        println!("a good release: {plain} ms, and {safe} ms with safe-deploy");
+        figures.extend([
+            Figure::new(
+                "a good release: added by safe-deploy".into(),
+                Unit::Milliseconds,
+                safe - plain,
+                2000.0,
+            ),
+            Figure::new(
+                "a crashing release: reported and undone".into(),
+                Unit::Milliseconds,
+                crash,
+                20_000.0,
+            ),
+            Figure::new("a rollback: images sent".into(), Unit::Count, loads, 0.0),
+        ]);
+        for (name, change) in PROBED {
             let probe: Value =
                 serde_json::from_str(values(name).next().context("the probe has no result")?)?;
             let [sent, lost] = ["sent", "lost"].map(|key| probe[key].as_f64().unwrap_or(f64::NAN));

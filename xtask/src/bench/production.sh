@@ -61,3 +61,5 @@ for alias in a b c d e f g h; do ALIAS=$alias deploy 1.26; done
 [ ! -s probe.json ]
 wait $! || :
 echo "routes $(tr -d '\n' <probe.json)"
+
+sh "$(dirname "$0")/releases.sh" "$images" "$runs"
