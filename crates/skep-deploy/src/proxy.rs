@@ -13,10 +13,15 @@ mod certificates;
 mod config;
 pub(crate) mod entrance;
 mod gate;
+mod image;
 mod preview;
+mod requests;
 pub(crate) mod services;
+mod table;
+mod trusted;
 mod update;
 
+use ipnet::IpNet;
 use secrecy::SecretString;
 use skep_service::routes::Route;
 
@@ -24,6 +29,12 @@ pub use self::{
     certificates::{HostCertificate, list_certificates, read_local_root},
     preview::ProxyPreview,
     update::RouteUpdate,
+};
+
+#[doc(hidden)]
+pub use self::{
+    image::find_newer_image,
+    requests::{RouteAnswer, RouteOutcome, await_routes, request_routes},
 };
 
 pub(crate) const PORTS: [u16; 2] = [80, 443];
@@ -44,6 +55,11 @@ pub struct Proxy {
     pub https_port: u16,
     /// Those of the file's stacks.
     pub routes: Vec<Route>,
+    /// The networks of load balancers, whose `X-Forwarded-*` headers are passed on.
+    pub trusted_proxies: Vec<IpNet>,
+    /// Whether it gets the settings that would replace the task of an existing proxy. This is the key `safe-deploy`.
+    #[doc(hidden)]
+    pub has_safeguards: bool,
 }
 
 impl Default for Proxy {
@@ -54,6 +70,8 @@ impl Default for Proxy {
             certificates: Vec::new(),
             https_port: 443,
             routes: Vec::new(),
+            trusted_proxies: Vec::new(),
+            has_safeguards: false,
         }
     }
 }

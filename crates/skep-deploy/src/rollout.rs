@@ -23,6 +23,7 @@ use skep_model::Events;
 use skep_service::{
     Kind, Services,
     api::{Id, Service, UpdateState},
+    converge::Shortfall,
     make::Resolve,
     spec::ServiceUpdate,
     stack::{Action, Plan, StackError, Stacks, Step},
@@ -39,7 +40,7 @@ use crate::{
     },
     images::{ImageSource, ImageTransfer},
     ownership::record_stack,
-    proxy::{RouteUpdate, services::list_routes},
+    proxy::{RouteUpdate, await_routes, services::list_routes},
 };
 
 /// One phase of a deployment. Each skips what is so already.
@@ -162,13 +163,14 @@ impl Rollout {
     /// then tries both.
     pub fn plan_routes_before(&self) -> Option<RouteUpdate> {
         let present = self.needs.routes.as_ref()?;
-        let coming = list_routes(&self.deployment.project);
-        let is_moved = coming.iter().any(|new| {
+        let mut coming = list_routes(&self.deployment.project);
+        // A new path must not take requests from the rest of its host name before its service runs.
+        coming.retain(|new| {
             let mut others =
                 present.iter().filter(|old| (&old.service, old.port) != (&new.service, new.port));
-            others.any(|old| old.hosts.iter().any(|host| new.hosts.contains(host)))
+            others.any(|old| old.find_shared_host(new).is_some())
         });
-        is_moved.then(|| RouteUpdate::before_change(coming))
+        (!coming.is_empty()).then(|| RouteUpdate::before_change(coming))
     }
 
     /// Returns the update that follows [`prune`](Self::prune), or a [`wait`](Self::wait) that has failed.
@@ -180,8 +182,29 @@ impl Rollout {
             proxy: options.proxy.clone(),
             coming: Vec::new(),
             keeps_previous: !is_settled,
+            has_failed: !has_converged,
             awaits_certificates: is_settled && self.restores().is_none(),
         })
+    }
+
+    /// Requests the stack's host names through the proxy, unless the deployment is detached or one of its services is
+    /// `broken`. Returns the services that the proxy does not reach in time.
+    ///
+    /// # Errors
+    /// As [`await_routes`].
+    #[doc(hidden)]
+    pub async fn await_routes(
+        &self,
+        broken: &[Shortfall],
+        context: Context<'_>,
+    ) -> Result<Vec<Shortfall>, ClusterError> {
+        let Deployment { project, options, .. } = &self.deployment;
+        let is_broken =
+            project.services.iter().any(|one| broken.iter().any(|short| short.service == one.name));
+        if options.detaches || is_broken {
+            return Ok(Vec::new());
+        }
+        Box::pin(await_routes(&self.access, &list_routes(project), self.limit(context))).await
     }
 
     /// Refuses a plan that lacks the answer of a node.

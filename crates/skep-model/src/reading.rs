@@ -35,6 +35,8 @@ pub enum ReadingKind {
     Unanswered,
     /// Days left for one host name of the proxy.
     HttpsCertificate,
+    /// URLs for which the proxy reaches no task.
+    HttpsRoutes,
 }
 
 impl ReadingKind {
@@ -58,6 +60,7 @@ impl ReadingKind {
             Self::UnfinishedRecovery => "unfinished-recovery",
             Self::Unanswered => "unanswered",
             Self::HttpsCertificate => "https-certificate",
+            Self::HttpsRoutes => "https-routes",
         }
     }
 }

@@ -61,6 +61,7 @@ pub mod running;
 pub mod spec;
 #[cfg(feature = "stacks")]
 pub mod stack;
+mod unreached;
 
 use std::sync::Arc;
 

@@ -1,6 +1,8 @@
 //! Host names under which the swarm's proxy serves services. They are labels of the services, so the swarm is the only
 //! record of them.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use crate::api::{Service, ServiceSpec};
@@ -14,7 +16,15 @@ pub const PROXY_SERVICE: &str = "skep-proxy_caddy";
 /// Names in ASCII, separated by commas.
 const HOSTS_LABEL: &str = "skep.https.hosts";
 
+/// Replaces [`HOSTS_LABEL`] in a route with a path. Releases that know no paths then ignore the route, instead of giving the
+/// service a share of all requests for its names.
+const PATH_HOSTS_LABEL: &str = "skep.https.path-hosts";
+
 const PORT_LABEL: &str = "skep.https.port";
+
+const PATH_LABEL: &str = "skep.https.path";
+
+const REDIRECTS_LABEL: &str = "skep.https.redirect-from";
 
 /// The host names of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +35,10 @@ pub struct Route {
     pub hosts: Vec<String>,
     /// The port on which its tasks speak HTTP.
     pub port: u16,
+    /// The prefix of the paths that the service gets, such as `/api`, without a final slash. It is empty for all paths.
+    pub path: String,
+    /// The names that redirect to the first of `hosts`.
+    pub redirects: Vec<String>,
 }
 
 impl Route {
@@ -35,35 +49,67 @@ impl Route {
 
     /// Returns the route in one version of a service.
     pub fn of_version(ServiceSpec { name, labels, .. }: &ServiceSpec) -> Option<Self> {
-        Self::parse(name, labels.get(HOSTS_LABEL)?, labels.get(PORT_LABEL)?)
+        Self::parse(name, |key| labels.get(key).map(String::as_str))
     }
 
     /// Returns the route in a `ServiceSpec`.
     pub fn of_spec(spec: &Value) -> Option<Self> {
-        let label = |key| spec["Labels"][key].as_str();
-        Self::parse(spec["Name"].as_str()?, label(HOSTS_LABEL)?, label(PORT_LABEL)?)
+        Self::parse(spec["Name"].as_str()?, |key| spec["Labels"][key].as_str())
     }
 
     /// Any client can set labels, so invalid ones count as none.
-    fn parse(service: &str, hosts: &str, port: &str) -> Option<Self> {
-        let hosts = hosts.split(',').map(|host| is_host_name(host).then(|| host.to_owned()));
-        let port = port.parse().ok().filter(|port| *port != 0)?;
-        Some(Self { service: service.into(), hosts: hosts.collect::<Option<_>>()?, port })
+    fn parse<'l>(service: &str, label: impl Fn(&str) -> Option<&'l str>) -> Option<Self> {
+        let parse_names = |names: &str| -> Option<Vec<_>> {
+            names.split(',').map(|name| is_host_name(name).then(|| name.to_owned())).collect()
+        };
+        Some(Self {
+            service: service.into(),
+            hosts: parse_names(label(HOSTS_LABEL).or_else(|| label(PATH_HOSTS_LABEL))?)?,
+            port: label(PORT_LABEL)?.parse().ok().filter(|port| *port != 0)?,
+            path: parse_prefix(label(PATH_LABEL).unwrap_or("/"))?,
+            redirects: label(REDIRECTS_LABEL).map_or(Some(Vec::new()), parse_names)?,
+        })
     }
 
-    /// Sets the labels of a `ServiceSpec`.
+    /// Sets the labels of a `ServiceSpec`. Each name is written once, so a name that is served does not redirect.
     pub fn write_to(&self, spec: &mut Value) {
-        let mut hosts = self.hosts.clone();
-        let mut seen = std::collections::BTreeSet::new();
-        hosts.retain(|host| seen.insert(host.clone()));
-        spec["Labels"][HOSTS_LABEL] = hosts.join(",").into();
-        spec["Labels"][PORT_LABEL] = self.port.to_string().into();
+        let mut seen = BTreeSet::new();
+        let [hosts, redirects] = [&self.hosts, &self.redirects].map(|names| {
+            Vec::from_iter(names.iter().map(String::as_str).filter(|name| seen.insert(*name)))
+                .join(",")
+        });
+        if let Some(labels) = spec["Labels"].as_object_mut() {
+            let own = [HOSTS_LABEL, PATH_HOSTS_LABEL, PATH_LABEL, REDIRECTS_LABEL];
+            labels.retain(|key, _| !own.contains(&key.as_str()));
+        }
+        let labels = [
+            (if self.path.is_empty() { HOSTS_LABEL } else { PATH_HOSTS_LABEL }, hosts),
+            (PORT_LABEL, self.port.to_string()),
+            (PATH_LABEL, self.path.clone()),
+            (REDIRECTS_LABEL, redirects),
+        ];
+        for (key, value) in labels.into_iter().filter(|(_, value)| !value.is_empty()) {
+            spec["Labels"][key] = value.into();
+        }
+    }
+
+    /// Returns the names that need a certificate: those that are served, and those that redirect.
+    pub fn list_names(&self) -> impl Iterator<Item = &String> {
+        self.hosts.iter().chain(&self.redirects)
+    }
+
+    /// Returns a host name under which both routes have the same path. The proxy ignores the case of paths.
+    #[doc(hidden)]
+    pub fn find_shared_host(&self, other: &Self) -> Option<&String> {
+        let shared = self.hosts.iter().find(|host| other.hosts.contains(host));
+        shared.filter(|_| self.path.eq_ignore_ascii_case(&other.path))
     }
 
     /// Replaces the last part of each name by `localhost`: `shop.example` becomes `shop.localhost`.
     #[must_use]
     pub fn to_local(mut self) -> Self {
-        for host in self.hosts.iter_mut().filter(|host| !is_local(host)) {
+        for host in self.hosts.iter_mut().chain(&mut self.redirects).filter(|host| !is_local(host))
+        {
             *host =
                 format!("{}.localhost", host.rsplit_once('.').map_or(&**host, |(start, _)| start));
         }
@@ -90,6 +136,17 @@ pub(crate) fn is_host_name(text: &str) -> bool {
     text.len() <= 253 && text.split('.').all(is_label) && !is_address
 }
 
+/// Returns a path prefix without its final slash. It has only characters that mean themselves in a URL and in the patterns
+/// of the proxy.
+pub(crate) fn parse_prefix(text: &str) -> Option<String> {
+    let is_segment = |segment: &str| {
+        !matches!(segment, "" | "." | "..")
+            && segment.chars().all(|one| one.is_ascii_alphanumeric() || "-._~@".contains(one))
+    };
+    let prefix = text.strip_suffix('/').unwrap_or(text);
+    (text.starts_with('/') && prefix.split('/').skip(1).all(is_segment)).then(|| prefix.to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -97,12 +154,40 @@ mod tests {
 
     use super::*;
 
+    fn create_spec(hosts: &str, path: &str, redirects: Option<&str>) -> Value {
+        let labels = json!({HOSTS_LABEL: hosts, PORT_LABEL: "80", PATH_LABEL: path, REDIRECTS_LABEL: redirects});
+        json!({"Name": "web", "Labels": labels})
+    }
+
+    #[test]
+    fn a_local_name_does_not_redirect_to_itself() {
+        for (names, local) in
+            [("shop.com", &[][..]), ("shop.com,www.shop.com", &["www.shop.localhost"])]
+        {
+            let mut spec = create_spec("shop.example", "/", Some(names));
+            Route::of_spec(&spec).unwrap().to_local().write_to(&mut spec);
+            assert_eq!(Route::of_spec(&spec).unwrap().redirects, local);
+        }
+    }
+
+    #[test]
+    fn earlier_releases_see_only_routes_without_a_path() {
+        let rewrite = |path| {
+            let mut spec = create_spec("a", path, None);
+            Route::of_spec(&spec).unwrap().write_to(&mut spec);
+            spec["Labels"].take()
+        };
+        assert_eq!(rewrite("/"), json!({"skep.https.hosts": "a", "skep.https.port": "80"}));
+        assert_eq!(
+            rewrite("/api"),
+            json!({"skep.https.path-hosts": "a", "skep.https.path": "/api", "skep.https.port": "80"})
+        );
+    }
+
     #[test]
     fn local_names_keep_all_but_their_last_part() {
-        let route =
-            Route::parse("web", "shop.example,www.shop.com,shop,a.localhost", "80").unwrap();
-        let mut spec = json!({"Name": "web"});
-        route.to_local().write_to(&mut spec);
+        let mut spec = create_spec("shop.example,www.shop.com,shop,a.localhost", "/", None);
+        Route::of_spec(&spec).unwrap().to_local().write_to(&mut spec);
         assert_eq!(
             Route::of_spec(&spec).unwrap().hosts,
             ["shop.localhost", "www.shop.localhost", "a.localhost"]
@@ -113,8 +198,18 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
         #[test]
+        fn no_path_becomes_a_pattern_or_a_placeholder(path in r"(/[aB.]{0,2}){0,3}[/*?%{\[\\ é]?a?") {
+            if let Some(route) = Route::of_spec(&create_spec("a", &path, None)) {
+                let closed = format!("{}/", route.path);
+                prop_assert!(closed.starts_with('/') && closed.chars().all(|one| "/aB.".contains(one)), "{closed}");
+                prop_assert!(["//", "/./", "/../"].iter().all(|part| !closed.contains(part)), "{closed}");
+            }
+        }
+
+        #[test]
         fn no_label_becomes_a_pattern_or_a_placeholder(hosts in "[a-b1.,*{} é-]{0,8}") {
-            for host in Route::parse("web", &hosts, "80").into_iter().flat_map(|route| route.hosts) {
+            let routes = [create_spec(&hosts, "/", None), create_spec("a", "/", Some(&hosts))].map(|spec| Route::of_spec(&spec));
+            for host in routes.iter().flatten().flat_map(Route::list_names) {
                 prop_assert!(!host.is_empty() && host.chars().all(|one| "ab1.-".contains(one)), "{host}");
             }
         }

@@ -231,12 +231,7 @@ impl ClusterFile {
             _ => false,
         };
         if checkout.source.uses_proxy && !leaves_proxy {
-            proxy::add_proxy(
-                self.production.proxy.as_ref(),
-                self.directory(),
-                &mut deployments,
-                local,
-            )?;
+            proxy::add_proxy(&self.production, self.directory(), &mut deployments, local)?;
         }
         let mut nodes =
             file.nodes_for(record.as_ref()).map_err(|error| refuse(error.to_string()))?;
@@ -521,6 +516,7 @@ mod tests {
             ("b: {image: a, ports: ['443:443']}", "", "shop_b publishes port 443"),
             ("", "proxy.acme-server = 'https://{env.HOME}'", "not an https URL"),
             ("", "proxy.certificates = [{certificate = 'a.yaml', key = 'a.yaml'}]", "PEM"),
+            ("", "proxy.trusted-proxies = ['::1', '10.0.0.0/8', '{env.A}']", "not `{env.A}`"),
             ("", "proxy.imgae = 'a'", "did you mean `image`?"),
         ] {
             let error = load(&format!("{web}, {other}"), keys).await.unwrap_err().to_string();

@@ -121,8 +121,10 @@ impl Cluster {
             routes.iter().flat_map(|route| route.hosts.iter().map(move |host| (route, host)));
         let to_url = |(route, host): (&Route, &String)| {
             let url = match address.port() {
-                port if port != 443 && is_local(host) => format!("https://{host}:{port}"),
-                _ => format!("https://{host}"),
+                port if port != 443 && is_local(host) => {
+                    format!("https://{host}:{port}{}", route.path)
+                }
+                _ => format!("https://{host}{}", route.path),
             };
             ServiceUrl { service: route.service.clone(), url, has_answered }
         };

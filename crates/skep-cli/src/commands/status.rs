@@ -9,7 +9,7 @@ use skep_terminal::{
     cluster::status::{render_readings, render_table, to_json},
     reports::{
         services::warn_of_unhealthy,
-        status::{explain_readings, explain_status, find_failed_nodes},
+        status::{explain_readings, explain_status, find_failed_nodes, list_recommendations},
     },
 };
 
@@ -60,6 +60,14 @@ async fn print_readings(
         _ if args.quiet => {}
         StatusFormat::Json => print_json("checks", &readings)?,
         _ => print_text(&render_readings(&readings))?,
+    }
+    if !args.quiet {
+        // A monitor that polls for JSON must not use up the registry's pull limit.
+        let asks_registry = !matches!(args.format, StatusFormat::Json);
+        for note in list_recommendations(context.session(), cluster, &readings, asks_registry).await
+        {
+            context.say(&format!("note: {note}"));
+        }
     }
     Ok(explain_readings(cluster, &readings))
 }

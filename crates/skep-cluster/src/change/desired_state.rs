@@ -7,6 +7,7 @@ use skep_context::Context;
 use skep_deploy::{ownership::record_unchanged_stacks, rollout::RolloutObserver};
 use skep_machine::DriverKind;
 use skep_model::Events;
+use skep_service::stack::Project;
 use skep_spec::{
     ClusterFile, ClusterSpec, UserEnvironment, find_origin, record_origin, set_protection,
 };
@@ -213,22 +214,28 @@ impl UpPlan {
         let ended = ended.await;
         let recorded = self.record_file(context).await;
         executor.add_output(ended?);
-        recorded
+        recorded?;
+        Box::pin(executor.request_unchanged_routes(&self.list_unchanged())).await
+    }
+
+    /// Returns the stacks that no step deploys.
+    fn list_unchanged(&self) -> Vec<&Project> {
+        let steps = &self.preview.plan.steps;
+        let is_deployed = |own: &str| {
+            steps.iter().any(|step| matches!(step, Step::Stack { stack, .. } if stack == own))
+        };
+        self.spec.stacks.iter().flatten().filter(|one| !is_deployed(&one.stack)).collect()
     }
 
     /// Claims the stacks that no step is going to.
     async fn record_unchanged(&self, context: Context<'_>) -> Result<(), ClusterError> {
-        let Plan { cluster: name, steps, .. } = &self.preview.plan;
+        let name = &self.preview.plan.cluster;
         let (Some(checkout), Some(record)) =
             (&self.spec.checkout, ClusterRecord::load(&self.home, name)?)
         else {
             return Ok(());
         };
-        let mut stacks =
-            Vec::from_iter(self.spec.stacks.iter().flatten().map(|one| one.stack.clone()));
-        stacks.retain(|own| {
-            !steps.iter().any(|step| matches!(step, Step::Stack { stack, .. } if stack == own))
-        });
+        let stacks = Vec::from_iter(self.list_unchanged().iter().map(|one| one.stack.clone()));
         record_unchanged_stacks(
             &Cluster::new(&self.home, record),
             checkout,

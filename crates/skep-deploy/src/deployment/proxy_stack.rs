@@ -34,7 +34,7 @@ impl Proxy {
     fn to_project(&self) -> Result<Project, ClusterError> {
         // The routing mesh would hide the address of the client.
         let ports = PORTS.map(|port| json!({"target": port, "published": port, "mode": "host"}));
-        let caddy = json!({
+        let mut caddy = json!({
             "image": self.image.replace('$', "$$"),
             "entrypoint": ["caddy", "run", "--resume"],
             "user": "0",
@@ -45,6 +45,10 @@ impl Proxy {
             "dns_opt": ["timeout:1"],
             "deploy": {"endpoint_mode": "dnsrr"},
         });
+        if self.has_safeguards {
+            // Each request has a connection of its own, whose port could otherwise stay in use for a minute.
+            caddy["sysctls"] = json!({"net.ipv4.tcp_tw_reuse": "1"});
+        }
         let text = json!({"services": {"caddy": caddy}, "volumes": {"data": {}}}).to_string();
         let files = [ComposeFile { name: "the proxy".into(), text }];
         Ok(Project::load(PROXY_STACK, &files, Path::new("/"), &BTreeMap::new())?)

@@ -89,7 +89,7 @@ impl Caddy {
     ) -> Result<BTreeMap<String, Option<SystemTime>>, ClusterError> {
         let issuer = config.acme_server().map_or_else(|| "local".into(), name_issuer);
         let issuer = &issuer;
-        let each = config.list_upstreams().into_keys().map(|host| async move {
+        let each = config.list_routes().list_names().into_iter().map(|host| async move {
             let pem = match config.find_own_certificate(&host) {
                 Some(own) => own.into(),
                 None => {

@@ -1,32 +1,31 @@
 //! Caddy's configuration. Source: <https://caddyserver.com/docs/json/>.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use ipnet::IpNet;
 use secrecy::ExposeSecret as _;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use skep_service::routes::Route;
 
-use super::{Proxy, VOLUME};
+use super::{
+    Proxy, VOLUME,
+    table::{Address, RouteTable, Upstreams},
+};
 use crate::images::short_digest;
 
 const ROUTES: &str = "/apps/http/servers/https/routes";
+
+const CHECK_ROUTES: &str = "/apps/http/servers/check/routes";
+
+const HTTP_REDIRECT: &str = "/apps/http/servers/http/routes/0/handle/0/headers/Location/0";
 
 const CERTIFICATES: &str = "/apps/tls/certificates/load_pem";
 
 /// Without it, each new configuration closes all WebSockets. Caddy has it since 2.7.
 pub(super) const KEEPS_STREAMS: &str = "stream_close_delay";
 
-/// The services and ports of each host name. It has several while a deployment changes them.
-pub(super) type Upstreams = BTreeMap<String, BTreeSet<(String, u16)>>;
-
-pub(super) fn add_upstreams(upstreams: &mut Upstreams, routes: &[Route]) {
-    for route in routes {
-        for host in &route.hosts {
-            upstreams.entry(host.clone()).or_default().insert((route.service.clone(), route.port));
-        }
-    }
-}
+/// The server for skep's own requests, which only the proxy's container reaches. It has the same routes, and needs no
+/// certificate. Its response is `status CODE` if a task has answered, and otherwise `error REASON`.
+pub(super) const CHECK_ADDRESS: &str = "127.0.0.1:2020";
 
 /// A whole configuration. It can have keys, so it is not `Debug`.
 #[derive(Clone, PartialEq)]
@@ -43,14 +42,12 @@ impl Config {
         let port =
             if proxy.https_port == 443 { String::new() } else { format!(":{}", proxy.https_port) };
         let location = format!("https://{{http.request.host}}{port}{{http.request.uri}}");
-        let redirect = json!({"handler": "static_response", "status_code": 308, "headers": {"Location": [location]}});
+        let redirect = to_redirect(&location);
         let issuer = match &proxy.acme {
             None => json!({"module": "internal"}),
             Some(acme) => json!({
                 "module": "acme",
                 "ca": acme.server,
-                // Otherwise retries go to the staging server of Let's Encrypt.
-                "test_ca": acme.server,
                 "email": acme.email,
                 "trusted_roots_pem_files": Vec::from_iter(acme.ca.as_deref().map(name_ca)),
             }),
@@ -85,13 +82,35 @@ impl Config {
         self.0.to_string().into_bytes()
     }
 
+    /// Passes on the `X-Forwarded-*` headers of clients in these networks.
+    pub(super) fn trusting(mut self, networks: &[IpNet]) -> Self {
+        if !networks.is_empty() {
+            self.0["apps"]["http"]["servers"]["https"]["trusted_proxies"] =
+                json!({"source": "static", "ranges": networks});
+        }
+        self
+    }
+
     /// Replaces the routes, and has certificates ordered for the names that have none of the user's.
-    pub(super) fn with_upstreams(mut self, upstreams: &Upstreams) -> Self {
-        let routes = upstreams.iter().map(|(host, services)| json!({"match": [{"host": [host]}], "handle": [to_handler(services)]}));
-        let unknown = json!({"handle": [{"handler": "static_response", "status_code": 404}]});
-        self.0["apps"]["http"]["servers"]["https"]["routes"] = routes.chain([unknown]).collect();
+    pub(super) fn with_routes(mut self, table: &RouteTable) -> Self {
+        // The redirect of plain HTTP has the port of a local cluster.
+        let location = self.0.pointer(HTTP_REDIRECT).and_then(Value::as_str).unwrap_or_default();
+        let mut routes = to_routes(table, to_handler);
+        routes.extend(table.redirects.iter().map(|(name, target)| {
+            let redirect = to_redirect(&location.replace("{http.request.host}", target));
+            json!({"match": [{"host": [name]}], "handle": [redirect]})
+        }));
+        routes.push(json!({"handle": [{"handler": "static_response", "status_code": 404}]}));
+        let servers = &mut self.0["apps"]["http"]["servers"];
+        servers["https"]["routes"] = routes.into();
+        servers["check"] = json!({
+            "listen": [CHECK_ADDRESS],
+            "automatic_https": {"disable": true},
+            "routes": to_routes(table, to_check_handler),
+            "errors": to_report("error {http.error.message}"),
+        });
         let ordered = Vec::from_iter(
-            upstreams.keys().filter(|host| self.find_own_certificate(host).is_none()).cloned(),
+            table.list_names().into_iter().filter(|host| self.find_own_certificate(host).is_none()),
         );
         self.0["apps"]["tls"]["certificates"]["automate"] = ordered.into();
         self
@@ -100,7 +119,7 @@ impl Config {
     /// Adds the user's certificates that `running` has for the host names of `others`, unless it has its own for them.
     pub(super) fn keeping_certificates(mut self, running: Option<&Self>, others: &[Route]) -> Self {
         let Some(running) = running else { return self };
-        for host in others.iter().flat_map(|route| &route.hosts) {
+        for host in others.iter().flat_map(Route::list_names) {
             let Some(pem) = running.find_own_certificate(host) else { continue };
             let mut pairs =
                 running.0.pointer(CERTIFICATES).and_then(Value::as_array).into_iter().flatten();
@@ -127,7 +146,8 @@ impl Config {
     /// Returns it for a Caddy before 2.7.
     pub(super) fn closing_streams(mut self) -> Self {
         let routes = self.0.pointer_mut(ROUTES).and_then(Value::as_array_mut).into_iter().flatten();
-        for handler in routes.filter_map(|route| route.pointer_mut("/handle/0")?.as_object_mut()) {
+        let handlers = routes.filter_map(|route| route.get_mut("handle")?.as_array_mut()).flatten();
+        for handler in handlers.filter_map(Value::as_object_mut) {
             handler.retain(|key, _| key != KEEPS_STREAMS);
         }
         self
@@ -138,24 +158,41 @@ impl Config {
         self.clone().closing_streams() == other.clone().closing_streams()
     }
 
-    pub(super) fn list_upstreams(&self) -> Upstreams {
+    /// Returns the routes that visitors get.
+    pub(super) fn list_routes(&self) -> RouteTable {
+        self.parse_routes(ROUTES)
+    }
+
+    /// Returns whether [`CHECK_ADDRESS`] has the routes that visitors get. Earlier releases neither write nor update it.
+    pub(super) fn can_check(&self) -> bool {
+        self.parse_routes(CHECK_ROUTES).upstreams == self.list_routes().upstreams
+    }
+
+    fn parse_routes(&self, pointer: &str) -> RouteTable {
         let parse_dial = |upstream: &Value| {
             let (service, port) =
                 upstream["dial"].as_str()?.strip_prefix("tasks.")?.split_once(".:")?;
             Some((service.to_owned(), port.parse().ok()?))
         };
-        let parse_route = |route: &Value| {
-            let services =
-                route["handle"][0]["upstreams"].as_array()?.iter().filter_map(parse_dial);
-            Some((route["match"][0]["host"][0].as_str()?.to_owned(), services.collect()))
+        let parse_upstreams = |route: &Value| {
+            let matcher = &route["match"][0];
+            let address = Address::new(
+                matcher["host"][0].as_str()?,
+                matcher["path"][0].as_str().unwrap_or_default(),
+            );
+            let dials = route["handle"].as_array()?.last()?["upstreams"].as_array()?;
+            Some((address, dials.iter().filter_map(parse_dial).collect()))
         };
-        self.0
-            .pointer(ROUTES)
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten()
-            .filter_map(parse_route)
-            .collect()
+        let parse_redirect = |route: &Value| {
+            let location = route["handle"][0]["headers"]["Location"][0].as_str()?;
+            let target = location.strip_prefix("https://")?.split([':', '{']).next()?;
+            Some((route["match"][0]["host"][0].as_str()?.to_owned(), target.to_owned()))
+        };
+        let routes = self.0.pointer(pointer).and_then(Value::as_array).into_iter().flatten();
+        RouteTable {
+            upstreams: routes.clone().filter_map(parse_upstreams).collect(),
+            redirects: routes.filter_map(parse_redirect).collect(),
+        }
     }
 
     /// Returns the URL of the ACME server; `None` for the local CA.
@@ -178,8 +215,49 @@ impl Config {
     }
 }
 
-/// Swarm takes a task out of DNS 2 s before it stops it. A request that reaches no task is tried at others.
-fn to_handler(services: &BTreeSet<(String, u16)>) -> Value {
+/// Caddy takes the first route that matches. In reverse order, each path precedes its own prefixes.
+fn to_routes(table: &RouteTable, to_handler: fn(&Upstreams) -> Value) -> Vec<Value> {
+    let to_route = |(Address { host, path }, upstreams): (&Address, &Upstreams)| {
+        if path.is_empty() {
+            return json!({"match": [{"host": [host]}], "handle": [to_handler(upstreams)]});
+        }
+        json!({
+            "match": [{"host": [host], "path": [path, format!("{path}/*")]}],
+            // The first handler does nothing. It keeps earlier releases from reading this as the route of the whole name.
+            "handle": [{"handler": "vars"}, to_handler(upstreams)],
+        })
+    };
+    table.upstreams.iter().rev().map(to_route).collect()
+}
+
+fn to_redirect(location: &str) -> Value {
+    json!({"handler": "static_response", "status_code": 308, "headers": {"Location": [location]}})
+}
+
+fn to_report(body: &str) -> Value {
+    json!({"routes": [{"handle": [{"handler": "static_response", "status_code": 200, "body": body}]}]})
+}
+
+/// Returns the handler for visitors, which holds a request until a task accepts the connection.
+fn to_handler(services: &Upstreams) -> Value {
+    let mut handler = to_reverse_proxy(services, "30s");
+    handler[KEEPS_STREAMS] = "720h".into();
+    handler
+}
+
+/// Returns the handler for skep's own requests, which tries the tasks in turn and reports soon.
+fn to_check_handler(services: &Upstreams) -> Value {
+    let mut handler = to_reverse_proxy(services, "3s");
+    handler["load_balancing"]["selection_policy"] = json!({"policy": "round_robin"});
+    handler["transport"]["response_header_timeout"] = "5s".into();
+    handler["headers"] = json!({"request": {"set": {"X-Forwarded-Proto": ["https"]}}});
+    handler["handle_response"] = json!([to_report("status {http.reverse_proxy.status_code}")]);
+    handler
+}
+
+/// Swarm takes a task out of DNS 2 s before it stops it. A request that reaches no task is tried at others. A request that a
+/// task has received is never repeated, because it may be what has crashed the task.
+fn to_reverse_proxy(services: &Upstreams, try_duration: &str) -> Value {
     let mut sources = Vec::from_iter(services.iter().map(|(service, port)| {
         json!({"source": "a", "name": format!("tasks.{service}."), "port": port.to_string(), "refresh": "500ms"})
     }));
@@ -190,9 +268,11 @@ fn to_handler(services: &BTreeSet<(String, u16)>) -> Value {
         "dynamic_upstreams": if sources.len() == 1 { sources.remove(0) } else { json!({"source": "multi", "sources": sources}) },
         // For a failed lookup.
         "upstreams": Vec::from_iter(dials),
-        "load_balancing": {"try_duration": "30s", "try_interval": "50ms"},
-        "transport": {"protocol": "http", "dial_timeout": "1s"},
-        KEEPS_STREAMS: "720h",
+        // No request matches, which leaves only failed connections. Source: Caddy, `tryAgain` in `reverseproxy.go`.
+        "load_balancing": {"try_duration": try_duration, "try_interval": "50ms", "retry_match": [{"not": [{}]}]},
+        // If a reused connection closes without a response, Go itself repeats a GET, and a POST is lost. Source: Go,
+        // `shouldRetryRequest` in `net/http`.
+        "transport": {"protocol": "http", "dial_timeout": "1s", "keep_alive": {"enabled": false}},
     })
 }
 
@@ -201,21 +281,21 @@ mod tests {
     use std::time::SystemTime;
 
     use super::*;
-
-    fn upstreams(hosts: &[&str]) -> Upstreams {
-        let services = BTreeSet::from([("a.b_web".to_owned(), 80), ("new".to_owned(), 8080)]);
-        hosts.iter().map(|host| ((*host).to_owned(), services.clone())).collect()
-    }
+    use crate::proxy::table::tests::create_table;
 
     #[test]
     fn the_running_configuration_has_all_that_a_store_needs() {
         let settings = Config::of_proxy(&Proxy { https_port: 8443, ..Proxy::default() });
-        let written = settings.clone().with_upstreams(&upstreams(&["a.example"])).closing_streams();
+        let table = create_table(&["a.b_web a / www.a", "new a", "api a /api"]);
+        let written = settings.clone().with_routes(&table).closing_streams();
+        assert!(!written.0.to_string().contains(KEEPS_STREAMS));
         let running = Config::parse(&written.to_bytes()).unwrap();
-        assert_eq!(running.list_upstreams(), upstreams(&["a.example"]));
-        let next = upstreams(&["b.example"]);
-        assert!(running.is_same(&settings.clone().with_upstreams(&running.list_upstreams())));
-        assert!(running.with_upstreams(&next) == settings.with_upstreams(&next));
+        assert_eq!(running.list_routes(), table);
+        let next = create_table(&["web b / www.b"]);
+        assert!(running.is_same(&settings.clone().with_routes(&table)));
+        let updated = running.with_routes(&next);
+        assert!(updated.0.to_string().contains("https://b:8443{http.request.uri}"));
+        assert!(updated == settings.with_routes(&next));
         assert!(Config::parse(br#"{"apps": {"http": 1}}"#).is_none());
     }
 
@@ -230,8 +310,31 @@ mod tests {
             certificates: vec![(issued.certificate_pem, issued.key_pem)],
             ..Proxy::default()
         };
-        let config =
-            Config::of_proxy(&proxy).with_upstreams(&upstreams(&["a.example", "b.example"]));
-        assert_eq!(config.0["apps"]["tls"]["certificates"]["automate"], json!(["b.example"]));
+        let config = Config::of_proxy(&proxy).with_routes(&create_table(&[
+            "web a.example,b.example / c.example",
+            "api b.example /api",
+        ]));
+        assert_eq!(
+            config.0["apps"]["tls"]["certificates"]["automate"],
+            json!(["b.example", "c.example"])
+        );
+    }
+
+    #[test]
+    fn the_longest_prefix_comes_first() {
+        let routes =
+            to_routes(&create_table(&["api a /api", "web a", "new a /API/v2"]), to_handler);
+        let paths = Value::from_iter(routes.iter().map(|route| route["match"][0]["path"].clone()));
+        assert_eq!(paths, json!([["/api/v2", "/api/v2/*"], ["/api", "/api/*"], null]));
+    }
+
+    #[test]
+    fn routes_that_an_earlier_release_has_changed_cannot_be_checked() {
+        let mut config =
+            Config::of_proxy(&Proxy::default()).with_routes(&create_table(&["web a / www.a"]));
+        assert!(config.can_check());
+        *config.0.pointer_mut(ROUTES).unwrap() =
+            to_routes(&create_table(&["new a"]), to_handler).into();
+        assert!(!config.can_check());
     }
 }

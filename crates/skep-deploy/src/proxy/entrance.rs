@@ -12,7 +12,10 @@ use skep_context::scaled;
 use skep_guest::Command;
 use skep_machine::DriverKind;
 use skep_model::natural;
-use skep_service::{api::Service, routes::is_local};
+use skep_service::{
+    api::Service,
+    routes::{Route, is_local},
+};
 use tokio::{net::TcpStream, time::timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -26,24 +29,26 @@ async fn resolve_host(host: &str) -> BTreeSet<IpAddr> {
     found.into_iter().flatten().flatten().map(|address| address.ip()).collect()
 }
 
-/// Returns the machine that a name leads to, and else its addresses. Only the first machine has ports of 127.0.0.1.
+/// Returns the machine that a name leads to, and the name's addresses. Only the first machine has ports of 127.0.0.1.
 async fn find_machine<'r>(
     host: &str,
     record: &'r ClusterRecord,
-) -> Result<&'r MachineRecord, BTreeSet<IpAddr>> {
+) -> (Option<&'r MachineRecord>, BTreeSet<IpAddr>) {
     if is_local(host) && record.driver != DriverKind::Ssh {
-        return record.machines.first().ok_or_else(BTreeSet::new);
+        return (record.machines.first(), BTreeSet::new());
     }
     let addresses = resolve_host(host).await;
     let has_address = |one: &&MachineRecord| {
         record.address(one).is_some_and(|own| addresses.contains(&own.into()))
     };
-    record.machines.iter().find(has_address).ok_or(addresses)
+    (record.machines.iter().find(has_address), addresses)
 }
 
 impl Proxy {
-    pub(super) fn list_hosts(&self) -> impl Iterator<Item = &String> {
-        self.routes.iter().flat_map(|route| &route.hosts)
+    /// Returns each name once, in the order of the routes.
+    pub(super) fn list_hosts(&self) -> Vec<&String> {
+        let mut seen = BTreeSet::new();
+        self.routes.iter().flat_map(Route::list_names).filter(|name| seen.insert(*name)).collect()
     }
 
     /// Returns the machine for a new proxy: the one that a host name leads to, else the first node.
@@ -51,15 +56,20 @@ impl Proxy {
         &self,
         record: &'r ClusterRecord,
     ) -> Option<&'r MachineRecord> {
-        let found =
-            join_all(Vec::from_iter(self.list_hosts().map(|host| find_machine(host, record))))
-                .await;
+        let found = join_all(Vec::from_iter(
+            self.list_hosts().into_iter().map(|host| find_machine(host, record)),
+        ))
+        .await;
         let mut machines = Vec::from_iter(&record.machines);
         if record.driver == DriverKind::Ssh {
             // Hosts are recorded in the order in which their adoption ends.
             machines.sort_by(|one, other| natural(one.name.as_str(), other.name.as_str()));
         }
-        found.into_iter().flatten().chain(machines).find(|machine| machine.role.is_some())
+        found
+            .into_iter()
+            .filter_map(|(machine, _)| machine)
+            .chain(machines)
+            .find(|machine| machine.role.is_some())
     }
 }
 
@@ -75,10 +85,12 @@ pub(super) async fn check_hosts(
     let found = join_all(Vec::from_iter(hosts.iter().map(|host| find_machine(host, record)))).await;
     let warnings = hosts.iter().zip(found).filter_map(|(host, found)| {
         let actual = match found {
-            Ok(machine) if machine.name.as_str() == entrance => return None,
-            Ok(machine) => format!("leads to {}", machine.name),
-            Err(addresses) if addresses.is_empty() => "has no address".into(),
-            Err(addresses) => format!(
+            (Some(machine), addresses) if machine.name.as_str() == entrance => {
+                return check_ipv6(host, &addresses);
+            }
+            (Some(machine), _) => format!("leads to {}", machine.name),
+            (None, addresses) if addresses.is_empty() => "has no address".into(),
+            (None, addresses) => format!(
                 "leads to {}",
                 Vec::from_iter(addresses.iter().map(IpAddr::to_string)).join(", ")
             ),
@@ -86,6 +98,15 @@ pub(super) async fn check_hosts(
         Some(format!("{host} {actual}, but the proxy is on {entrance}{own}"))
     });
     warnings.collect()
+}
+
+/// Returns a warning for a name with an IPv6 address. `docker_gwbridge` has none, so the engine relays such connections.
+fn check_ipv6(host: &str, addresses: &BTreeSet<IpAddr>) -> Option<String> {
+    let address =
+        addresses.iter().find(|one| one.to_canonical().is_ipv6() && !one.is_loopback())?;
+    Some(format!(
+        "{host} has an AAAA record ({address}), but services see one private address for all IPv6 clients"
+    ))
 }
 
 /// Returns a warning for each port that answers on a host that cannot be asked yet.
@@ -145,5 +166,14 @@ mod tests {
         let table = "  sl  local_address rem_address   st\n 0: 00000000:0050 00000000:0000 0A 0\n \
                      1: 0100007F:01BB 0100007F:0050 06 0\n";
         assert_eq!(PORTS.map(|port| has_listener(table, port)), [true, false]);
+    }
+
+    #[test]
+    fn an_ipv6_address_gets_a_warning() {
+        let warns = |address: &str| check_ipv6("a", &[address.parse().unwrap()].into()).is_some();
+        assert_eq!(
+            ["192.0.2.1", "::ffff:192.0.2.1", "::1", "2001:db8::1"].map(warns),
+            [false, false, false, true]
+        );
     }
 }

@@ -10,9 +10,10 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Proxy,
     caddy::Caddy,
-    config::{Config, Upstreams, add_upstreams},
+    config::Config,
     entrance::{check_hosts, probe_ports},
     services::list_other_routes,
+    table::RouteTable,
 };
 
 /// The changes of the proxy's configuration.
@@ -39,14 +40,14 @@ impl Proxy {
         now: SystemTime,
         cancel: &CancellationToken,
     ) -> Result<ProxyPreview, ClusterError> {
-        let mut upstreams = Upstreams::new();
-        add_upstreams(&mut upstreams, &self.routes);
+        let mut table = RouteTable::default();
+        table.add(&self.routes);
         let mut caddy = None;
         let mut others = Vec::new();
         if let Some(access) = access {
             let services = access.services().list(cancel).await?;
             others = list_other_routes(&services, &[stacks, &record.stacks].concat());
-            add_upstreams(&mut upstreams, &others);
+            table.add(&others);
             if services.iter().any(|one| one.spec.name == PROXY_SERVICE) {
                 caddy = match Caddy::find(access, cancel).await {
                     Ok(Some(caddy)) => Some(caddy),
@@ -62,12 +63,17 @@ impl Proxy {
             }
         }
         let running = caddy.as_ref().and_then(|caddy| caddy.config.as_ref());
+        let trusted = match &caddy {
+            Some(caddy) => caddy.exclude_bridge(&self.trusted_proxies, cancel).await?,
+            None => Vec::new(),
+        };
         let wanted = Config::of_proxy(self)
             .keeping_certificates(running, &others)
-            .with_upstreams(&upstreams);
+            .trusting(&trusted)
+            .with_routes(&table);
         let mut changes = list_changes(running, &wanted);
         let mut warnings = Vec::new();
-        let mut lacking = Vec::from_iter(upstreams.into_keys());
+        let mut lacking = Vec::from_iter(table.list_names());
         let entrance = match &caddy {
             Some(caddy) => {
                 let expiries = caddy.read_expiries(&wanted, cancel).await?;
@@ -89,27 +95,31 @@ impl Proxy {
         changes.extend(
             lacking.iter().map(|host| format!("order a certificate for {host} from {issuer}")),
         );
-        warnings.extend(check_hosts(&Vec::from_iter(self.list_hosts()), &entrance, record).await);
+        warnings.extend(check_hosts(&self.list_hosts(), &entrance, record).await);
         Ok(ProxyPreview { changes, warnings })
     }
 }
 
 fn list_changes(running: Option<&Config>, wanted: &Config) -> Vec<String> {
-    let old = running.map(Config::list_upstreams).unwrap_or_default();
-    let new = wanted.list_upstreams();
-    let routed = new.iter().filter(|(host, services)| old.get(*host) != Some(services)).map(
-        |(host, services)| {
-            let services =
-                Vec::from_iter(services.iter().map(|(service, port)| format!("{service}:{port}")));
-            format!("route https://{host} to {}", services.join(", "))
-        },
-    );
-    let dropped = old
-        .keys()
-        .filter(|host| !new.contains_key(*host))
-        .map(|host| format!("stop serving https://{host}"));
+    let old = running.map(Config::list_routes).unwrap_or_default();
+    // This also finds routes that another release has written differently.
     let has_other_settings =
-        running.is_some_and(|running| !running.clone().with_upstreams(&new).is_same(wanted));
+        running.is_some_and(|running| !wanted.clone().with_routes(&old).is_same(running));
     let settings = has_other_settings.then(|| "change the settings of the proxy".to_owned());
-    routed.chain(dropped).chain(settings).collect()
+    wanted.list_routes().list_changes(&old).into_iter().chain(settings).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proxy::table::tests::create_table;
+
+    #[test]
+    fn the_handlers_of_another_release_are_replaced() {
+        let wanted = Config::of_proxy(&Proxy::default()).with_routes(&create_table(&["web a"]));
+        assert!(list_changes(Some(&wanted), &wanted).is_empty());
+        let earlier = String::from_utf8(wanted.to_bytes()).unwrap().replace("retry_match", "other");
+        let earlier = Config::parse(earlier.as_bytes());
+        assert_eq!(list_changes(earlier.as_ref(), &wanted), ["change the settings of the proxy"]);
+    }
 }

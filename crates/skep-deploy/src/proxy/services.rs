@@ -1,7 +1,5 @@
 //! What the proxy needs of the services with host names.
 
-use std::collections::BTreeMap;
-
 use serde_json::json;
 use skep_access::ClusterError;
 use skep_service::{
@@ -26,19 +24,40 @@ pub(super) fn list_other_routes(services: &[Service], stacks: &[String]) -> Vec<
     services.iter().filter(is_other).filter_map(Route::of_service).collect()
 }
 
-/// Refuses a host name that two of `routes` have, or one of them and one of `others`.
+/// Refuses a conflict between two of `routes`, or between one of them and one of `others`.
 pub(crate) fn check_unique(routes: &[Route], others: &[Route]) -> Result<(), ClusterError> {
-    fn list_hosts(routes: &[Route]) -> impl Iterator<Item = (&String, &String)> {
-        routes.iter().flat_map(|route| route.hosts.iter().map(|host| (host, &route.service)))
-    }
-    let mut owners = BTreeMap::from_iter(list_hosts(others));
-    for (host, service) in list_hosts(routes) {
-        if let Some(other) = owners.insert(host, service) {
-            let text = format!("{other} and {service} both have the host name {host}");
+    for (index, route) in routes.iter().enumerate() {
+        let mut earlier = others.iter().chain(&routes[..index]);
+        if let Some(text) = earlier
+            .find_map(|other| find_conflict(other, route).or_else(|| find_conflict(route, other)))
+        {
             return Err(ClusterError::refusal(text, "change `x-skep-https` of one of them"));
         }
     }
     Ok(())
+}
+
+/// Describes an address or a redirect of `route` that `other` uses too.
+fn find_conflict(route: &Route, other: &Route) -> Option<String> {
+    let Route { service, path, .. } = route;
+    if let Some(host) = route.find_shared_host(other) {
+        let path = if path.is_empty() { String::new() } else { format!(" with the path {path}") };
+        return Some(format!(
+            "{service} and {} both have the host name {host}{path}",
+            other.service
+        ));
+    }
+    let target = &route.hosts[0];
+    route.redirects.iter().find_map(|name| {
+        let other_use = if other.hosts.contains(name) {
+            "serves that name".into()
+        } else if other.redirects.contains(name) && other.hosts[0] != *target {
+            format!("redirects it to {}", other.hosts[0])
+        } else {
+            return None;
+        };
+        Some(format!("{service} redirects {name} to {target}, but {} {other_use}", other.service))
+    })
 }
 
 /// Refuses a service that publishes a port of the proxy.
@@ -82,4 +101,32 @@ pub(crate) fn attach_services(
         }
     }
     Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proxy::table::tests::create_route;
+
+    #[test]
+    fn each_request_has_one_destination() {
+        for (routes, conflict) in [
+            (["web a", "api a /api"], None),
+            (["web a /api/v2", "api a /api"], None),
+            (["web a / www", "api a /api www"], None),
+            (["web a,b", "api b /"], Some("web and api both have the host name b")),
+            (
+                ["web a /api", "api a /API/"],
+                Some("web and api both have the host name a with the path /api"),
+            ),
+            (["web a / b", "api b /api"], Some("web redirects b to a, but api serves that name")),
+            (["web a", "api b / a"], Some("api redirects a to b, but web serves that name")),
+            (["web a / c", "api b / c"], Some("web redirects c to a, but api redirects it to b")),
+        ] {
+            let routes = routes.map(create_route);
+            for checked in [check_unique(&routes, &[]), check_unique(&routes[1..], &routes[..1])] {
+                assert_eq!(checked.err().map(|error| error.to_string()).as_deref(), conflict);
+            }
+        }
+    }
 }

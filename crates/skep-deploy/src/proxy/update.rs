@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::SystemTime};
 
+use ipnet::IpNet;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::{Context, Polled, poll_for};
 use skep_service::{
@@ -13,9 +14,10 @@ use super::{
     Proxy,
     caddy::{Caddy, POLL_INTERVAL},
     certificates::{FailedOrder, list_failures},
-    config::{Config, Upstreams, add_upstreams},
+    config::Config,
     entrance::check_hosts,
     gate::delay_connections,
+    table::RouteTable,
 };
 
 /// An update of the proxy's configuration. By default, it gets the routes that the services have, and keeps its settings.
@@ -27,6 +29,8 @@ pub struct RouteUpdate {
     pub(crate) coming: Vec<Route>,
     /// Whether tasks may run that need the previous routes.
     pub(crate) keeps_previous: bool,
+    /// Whether a deployment has failed. Its new paths then take no requests from the services that have them now.
+    pub(crate) has_failed: bool,
     pub(crate) awaits_certificates: bool,
 }
 
@@ -53,7 +57,11 @@ impl RouteUpdate {
             return Ok(());
         };
         let caddy = wait_for_proxy(access, service, context).await?;
-        let Some(config) = self.plan_config(caddy.config.as_ref(), &services) else {
+        let trusted = match &self.proxy {
+            Some(proxy) => caddy.exclude_bridge(&proxy.trusted_proxies, cancel).await?,
+            None => Vec::new(),
+        };
+        let Some(config) = self.plan_config(caddy.config.as_ref(), &services, &trusted) else {
             return Ok(());
         };
         let mut lacking = Vec::new();
@@ -93,9 +101,14 @@ impl RouteUpdate {
     }
 
     /// Returns `None` if neither a file nor the proxy has settings.
-    fn plan_config(&self, running: Option<&Config>, services: &[Service]) -> Option<Config> {
+    fn plan_config(
+        &self,
+        running: Option<&Config>,
+        services: &[Service],
+        trusted: &[IpNet],
+    ) -> Option<Config> {
         let previous = running.filter(|_| self.keeps_previous);
-        let mut upstreams = previous.map_or_else(Upstreams::new, Config::list_upstreams);
+        let mut upstreams = previous.map(Config::list_routes).unwrap_or_default().upstreams;
         upstreams.retain(|_, targets| {
             targets.retain(|(name, _)| {
                 services.iter().any(|one| one.spec.name == *name && may_run_previous(one))
@@ -103,16 +116,24 @@ impl RouteUpdate {
             !targets.is_empty()
         });
         let mut routes = Vec::from_iter(services.iter().filter_map(Route::of_service));
-        add_upstreams(&mut upstreams, &routes);
-        add_upstreams(&mut upstreams, &self.coming);
+        let mut table = RouteTable { upstreams, ..RouteTable::default() };
+        table.add(&routes);
+        table.add(&self.coming);
+        if let Some(old) = running.filter(|_| self.has_failed).map(Config::list_routes) {
+            let names = old.list_names();
+            table.upstreams.retain(|new, _| {
+                new.path.is_empty() || !names.contains(&new.host) || old.upstreams.contains_key(new)
+            });
+        }
         let Some(proxy) = &self.proxy else {
-            return Some(running?.clone().with_upstreams(&upstreams));
+            return Some(running?.clone().with_routes(&table));
         };
         routes.retain(|route| proxy.routes.iter().all(|own| own.service != route.service));
         Some(
             Config::of_proxy(proxy)
                 .keeping_certificates(running, &routes)
-                .with_upstreams(&upstreams),
+                .trusting(trusted)
+                .with_routes(&table),
         )
     }
 }
@@ -214,15 +235,30 @@ mod tests {
     #[test]
     fn a_failed_deployment_keeps_another_port_only_while_tasks_may_need_it() {
         let first = RouteUpdate { proxy: Some(Arc::default()), ..RouteUpdate::default() };
-        let running = first.plan_config(None, &[create_service("81", "completed")]);
+        let running = first.plan_config(None, &[create_service("81", "completed")], &[]);
         let list_ports = |services: &[Service]| {
             let failed = RouteUpdate { keeps_previous: true, ..RouteUpdate::default() };
-            let upstreams =
-                failed.plan_config(running.as_ref(), services).unwrap().list_upstreams();
+            let upstreams = failed
+                .plan_config(running.as_ref(), services, &[])
+                .unwrap()
+                .list_routes()
+                .upstreams;
             Vec::from_iter(upstreams.into_values().flatten().map(|(_, port)| port))
         };
         assert_eq!(list_ports(&[create_service("80", "paused")]), [80, 81]);
         assert_eq!(list_ports(&[create_service("80", "rollback_completed")]), [80]);
         assert!(list_ports(&[]).is_empty());
+    }
+
+    #[test]
+    fn a_failed_deployment_takes_no_path_from_a_running_service() {
+        let mut services = [create_service("80", "completed"), create_service("81", "updating")];
+        services[1].spec.labels.insert("skep.https.path".into(), "/api".into());
+        let first = RouteUpdate { proxy: Some(Arc::default()), ..RouteUpdate::default() };
+        let running = first.plan_config(None, &services[..1], &[]);
+        for has_failed in [true, false] {
+            let update = RouteUpdate { has_failed, ..RouteUpdate::default() };
+            assert_eq!(update.plan_config(running.as_ref(), &services, &[]) == running, has_failed);
+        }
     }
 }

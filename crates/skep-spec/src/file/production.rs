@@ -56,6 +56,9 @@ pub(crate) struct WrittenProxy {
     /// Certificates that are used instead of ordered ones.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) certificates: Vec<WrittenCertificate>,
+    /// The addresses or networks of load balancers, whose `X-Forwarded-*` headers are passed on: "10.1.0.0/16".
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) trusted_proxies: Vec<String>,
 }
 
 /// The PEM files of a certificate with its chain, and of its key.

@@ -1,10 +1,11 @@
 //! Adds the proxy to the stacks of a file.
 
 use std::{
-    net::{Ipv4Addr, TcpListener},
+    net::{IpAddr, Ipv4Addr, TcpListener},
     path::Path,
 };
 
+use ipnet::IpNet;
 use skep_access::ClusterError;
 use skep_deploy::{
     deployment::Deployment,
@@ -15,7 +16,7 @@ use skep_read::limit;
 use skep_service::routes::Route;
 
 use super::{refuse, unreadable};
-use crate::file::WrittenProxy;
+use crate::file::{ProductionKeys, WrittenProxy};
 
 /// The ports of the proxy, each with the first port of this host for it if that cannot have the same.
 const PORTS: [(u16, u16); 2] = [(80, 8880), (443, 8443)];
@@ -33,12 +34,14 @@ pub(super) fn has_routes(deployments: &[Deployment]) -> bool {
 
 /// `local` is `None` for existing hosts.
 pub(super) fn add_proxy(
-    written: Option<&WrittenProxy>,
+    keys: &ProductionKeys,
     directory: &Path,
     deployments: &mut Vec<Deployment>,
     local: Option<LocalPorts<'_>>,
 ) -> Result<(), ClusterError> {
-    let mut proxy = read_proxy(&written.cloned().unwrap_or_default(), directory, local.is_some())?;
+    let mut proxy =
+        read_proxy(&keys.proxy.clone().unwrap_or_default(), directory, local.is_some())?;
+    proxy.has_safeguards = keys.safe_deploy == Some(true);
     if let Some(mut local) = local {
         let [_, https_port] = PORTS.map(|(port, other)| local.publish(port, other));
         proxy.https_port = https_port;
@@ -76,6 +79,15 @@ fn read_proxy(
     proxy.image = written.image.clone().unwrap_or(proxy.image);
     for one in &written.certificates {
         proxy.certificates.push((read_certificate(&one.certificate)?, read(&one.key)?.into()));
+    }
+    for text in &written.trusted_proxies {
+        let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+        let invalid = |_| {
+            refuse(format!(
+                "`trusted-proxies` takes addresses and networks such as 10.1.0.0/16, not `{text}`"
+            ))
+        };
+        proxy.trusted_proxies.push(network.map_err(invalid)?.trunc());
     }
     if is_local && written.acme_server.is_none() {
         return Ok(proxy);

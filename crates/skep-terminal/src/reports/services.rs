@@ -76,6 +76,9 @@ pub(super) async fn fallen_short(
     let lacking = short.cause.as_ref().and_then(Cause::missing_image);
     match short.reason {
         Reason::Removed => failure,
+        _ if short.is_unreached() => failure.with_fix(
+            "check that the service listens on 0.0.0.0 at the `port` of `x-skep-https`; a slow start needs a longer --timeout",
+        ),
         _ if lacking.is_some() => {
             failure.with_fix(image_advice(session, name, lacking.unwrap_or_default()))
         }

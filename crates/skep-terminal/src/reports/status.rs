@@ -229,6 +229,40 @@ pub fn explain_readings(cluster: &Cluster, readings: &[Reading]) -> Option<Failu
     Some(failure).filter(|failure| !failure.causes.is_empty())
 }
 
+/// Returns recommendations that are not problems. Only with `asks_registry` does it look for a newer image of the proxy.
+#[doc(hidden)]
+pub async fn list_recommendations(
+    session: Session<'_>,
+    cluster: &Cluster,
+    readings: &[Reading],
+    asks_registry: bool,
+) -> Vec<String> {
+    let mut notes = Vec::new();
+    // The checks need neither a valid file nor a registry, so an error only omits a note.
+    if let Ok((_, Some(file))) = session.selection.cluster_with_file(None)
+        && !file.content().stack.is_empty()
+        && file.deploys_safely().is_none()
+    {
+        notes.push(format!(
+            "add `safe-deploy = true` at the top of {} for health checks, log limits and automatic rollbacks; the next \
+             deployment then replaces the tasks",
+            file.path().display()
+        ));
+    }
+    if asks_registry
+        && readings.iter().any(|one| one.kind == ReadingKind::HttpsRoutes)
+        && let Ok((manager, _)) = cluster.manager(session.cancel).await
+        && let Ok(Some(image)) =
+            skep_cluster::proxy::find_newer_image(&manager, session.cancel).await
+    {
+        notes.push(format!(
+            "a newer image of the proxy is available: set `image = \"{image}\"` in the table [proxy], and run `skep up{}`",
+            name_option(&cluster.record().name)
+        ));
+    }
+    notes
+}
+
 fn describe_fix(Reading { kind, machine, volumes, .. }: &Reading, option: &str) -> String {
     let volume = volumes.first().map_or("VOLUME", String::as_str);
     match kind {
@@ -241,6 +275,9 @@ fn describe_fix(Reading { kind, machine, volumes, .. }: &Reading, option: &str) 
         ReadingKind::HttpsCertificate => {
             format!("check its DNS name or its file; `skep up{option}` orders a missing one again")
         }
+        ReadingKind::HttpsRoutes => format!(
+            "check that the service listens on 0.0.0.0 at the `port` of `x-skep-https`, and run `skep up{option}`"
+        ),
         ReadingKind::Disk => {
             format!("free space with `skep image prune{option} --all --machine {machine}`")
         }

@@ -22,13 +22,17 @@ use crate::{
 };
 
 pub(super) async fn probe_service(context: &Context, args: &ProbeArgs) -> Result<(), Failure> {
-    let mut ask = build_request(args)?;
+    let mut ask = build_request(args, &args.path)?;
     let services = Services::new(&context.manager().await?);
     // Open the record now, because it must contain the ports that were just forwarded.
     let cluster = context.own_cluster()?;
     let cluster = cluster.as_ref();
     let (probe, route) = open_probe(context, &services, args).await?;
     if let Some(route) = &route {
+        if args.path == "/" && !route.path.is_empty() {
+            // Another service answers at `/`.
+            ask = build_request(args, &route.path)?;
+        }
         let host = args.host.as_ref().unwrap_or(&route.hosts[0]);
         ask = Box::pin(prepare_https(context, &probe, cluster, ask, host)).await?;
     }
@@ -139,10 +143,9 @@ async fn prepare_https(
 }
 
 /// Converts the options to a request.
-fn build_request(args: &ProbeArgs) -> Result<ProbeRequest, Failure> {
+fn build_request(args: &ProbeArgs, path: &str) -> Result<ProbeRequest, Failure> {
     let wrong = |error: AskError| Failure::usage(error.to_string());
-    let ask =
-        ProbeRequest::new(&args.method, &args.path, &args.header, args.timeout).map_err(wrong)?;
+    let ask = ProbeRequest::new(&args.method, path, &args.header, args.timeout).map_err(wrong)?;
     let ask = match &args.host {
         Some(host) => ask.with_host(host).map_err(wrong)?,
         None => ask,

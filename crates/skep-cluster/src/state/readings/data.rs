@@ -58,11 +58,12 @@ pub(super) async fn read_data(
     let held = inventory.services.iter().filter(|service| is_held(&service.spec));
     let unanswered = inventory.silent.iter().filter(|node| node.is_unexpected());
     let mut unanswered: Vec<_> = unanswered.map(|node| node.name.clone()).collect();
-    let mut certificates = Vec::new();
+    let mut of_proxy = Vec::new();
     if inventory.services.iter().any(|service| service.spec.name == PROXY_SERVICE) {
-        let read = super::https::read_certificates(&access, cluster.home().now(), cancel);
+        let read =
+            super::https::read_proxy(&access, &inventory.services, cluster.home().now(), cancel);
         match tokio::time::timeout(query_timeout(cluster.record()), read).await {
-            Ok(Some(readings)) => certificates = readings,
+            Ok(Some(readings)) => of_proxy = readings,
             _ => unanswered.push("the proxy".into()),
         }
     }
@@ -70,7 +71,7 @@ pub(super) async fn read_data(
         readings: [
             judge_volumes(Kind::StrayData, strays),
             judge_volumes(Kind::UnfinishedMove, moves),
-            certificates,
+            of_proxy,
         ]
         .concat(),
         held: held.map(|service| service.spec.name.clone()).collect(),

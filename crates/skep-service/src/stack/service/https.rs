@@ -3,18 +3,25 @@
 use serde_json::{Value, json};
 
 use crate::{
-    routes::{Route, is_host_name},
+    routes::{Route, is_host_name, parse_prefix},
     stack::{
         overlap::can_overlap,
-        reader::{Cursor, no_explanation},
+        reader::{Cursor, Fields, no_explanation},
         yaml::Content,
     },
 };
 
+/// The path and query that the automatic health check requests.
+const HEALTH_PATH_LABEL: &str = "skep.https.health-path";
+
 /// Writes the route to a service's specification. Without update settings of its own, new tasks start first if they can,
 /// so that no request waits for one.
 pub(super) fn add_route(service: &str, cursor: &Cursor<'_>, spec: &mut Value) {
-    let Some(route) = parse_route(service, cursor) else { return };
+    let Some(mut fields) = cursor.fields() else { return };
+    if let Some(path) = fields.take("health-path").as_ref().and_then(parse_health_path) {
+        spec["Labels"][HEALTH_PATH_LABEL] = path.into();
+    }
+    let Some(route) = parse_route(service, cursor, fields) else { return };
     let mut networks = spec["TaskTemplate"]["Networks"].as_array().into_iter().flatten();
     if networks.any(|network| network["Target"] == "host") {
         cursor.report::<()>(
@@ -28,20 +35,28 @@ pub(super) fn add_route(service: &str, cursor: &Cursor<'_>, spec: &mut Value) {
     }
 }
 
-fn parse_route(service: &str, cursor: &Cursor<'_>) -> Option<Route> {
-    let mut fields = cursor.fields()?;
+fn parse_route(service: &str, cursor: &Cursor<'_>, mut fields: Fields<'_>) -> Option<Route> {
     let hosts = fields.take("host");
     let port = fields.take("port");
+    let path = fields.take("path").as_ref().map_or(Some(String::new()), parse_path);
+    let redirects = fields.take("redirect-from");
     fields.end(no_explanation);
     let example = "example: `x-skep-https: {host: shop.example, port: 80}`";
-    let hosts = match hosts {
-        Some(list) if matches!(list.node.content, Content::List(_)) => list.items()?,
-        one => Vec::from_iter(one),
-    };
+    let hosts = list_items(hosts)?;
     if hosts.is_empty() {
         return cursor.report("missing `host`", example);
     }
     let hosts = Vec::from_iter(hosts.iter().map(parse_host));
+    let redirects = Vec::from_iter(list_items(redirects)?.iter().map(|item| {
+        let name = parse_host(item)?;
+        if hosts.iter().flatten().any(|host| *host == name) {
+            return item.report(
+                format!("{name} is in both `host` and `redirect-from`"),
+                "remove it from one of them",
+            );
+        }
+        Some(name)
+    }));
     let Some(port) = port else {
         return cursor.report("missing `port`, the container's port", example);
     };
@@ -49,7 +64,52 @@ fn parse_route(service: &str, cursor: &Cursor<'_>) -> Option<Route> {
         0 => return port.report("ports are 1 to 65535", ""),
         number => number,
     };
-    Some(Route { service: service.into(), hosts: hosts.into_iter().collect::<Option<_>>()?, port })
+    Some(Route {
+        service: service.into(),
+        hosts: hosts.into_iter().collect::<Option<_>>()?,
+        port,
+        path: path?,
+        redirects: redirects.into_iter().collect::<Option<_>>()?,
+    })
+}
+
+/// Returns the items of a key that takes one value or a list.
+fn list_items(value: Option<Cursor<'_>>) -> Option<Vec<Cursor<'_>>> {
+    match value {
+        Some(list) if matches!(list.node.content, Content::List(_)) => list.items(),
+        one => Some(Vec::from_iter(one)),
+    }
+}
+
+fn parse_path(cursor: &Cursor<'_>) -> Option<String> {
+    let text = cursor.text()?;
+    parse_prefix(&text).or_else(|| {
+        let fix = "use a prefix such as /api, with only ASCII letters, digits and -._~@ between the slashes";
+        cursor.report(format!("invalid path prefix `{}`", text.escape_debug()), fix)
+    })
+}
+
+fn parse_health_path(cursor: &Cursor<'_>) -> Option<String> {
+    let text = cursor.text()?;
+    if !text.starts_with('/') {
+        let fix = "start it with a slash, for example /health or /health?full=1";
+        return cursor.report(format!("invalid path `{}`", text.escape_debug()), fix);
+    }
+    Some(encode_target(&text))
+}
+
+/// Percent-encodes the bytes that a path or a query cannot contain, and keeps existing escapes. Source: RFC 3986, 3.3 and 3.4.
+fn encode_target(text: &str) -> String {
+    let bytes = text.as_bytes();
+    let encode = |(index, byte): (usize, &u8)| {
+        let is_escape = matches!(bytes[index..], [b'%', high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit());
+        if is_escape || byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@/?".contains(byte) {
+            char::from(*byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
+    };
+    bytes.iter().enumerate().map(encode).collect()
 }
 
 /// Returns the name as browsers send it.
@@ -65,6 +125,8 @@ fn parse_host(cursor: &Cursor<'_>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
 
     use super::*;
     use crate::stack::{ComposeFile, Project, StackError};
@@ -100,9 +162,43 @@ mod tests {
         let values = hosts.map(|host| format!("{{host: '{host}', port: 80}}"));
         let others =
             ["a.example", "{host: a}", "{port: 80}", "{host: [], port: 80}", "{host: a, port: 0}"];
-        for value in values.iter().map(String::as_str).chain(others) {
+        let keys = [
+            "path: api",
+            "path: ''",
+            "path: /api/*",
+            "path: '/{env.HOME}'",
+            "path: /a/../b",
+            "path: //",
+            "path: [/a]",
+            "redirect-from: A",
+            "redirect-from: [b, '*.a']",
+            "health-path: up",
+        ];
+        let keys = keys.map(|key| format!("{{host: a, port: 80, {key}}}"));
+        for value in values.iter().chain(&keys).map(String::as_str).chain(others) {
             let Err(StackError::Files { faults, .. }) = load(value) else { panic!("{value}") };
             assert!(matches!(&faults[..], [fault] if fault.place.line == 4), "{value}: {faults:?}");
+        }
+    }
+
+    #[test]
+    fn paths_and_redirects_become_labels() {
+        let spec = load("{host: a, port: 80, path: /Api/, redirect-from: WWW.a, health-path: '/ü p?a=%20&b=5%'}").unwrap();
+        let route = Route::of_spec(&spec).unwrap();
+        assert_eq!(route.hosts, ["a"]);
+        assert_eq!(route.redirects, ["www.a"]);
+        assert_eq!(spec["Labels"]["skep.https.path"], "/Api");
+        assert_eq!(spec["Labels"]["skep.https.health-path"], "/%C3%BC%20p?a=%20&b=5%25");
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn a_health_path_is_one_word_and_is_encoded_once(text in r"/([%a0 \r\n]|.){0,12}") {
+            let encoded = encode_target(&text);
+            prop_assert!(encoded.bytes().all(|byte| byte.is_ascii_graphic()), "{encoded}");
+            prop_assert_eq!(encode_target(&encoded), encoded);
         }
     }
 }

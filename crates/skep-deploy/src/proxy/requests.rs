@@ -1,0 +1,304 @@
+//! Requests host names through the proxy, to see whether it reaches their tasks.
+//!
+//! The client is `wget` in the proxy's own container, so the result depends on no DNS record, certificate or firewall.
+
+use std::{fmt, time::Duration};
+
+use futures_util::future::join_all;
+use serde_json::json;
+use skep_access::{ClusterError, connect::nodes::SwarmAccess, error::with_causes};
+use skep_context::{Context, scaled};
+use skep_service::{
+    api::{Mode, Service},
+    converge::Shortfall,
+    routes::{PROXY_SERVICE, Route},
+};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    caddy::{Caddy, POLL_INTERVAL},
+    config::CHECK_ADDRESS,
+};
+
+/// It is longer than the proxy's own limits for such a request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+const CONCURRENT_REQUESTS: usize = 16;
+
+/// The result of a request for one host name of a service. It is displayed as a sentence.
+#[derive(Debug, Clone)]
+pub struct RouteAnswer {
+    route: Route,
+    host: String,
+    pub outcome: RouteOutcome,
+}
+
+/// How far a request has come.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RouteOutcome {
+    /// A task has answered with this status.
+    Answered(u16),
+    /// A task has accepted the connection, but has not answered. Some applications do that for paths that they do not serve.
+    Silent(String),
+    /// The proxy cannot connect to any task.
+    Unreached(String),
+    /// The proxy's configuration lacks the route.
+    Unrouted,
+    /// The request could not be sent.
+    Unknown(String),
+}
+
+impl RouteOutcome {
+    /// Returns whether visitors reach no task.
+    pub fn is_failure(&self) -> bool {
+        matches!(self, Self::Unreached(_) | Self::Unrouted)
+    }
+
+    fn is_unreached(&self) -> bool {
+        matches!(self, Self::Unreached(_))
+    }
+
+    /// Reads the exit code and the output of `wget`.
+    fn parse(code: i64, output: &str) -> Self {
+        let unknown = || Self::Unknown(format!("`wget` in the proxy has printed `{output}`"));
+        match (code, output.split_once(' ')) {
+            (0, Some(("status", status))) => {
+                status.parse().map_or_else(|_| unknown(), Self::Answered)
+            }
+            (0, Some(("error", error)))
+                if error.starts_with("dial ") || error.starts_with("no upstreams") =>
+            {
+                Self::Unreached(error.into())
+            }
+            (0, Some(("error", error))) => Self::Silent(error.into()),
+            (126 | 127, _) => Self::Unknown("the proxy's image has no `wget`".into()),
+            _ if output.contains("Connection refused") => {
+                Self::Unreached("the proxy does not listen yet".into())
+            }
+            _ => unknown(),
+        }
+    }
+
+    /// Takes the outcome of a later request. One that could not be sent does not end a failure.
+    fn update(&mut self, later: Self) {
+        if !(self.is_failure() && matches!(later, Self::Unknown(_))) {
+            *self = later;
+        }
+    }
+}
+
+impl RouteAnswer {
+    fn url(&self) -> String {
+        format!("https://{}{}", self.host, self.route.path)
+    }
+}
+
+impl fmt::Display for RouteAnswer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let url = self.url();
+        let service = &self.route.service;
+        match &self.outcome {
+            RouteOutcome::Answered(status) => write!(f, "{url} answers {status}"),
+            RouteOutcome::Silent(error) => {
+                write!(f, "{url} reaches {service}, which has not answered ({error})")
+            }
+            RouteOutcome::Unreached(error) => {
+                write!(f, "{url} reaches no task of {service} ({error})")
+            }
+            RouteOutcome::Unrouted => write!(f, "{url} is not routed to {service}"),
+            RouteOutcome::Unknown(reason) => write!(f, "{url} was not checked: {reason}"),
+        }
+    }
+}
+
+/// Requests each host name of `services` once. Skips the services that are not meant to have a task.
+///
+/// # Errors
+/// [`ClusterError::Service`], [`ClusterError::Cancelled`].
+pub async fn request_routes(
+    access: &SwarmAccess,
+    services: &[Service],
+    cancel: &CancellationToken,
+) -> Result<Vec<RouteAnswer>, ClusterError> {
+    let mut answers = Vec::new();
+    for service in services {
+        if let Some(route) = Route::of_service(service)
+            && wants_tasks(access, service, cancel).await?
+        {
+            answers.extend(route.hosts.iter().map(|host| RouteAnswer {
+                route: route.clone(),
+                host: host.clone(),
+                outcome: RouteOutcome::Unknown(String::new()),
+            }));
+        }
+    }
+    if !answers.is_empty() {
+        send_requests(access, answers.iter_mut().collect(), cancel).await?;
+    }
+    Ok(answers)
+}
+
+/// Waits until the proxy reaches a task for each host name of `routes`, and returns the services for which it has not within
+/// the context's timeout. Warns of server errors, and of requests that could not be sent. Does nothing without a proxy.
+///
+/// # Errors
+/// [`ClusterError::Proxy`] if the proxy lacks a route; as [`request_routes`].
+pub async fn await_routes(
+    access: &SwarmAccess,
+    routes: &[Route],
+    context: Context<'_>,
+) -> Result<Vec<Shortfall>, ClusterError> {
+    if routes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let deadline = context.deadline();
+    let client = access.services();
+    let mut services = client.list(context.cancel).await?;
+    let has_proxy = services.iter().any(|one| one.spec.name == PROXY_SERVICE);
+    services.retain(|one| has_proxy && routes.iter().any(|route| route.service == one.spec.name));
+    let mut answers = request_routes(access, &services, context.cancel).await?;
+    Box::pin(repeat_unreached(access, &mut answers, deadline, context)).await?;
+    let mut broken: Vec<Shortfall> = Vec::new();
+    let mut unrouted = Vec::new();
+    for answer in &answers {
+        let service = &answer.route.service;
+        match &answer.outcome {
+            RouteOutcome::Answered(..500) => {}
+            _ if broken.iter().any(|short| short.service == *service) => {}
+            RouteOutcome::Unreached(error) => broken
+                .push(client.describe_unreached(service, &answer.url(), error, context).await?),
+            RouteOutcome::Unrouted => unrouted.push(answer.to_string()),
+            _ => context.events.warn("", answer.to_string()),
+        }
+    }
+    if broken.is_empty() && !unrouted.is_empty() {
+        return Err(ClusterError::Proxy {
+            problem: "the proxy lacks routes".into(),
+            reasons: unrouted,
+        });
+    }
+    Ok(broken)
+}
+
+/// Repeats the requests that no task has received, until the deadline.
+async fn repeat_unreached(
+    access: &SwarmAccess,
+    answers: &mut [RouteAnswer],
+    deadline: Instant,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let urls = Vec::from_iter(
+        answers.iter().filter(|one| one.outcome.is_unreached()).map(RouteAnswer::url),
+    );
+    if urls.is_empty() {
+        return Ok(());
+    }
+    let step = context.events.step("", format!("waiting for an answer at {}", urls.join(", ")));
+    loop {
+        let unreached = Vec::from_iter(answers.iter_mut().filter(|one| one.outcome.is_unreached()));
+        let Some(first) = unreached.first() else { return step.end_with(Ok(())) };
+        step.progress(first.to_string());
+        if Instant::now() >= deadline {
+            step.failed("the proxy reaches no task");
+            return Ok(());
+        }
+        sleep(POLL_INTERVAL).await;
+        send_requests(access, unreached, context.cancel).await?;
+    }
+}
+
+async fn wants_tasks(
+    access: &SwarmAccess,
+    service: &Service,
+    cancel: &CancellationToken,
+) -> Result<bool, ClusterError> {
+    Ok(match service.spec.mode {
+        Mode::Replicated { replicas } => replicas != Some(0),
+        Mode::Global {} => {
+            let tasks =
+                access.services().tasks(&[("service", service.id.as_str())], cancel).await?;
+            tasks.iter().any(|task| !task.desired_state.is_over())
+        }
+        Mode::ReplicatedJob { .. } | Mode::GlobalJob {} => false,
+    })
+}
+
+/// Updates the outcomes. It looks for the proxy each time, because its task may have been replaced.
+async fn send_requests(
+    access: &SwarmAccess,
+    mut answers: Vec<&mut RouteAnswer>,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let caddy = &Caddy::find(access, cancel).await;
+    for chunk in answers.chunks_mut(CONCURRENT_REQUESTS) {
+        let each = chunk.iter_mut().map(|answer| async move {
+            let outcome = match caddy {
+                Ok(Some(caddy)) => caddy.request(&answer.route, &answer.host, cancel).await,
+                Ok(None) => RouteOutcome::Unreached("the proxy has no running task".into()),
+                Err(error) => RouteOutcome::Unknown(with_causes(error)),
+            };
+            answer.outcome.update(outcome);
+        });
+        join_all(Vec::from_iter(each)).await;
+    }
+    if cancel.is_cancelled() { Err(ClusterError::Cancelled) } else { Ok(()) }
+}
+
+impl Caddy {
+    async fn request(&self, route: &Route, host: &str, cancel: &CancellationToken) -> RouteOutcome {
+        let Some(config) =
+            self.config.as_ref().filter(|config| config.list_routes().serves(route, host))
+        else {
+            return RouteOutcome::Unrouted;
+        };
+        if !config.can_check() {
+            return RouteOutcome::Unknown(
+                "an earlier release of skep has configured the proxy".into(),
+            );
+        }
+        let agent = concat!("skep/", env!("CARGO_PKG_VERSION"));
+        let url = format!("http://{CHECK_ADDRESS}{}", route.path);
+        let wget = json!({
+            "Cmd": ["wget", "-q", "-O", "-", "-U", agent, "--header", format!("Host: {host}"), url],
+            "Env": ["http_proxy="],
+        });
+        match timeout(scaled(REQUEST_TIMEOUT), self.container.run_command(wget, cancel)).await {
+            Ok(Ok(exited)) => RouteOutcome::parse(exited.code, &exited.output),
+            Ok(Err(error)) => RouteOutcome::Unknown(with_causes(&error)),
+            Err(_) => RouteOutcome::Unknown("the proxy has not answered".into()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_request_that_no_task_has_received_is_a_failure() {
+        assert_eq!(RouteOutcome::parse(0, "status 502"), RouteOutcome::Answered(502));
+        for (code, output, is_failure) in [
+            (0, "status 502", false),
+            (0, "error EOF", false),
+            (0, "error net/http: timeout awaiting response headers", false),
+            (0, "error dial tcp 10.0.1.4:80: connect: connection refused", true),
+            (0, "error dial tcp: lookup tasks.web. on 127.0.0.11:53: no such host", true),
+            (0, "error no upstreams available", true),
+            (1, "wget: can't connect to remote host (127.0.0.1): Connection refused", true),
+            (126, "OCI runtime exec failed", false),
+        ] {
+            assert_eq!(RouteOutcome::parse(code, output).is_failure(), is_failure, "{output}");
+        }
+    }
+
+    #[test]
+    fn a_request_that_was_not_sent_does_not_end_a_failure() {
+        let mut outcome = RouteOutcome::Unreached("refused".into());
+        outcome.update(RouteOutcome::parse(0, ""));
+        assert!(outcome.is_failure());
+        outcome.update(RouteOutcome::Answered(200));
+        assert!(!outcome.is_failure());
+    }
+}

@@ -1,0 +1,136 @@
+//! The destination of each host name and path.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use skep_service::routes::Route;
+
+/// A host name with a path prefix. It is displayed as a URL.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Address {
+    pub(super) host: String,
+    /// It is in lower case, because Caddy ignores the case of paths, and empty for all paths.
+    pub(super) path: String,
+}
+
+impl Address {
+    pub(super) fn new(host: &str, path: &str) -> Self {
+        Self { host: host.into(), path: path.to_ascii_lowercase() }
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "https://{}{}", self.host, self.path)
+    }
+}
+
+/// The services and ports of an address. It has several while a deployment changes them.
+pub(super) type Upstreams = BTreeSet<(String, u16)>;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct RouteTable {
+    pub(super) upstreams: BTreeMap<Address, Upstreams>,
+    /// The target of each name that redirects.
+    pub(super) redirects: BTreeMap<String, String>,
+}
+
+impl RouteTable {
+    pub(super) fn add(&mut self, routes: &[Route]) {
+        for route in routes {
+            for host in &route.hosts {
+                let upstreams = self.upstreams.entry(Address::new(host, &route.path)).or_default();
+                upstreams.insert((route.service.clone(), route.port));
+            }
+            self.redirects
+                .extend(route.redirects.iter().map(|name| (name.clone(), route.hosts[0].clone())));
+        }
+        // While a deployment reverses a redirect, the two names must not redirect to each other.
+        self.redirects.retain(|name, _| self.upstreams.keys().all(|address| address.host != *name));
+    }
+
+    /// Returns whether requests for one of a route's host names go to its service.
+    pub(super) fn serves(&self, route: &Route, host: &str) -> bool {
+        let upstreams = self.upstreams.get(&Address::new(host, &route.path));
+        upstreams.is_some_and(|all| all.contains(&(route.service.clone(), route.port)))
+    }
+
+    /// Returns the names that need a certificate.
+    pub(super) fn list_names(&self) -> BTreeSet<String> {
+        self.upstreams
+            .keys()
+            .map(|address| &address.host)
+            .chain(self.redirects.keys())
+            .cloned()
+            .collect()
+    }
+
+    /// Returns the lines of a plan that leads from `old` to this table.
+    pub(super) fn list_changes(&self, old: &Self) -> Vec<String> {
+        let old = old.describe();
+        let new = self.describe();
+        let changed = new.iter().filter(|(address, line)| old.get(address) != Some(line));
+        let dropped = old.keys().filter(|address| !new.contains_key(address));
+        let dropped = dropped.map(|address| match address.path.is_empty() {
+            true => format!("stop serving {address}"),
+            false => format!("remove the route of {address}"),
+        });
+        changed.map(|(_, line)| line.clone()).chain(dropped).collect()
+    }
+
+    fn describe(&self) -> BTreeMap<Address, String> {
+        let routed = self.upstreams.iter().map(|(address, upstreams)| {
+            let services =
+                Vec::from_iter(upstreams.iter().map(|(service, port)| format!("{service}:{port}")));
+            (address.clone(), format!("route {address} to {}", services.join(", ")))
+        });
+        let redirected = self.redirects.iter().map(|(name, target)| {
+            (Address::new(name, ""), format!("redirect https://{name} to https://{target}"))
+        });
+        routed.chain(redirected).collect()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Returns the route for `SERVICE HOST [PATH [REDIRECTS]]`.
+    pub(in crate::proxy) fn create_route(text: &str) -> Route {
+        let words = Vec::from_iter(text.split(' '));
+        let labels = json!({
+            "skep.https.hosts": words[1],
+            "skep.https.port": "80",
+            "skep.https.path": words.get(2),
+            "skep.https.redirect-from": words.get(3),
+        });
+        Route::of_spec(&json!({"Name": words[0], "Labels": labels})).unwrap()
+    }
+
+    pub(in crate::proxy) fn create_table(routes: &[&str]) -> RouteTable {
+        let mut table = RouteTable::default();
+        table.add(&Vec::from_iter(routes.iter().copied().map(create_route)));
+        table
+    }
+
+    #[test]
+    fn a_redirect_that_is_being_reversed_is_no_loop() {
+        assert!(create_table(&["web a / www.a", "web www.a / a"]).redirects.is_empty());
+    }
+
+    #[test]
+    fn a_plan_names_each_changed_address_once() {
+        let old = create_table(&["web a,www.a / b", "api a /v1"]);
+        let expected = [
+            "route https://a/v2 to api:80",
+            "redirect https://www.a to https://a",
+            "remove the route of https://a/v1",
+            "stop serving https://b",
+        ];
+        assert_eq!(create_table(&["web a / www.a", "api a /v2"]).list_changes(&old), expected);
+    }
+}
