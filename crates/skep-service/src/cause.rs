@@ -14,6 +14,7 @@ use crate::{
     error::ServiceError,
     logs::{LogQuery, Silence},
     placement::{Obstacle, Site, evaluate_nodes},
+    readiness::{Finding, is_automatic},
     rollout::{RolloutState, is_refused, judge},
 };
 
@@ -27,6 +28,9 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// (29.6.0), reverted by 898a7d799e (29.7.0).
 const PREFERS_REGISTRY: &str = " (Docker Engine 29.6 rejects a task if the registry refuses the image, \
     even one that was loaded: upgrade to 29.7, or set DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 for the engine)";
+
+/// The beginnings of the details that an error already has after [`Cause::add_details`].
+const DETAILS: [&str; 2] = ["; killed ", "; its health check "];
 
 /// One task's state, error and last lines.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,17 +69,19 @@ impl Cause {
     /// Adds what only the engine of the task's node knows: that the task was killed at its memory limit, or the output of
     /// its last health check. Does nothing if that engine does not have its container.
     pub async fn add_details(&mut self, node: &Engine, cancel: &CancellationToken) {
-        // The cause is complete without these details.
-        let inspect = async {
-            let label = format!("com.docker.swarm.task.id={}", self.id);
-            let filters = filters_json(&[("label", &label)]);
-            let query = [("all", "true"), ("filters", filters.as_str())];
-            let found: Value = node.get_json("/containers/json", &query, cancel).await.ok()?;
-            let path = format!("/containers/{}/json", found[0]["Id"].as_str()?);
-            node.get_json::<Value>(&path, &[], cancel).await.ok()
-        };
-        let container = tokio::time::timeout(scaled(LOG_TIMEOUT), inspect).await.ok().flatten();
-        if let Some(details) = container.as_ref().and_then(describe_container) {
+        if DETAILS.iter().any(|start| self.error.contains(start)) {
+            return;
+        }
+        let Some(container) = inspect_container(node, &self.id, cancel).await else { return };
+        if is_automatic(&container["Config"]["Healthcheck"])
+            && container["State"]["OOMKilled"] != true
+        {
+            // This check never ends a task, so it only explains one that is starting.
+            let finding = Finding::of_container(&container);
+            if let Some(finding) = finding.filter(|_| self.state == TaskState::Starting) {
+                self.error = finding.text;
+            }
+        } else if let Some(details) = describe_container(&container) {
             self.error = format!("{}; {details}", self.error);
         }
     }
@@ -122,6 +128,23 @@ impl fmt::Display for Cause {
         }
         Ok(())
     }
+}
+
+/// Returns the container of a task, if its node tells in time. A cause is complete without it.
+pub(crate) async fn inspect_container(
+    node: &Engine,
+    task: &Id,
+    cancel: &CancellationToken,
+) -> Option<Value> {
+    let inspect = async {
+        let label = format!("com.docker.swarm.task.id={task}");
+        let filters = filters_json(&[("label", &label)]);
+        let query = [("all", "true"), ("filters", filters.as_str())];
+        let found: Value = node.get_json("/containers/json", &query, cancel).await.ok()?;
+        let path = format!("/containers/{}/json", found[0]["Id"].as_str()?);
+        node.get_json::<Value>(&path, &[], cancel).await.ok()
+    };
+    tokio::time::timeout(scaled(LOG_TIMEOUT), inspect).await.ok().flatten()
 }
 
 /// Why a container has ended or is unhealthy, from `GET /containers/ID/json`.
@@ -262,6 +285,10 @@ impl Services {
             let text: Vec<u8> = entries.into_iter().flat_map(|entry| entry.text).collect();
             cause.log = String::from_utf8_lossy(&text).lines().map(str::to_owned).collect();
             cause.log_missing = wrong;
+        }
+        // A rollback may remove the container before the cause is shown.
+        if let Some(engine) = self.node_engines.get(&task.node_id) {
+            cause.add_details(engine, cancel).await;
         }
         Ok(cause)
     }

@@ -17,10 +17,12 @@
 //! - a task of a server had completed before the watch began, and is not replaced;
 //! - `FAILURES` tasks of one slot have failed since the watch began, unless an update is under way
 //!   that the engine pauses or rolls back, or another service is starting that they may need;
+//! - the automatic health check has found a task wrong for some time: see `findings`;
 //! - no node can take a task, and no task of any service is ending that could make room, for `PLACEMENT_TIMEOUT`;
 //! - the swarm gives the tasks that are left no addresses, for as long;
 //! - the service was removed.
 
+mod findings;
 mod liveness;
 mod observe;
 mod other_services;
@@ -40,10 +42,14 @@ use skep_engine::EngineError;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::{liveness::SilentNodes, observe::Overview};
 use self::{
-    observe::Observation, other_services::OtherServices, progress::ServiceProgress, pulls::Pulls,
+    findings::{Findings, awaits_check},
+    observe::Observation,
+    other_services::OtherServices,
+    progress::ServiceProgress,
+    pulls::Pulls,
 };
+pub(crate) use self::{liveness::SilentNodes, observe::Overview};
 pub use crate::rollout::{Picture, RolloutState, Slot, is_refused, judge};
 use crate::{
     Services,
@@ -52,6 +58,7 @@ use crate::{
     error::ServiceError,
     find::hostname_of,
     placement::evaluate_nodes,
+    readiness::is_checked,
     rollout::{has_ended_well, is_for_no_node},
 };
 
@@ -142,6 +149,14 @@ impl fmt::Display for Shortfall {
                 );
             }
             Reason::Removed => return write!(f, "service {service} was removed while waiting"),
+            Reason::Failing
+                if self.cause.as_ref().is_some_and(|one| one.state == TaskState::Starting) =>
+            {
+                write!(
+                    f,
+                    "service {service} does not converge: a new task fails its health check"
+                )?;
+            }
             Reason::Failing => {
                 write!(f, "service {service} does not converge: its tasks keep failing")?;
             }
@@ -182,6 +197,7 @@ pub(crate) struct WatchState {
     /// Tasks of each slot that have failed during the watch.
     failed: HashMap<Slot, HashSet<Id>>,
     others: OtherServices,
+    findings: Findings,
     silent: SilentNodes,
     stable: Option<Instant>,
     exhausted: Option<Instant>,
@@ -297,7 +313,8 @@ impl Services {
         let picture = judge(service, tasks, nodes);
         memory.count_failures(service, tasks);
         self.observe_others(memory, service, nodes, cancel).await?;
-        show.picture(service, &picture, nodes);
+        self.update_findings(&mut memory.findings, known, cancel).await?;
+        show.picture(service, &picture, nodes, &memory.findings);
         let ended = memory.verdict(service, &picture);
         if let Some(Ok(())) = ended {
             let tasks = picture.slots.values().copied();
@@ -313,7 +330,7 @@ impl Services {
         if ended.is_none() && self.overview.is_none() && show.wants_old_tasks(MAX_CACHE_AGE) {
             let all = self.tasks(&[("service", service.id.as_str())], cancel).await?;
             show.old_tasks(all, tasks);
-            show.picture(service, &picture, nodes);
+            show.picture(service, &picture, nodes, &memory.findings);
         }
         if let Some(stable) = memory.stable {
             show.verifying(monitor_window(service).saturating_sub(stable.elapsed()));
@@ -343,7 +360,12 @@ impl Services {
             }
             _ => memory.has_seen(task),
         };
+        let failed = memory.findings.find_failed();
+        let only_waits = memory.failed.is_empty() && tasks.iter().any(awaits_check);
         short.cause = match short.reason {
+            Reason::Failing | Reason::Late(_) if failed.is_some() || only_waits => {
+                self.explain_waiting_task(&service.id, failed, cancel).await?
+            }
             // A failed task may belong to either specification, a task without a node only to the
             // current one.
             Reason::NoNode => self.find_cause(service, tasks, nodes, |_| false, cancel).await?,
@@ -363,6 +385,7 @@ impl WatchState {
             old: HashSet::new(),
             failed: HashMap::new(),
             others: OtherServices::default(),
+            findings: Findings::default(),
             silent: SilentNodes::default(),
             stable: None,
             exhausted: None,
@@ -470,6 +493,9 @@ impl WatchState {
     ) -> Option<Reason> {
         let now = Instant::now();
         let state = service.update_status.as_ref().map(|update| &update.state);
+        if self.findings.find_failed().is_some() {
+            return Some(Reason::Failing);
+        }
         if !state.is_some_and(|state| is_left_to_the_engine(service, state)) {
             let any = picture.exhausted(service).next().is_some();
             if has_lasted(&mut self.exhausted, any, now, scaled(REPLACEMENT_TIMEOUT)) {
@@ -507,8 +533,10 @@ impl WatchState {
     }
 }
 
+/// A web server has also failed if it exits with 0, as one does that moves to the background.
 fn has_failed(task: &Task) -> bool {
     matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
+        || task.status.state == TaskState::Complete && is_checked(task)
 }
 
 /// Why a global service needs no tasks.

@@ -52,6 +52,8 @@ mod one_off;
 pub mod pins;
 pub mod placement;
 pub mod probe;
+#[doc(hidden)]
+pub mod readiness;
 pub mod rebalance;
 pub mod rollback;
 mod rollout;
@@ -63,7 +65,7 @@ pub mod spec;
 pub mod stack;
 mod unreached;
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use skep_engine::Engine;
 use tokio::sync::Mutex;
@@ -81,12 +83,19 @@ pub struct Services {
     swapping: spec::Swapping,
     /// Set by [`Services::watching`].
     overview: Option<Arc<Mutex<converge::Overview>>>,
+    /// Set by [`Services::with_node_engines`].
+    node_engines: Arc<HashMap<api::Id, Engine>>,
 }
 
 impl Services {
     /// Creates a client for the swarm of `engine`, which must be a manager's. Sends no request.
     pub fn new(engine: &Engine) -> Self {
-        Self { engine: engine.clone(), swapping: spec::Swapping::default(), overview: None }
+        Self {
+            engine: engine.clone(),
+            swapping: spec::Swapping::default(),
+            overview: None,
+            node_engines: Arc::default(),
+        }
     }
 
     /// Sets the swap of every service that is created or updated through the result.

@@ -13,6 +13,7 @@ use crate::{
     converge::{Convergence, Shortfall, may_pass},
     logs::{LogItem, LogQuery, Stream},
     pins::list_local_volumes,
+    readiness::NODE_DIRECTORY,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -137,6 +138,9 @@ fn derive_spec(original: &Value, command: &[String]) -> Value {
     }
     let container = &mut task["ContainerSpec"];
     container["Healthcheck"] = json!({"Test": ["NONE"]});
+    if let Some(mounts) = container.get_mut("Mounts").and_then(Value::as_array_mut) {
+        mounts.retain(|mount| mount["Source"] != NODE_DIRECTORY);
+    }
     for key in ["Labels", "TTY", "OpenStdin"] {
         container[key] = Value::Null;
     }

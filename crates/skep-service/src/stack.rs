@@ -59,13 +59,13 @@ pub use workflow::{
     Build, Condition, NO_REGISTRY, ServiceImage, WatchAction, WatchRule, Workflow, local_repository,
 };
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use secrecy::SecretString;
 use serde_json::Value;
 use skep_engine::Engine;
 
-use crate::{Services, spec::image};
+use crate::{Services, api::Id, spec::image};
 
 #[doc(hidden)]
 #[deprecated(note = "use `ComposeFile`")]
@@ -110,6 +110,13 @@ impl Stacks {
     #[must_use]
     pub fn with_local_images(self, local_images: BTreeMap<String, LocalImage>) -> Self {
         Self { local_images, ..self }
+    }
+
+    /// As [`Services::with_node_engines`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_node_engines(self, engines: HashMap<Id, Engine>) -> Self {
+        Self { services: self.services.with_node_engines(engines), ..self }
     }
 
     /// Adds credentials for one registry. They are used to look up its images, and sent to the

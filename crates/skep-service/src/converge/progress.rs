@@ -8,7 +8,7 @@ use std::{
 use skep_model::{Events, Span};
 use tokio::time::Instant;
 
-use super::{Picture, Shortfall, Slot, is_small};
+use super::{Picture, Shortfall, Slot, findings::Findings, is_small};
 use crate::{
     api::{Id, Mode, Node, Service, Task, TaskState, UpdateState},
     cause::task_name,
@@ -85,7 +85,13 @@ impl ServiceProgress {
     }
 
     /// Shows the service's state.
-    pub(super) fn picture(&mut self, service: &Service, picture: &Picture<'_>, nodes: &[Node]) {
+    pub(super) fn picture(
+        &mut self,
+        service: &Service,
+        picture: &Picture<'_>,
+        nodes: &[Node],
+        findings: &Findings,
+    ) {
         let said = format_summary(service, picture);
         if said != self.said {
             self.whole.progress_of(said.clone(), picture.good, picture.wanted);
@@ -97,7 +103,7 @@ impl ServiceProgress {
         }
         for (slot, task) in &picture.slots {
             let old = self.old.get(slot).filter(|old| old.id != task.id);
-            let detail = task_detail(task, old, nodes);
+            let detail = task_detail(task, old, nodes, findings);
             let good =
                 if service.spec.mode.is_job() { TaskState::Complete } else { TaskState::Running };
             let name = || task_label(service, task, nodes);
@@ -201,13 +207,16 @@ fn task_label(service: &Service, task: &Task, nodes: &[Node]) -> String {
 }
 
 /// `preparing on worker2 (old task running on worker3)`.
-fn task_detail(task: &Task, old: Option<&Task>, nodes: &[Node]) -> String {
+fn task_detail(task: &Task, old: Option<&Task>, nodes: &[Node], findings: &Findings) -> String {
     let mut text = task.status.state.as_str().to_owned();
     if !task.node_id.as_str().is_empty() {
         text += &format!(" on {}", name_of(nodes, &task.node_id));
     }
     if !task.status.err.is_empty() {
         text += &format!(": {}", task.status.err);
+    }
+    if let Some(finding) = findings.describe(&task.id) {
+        text += &format!(": {finding}");
     }
     // A task that never had a node is not in the way.
     if let Some(old) = old.filter(|old| !old.node_id.as_str().is_empty()) {

@@ -24,7 +24,8 @@ pub(crate) fn without_digest(image: &str) -> Option<String> {
 }
 
 /// Whether a service's image has the name in a file, with or without a digest.
-pub(crate) fn is_named(image: &str, name: &str) -> bool {
+#[doc(hidden)]
+pub fn is_named(image: &str, name: &str) -> bool {
     let (image, name) = (with_tag(image), with_tag(name));
     image.strip_prefix(&name).is_some_and(|rest| rest.is_empty() || rest.starts_with('@'))
 }

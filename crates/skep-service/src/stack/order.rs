@@ -214,7 +214,10 @@ impl Stacks {
                 }
             }
         };
-        let short = tokio::select! { short = met => short?, short = failed => short? };
+        let mut short = tokio::select! { short = met => short?, short = failed => short? };
+        if let Some(short) = short.as_mut().filter(|short| short.cause.is_none()) {
+            short.cause = self.services().explain_waiting_task(id, None, cancel).await?;
+        }
         match &short {
             Some(short) => step.failed(short.to_string()),
             None => step.done(),

@@ -6,6 +6,7 @@ mod networks;
 mod ports;
 mod quick;
 mod release;
+mod serving;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -348,7 +349,7 @@ fn service_step(
         return Err(new_obstacle(problem, format!("use another `name`, such as {volume}_v2")));
     }
     let mut changes = diff_specs(&quick::as_written(&old), &quick::as_written(&spec));
-    if is_ignored_placement(&changes) {
+    if is_ignored_placement(&changes) || serving::adopts_unready_tasks(known, &changes) {
         force_update(&mut spec);
     }
     let update = text_at(known, "/UpdateStatus/State");

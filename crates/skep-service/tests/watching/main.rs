@@ -3,6 +3,7 @@
 mod fake;
 mod history;
 mod many;
+mod readiness;
 
 use std::{
     sync::{Arc, Mutex},
