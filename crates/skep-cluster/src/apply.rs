@@ -24,7 +24,9 @@ use skep_access::{
     team::{self, SharedLock},
 };
 use skep_context::Context;
-use skep_deploy::{deployment::Deployment, images::plan_copies_for_services};
+use skep_deploy::{
+    deployment::Deployment, health_program::equip_machines, images::plan_copies_for_services,
+};
 use skep_lifecycle::machines::{engine_versions::check_engines, unfinished};
 use skep_model::{ClusterName, MachineName};
 use skep_recovery::diagnosis::clear_obsolete_marks;
@@ -165,6 +167,7 @@ pub(crate) async fn execute_plan(
         .pop()
         .unwrap_or_else(|| Report::unchanged(cluster.record().clone()));
 
+    Box::pin(equip_machines(&cluster, &list_newcomers(&report), context)).await;
     let copies = plan_copies_for_services(&cluster, &list_newcomers(&report), &[], context).await?;
     let mut rest: Vec<_> =
         copies.into_iter().map(|copy| Operation::copy_image(copy, false).into()).collect();

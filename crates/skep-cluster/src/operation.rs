@@ -302,6 +302,8 @@ pub enum Operation {
     CreateDirectory(PathBuf),
     /// Copies files that a service binds to nodes without a mount.
     CopyBind(Box<BindCopy>),
+    /// Gives nodes the program of the automatic health check.
+    InstallHealthCheck(skep_deploy::health_program::HealthCheckInstall),
     /// Gives the proxy the host names of the services, and waits for their certificates.
     UpdateRoutes(Box<skep_deploy::proxy::RouteUpdate>),
 
@@ -376,7 +378,8 @@ impl Operation {
     /// Returns the operations that a stack needs before its objects change.
     pub fn of_preparations(needs: &Preparations) -> Vec<Self> {
         let copies = needs.copies.iter().map(|copy| Self::CopyBind(Box::new(copy.clone())));
-        needs.list_phases().into_iter().map(Self::from).chain(copies).collect()
+        let check = needs.health_check.clone().map(Self::InstallHealthCheck);
+        needs.list_phases().into_iter().map(Self::from).chain(copies).chain(check).collect()
     }
 
     /// Returns its steps, such as `~ stop worker1`, each with its consequence, if any. An operation that only waits, or

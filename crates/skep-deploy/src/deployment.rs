@@ -13,6 +13,7 @@ mod bind_copies;
 mod binds;
 mod build;
 mod data;
+mod health_checks;
 mod images;
 mod pins;
 mod previous_versions;
@@ -53,6 +54,7 @@ pub use self::{
     pruning::remove_old_images,
 };
 use crate::{
+    health_program::HealthCheckInstall,
     images::{ImageSource, ImageTransfer},
     ownership::Checkout,
     proxy::{self, Proxy},
@@ -136,6 +138,9 @@ pub struct Preparations {
     pub directories: Vec<PathBuf>,
     /// Bound files that nodes lack.
     pub copies: Vec<BindCopy>,
+    /// The nodes that lack the program of the automatic health check.
+    #[doc(hidden)]
+    pub health_check: Option<HealthCheckInstall>,
     /// Services that Swarm may move away from their data, each with these volumes.
     pub unpinned: Vec<(String, String)>,
     /// The data that new tasks would lack.
@@ -192,6 +197,7 @@ impl Deployment {
     /// Returns whether nodes that join need a deployment, even if the stack has not changed.
     pub fn prepares_new_nodes(&self) -> bool {
         !self.options.credentials.is_empty()
+            || self.may_check_health()
             || self.options.copies_binds
                 && !list_host_binds(&self.project, &self.workflow).is_empty()
     }
@@ -204,6 +210,8 @@ impl Deployment {
     /// Returns a client for the swarm of `access`, with the options of this deployment.
     pub fn connect(&self, access: &SwarmAccess) -> Stacks {
         let stacks = Stacks::new(&access.manager).with_pruning(self.options.prunes);
+        let engines = access.reached.iter().map(|node| (node.id.clone(), node.engine.clone()));
+        let stacks = stacks.with_node_engines(engines.collect());
         let credentials = self.options.credentials.iter();
         credentials.fold(stacks, |stacks, (host, auth)| stacks.with_registry_auth(host, auth))
     }
@@ -270,6 +278,8 @@ impl Deployment {
         let built = choices.iter().filter_map(images::ImageChoice::to_processor).collect();
         processors::exclude_processors(&mut project, &built, &access.nodes, &current.services);
         Box::pin(self.plan_pins(&mut project, &current, &mut needs, &mut warnings, cancel)).await?;
+        let checks = self.plan_health_checks(&mut project, &current, &choices, &mut needs, cancel);
+        warnings.extend(Box::pin(checks).await?);
         if self.as_proxy().is_some() && current.find_service(PROXY_SERVICE).is_none() {
             let node = needs.pins.iter().find_map(|pin| Some(pin.node.as_ref()?.id.as_str()));
             Box::pin(proxy::entrance::check_free_ports(access, &current.services, node, cancel))
@@ -356,6 +366,7 @@ impl Deployment {
         Ok(Preparations {
             builds: build::find_built(&self.builds, host, None, context.cancel).await?.1,
             pins: self.list_new_pins(),
+            health_check: self.may_check_health().then(|| HealthCheckInstall { to: Vec::new() }),
             ..of_binds
         })
     }

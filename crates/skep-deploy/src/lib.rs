@@ -34,7 +34,11 @@
 //! **Start reading** at [`rollout::DeployPhase`].
 
 pub mod deployment;
+#[doc(hidden)]
+pub mod health_program;
 pub mod images;
+#[doc(hidden)]
+pub mod overlay;
 #[doc(hidden)]
 pub mod ownership;
 pub mod proxy;

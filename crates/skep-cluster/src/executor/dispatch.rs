@@ -8,7 +8,7 @@ use skep_access::{
     state::{problems::set_clock, readiness::NodeWait},
 };
 use skep_data::volumes;
-use skep_deploy::images;
+use skep_deploy::{health_program::equip_machines, images};
 use skep_guest::Guest;
 use skep_lifecycle::{
     certificates::update as certificates,
@@ -224,9 +224,14 @@ impl Run<'_> {
             Operation::RejoinNode { machine, role, manager } => {
                 boxed(async move { rejoin_node(&open()?, machine, *role, manager, context).await })
             }
-            Operation::FinishRecovery(recovery) => {
-                boxed(async move { recovery.finish(&open()?, context).await })
-            }
+            Operation::FinishRecovery(recovery) => boxed(async move {
+                let cluster = open()?;
+                recovery.finish(&cluster, context).await?;
+                let nodes = cluster.record().machines.iter().filter(|one| one.role.is_some());
+                let nodes = Vec::from_iter(nodes.map(|one| one.name.clone()));
+                equip_machines(&cluster, &nodes, context).await;
+                Ok(())
+            }),
 
             Operation::InstallCertificates { machines, certificates, registry, drain } => {
                 boxed(async move {
@@ -300,6 +305,9 @@ impl Run<'_> {
             Operation::CreateDirectory(path) => boxed(async move {
                 std::fs::create_dir_all(path).map_err(ClusterError::of_file("create", path))
             }),
+            Operation::InstallHealthCheck(install) => {
+                boxed(async move { install.run(&executor.reach_nodes().await?, context).await })
+            }
             Operation::CopyBind(copy) => {
                 boxed(async move { copy.run(&executor.reach_nodes().await?, context).await })
             }

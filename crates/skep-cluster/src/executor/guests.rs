@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use skep_access::{Cluster, ClusterError, MachineRecord, store::edit::update_record};
 use skep_context::{Context, scaled};
-use skep_deploy::images::{ImageCopy, copy_image, plan_copies_for_services};
+use skep_deploy::{
+    health_program::equip_machines,
+    images::{ImageCopy, copy_image, plan_copies_for_services},
+};
 use skep_guest::Command;
 use skep_lifecycle::{
     machines::{
@@ -60,6 +63,7 @@ impl Run<'_> {
                 }
                 Ok(copies) => copies,
             };
+        Box::pin(equip_machines(&cluster, std::slice::from_ref(&new.name), context)).await;
         for ImageCopy { image, from, to } in copies {
             copy_image(&cluster, &image, &from, &to, true, context).await?;
         }

@@ -313,6 +313,7 @@ impl Executor<'_> {
             | Operation::PinVolumes(_)
             | Operation::CreateDirectory(_)
             | Operation::CopyBind(_)
+            | Operation::InstallHealthCheck(_)
             | Operation::UpdateRoutes(_)
             | Operation::ApplyStack(_)
             | Operation::AwaitStack(_)

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess, store::edit::update_record};
 use skep_deploy::{
     deployment::Deployment,
+    overlay::check_overlay,
     proxy::RouteUpdate,
     rollout::{DeployPhase, Rollout},
 };
@@ -39,6 +40,8 @@ impl Executor<'_> {
         rollout.check_answers()?;
         // Only now is it certain what the stack loses: the plan may have lacked a manager, or a build.
         self.pass_guards(&Review::of_rollout(deployment, &rollout)).await?;
+        let has_safeguards = deployment.options.has_safeguards;
+        Box::pin(check_overlay(access, rollout.plan(), has_safeguards, self.context)).await?;
         let preparations = Phase::new(Order::Sequence, Operation::of_preparations(rollout.needs()));
         self.run_holding(&[preparations], HeldLocks::default(), observer).await?;
         Ok(rollout)

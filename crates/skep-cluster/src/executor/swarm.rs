@@ -9,6 +9,7 @@ use skep_access::{
     state::{stale_nodes::orphaned_nodes, survey::remember},
 };
 use skep_context::scaled;
+use skep_deploy::health_program::equip_machines;
 use skep_lifecycle::{guard::enforce, machines::gone};
 use skep_model::{Advice, MachineName, Reason, Role};
 use skep_recovery::redirect::with_redirected_workers;
@@ -102,6 +103,7 @@ impl Run<'_> {
         options.availability = request.availability.clone();
         options.members =
             Some(swarm.nodes(context.cancel).await?.into_iter().map(|node| node.id).collect());
+        Box::pin(equip_machines(&cluster, std::slice::from_ref(machine), context)).await;
         let joined = self.connect(&cluster, machine).await?.join(&options, context.cancel).await?;
         cluster.replace_former_nodes(&swarm, machine, &joined.node, context).await?;
         remember(&cluster, context.cancel).await?;

@@ -418,6 +418,9 @@ impl Operation {
             Self::CreateDirectory(path) => {
                 step(format!("+ create {} on this host", path.display()), "")
             }
+            Self::InstallHealthCheck(install) => {
+                step(format!("+ install the health check on {}", name_all(&install.nodes())), "")
+            }
             Self::CopyBind(copy) => {
                 let nodes = Vec::from_iter(copy.nodes().into_iter().map(str::to_owned));
                 step(format!("+ copy {} to {}", copy.name(), name_all(&nodes)), "")

@@ -171,6 +171,7 @@ impl Operation {
             | Self::ImportVolume { .. }
             | Self::CreateDirectory(_)
             | Self::CopyBind(_)
+            | Self::InstallHealthCheck(_)
             | Self::UpdateRoutes(_)
             | Self::ApplyStack(_)
             | Self::AwaitStack(_)

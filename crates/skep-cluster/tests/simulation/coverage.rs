@@ -14,9 +14,10 @@ use crate::{
 };
 
 /// The kinds that need real hosts, disks or a streamed response, each with the end-to-end test that covers it.
-const NOT_SIMULATED: [(&str, &str); 12] = [
+const NOT_SIMULATED: [(&str, &str); 13] = [
     ("UpdateRoutes", "production::the_page_is_followed_with_two_stores"),
     ("CopyBind", "production::faults_are_refused_or_survived"),
+    ("InstallHealthCheck", "production::faults_are_refused_or_survived"),
     ("ReleaseServices", "developing::the_page_is_followed_on_containers"),
     ("AdoptHost", "hosts::a_host_is_taken_over_ssh_and_given_back"),
     ("ImportMachine", "iso::a_disk_of_docker_machines_is_taken_over"),

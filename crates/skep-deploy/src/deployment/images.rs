@@ -49,11 +49,11 @@ enum Meaning {
 
 /// The image of a service.
 pub(super) struct ImageChoice {
-    service: String,
+    pub(super) service: String,
     local: LocalImage,
     /// The name in the file, if there is one.
     written: Option<String>,
-    image: Option<FoundImage>,
+    pub(super) image: Option<FoundImage>,
     previous: Option<FoundImage>,
 }
 

@@ -23,6 +23,7 @@ pub(crate) struct FoundImage {
     pub(crate) architecture: String,
     /// Equal in all engines that have it, unlike the ID.
     pub(crate) digest: String,
+    pub(crate) has_health_check: bool,
     /// Whether it came from a registry, or went to one. `None` if the engine does not tell.
     pub(crate) is_published: Option<bool>,
     /// When a build or a user last gave it a name. That it was sent to a node, or pulled there, does not count.
@@ -81,6 +82,7 @@ impl FoundImage {
             id: text("/Id").into(),
             architecture: text("/Architecture").into(),
             digest: short_digest(content.to_canonical_json()),
+            has_health_check: text("/Config/Healthcheck/Test/0").starts_with("CMD"),
             is_published,
             named,
             tagged,

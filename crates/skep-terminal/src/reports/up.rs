@@ -155,6 +155,7 @@ fn is_preparation(operation: &Operation) -> bool {
             | Operation::PinVolumes(_)
             | Operation::CreateDirectory(_)
             | Operation::CopyBind(_)
+            | Operation::InstallHealthCheck(_)
     )
 }
 

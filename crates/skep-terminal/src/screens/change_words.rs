@@ -1,7 +1,10 @@
 //! The changed fields of a service in words: `new image`, `variable PORT changed`.
 
 use serde_json::Value;
-use skep_service::stack::{Change, PAUSED};
+use skep_service::{
+    readiness::TASK_DIRECTORY,
+    stack::{Change, PAUSED},
+};
 
 /// The most columns of a plan's line.
 pub(crate) const MAX_WIDTH: usize = 100;
@@ -89,7 +92,9 @@ fn name_field(field: &str, verb: &'static str) -> (String, &'static str) {
         let (name, key) = rest.rsplit_once(']').unwrap_or((rest, ""));
         // A member that comes or goes has the key of its name. Other keys come and go in one that stays.
         let is_whole = [".Target", ".TargetPort", ".SecretName", ".ConfigName"].contains(&key);
-        return (format!("{noun} {name}"), if is_whole { verb } else { "changed" });
+        let noun =
+            if name == TASK_DIRECTORY { "health check".into() } else { format!("{noun} {name}") };
+        return (noun, if is_whole { verb } else { "changed" });
     }
     let is_below = |name: &str| {
         field.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
@@ -214,6 +219,15 @@ mod tests {
         );
         assert_eq!(variables(json!(null), json!(["A=1"])), "variable A added");
         assert_eq!(variables(json!(["A", "B"]), json!(["B", "A"])), "order of variables changed");
+    }
+
+    #[test]
+    fn the_mount_of_the_automatic_check_is_part_of_that_check() {
+        let fields = [".Healthcheck.Test", ".Mounts[/.skep-health].Target"];
+        assert_eq!(
+            describe(&fields.map(|one| (one, json!(null), json!("x")))),
+            "health check added"
+        );
     }
 
     #[test]
