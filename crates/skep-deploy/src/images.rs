@@ -286,7 +286,7 @@ async fn send_images(
     }
     // Smaller images may still fit.
     let mut too_large: HashMap<MachineName, Vec<&ImageSource>> = HashMap::new();
-    for source in sources {
+    for (place, source) in sources.iter().enumerate() {
         let lacking = machines.iter().filter_map(|(name, node, _)| {
             let node = node.as_ref().ok()?;
             let lacks = source.wanted().iter().any(|wanted| !node.has(wanted));
@@ -306,6 +306,14 @@ async fn send_images(
                 Ok(()) => tag_and_report(scope, name, there, source, loaded).await,
                 Err(error) => Err(error),
             };
+            // The next images may share layers with this one. Without the list, those are sent again.
+            if loaded
+                && named.is_ok()
+                && place + 1 < sources.len()
+                && let Ok(images) = there.engine.images(scope.context.cancel).await
+            {
+                there.images = images;
+            }
             match named {
                 Ok(done) => puts.extend(done),
                 Err(error) if with_causes(&error).contains("no space left on device") => {

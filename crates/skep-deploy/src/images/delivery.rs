@@ -32,7 +32,7 @@ pub(super) async fn deliver(
     let spared = join_all(nodes.iter().map(|(_, node)| list_spared(source, node, cancel))).await;
     let paths = match spared.iter().all(HashSet::is_empty) {
         true => Ok(LayerPaths::default()),
-        false => Box::pin(LayerPaths::find(source, cancel)).await,
+        false => Box::pin(LayerPaths::find(source, &spared, cancel)).await,
     };
     let paths = match paths.map_err(Arc::new) {
         Ok(paths) => paths,

@@ -40,7 +40,7 @@ pub(super) async fn of_engine(
 
 /// Returns the layers of an engine's image with their paths in an archive from the classic store. Since 25.0, these
 /// are digests; before, they were the IDs of Docker 1.9 and earlier (moby, `image/v1/imageid.go`). Omits the old ID of the
-/// top layer, which depends on the whole image: either the layer is new, or nothing must be sent.
+/// top layer, which depends on the whole image.
 pub(super) fn as_saved(ids: &[String]) -> Vec<Layer> {
     let mut layers: Vec<Layer> =
         ids.iter().map(|id| Layer { id: id.clone(), path: blob_path(id) }).collect();

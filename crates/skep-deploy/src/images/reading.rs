@@ -4,7 +4,7 @@ use std::{collections::HashSet, io, path::Path, vec};
 
 use skep_access::error::image::ImageError;
 use skep_engine::{
-    EngineStream,
+    ApiVersion, EngineStream,
     image::{Bytes, ImageStore},
 };
 use tokio::{
@@ -21,6 +21,9 @@ const PIECE: usize = 256 << 10;
 /// The maximum size of the files of an export that stay in memory, in bytes.
 const KEPT: u64 = 128 << 20;
 
+/// From this version on (Engine 25), the classic store names the layers of an export by their digests.
+const DIGEST_PATHS_API: ApiVersion = ApiVersion { major: 1, minor: 44 };
+
 /// Where the layers are in the archive of a source.
 #[derive(Default)]
 pub(super) struct LayerPaths {
@@ -32,8 +35,12 @@ pub(super) struct LayerPaths {
 impl LayerPaths {
     /// containerd's store names layers by the digests of their compressed form, which only the end of its export has.
     /// So that is read in advance. Its small files are kept, because after a small change nothing else is needed.
+    ///
+    /// The export of an older engine is also read in advance if its top layer is among those that a node is `spared`,
+    /// because the path of that layer cannot be computed.
     pub(super) async fn find(
         source: &ImageSource,
+        spared: &[HashSet<String>],
         cancel: &CancellationToken,
     ) -> Result<Self, ImageError> {
         let is_compressed = match source {
@@ -42,11 +49,12 @@ impl LayerPaths {
             }
             ImageSource::File(_) => false,
         };
-        if !is_compressed {
+        if !is_compressed && !has_unknown_path(source, spared) {
             return Ok(Self { layers: source.layers(), excerpt: None });
         }
         let mut reading = Reading::begin(source, cancel).await?;
-        let mut filter = TarFilter::new(HashSet::new()).with_limit(KEPT);
+        let mut filter =
+            TarFilter::new(HashSet::new()).with_limit(if is_compressed { KEPT } else { 0 });
         let mut kept = Vec::new();
         while let Some(piece) = reading.next().await? {
             kept.extend(filter.pass(piece));
@@ -59,7 +67,8 @@ impl LayerPaths {
         let paths = manifests.into_iter().take(1).flat_map(|manifest| manifest.layers);
         let ids = source.images().into_iter().flatten();
         let layers = ids.zip(paths).map(|(id, path)| Layer { id: id.into(), path }).collect();
-        Ok(Self { layers, excerpt: Some((kept, listing.omitted)) })
+        // The index for an older export needs the sizes of all layers, which an excerpt lacks.
+        Ok(Self { layers, excerpt: is_compressed.then_some((kept, listing.omitted)) })
     }
 
     /// Returns the paths of the layers with these IDs.
@@ -73,6 +82,13 @@ impl LayerPaths {
         let (kept, omitted) = self.excerpt?;
         (!omitted.iter().any(|path| is_needed(path))).then(|| Reading::Memory(kept.into_iter()))
     }
+}
+
+fn has_unknown_path(source: &ImageSource, spared: &[HashSet<String>]) -> bool {
+    let ImageSource::Host(host) = source else { return false };
+    let top = source.images().concat().pop();
+    host.engine.api_version() < DIGEST_PATHS_API
+        && top.is_some_and(|top| spared.iter().any(|layers| layers.contains(top)))
 }
 
 pub(super) enum Reading<'a> {

@@ -123,7 +123,7 @@ async fn receive(
     source: &ImageSource,
     export: &[u8],
 ) -> (BTreeMap<String, String>, Vec<IndexedImage>) {
-    let paths = LayerPaths::find(source, &CancellationToken::new()).await.unwrap();
+    let paths = LayerPaths::find(source, &[], &CancellationToken::new()).await.unwrap();
     let mut filter = TarFilter::new(paths.select(&[LAYERS[0].into()].into())).without_end();
     let pieces = export.chunks(100).map(Bytes::copy_from_slice);
     let mut sent: Vec<u8> = pieces.flat_map(|piece| filter.pass(piece)).flatten().collect();
@@ -206,4 +206,18 @@ async fn the_index_of_an_archive_names_compressed_layers_by_their_own_digests() 
         format!("{} 7", content_digest(b"\x1f\x8b\x08code")),
     ];
     assert_eq!(list_parts(&files, &images[0]), expected);
+}
+
+#[tokio::test]
+async fn the_top_layer_of_an_older_engines_export_is_left_out_too() {
+    let layers = ["base/layer.tar", "top/layer.tar"];
+    let export = pack(&[
+        (layers[0], "base".into()),
+        (layers[1], "code".into()),
+        ("manifest.json", json!([{"Config": "new.json", "Layers": layers}]).to_string()),
+    ]);
+    let (_host, source) = host(ImageStore::Classic, export).await;
+    let spared = [HashSet::from(LAYERS.map(String::from))];
+    let paths = LayerPaths::find(&source, &spared, &CancellationToken::new()).await.unwrap();
+    assert_eq!(paths.select(&spared[0]), HashSet::from(layers.map(String::from)));
 }
