@@ -12,12 +12,17 @@ use futures_util::future::{BoxFuture, join_all};
 use serde_json::{Value, json};
 use skep_access::{ClusterError, connect::nodes::SwarmAccess, error::with_causes};
 use skep_context::Context;
-use skep_model::Reason;
+use skep_model::{Events, Reason};
 use skep_service::{
+    Services,
     api::TaskState,
+    converge::Convergence,
     stack::{WatchAction, local_repository},
 };
-use tokio::time::{Instant, timeout};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -49,6 +54,8 @@ pub(super) struct SyncedService {
     tasks: BTreeMap<String, SyncedTask>,
     restarts: bool,
     restart_retry: Option<Instant>,
+    /// Waits for the tasks of the last restart in the background, because the next change may be what repairs them.
+    restart_check: JoinSet<()>,
     /// The image in the Compose file, unless a build has the files anyway.
     plain_image: Option<String>,
     layer: Option<Layer>,
@@ -108,6 +115,8 @@ impl SyncedService {
         self.commands.retain(|(one, _)| rules.iter().any(|rule| rule.exec.as_ref() == Some(one)));
         self.plain_image = rules.first().and_then(|rule| rule.plain_image.clone());
         self.checks_layer = self.plain_image.is_some();
+        // The deployment that follows reports a service that does not run.
+        self.restart_check = JoinSet::new();
     }
 
     /// Returns the image with the files that the service runs, if the Compose file still has the one below it.
@@ -132,12 +141,16 @@ impl SyncedService {
         errors.extend(self.copy_files(service, context).await);
         errors.extend(self.run_commands(service, context).await);
         if restarts {
-            let step = context.events.step(service, "restarting");
+            self.restart_check = JoinSet::new();
+            let step = context.events.step(service, "requesting a restart");
             let restarted =
                 async { run(self.plan_restart(service, access, context.cancel).await?).await };
             // The new tasks have the files, also those that the old ones have rejected.
             errors = Vec::from_iter(step.end_with(restarted.await).err());
             self.restarts = !errors.is_empty();
+            if errors.is_empty() {
+                self.restart_check.spawn(check_restart(access.services(), service.into(), context));
+            }
             self.restart_retry = Some(Instant::now() + RETRY_INTERVAL);
         }
         errors.iter().for_each(|error| self.warn(service, error, context));
@@ -340,6 +353,34 @@ impl SyncedTask {
         };
         Err(ClusterError::request(text))
     }
+}
+
+/// Waits for the new tasks of a service, and warns if they do not keep running.
+fn check_restart(
+    client: Services,
+    service: String,
+    context: Context<'_>,
+) -> BoxFuture<'static, ()> {
+    let events = context.events.clone();
+    let cancel = context.cancel.clone();
+    let limit = context.timeout;
+    Box::pin(async move {
+        let silent = Events::none();
+        let converged = async {
+            let id = client.service(&service, &cancel).await?.id;
+            client.converge(&id, Context::new(&silent, &cancel).within(limit)).await
+        };
+        let text = match converged.await {
+            Ok(Convergence::Converged) => return,
+            Ok(Convergence::NotConverged(short)) => match &short.cause {
+                Some(cause) => format!("the restart has failed: {cause}"),
+                None => format!("the restart has failed: {short}"),
+            },
+            Err(_) if cancel.is_cancelled() => return,
+            Err(error) => format!("cannot check the restart: {}", with_causes(&error.into())),
+        };
+        events.warn(&service, text);
+    })
 }
 
 fn is_over(wait: Option<Instant>) -> bool {
