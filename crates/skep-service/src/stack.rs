@@ -28,6 +28,7 @@ mod objects;
 mod options;
 mod order;
 mod overlap;
+mod oversights;
 mod plan;
 mod profiles;
 mod project;

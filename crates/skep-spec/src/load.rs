@@ -318,6 +318,8 @@ impl ClusterFile {
             let StackInputs { files, directory, variables, mut options } =
                 self.read_inputs(stack, variables, context)?;
             options.has_private_nodes &= !drivers.contains(&Some(DriverKind::Ssh));
+            options.warns_of_default_env = drivers.contains(&Some(DriverKind::Ssh))
+                && !stack.env_file.iter().any(|path| path.ends_with(".env"));
             let (project, workflow) =
                 Project::load_with_workflow(name, &files, &directory, &variables, options)?;
             project.warnings.iter().for_each(|warning| context.events.warn("", warning.as_str()));

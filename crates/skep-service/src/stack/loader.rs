@@ -23,6 +23,7 @@ use super::{
     merge::{MergeRules, merge_nodes},
     normalize::{self, LoadContext},
     options::{Rules, Unsupported},
+    oversights,
     profiles::select_services,
     reader::Cursor,
     resets::Resets,
@@ -94,6 +95,8 @@ impl Loader {
                 omitted = select_services(whole, context);
             }
             self.unknown_keys = find_unknown_keys(whole);
+            oversights::note_extensions(whole, context.faults);
+            oversights::note_default_env(whole, context.faults);
             if context.options.rules == Rules::Compose {
                 compose_rules::convert_project(whole, context);
             }
@@ -161,6 +164,7 @@ impl Loader {
         later: &Resets,
         context: &LoadContext<'_>,
     ) -> Option<Node> {
+        oversights::note_top_level_extensions(file, context.faults);
         let mut node = Node::clone(file);
         let resets = Resets::take_from(&mut node).and(later);
         later.apply_to(&mut node);

@@ -152,3 +152,34 @@ fn a_mistake_is_told_in_the_file_it_is_in() {
     let skep_service::stack::StackError::Files { faults } = error.unwrap_err() else { panic!() };
     assert_eq!(faults[0].to_string(), "b.yaml:3: services.web.tty: `3` is not true or false");
 }
+
+#[test]
+fn only_variables_that_remain_from_the_default_env_file_get_a_warning() {
+    use skep_service::stack::{LoadOptions, Rules};
+    for (first, later, expected) in [
+        (".env", "", Some("DEBUG, TOKEN")),
+        ("[{path: ./.env}]", "env_file: .env.prod", Some("TOKEN")),
+        ("[.env, .env.prod]", "environment: {TOKEN: other}", None),
+        (".env.prod", "env_file: .env", Some("DEBUG, TOKEN")),
+        (".env", "env_file: !override [.env.prod]", None),
+        ("[{path: missing/.env, required: false}]", "", None),
+    ] {
+        for rules in [Rules::Stack, Rules::Compose] {
+            let files = [
+                ("a.yaml", &*format!("services: {{a: {{image: a, env_file: {first}}}}}")),
+                ("b.yaml", &*format!("services: {{a: {{{later}}}}}")),
+                (".env", "DEBUG=1\nTOKEN=hidden"),
+                (".env.prod", "DEBUG=0"),
+            ];
+            let mut options = LoadOptions::default();
+            options.rules = rules;
+            assert_eq!(crate::load_workflow(&files, options).unwrap().0.warnings, [""; 0]);
+            options.warns_of_default_env = true;
+            let text = crate::load_workflow(&files, options).unwrap().0.warnings.concat();
+            let names =
+                text.split_once("the hosts get ").and_then(|(_, rest)| rest.split(" from").next());
+            assert_eq!(names, expected, "{first}, {later}, {rules:?}");
+            assert!(!text.contains("hidden"), "{text}");
+        }
+    }
+}

@@ -79,3 +79,38 @@ fn a_service_of_an_inactive_profile_is_not_checked() {
         }
     }
 }
+
+#[test]
+fn a_misspelled_or_misplaced_extension_gets_a_warning() {
+    const ROUTE: &str = "{host: shop.example, port: 80}";
+    for (top, keys, expected) in [
+        (
+            "",
+            "x-skep-http: ROUTE",
+            "a.x-skep-http: this key has no effect; did you mean `x-skep-https`?",
+        ),
+        ("", "x-skpe-https: ROUTE", "did you mean `x-skep-https`?"),
+        ("", "x-skep: {https: ROUTE}", "did you mean `x-skep-https`?"),
+        (
+            "",
+            "deploy: {x-skep-https: ROUTE}",
+            "a.deploy.x-skep-https: this key has no effect; move it",
+        ),
+        ("", "ports: [{target: 80, x-skep-tls: ROUTE}]", "`x-skep-https`, directly under"),
+        ("x-skep-https: ROUTE", "", "a.yaml:1: x-skep-https: this key has no effect; move it"),
+        ("x-base: &base {x-skep-htps: ROUTE}", "<<: *base", "did you mean"),
+        ("x-base: &base {x-skep-https: ROUTE}", "<<: *base", ""),
+        ("x-skep-https: &route ROUTE", "x-skep-https: *route", ""),
+        ("", "x-other-https: ROUTE, environment: {X_SKEP_HTTPS: a}", ""),
+    ] {
+        for rules in [Rules::Stack, Rules::Compose] {
+            let text =
+                format!("{top}\nservices: {{a: {{image: a, {keys} }}}}").replace("ROUTE", ROUTE);
+            let mut options = LoadOptions::default();
+            options.rules = rules;
+            let warnings = load_workflow(&[("a.yaml", &text)], options).unwrap().0.warnings;
+            assert_eq!(warnings.len(), usize::from(!expected.is_empty()), "{text}: {warnings:?}");
+            assert!(warnings.concat().contains(expected), "{text}: {warnings:?}");
+        }
+    }
+}

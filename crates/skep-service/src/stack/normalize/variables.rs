@@ -12,6 +12,7 @@ use crate::stack::{
     dotenv::parse_values,
     last_wins::LastOfEach,
     options::Rules,
+    oversights::{DEFAULT_ENV_FILE, place_in_default_env},
     reader::{Cursor, no_explanation},
     yaml::{Content, Entry, Node},
 };
@@ -87,9 +88,12 @@ fn read_entries(files: &Cursor<'_>, is_raw: bool, context: &LoadContext<'_>) -> 
     for cursor in items.into_iter().flatten() {
         let Some(file) = parse_name(&cursor, is_raw) else { continue };
         let place = cursor.place();
+        let is_marked = context.options.warns_of_default_env
+            && Path::new(&file.path).ends_with(DEFAULT_ENV_FILE);
+        let origin = if is_marked { place_in_default_env() } else { place.clone() };
         match read_file(&file, context) {
             Ok(found) => found.into_iter().for_each(|(key, value)| {
-                all.add(Entry { key, value: Node::text(place, value), place: place.clone() });
+                all.add(Entry { key, value: Node::text(&origin, value), place: place.clone() });
             }),
             Err(FileProblem::Unreadable { path, source }) => {
                 cursor.report_unreadable::<()>(&path.to_string_lossy(), &source);

@@ -1,0 +1,108 @@
+//! Warnings about valid Compose files that probably do not mean what their author thinks.
+
+use super::{
+    fault::{Fault, Place},
+    reader::Faults,
+    yaml::{Content, Entry, Node},
+};
+
+/// The only extension key that skep reads. It belongs to a service.
+const EXTENSION: &str = "x-skep-https";
+
+/// The env file that projects keep for development.
+pub(super) const DEFAULT_ENV_FILE: &str = ".env";
+
+/// The number of variables that a warning names.
+const NAMED_VARIABLES: usize = 3;
+
+fn list_entries(node: Option<&Node>) -> &[Entry] {
+    match node.map(|node| &node.content) {
+        Some(Content::Map(entries)) => entries,
+        _ => &[],
+    }
+}
+
+/// Returns whether a key is [`EXTENSION`] with up to two typing errors.
+fn resembles_extension(key: &str) -> bool {
+    key.starts_with("x-")
+        && key.len() <= EXTENSION.len() + 2
+        && strsim::osa_distance(&key.to_lowercase(), EXTENSION) <= 2
+}
+
+fn note_extension(entry: &Entry, path: &str, is_in_service: bool, faults: &Faults) {
+    let advice = match (entry.key == EXTENSION, is_in_service) {
+        (true, true) => return,
+        (true, false) => "move it directly under the name of a service".to_owned(),
+        (false, true) => format!("did you mean `{EXTENSION}`?"),
+        (false, false) => {
+            format!("did you mean `{EXTENSION}`, directly under the name of a service?")
+        }
+    };
+    faults.note(Fault::at(&entry.place, format!("this key has no effect; {advice}")).of(path));
+}
+
+/// Warns of skep's extension key at the top level of a file, unless it is an anchor that a service uses.
+pub(super) fn note_top_level_extensions(file: &Node, faults: &Faults) {
+    let services = list_entries(file.get("services"));
+    let is_used = |anchor: &Entry| {
+        let values = services.iter().flat_map(|one| [Some(&one.value), one.value.get(EXTENSION)]);
+        values.flat_map(list_entries).any(|one| list_entries(Some(&anchor.value)).contains(one))
+    };
+    for entry in list_entries(Some(file)) {
+        if resembles_extension(&entry.key) && !is_used(entry) {
+            note_extension(entry, &entry.key, false, faults);
+        }
+    }
+}
+
+/// Warns of the misspelled and misplaced extension keys of skep in merged files.
+pub(super) fn note_extensions(whole: &Node, faults: &Faults) {
+    for section in list_entries(Some(whole)) {
+        for member in list_entries(Some(&section.value)) {
+            let path = format!("{}.{}", section.key, member.key);
+            note_extensions_below(&member.value, &path, section.key == "services", faults);
+        }
+    }
+}
+
+fn note_extensions_below(node: &Node, path: &str, is_service: bool, faults: &Faults) {
+    if let Content::List(items) = &node.content {
+        for (index, item) in items.iter().enumerate() {
+            note_extensions_below(item, &format!("{path}[{index}]"), false, faults);
+        }
+    }
+    for entry in list_entries(Some(node)) {
+        let path = format!("{path}.{}", entry.key);
+        if entry.key.starts_with("x-skep") || resembles_extension(&entry.key) {
+            note_extension(entry, &path, is_service, faults);
+        } else if !entry.key.starts_with("x-") {
+            note_extensions_below(&entry.value, &path, false, faults);
+        }
+    }
+}
+
+/// Returns the place that marks a value from [`DEFAULT_ENV_FILE`], so that it is recognized after all merges.
+pub(super) fn place_in_default_env() -> Place {
+    Place { file: DEFAULT_ENV_FILE.into(), line: 1 }
+}
+
+/// Warns of the services that keep variables with that mark. Their values may be secret.
+pub(super) fn note_default_env(whole: &Node, faults: &Faults) {
+    let mark = place_in_default_env();
+    for service in list_entries(whole.get("services")) {
+        let variables = list_entries(service.value.get("environment")).iter();
+        let kept = Vec::from_iter(variables.filter(|one| one.value.place == mark));
+        let Some(first) = kept.first() else { continue };
+        let mut names = Vec::from_iter(kept.iter().take(NAMED_VARIABLES).map(|one| &*one.key));
+        names.extend((kept.len() > NAMED_VARIABLES).then_some("…"));
+        let problem = format!(
+            "the hosts get {} from {DEFAULT_ENV_FILE}, which is usually for development; replace it with \
+             `env_file: !override [FILE]` in a later Compose file, or confirm it by adding it to `env-file` in the \
+             cluster file",
+            names.join(", ")
+        );
+        faults.note(
+            Fault::at(&first.place, problem).of(format!("services.{}.env_file", service.key)),
+        );
+    }
+}
