@@ -15,6 +15,7 @@ mod build;
 mod data;
 mod health_checks;
 mod images;
+mod log_limits;
 mod pins;
 mod previous_versions;
 mod processors;
@@ -108,6 +109,9 @@ pub struct DeployOptions {
     /// The stacks of other projects, whose host names stay theirs.
     #[doc(hidden)]
     pub kept_stacks: BTreeSet<String>,
+    /// Whether the cluster file gives an engine a logging driver or a log limit, which it may not have yet.
+    #[doc(hidden)]
+    pub has_engine_logging: bool,
 }
 
 /// The parts of a cluster's desired state that concern its stacks.
@@ -274,6 +278,7 @@ impl Deployment {
         let images = Box::pin(self.choose_images(&current, host, &built, loaded, cancel)).await?;
         warnings.extend(images.warnings);
         needs.unanswered.extend(images.unanswered);
+        Box::pin(self.limit_logs(&mut project, &current, cancel)).await?;
         let choices = images.choices;
         let built = choices.iter().filter_map(images::ImageChoice::to_processor).collect();
         processors::exclude_processors(&mut project, &built, &access.nodes, &current.services);

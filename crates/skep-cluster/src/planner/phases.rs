@@ -310,6 +310,11 @@ pub(crate) fn describe_deployment(
         known.unwrap_or_else(|| Deployment::new(project.clone(), Workflow::default()));
     deployment.project.clone_from(project);
     deployment.options.prunes = true;
+    let mut engines = spec.named().iter().filter_map(|node| Some(&node.engine.as_ref()?.0));
+    deployment.options.has_engine_logging = engines.any(|settings| {
+        settings.get("log-driver").is_some_and(|driver| driver != "json-file")
+            || settings.get("log-opts").is_some_and(|options| options.get("max-size").is_some())
+    });
     let is_leaving = |name: &MachineName| matches!(&spec.nodes, Nodes::Exactly(nodes) if nodes.iter().all(|node| node.name != *name));
     deployment.outlook = Outlook {
         mounts: Some(
