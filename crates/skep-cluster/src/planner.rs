@@ -119,6 +119,9 @@ pub struct UnhealthyService {
     pub trouble: String,
     /// The error of its most relevant task, in full; empty if there is none.
     pub cause: String,
+    /// Whether a node has rejected that task, as it does for an image that it cannot pull.
+    #[serde(skip)]
+    is_rejected: bool,
 }
 
 impl Plan {

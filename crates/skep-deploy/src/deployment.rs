@@ -12,6 +12,7 @@
 mod bind_copies;
 mod binds;
 mod build;
+mod credentials;
 mod data;
 mod health_checks;
 mod images;
@@ -296,6 +297,7 @@ impl Deployment {
         let mut plan = Box::pin(stacks.plan(&project, self.resolve, cancel)).await?;
         plan.restart_dependents(&self.workflow);
         Box::pin(self.respect_revisions(&mut plan, access, cancel)).await?;
+        Box::pin(self.plan_credentials(&mut plan, &current, cancel)).await?;
         let desired = pins::list_desired(&project, Some(&current));
         Box::pin(unreached::check_new_images(&desired, &plan, &current, cancel)).await?;
         needs.transfers =

@@ -207,6 +207,20 @@ fn rejects_loaded_images(release: &str, error: &str) -> bool {
         && ["unauthorized", "access denied", "authentication"].iter().any(|one| error.contains(one))
 }
 
+/// Whether an error is that of a pull, which Engine 29.7 reports instead of the missing image (moby,
+/// `daemon/cluster/executor/container/controller.go`).
+fn is_failed_pull(error: &str) -> bool {
+    let signs = [
+        "pull access denied",
+        "unauthorized",
+        "failed to resolve reference",
+        "/v2/\"",
+        "/manifests/",
+        "manifest unknown",
+    ];
+    !error.contains("No such image") && signs.iter().any(|sign| error.contains(sign))
+}
+
 impl Services {
     /// Why a service has fewer running tasks than it should; `None` if it has all of them. `service` is its name or ID.
     ///
@@ -271,6 +285,8 @@ impl Services {
             && rejects_loaded_images(&node.engine_version, &cause.error)
         {
             cause.error.push_str(PREFERS_REGISTRY);
+        } else if status.state == TaskState::Rejected && is_failed_pull(&cause.error) {
+            cause.error += &format!("; No such image: {}", task.spec.container_spec.image);
         }
         if is_refused(task) {
             let tasks = self.tasks(&[], cancel).await?;
@@ -306,6 +322,16 @@ mod tests {
         };
         assert_eq!(missing("No such image: app:1").as_deref(), Some("app:1"));
         assert_eq!(missing("task: non-zero exit (1)"), None);
+    }
+
+    #[test]
+    fn a_failed_pull_is_told_from_other_rejections() {
+        assert!(is_failed_pull(
+            r#"Head "https://r.example/v2/a/manifests/1": no basic auth credentials"#
+        ));
+        assert!(is_failed_pull("pull access denied for a, repository does not exist"));
+        assert!(!is_failed_pull("bind source path does not exist: /srv/v2/a"));
+        assert!(!is_failed_pull("No such image: unauthorized:1"));
     }
 
     #[test]

@@ -22,8 +22,9 @@ use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName, Role};
 use skep_service::{
     Kind, Services,
-    api::Service,
+    api::{Service, TaskState},
     routes::PROXY_STACK,
+    spec::image::registry,
     stack::{self, Action, NAMESPACE_LABEL, TaskEffect},
 };
 use skep_spec::{ClusterSpec, file::Availability};
@@ -291,12 +292,13 @@ async fn preview_proxy(
 /// Returns a step for each stack whose nodes cannot pull an image, perhaps because their credentials have expired. Other
 /// unchanged stacks get none: the update that carries credentials replaces the version for a rollback.
 fn plan_new_credentials(spec: &ClusterSpec, unhealthy: &[UnhealthyService]) -> Vec<Step> {
-    let lacks_image = |name: &str| {
-        unhealthy.iter().any(|one| one.service == name && one.cause.contains("No such image"))
-    };
+    let lacks_image =
+        |name: &str| unhealthy.iter().any(|one| one.service == name && one.is_rejected);
     let due = spec.deployments.iter().filter(|one| {
-        !one.options.credentials.is_empty()
-            && one.project.services.iter().any(|service| lacks_image(&service.name))
+        one.project.services.iter().any(|service| {
+            lacks_image(&service.name)
+                && one.options.credentials.contains_key(registry(&service.image))
+        })
     });
     due.map(|one| Step::Stack {
         stack: one.project.stack.clone(),
@@ -403,6 +405,9 @@ async fn unhealthy_services(
         Ok(UnhealthyService {
             service: one.service.spec.name.clone(),
             trouble: one.trouble.to_string(),
+            is_rejected: cause.as_ref().is_some_and(|cause| {
+                cause.state == TaskState::Rejected || cause.missing_image().is_some()
+            }),
             cause: cause.map(|cause| cause.to_string()).unwrap_or_default(),
         })
     });

@@ -126,7 +126,7 @@ impl Stacks {
     ) -> Result<(), StackError> {
         let Desired::Service(spec) = &step.desired else { return Ok(()) };
         let services = self.services_for(spec);
-        if is_job(spec) || !services.engine().has_registry_auth() {
+        if step.keeps_credentials || is_job(spec) || !services.engine().has_registry_auth() {
             return Ok(());
         }
         let made = services.change(id, &mut |_| Ok(()), cancel).await;

@@ -75,6 +75,7 @@ pub struct Step {
     pub(super) desired: Desired,
     /// Whether an obsolete service must be removed first, because a new one publishes its port.
     pub(super) frees_port: bool,
+    pub(super) keeps_credentials: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -105,6 +106,12 @@ impl Step {
     pub fn image(&self) -> Option<&str> {
         let Desired::Service(spec) = &self.desired else { return None };
         Some(text_at(spec, "/TaskTemplate/ContainerSpec/Image"))
+    }
+
+    /// Prevents the update that gives an unchanged service the current registry credentials.
+    #[doc(hidden)]
+    pub fn keep_credentials(&mut self) {
+        self.keeps_credentials = true;
     }
 
     /// Whether it removes an unused version of a secret or config: see [`Stacks::remove_old_versions`].
@@ -282,7 +289,16 @@ fn new_step(
     });
     let version = known.and_then(|known| known.pointer("/Version/Index")?.as_u64());
     let version = version.unwrap_or_default();
-    Step { kind, name: name.into(), action, id, version, desired, frees_port: false }
+    Step {
+        kind,
+        name: name.into(),
+        action,
+        id,
+        version,
+        desired,
+        frees_port: false,
+        keeps_credentials: false,
+    }
 }
 
 /// A named volume whose driver settings differ. An engine only applies them when it creates the volume.

@@ -57,6 +57,10 @@ async fn unchanged_services_get_new_credentials_but_jobs_do_not_run_again() {
     assert_eq!(changing(&fake), [""; 0]);
 
     fake.stacks = fake.stacks.with_registry_auth("r.io", &"c2VjcmV0".into());
+    let mut sparing = plan.clone();
+    sparing.steps.iter_mut().for_each(skep_service::stack::Step::keep_credentials);
+    apply(&fake, &sparing).await;
+    assert_eq!(changing(&fake), [""; 0]);
     apply(&fake, &plan).await;
     assert_eq!(changing(&fake), ["POST /services/s_web/update?version=7"]);
     assert_eq!(fake.bodies().last().unwrap().1, web["Spec"]);
