@@ -33,7 +33,7 @@ pub mod system;
 pub mod team;
 pub mod unit;
 
-pub use engine::{add_to_group, install};
+pub use engine::{add_to_group, check_installable, install};
 pub use error::{AdoptError, Damage};
 pub use find::{NoAddress, own_key, resolve};
 #[doc(hidden)]

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use skep_access::{ClusterError, ClusterRecord, EngineOptions, Home};
 use skep_context::Context;
-use skep_lifecycle::machines::{NewMachine, create::can_take};
+use skep_lifecycle::machines::{NewMachine, attach::find_engine_obstacle, create::can_take};
 use skep_machine::{DriverKind, DriverOptions};
 use skep_model::{Check, ClusterName, Verdict};
 use skep_spec::{ClusterSpec, file::Address};
@@ -24,7 +24,10 @@ pub async fn check_hosts(
     }
     let home = &home.clone().with_known_hosts(spec.known_hosts.clone());
     let new = new_hosts(home, name, spec)?;
-    let looked = join_all(new.iter().map(|machine| can_take(home, machine, context)));
+    let looked = join_all(new.iter().map(|machine| async move {
+        can_take(home, machine, context).await?;
+        Box::pin(find_engine_obstacle(home, name, machine, context)).await
+    }));
     let mut wrong = Vec::new();
     for (machine, looked) in new.iter().zip(looked.await) {
         match looked {
@@ -36,7 +39,13 @@ pub async fn check_hosts(
                 };
                 wrong.extend(failed.map(of));
             }
-            other => drop(other?),
+            other => wrong.extend(other?.map(|obstacle| {
+                Check::fail(
+                    format!("{}: engine", machine.name),
+                    obstacle.to_string(),
+                    "install Docker Engine on the host",
+                )
+            })),
         }
     }
     match wrong.is_empty() {

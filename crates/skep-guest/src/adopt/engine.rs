@@ -31,7 +31,10 @@ steadily apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-c
 "#;
 
 const DNF: &str = r#"
-steadily dnf -y install moby-engine || steadily dnf -y install docker-ce
+# On Red Hat's systems, the name docker would install Podman.
+if grep -Eqs '^ID="?amzn"?$' /etc/os-release; then steadily dnf -y install docker
+else steadily dnf -y install moby-engine || steadily dnf -y install docker-ce
+fi
 steadily dnf -y install ca-certificates openssl
 # Fedora's default options include --live-restore, which swarm mode does not support.
 options=/etc/sysconfig/docker
@@ -102,6 +105,15 @@ pub async fn add_to_group(
     Ok(())
 }
 
+/// Checks that a host has an engine, or that [`install`] can add one.
+///
+/// # Errors
+/// [`AdoptError::CannotInstall`].
+#[doc(hidden)]
+pub fn check_installable(guest: &Guest, found: &HostFacts) -> Result<(), AdoptError> {
+    if found.engine.is_some() { Ok(()) } else { package_manager(guest, found).map(drop) }
+}
+
 fn package_manager(guest: &Guest, found: &HostFacts) -> Result<Packages, AdoptError> {
     let refused = |reason: &str| AdoptError::CannotInstall {
         machine: guest.machine().to_owned(),
@@ -112,6 +124,10 @@ fn package_manager(guest: &Guest, found: &HostFacts) -> Result<Packages, AdoptEr
         (System::Boot2docker, _) => {
             Err(refused("it is only available as an ISO: recreate the machine with a newer one"))
         }
+        _ if found.lacks_repository => Err(refused(
+            "its repositories have no Docker Engine: add Docker's repository as \
+             https://docs.docker.com/engine/install/rhel/ describes, then try again",
+        )),
         (_, Some(packages)) => Ok(packages),
         (_, None) => Err(refused(
             "it has no supported package manager (apt-get, dnf, apk, zypper, pacman): install an \
@@ -145,5 +161,19 @@ mod tests {
         sh.run(&CancellationToken::new()).await.unwrap();
         let text = std::fs::read_to_string(&options).unwrap();
         assert_eq!(text, "OPTIONS=\"--selinux-enabled \\\n   \\\n\"\n");
+    }
+
+    #[tokio::test]
+    async fn only_amazon_linux_gets_the_package_docker() {
+        let root = tempfile::tempdir().unwrap();
+        let script = DNF.replace("/etc", root.path().to_str().unwrap());
+        let script = format!("steadily() {{ echo $4; }}\n{script}");
+        for (release, package) in [("ID=\"amzn\"\n", "docker\n"), ("ID=fedora\n", "moby-engine\n")]
+        {
+            std::fs::write(root.path().join("os-release"), release).unwrap();
+            let sh = Program::new("sh").args(["-euc", &script]);
+            let output = sh.run(&CancellationToken::new()).await.unwrap();
+            assert!(output.stdout.starts_with(package.as_bytes()), "{release}");
+        }
     }
 }

@@ -38,6 +38,8 @@ fi
 for tool in apt-get dnf apk zypper pacman; do
     if has "$tool"; then say packages "$tool"; break; fi
 done
+if grep -Eqs '^ID="?(rocky|almalinux|rhel|centos|ol)"?$' "$root/etc/os-release" &&
+    ! grep -Eiqrs 'docker|moby|packages.microsoft' "$root/etc/yum.repos.d"; then say no-repository; fi
 
 if has dockerd; then say engine "$(dockerd --version 2>/dev/null || :)"; fi
 for pid in "$root/run/docker.pid" "$root/var/run/docker.pid"; do
@@ -97,6 +99,8 @@ pub struct HostFacts {
     pub is_member: bool,
     /// Whether its engine must be restarted to load new settings.
     pub restart_due: bool,
+    /// Whether neither its distribution nor an added repository has a package of the engine.
+    pub(super) lacks_repository: bool,
     pub(super) daemon: Option<String>,
     /// The values in `daemon.json` before skep changed them.
     pub(super) before: Option<String>,
@@ -177,6 +181,7 @@ impl HostFacts {
             certificate: file("certificate"),
             is_member: fact("member").is_some(),
             restart_due: fact("restart").is_some(),
+            lacks_repository: fact("no-repository").is_some(),
             daemon: file("daemon.json"),
             before: file("before"),
             environment: file("environment"),
@@ -295,6 +300,26 @@ pub(super) mod tests {
         params.distinguished_name.push(rcgen::DnType::OrganizationalUnitName, "swarm-worker");
         params.distinguished_name.push(rcgen::DnType::CommonName, "node0");
         params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem()
+    }
+
+    #[tokio::test]
+    async fn red_hats_relatives_need_a_repository_with_the_engine() {
+        for (release, repository, lacks) in [
+            ("ID=\"rocky\"\n", "[baseos]", true),
+            ("ID=almalinux\n", "[baseos]", true),
+            ("ID=\"rocky\"\n", "[docker-ce-stable]", false),
+            ("ID=\"amzn\"\nID_LIKE=\"rhel\"\n", "[amazonlinux]", false),
+            ("ID=fedora\n", "[fedora]", false),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            put(root.path(), "etc/os-release", release);
+            put(root.path(), "etc/yum.repos.d/a.repo", repository);
+            assert_eq!(
+                look_below(root.path()).await.lacks_repository,
+                lacks,
+                "{release}{repository}"
+            );
+        }
     }
 
     #[tokio::test]

@@ -71,6 +71,7 @@ pub(crate) async fn adopt_host(
             let system = found.name.clone();
             return Err(AdoptError::NoEngine { machine, system }.into());
         }
+        adopt::check_installable(&guest, &found)?;
         step.progress(&found.name);
         Ok::<_, ClusterError>(found)
     };

@@ -13,7 +13,7 @@ use skep_context::Context;
 use skep_guest::{
     Access, Guest,
     adopt::{
-        AdoptError,
+        AdoptError, check_installable, collect_facts,
         team::{SharedFacts, read_state},
     },
 };
@@ -151,6 +151,47 @@ async fn ask_host(
     own_file: Option<&Path>,
     context: Context<'_>,
 ) -> Result<(Option<HostKeys>, SharedFacts), ClusterError> {
+    let (keys, guest) = log_in(home, name, host, staged, own_file, context).await?;
+    Ok((keys, read_state(&guest, context.cancel).await?))
+}
+
+/// Returns why a new host cannot get an engine, if a login shows that. Only a host with a pinned key is asked.
+///
+/// # Errors
+/// [`ClusterError::Local`], [`ClusterError::Guest`] if the login cannot be prepared or closed.
+#[doc(hidden)]
+pub async fn find_engine_obstacle(
+    home: &Home,
+    name: &ClusterName,
+    host: &NewMachine,
+    context: Context<'_>,
+) -> Result<Option<AdoptError>, ClusterError> {
+    if home.known_hosts().is_none() {
+        return Ok(None);
+    }
+    let root = home.layout().root();
+    let staged = TempDir::with_prefix_in(".attach-", root)
+        .map_err(ClusterError::of_file("write to", root))?;
+    let layout = ClusterLayout::at(staged.path());
+    let obstacle = async {
+        // The adoption has more ways to log in, and repeats this check before it changes the host.
+        let (_, guest) = log_in(home, name, host, &layout, None, context).await.ok()?;
+        check_installable(&guest, &collect_facts(&guest, context.cancel).await.ok()?).err()
+    };
+    let obstacle = obstacle.await;
+    Guest::forget(&describe_access(home, name, host)?, &CancellationToken::new()).await?;
+    Ok(obstacle)
+}
+
+/// Logs in to a host that the store does not have, with login files in `staged`.
+async fn log_in(
+    home: &Home,
+    name: &ClusterName,
+    host: &NewMachine,
+    staged: &ClusterLayout,
+    own_file: Option<&Path>,
+    context: Context<'_>,
+) -> Result<(Option<HostKeys>, Guest), ClusterError> {
     let cancel = context.cancel;
     let files = staged.machine(&host.name);
     let mut access =
@@ -168,8 +209,7 @@ async fn ask_host(
     kept::write(&files.known_hosts(), lines.as_bytes())?;
     // An earlier machine of this name may have left its connection.
     Guest::close_master(&access, cancel).await?;
-    let guest = first_sight::connect(&access, System::Found, cancel).await?;
-    Ok((keys, read_state(&guest, cancel).await?))
+    Ok((keys, first_sight::connect(&access, System::Found, cancel).await?))
 }
 
 /// Returns whether the host has a usable key. Otherwise the user's own `ssh` logs in: the file may name the key of a colleague.
