@@ -428,6 +428,11 @@ pub struct Up {
     /// By default it is removed, and its log is kept.
     #[arg(long)]
     pub keep_failed: bool,
+    /// Continue without existing hosts that are down
+    ///
+    /// The next `skep up` after a host's return sends it its images and files.
+    #[arg(long)]
+    pub skip_down_hosts: bool,
 }
 
 /// `skep start`, `skep resume`

@@ -1,5 +1,6 @@
 //! Observes a cluster before anything is changed: its record, driver, engines and swarm.
 
+pub(crate) mod down_hosts;
 pub(crate) mod hosts;
 mod logins;
 mod lost_machines;
@@ -44,6 +45,7 @@ use skep_swarm::{LocalNodeState, Node, NodeState, Swarm};
 use tokio_util::sync::CancellationToken;
 
 use self::{
+    down_hosts::list_skipped_hosts,
     hosts::check_hosts,
     logins::Logins,
     lost_machines::check_lost_machines,
@@ -68,6 +70,7 @@ pub(crate) struct Observed {
     pub(crate) ownership: Ownership,
     /// The pinned volumes whose data was deleted with the disks of machines that return.
     pub(crate) risks: Vec<String>,
+    pub(crate) skipped_hosts: Vec<MachineName>,
 }
 
 impl Observed {
@@ -172,6 +175,7 @@ pub(crate) async fn observe_cluster(
             logins: Logins::default(),
             ownership,
             risks,
+            skipped_hosts: Vec::new(),
         });
     };
     let (looked, logins) = tokio::join!(
@@ -203,6 +207,7 @@ pub(crate) async fn observe_cluster(
         Check::warn(name.to_string(), "its upgrade was interrupted", "upgrade the cluster again")
     }));
     Ok(Observed {
+        skipped_hosts: list_skipped_hosts(spec, &target, &survey),
         cluster: Some(cluster),
         survey: Arc::new(survey),
         target,

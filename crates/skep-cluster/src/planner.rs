@@ -63,10 +63,13 @@ pub struct Preview {
     /// The services that lose tasks with removed machines. Only the plan that a cluster file is about to run has them.
     #[doc(hidden)]
     pub effects: DrainPlan,
+    /// The hosts that are down, and that the plan [leaves out](skep_spec::ClusterSpec::skips_down_hosts).
+    pub skipped_hosts: Vec<MachineName>,
     /// Warnings about stacks that may belong to another project.
     pub(crate) doubts: Vec<String>,
     /// Whether the machines are existing hosts.
     has_hosts: bool,
+    has_leader: bool,
 }
 
 impl Preview {
@@ -74,6 +77,17 @@ impl Preview {
     pub fn removes_services(&self) -> bool {
         self.changes.values().flatten().any(StackChange::removes_service)
             || self.plan.steps.iter().any(|step| matches!(step, Step::RemoveStack { .. }))
+    }
+
+    /// Returns the existing hosts that do not respond, and that the plan needs although the swarm works without them.
+    #[doc(hidden)]
+    pub fn list_awaited_hosts(&self) -> Vec<MachineName> {
+        let steps = self.plan.steps.iter().filter(|_| self.has_hosts && self.has_leader);
+        let hosts = steps.filter_map(|step| match step {
+            Step::Start { machine } | Step::Revive { machine } => Some(machine.clone()),
+            _ => None,
+        });
+        hosts.collect()
     }
 
     /// Returns the most that a step of the plan does to running tasks, if it changes a stack.
@@ -256,6 +270,22 @@ pub(crate) fn plan_steps(found: &ClusterState, wanted: &ClusterState) -> Vec<Ste
         }
     }
     steps
+}
+
+/// Removes the steps that need one of the `hosts` to respond. The first plan after its return has them again.
+fn skip_hosts(steps: &mut Vec<Step>, hosts: &[MachineName]) {
+    steps.retain_mut(|step| match step {
+        Step::Start { machine }
+        | Step::Revive { machine }
+        | Step::Run { machine, .. }
+        | Step::Configure { machine, .. }
+        | Step::Promote { machine } => !hosts.contains(machine),
+        Step::Image { machines, .. } => {
+            machines.retain(|machine| !hosts.contains(machine));
+            !machines.is_empty()
+        }
+        _ => true,
+    });
 }
 
 /// Returns the changes inside a machine: its script, and its engine's settings, which a new machine has from the start.

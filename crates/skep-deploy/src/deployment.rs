@@ -14,6 +14,7 @@ mod binds;
 mod build;
 mod credentials;
 mod data;
+mod down_nodes;
 mod health_checks;
 mod images;
 mod log_limits;
@@ -39,7 +40,7 @@ use skep_data::volumes::{DataGap, Depth, Inventory};
 use skep_machine::HostEngine;
 use skep_model::{MachineName, Mount};
 use skep_service::{
-    api::{Service, Task},
+    api::{Id, Service, Task},
     routes::{PROXY_SERVICE, PROXY_STACK, Route},
     stack::{self, Project, ResolveImage, Stacks, Workflow},
 };
@@ -156,6 +157,8 @@ pub struct Preparations {
     pub risks: Vec<String>,
     /// The routes of the swarm's services, if the stack has any before or after the deployment.
     pub(crate) routes: Option<Vec<Route>>,
+    /// The services whose nodes are all down. The rollout does not wait for them, because no other version would run either.
+    pub(crate) stranded: Vec<Id>,
 }
 
 /// A swarm before a deployment.
@@ -303,6 +306,7 @@ impl Deployment {
         needs.transfers =
             Box::pin(images::plan_transfers(&choices, &plan, access, &mut warnings, cancel))
                 .await?;
+        warnings.extend(self.plan_down_nodes(&desired, &current, &mut needs));
         needs.gaps = Box::pin(data::find_gaps(&project, &plan, &current, cancel)).await?;
         if let Some((cluster, checkout)) =
             access.cluster.as_ref().zip(self.options.checkout.as_ref())

@@ -276,7 +276,9 @@ impl Rollout {
             cluster.publish_services(stacks.services(), ids, context).await;
         }
         if !deployment.options.detaches {
-            let unsettled = stacks.list_unsettled(plan, &deployed, now(), context.cancel).await?;
+            let mut unsettled =
+                stacks.list_unsettled(plan, &deployed, now(), context.cancel).await?;
+            unsettled.retain(|id| !self.needs.stranded.contains(id));
             self.progress().unsettled = unsettled;
         }
         Ok(())

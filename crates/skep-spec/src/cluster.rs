@@ -66,6 +66,8 @@ pub struct ClusterSpec {
     pub replace_swarm: bool,
     /// Whether to remove new machines that fail to start. Their console output is kept.
     pub remove_failed: bool,
+    /// Whether existing hosts that the swarm lists as down are left out, instead of failing the change.
+    pub skips_down_hosts: bool,
     /// A `known_hosts` file with the keys of existing hosts. Without one, a new host is trusted at first sight.
     pub known_hosts: Option<PathBuf>,
     /// Whether deletions need the cluster's name from now on.

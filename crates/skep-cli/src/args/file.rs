@@ -54,4 +54,7 @@ pub struct Plan {
     /// Exit with 4 if there are changes
     #[arg(long)]
     pub detailed_exitcode: bool,
+    /// Plan without existing hosts that are down
+    #[arg(long)]
+    pub skip_down_hosts: bool,
 }

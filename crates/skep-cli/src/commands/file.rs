@@ -22,7 +22,9 @@ use skep_model::{ClusterName, Events, Reason};
 use skep_terminal::cluster::plan::to_json;
 use skep_terminal::reports::{
     rollouts::Rollouts,
-    up::{UpReport, describe_preview, not_applied, not_named, without_known_notes},
+    up::{
+        UpReport, advise_skipping, describe_preview, not_applied, not_named, without_known_notes,
+    },
 };
 use skep_terminal::session::no_answer_error;
 
@@ -60,6 +62,11 @@ async fn preview_change(
     let plan = change.plan().await?;
     let preview = plan.preview.ok_or_else(|| Failure::failed("the file has no plan"))?;
     preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
+    if let Some(advice) = advise_skipping(&preview.list_awaited_hosts()) {
+        context
+            .events
+            .warn("", Reason::new("this plan needs hosts that do not respond", advice.into()));
+    }
     context.session().warn_of_interruptions(&plan.effects);
     Ok(preview)
 }
@@ -133,8 +140,13 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     let (home, name) = found.select_target()?;
     found.warn_of_origin(&home, &name)?;
     let notes = without_known_notes(&context.events, &home, &name, &found.file);
+    let adjust = |spec: &mut ClusterSpec| {
+        spec.skips_down_hosts = args.skip_down_hosts;
+        Ok(())
+    };
     let mut options = FileOptions::default();
     options.notes = Some(&notes);
+    options.adjust = &adjust;
     let change = to_change(context, &found, (&home, &name), options, context.operation().timeout);
     let preview = preview_change(context, change).await?;
     let of_name = found.may_change(&home, &name).err().map(|error| Failure::from(error).message);
@@ -276,6 +288,7 @@ impl<'a> FileUp<'a> {
         spec.builds_guest_system =
             self.args.build && spec.deployments.iter().all(|one| one.workflow().builds.is_empty());
         spec.replace_swarm = self.args.new_swarm;
+        spec.skips_down_hosts = self.args.skip_down_hosts;
         spec.remove_failed = !self.args.keep_failed;
         spec.qemu = self.of_flags.qemu.clone();
         if let Some(driver) = self.known_driver() {
@@ -328,17 +341,18 @@ impl<'a> FileUp<'a> {
             with_questions(consent, ask, async |consent| change.submit(consent).await).await?;
         let report = report.into_inner().unwrap_or_else(PoisonError::into_inner);
         match ended {
-            Ok(applied) => self.finish(applied.map(|_| report)).await,
+            Ok(applied) => self.finish(report, applied.is_some()).await,
             Err(ClusterError::Unconfirmed { .. }) => Ok(()),
-            Err(error) if report.has_plan() => {
-                Err(not_applied(context.session(), home, name, &rollouts, error).await)
-            }
+            Err(error) if report.has_plan() => match report.advise_on_hosts(&error) {
+                Some(fix) => Err(Failure::from(error).with_fix(fix)),
+                None => Err(not_applied(context.session(), home, name, &rollouts, error).await),
+            },
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Says that the cluster matches the file. `report` is `None` if the command has changed nothing.
-    async fn finish(&self, report: Option<UpReport<'_>>) -> Result<(), Failure> {
+    /// Says that the cluster matches the file.
+    async fn finish(&self, report: UpReport<'_>, has_changed: bool) -> Result<(), Failure> {
         let cluster = Cluster::open(self.home, self.name)?;
         let file = &self.found.file;
         if self.known_driver().is_none() {
@@ -348,13 +362,9 @@ impl<'a> FileUp<'a> {
                 &self.args.machines,
             );
         }
-        match report {
-            Some(report) => report.finish(&cluster, file.path()),
-            None => print_text(&format!(
-                "Cluster {} is up to date with {}.\n",
-                self.name,
-                file.path().display()
-            ))?,
+        match has_changed {
+            true => report.finish(&cluster, file.path()),
+            false => print_text(&format!("{}.\n", report.describe_result(self.name, file.path())))?,
         }
         say_urls(
             self.context,

@@ -81,6 +81,7 @@ async fn apply_flags(context: &Context, args: Up) -> Result<(), Failure> {
 fn to_spec(args: &Up) -> Result<ClusterSpec, Failure> {
     let mut spec = machine_options::to_spec(&args.machines)?;
     spec.replace_swarm = args.new_swarm;
+    spec.skips_down_hosts = args.skip_down_hosts;
     spec.remove_failed = !args.keep_failed;
     spec.engine_versions = args.engine_version.iter().cloned().collect();
     spec.registry = args.registry.then_some(true);

@@ -20,7 +20,7 @@ use skep_lifecycle::{
     },
     restarts,
 };
-use skep_machine::{MachineError, Provider, Work};
+use skep_machine::{DriverKind, MachineError, Provider, Work};
 use skep_model::{ClusterName, MachineName, MachineState, Role};
 use skep_pki::AnchorName;
 use skep_spec::ClusterSpec;
@@ -34,7 +34,9 @@ use super::{
     template::{SwarmTemplate, TemplateCopy},
 };
 use crate::{
-    observe::{current_and_desired, find_publishing_machine, is_omitted},
+    observe::{
+        current_and_desired, down_hosts::list_skipped_hosts, find_publishing_machine, is_omitted,
+    },
     operation::{Assembly, Step},
 };
 
@@ -143,7 +145,13 @@ async fn prepare_and_assemble(
     record.save(home)?;
     let resumes = unfinished::load(home, name).is_some();
     let lost_swarm = unfinished::has_lost_swarm(home, name);
-    unfinished::begin_up(home, name, lost_swarm)?;
+    // A host returns without skep, so no later command would clear the mark of an attempt to start it.
+    let only_awaits_hosts = record.driver == DriverKind::Ssh
+        && found.has_leader()
+        && steps.iter().all(|step| matches!(step, Step::Start { .. }));
+    if !only_awaits_hosts {
+        unfinished::begin_up(home, name, lost_swarm)?;
+    }
     let prepared = driver.prepare(name, record.subnet.or(spec.subnet), work).await;
     let is_refused =
         matches!(prepared, Err(MachineError::Acceleration { .. } | MachineError::Foreign { .. }));
@@ -160,7 +168,8 @@ async fn prepare_and_assemble(
     let driver = driver.as_ref();
     let template = SwarmTemplate::of(&cluster, spec, driver, work).await?;
     let has_leader = found.has_leader();
-    let parts = Parts { spec, steps, has_leader, driver, dropped: &dropped, work };
+    let skipped = &list_skipped_hosts(spec, cluster.record(), found);
+    let parts = Parts { spec, steps, has_leader, skipped, driver, dropped: &dropped, work };
     let report = match &template {
         None => assemble_swarm(&cluster, None, parts).await?,
         Some(template) => Box::pin(assemble_new(&cluster, template, parts)).await?,
@@ -180,6 +189,8 @@ struct Parts<'a> {
     steps: &'a [Step],
     /// Whether the swarm had a leader when the steps were planned.
     has_leader: bool,
+    /// The hosts that are down, and are left out.
+    skipped: &'a [MachineName],
     driver: &'a dyn Provider,
     /// The nodes of machines that the cluster no longer has.
     dropped: &'a [NodeId],
@@ -220,7 +231,7 @@ async fn assemble_new(
 async fn assemble_swarm(
     cluster: &Cluster,
     template: Option<&TemplateCopy<'_>>,
-    Parts { spec, steps, has_leader, driver, dropped, work }: Parts<'_>,
+    Parts { spec, steps, has_leader, skipped, driver, dropped, work }: Parts<'_>,
 ) -> Result<Report, ClusterError> {
     let Work { journal, context } = work;
     let home = cluster.home();
@@ -236,7 +247,7 @@ async fn assemble_swarm(
     let is_idle = |one: &&MachineRecord| {
         let is_on = states.get(&one.name) == Some(&MachineState::Running);
         let is_single = one.role.is_none() && one.node.is_none();
-        !is_on && (is_single || has_leader && is_omitted(spec, one))
+        !is_on && (is_single || has_leader && is_omitted(spec, one)) || skipped.contains(&one.name)
     };
     let (idle, machines): (Vec<_>, Vec<_>) = cluster.record().machines.iter().partition(is_idle);
     states.retain(|name, _| idle.iter().all(|one| one.name != *name));

@@ -283,6 +283,7 @@ impl<'a> Membership<'a> {
         let expected: Vec<_> = machines
             .filter(|machine| machine.role.and(self.role_of(machine, &self.progress())).is_some())
             .filter(|machine| !failed.iter().any(|failure| failure.machine == machine.name))
+            .filter(|one| !matches!(self.progress().arrivals.get(&one.name), Some(Arrival::GaveUp)))
             .map(|machine| machine.name.clone())
             .collect();
         let record = self.cluster.record();

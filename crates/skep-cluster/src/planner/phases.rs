@@ -125,7 +125,11 @@ impl<'a> Phases<'a> {
             Step::Image { .. } => match self.changes.last_mut() {
                 Some(Operation::LoadNamedImages { steps, .. }) => steps.push(step),
                 _ => {
-                    let machines = spec.named().iter().map(|node| node.name.to_string()).collect();
+                    let names = spec.named().iter().map(|node| &node.name);
+                    let machines = names
+                        .filter(|name| !self.observed.skipped_hosts.contains(name))
+                        .map(ToString::to_string)
+                        .collect();
                     self.changes.push(Operation::LoadNamedImages {
                         machines,
                         names: spec.images.clone(),

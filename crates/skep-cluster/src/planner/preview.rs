@@ -33,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Plan, Preview, UnhealthyService, has_place,
     phases::{Phases, describe_deployment},
-    plan_steps,
+    plan_steps, skip_hosts,
 };
 use crate::{
     observe::{Observed, observe_cluster},
@@ -167,6 +167,7 @@ pub(crate) async fn preview_of(
     let goes = |step: &Step| matches!(step, Step::Demote { .. } | Step::Remove { .. });
     let place = steps.iter().position(goes).unwrap_or(steps.len());
     steps.splice(place..place, lacking.into_iter().chain(services));
+    skip_hosts(&mut steps, &observed.skipped_hosts);
     let managers = |state: &ClusterState| {
         state.machines.values().filter(|machine| machine.role == Role::Manager).count()
     };
@@ -196,6 +197,8 @@ impl Preview {
             refusal: observed.ownership.find_refusal(),
             effects: Default::default(),
             doubts: Vec::new(),
+            skipped_hosts: observed.skipped_hosts.clone(),
+            has_leader: observed.manager.is_some(),
             has_hosts: observed.target.driver == DriverKind::Ssh,
         }
     }

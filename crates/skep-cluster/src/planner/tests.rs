@@ -304,3 +304,21 @@ fn steps_say_what_they_cost() {
     let line = |step: &Step| format!("{step} [{:?}: {}]", step.cost(), step.consequence());
     insta::assert_snapshot!(every.iter().map(line).collect::<Vec<_>>().join("\n"));
 }
+
+#[test]
+fn a_skipped_host_keeps_only_the_steps_that_a_manager_can_take() {
+    let [down, other]: [MachineName; 2] = ["web1", "web2"].map(|name| name.parse().unwrap());
+    let load = |machines| Step::Image { image: "app".into(), machines };
+    let run = |machine| Step::Run { machine, script: "setup.sh".into() };
+    let drain = Step::Availability { machine: down.clone(), to: Availability::Drain };
+    let mut steps = vec![
+        Step::Start { machine: down.clone() },
+        run(down.clone()),
+        run(other.clone()),
+        drain.clone(),
+        load(vec![down.clone()]),
+        load(vec![down.clone(), other.clone()]),
+    ];
+    skip_hosts(&mut steps, &[down]);
+    assert_eq!(steps, [run(other.clone()), drain, load(vec![other])]);
+}

@@ -21,7 +21,8 @@ const GROUPS: [&str; 15] = [
 const WITH_ENGINE: [&str; 6] = ["config", "network", "node", "secret", "service", "stack"];
 
 /// The options of `up` that a cluster file does not conflict with.
-const BESIDE_FILE: [&str; 5] = ["--name", "--new-swarm", "--yes", "--dry-run", "--timeout"];
+const BESIDE_FILE: [&str; 6] =
+    ["--name", "--new-swarm", "--yes", "--dry-run", "--timeout", "--skip-down-hosts"];
 
 /// ` --name NAME`, or an empty text for the default cluster.
 pub fn name_option(name: &ClusterName) -> String {

@@ -5,6 +5,7 @@ use skep_cluster::{
     plan::{Cost, Operation, Plan, Preview, Step, UnhealthyService},
     rollout::StackChange,
 };
+use skep_model::MachineName;
 use skep_service::{drain::DrainPlan, stack::TaskEffect};
 use skep_swarm::quorum::needed;
 
@@ -24,8 +25,19 @@ pub fn render_preview(preview: &Preview, by: &str) -> String {
         step => vec![preview.describe(step)],
     };
     let risks = risks.iter().flat_map(|risk| wrap_line(&format!("! {risk}"), MAX_WIDTH - INDENT));
+    let by = &format!("{by}{}", describe_exception(&preview.skipped_hosts));
     render_lines(plan, additional, unhealthy, &split, by)
         + &String::from_iter(risks.map(|line| format!("  {line}\n")))
+}
+
+/// Returns the words that follow "up to date" if hosts are left out.
+pub(crate) fn describe_exception(hosts: &[MachineName]) -> String {
+    let names = Vec::from_iter(hosts.iter().map(MachineName::as_str)).join(", ");
+    match hosts {
+        [] => String::new(),
+        [_] => format!(", except for {names}, which is down"),
+        _ => format!(", except for {names}, which are down"),
+    }
 }
 
 /// As [`render_preview`], but with the names and values of changed fields.

@@ -11,7 +11,7 @@ use skep_cluster::{
     plan::{Operation, Preview, Step},
     rollout::RolloutEvent,
 };
-use skep_model::{ClusterName, Event, Events, Reason};
+use skep_model::{ClusterName, Event, Events, MachineName, Reason};
 use skep_service::Services;
 
 use super::{
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     advice::name_option,
-    cluster::plan::render_preview,
+    cluster::plan::{describe_exception, render_preview},
     failure::{Exit, Failure, is_permanent},
     progress::DisplayControl,
     screens::stack_plan::announce_step,
@@ -51,6 +51,8 @@ pub struct UpReport<'a> {
     /// Whether steps follow the stacks, which only their own lines would show.
     has_later_steps: bool,
     is_rolling_back: AtomicBool,
+    skipped_hosts: Vec<MachineName>,
+    awaited_hosts: Vec<MachineName>,
 }
 
 impl<'a> UpReport<'a> {
@@ -70,13 +72,18 @@ impl<'a> UpReport<'a> {
             is_only_deployment: false,
             has_later_steps: false,
             is_rolling_back: AtomicBool::new(false),
+            skipped_hosts: Vec::new(),
+            awaited_hosts: Vec::new(),
         };
         report.set_brief(!is_new_cluster);
         report
     }
 
     /// Shortens the display if the plan only deploys.
-    pub fn note_plan(&mut self, Preview { plan, additional, changes, .. }: &Preview) {
+    pub fn note_plan(&mut self, preview: &Preview) {
+        let Preview { plan, additional, changes, .. } = preview;
+        self.skipped_hosts.clone_from(&preview.skipped_hosts);
+        self.awaited_hosts = preview.list_awaited_hosts();
         let has_own_lines = |step: &Step| {
             let Step::Stack { stack, .. } = step else { return false };
             changes.get(stack).into_iter().flatten().any(|change| change.object.is_some())
@@ -94,6 +101,22 @@ impl<'a> UpReport<'a> {
     /// Whether the plan is known.
     pub fn has_plan(&self) -> bool {
         self.changes.is_some()
+    }
+
+    /// Returns the fix for an error of hosts that the plan could have left out.
+    #[doc(hidden)]
+    pub fn advise_on_hosts(&self, error: &ClusterError) -> Option<String> {
+        let mut hosts = self.awaited_hosts.clone();
+        let ClusterError::Partly { failures, .. } = error else { return None };
+        hosts.retain(|host| failures.iter().any(|one| one.machine == *host));
+        advise_skipping(&hosts)
+    }
+
+    /// Returns the sentence that the cluster matches `file`, without its period.
+    #[doc(hidden)]
+    pub fn describe_result(&self, name: &ClusterName, file: &Path) -> String {
+        let exception = describe_exception(&self.skipped_hosts);
+        format!("Cluster {name} is up to date with {}{exception}", file.display())
     }
 
     /// Prints the line of an object that changes.
@@ -119,7 +142,7 @@ impl<'a> UpReport<'a> {
     /// Says that the cluster matches `file`, and for a new one what to do next.
     pub fn finish(self, cluster: &Cluster, file: &Path) {
         let ClusterRecord { name, machines, .. } = cluster.record();
-        let mut text = format!("Cluster {name} is up to date with {}", file.display());
+        let mut text = self.describe_result(name, file);
         if !self.is_only_deployment {
             let count = machines.len();
             let changes = self.changes.unwrap_or_default();
@@ -128,6 +151,12 @@ impl<'a> UpReport<'a> {
                 &format!(": {count} machine{machines_suffix}, {changes} change{changes_suffix}");
         }
         self.session.console.say(&format!("{text}."));
+        for host in &self.skipped_hosts {
+            self.session.console.say(&format!(
+                "When {host} is back, run `skep up{}` to send it its images and files.",
+                name_option(name)
+            ));
+        }
         if self.is_new_cluster {
             let option = name_option(name);
             self.session.console.say(&format!(
@@ -145,6 +174,15 @@ impl Drop for UpReport<'_> {
     fn drop(&mut self) {
         self.set_brief(false);
     }
+}
+
+/// Returns how to deploy although `hosts` do not respond, if there are any.
+#[doc(hidden)]
+pub fn advise_skipping(hosts: &[MachineName]) -> Option<String> {
+    let names = Vec::from_iter(hosts.iter().map(MachineName::as_str)).join(", ");
+    (!hosts.is_empty()).then(|| {
+        format!("bring {names} back, or deploy without the hosts that `skep node ls` lists as down: `skep up --skip-down-hosts`")
+    })
 }
 
 fn is_preparation(operation: &Operation) -> bool {

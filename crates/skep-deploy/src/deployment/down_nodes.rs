@@ -1,0 +1,46 @@
+//! What a deployment leaves undone while nodes are down.
+
+use skep_service::{api::Service, placement::meets_constraints, routes::PROXY_SERVICE};
+use skep_swarm::{Node, NodeState};
+
+use super::{Current, Deployment, Preparations};
+
+impl Deployment {
+    /// Notes the services that cannot run until a node returns. Returns warnings of them, and of the images that it misses.
+    pub(super) fn plan_down_nodes(
+        &self,
+        desired: &[Service],
+        current: &Current<'_>,
+        needs: &mut Preparations,
+    ) -> Vec<String> {
+        let access = current.access;
+        let mut warnings = Vec::new();
+        for node in access.nodes.iter().filter(|node| node.state == NodeState::Down) {
+            let is_machine =
+                access.cluster.as_ref().is_some_and(|one| one.machine_of(node).is_some());
+            if is_machine && !needs.transfers.is_empty() {
+                warnings.push(format!(
+                    "node {} is down, and lacks the new images of stack {}; deploy again when it is back",
+                    node.called(),
+                    self.project.stack
+                ));
+            }
+        }
+        for service in desired {
+            let Some(node) = find_awaited_node(service, &access.nodes) else { continue };
+            let name = &service.spec.name;
+            warnings.push(format!("{name} cannot run while node {} is down", node.called()));
+            // The plan of a cluster file checks all services again at its end. Routes need the proxy before that.
+            if self.outlook.is_owned && name != PROXY_SERVICE {
+                needs.stranded.push(service.id.clone());
+            }
+        }
+        warnings
+    }
+}
+
+/// Returns a node that a service's constraints allow, if all such nodes are down.
+fn find_awaited_node<'n>(service: &Service, nodes: &'n [Node]) -> Option<&'n Node> {
+    let mut allowed = nodes.iter().filter(|node| meets_constraints(service, node));
+    allowed.clone().next().filter(|_| allowed.all(|node| node.state == NodeState::Down))
+}
