@@ -49,7 +49,6 @@ pub(crate) use self::{
     transfer::connect_to_host,
 };
 pub use self::{
-    found::short_digest,
     listing::{list, list_with_keys},
     program::of_program,
     prune::prune,
@@ -64,6 +63,8 @@ use self::{
     names::is_same,
     source::{DesiredImage, find_host_image},
 };
+#[doc(hidden)]
+pub use crate::digests::short_digest;
 
 /// The result for an image on a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -34,6 +34,7 @@
 //! **Start reading** at [`rollout::DeployPhase`].
 
 pub mod deployment;
+mod digests;
 #[doc(hidden)]
 pub mod health_program;
 pub mod images;

@@ -15,7 +15,7 @@ pub(crate) mod entrance;
 mod gate;
 mod image;
 mod preview;
-mod requests;
+pub(crate) mod requests;
 pub(crate) mod services;
 mod table;
 mod trusted;

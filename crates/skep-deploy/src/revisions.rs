@@ -26,6 +26,7 @@ pub(crate) use self::history::History;
 pub use self::revision::{Outcome, Revision};
 #[doc(hidden)]
 pub use self::storage::refuse_without_logins;
+use crate::proxy::requests::list_unreached;
 
 /// The history of a stack, beside what the stack runs.
 #[derive(Debug)]
@@ -53,10 +54,17 @@ impl ObservedStack {
             Box::pin(stacks.services().unhealthy(is_own, now, cancel))
         );
         let running = running?;
-        let unhealthy = unhealthy?.into_iter().map(|one| one.service.spec.name).collect();
+        let mut unhealthy: BTreeSet<_> =
+            unhealthy?.into_iter().map(|one| one.service.spec.name).collect();
         // Another tool has removed the stack, or the history is that of an earlier swarm.
         if running.services.is_empty() && stacks.parts(stack, cancel).await?.is_empty() {
             history.revisions.clear();
+        }
+        // A version that no deployment has confirmed only counts as good if visitors reach it.
+        if !history.is_settled() || history.lacks(&running) {
+            let looks_healthy = |one: &Service| is_own(one) && !unhealthy.contains(&one.spec.name);
+            let unreached = Box::pin(list_unreached(access, looks_healthy, cancel)).await?;
+            unhealthy.extend(unreached);
         }
         history.confirm_newest(&running, &unhealthy);
         Ok(Self { history, running, unhealthy })

@@ -31,7 +31,8 @@ impl Deployment {
             let name = &service.spec.name;
             warnings.push(format!("{name} cannot run while node {} is down", node.called()));
             // The plan of a cluster file checks all services again at its end. Routes need the proxy before that.
-            if self.outlook.is_owned && name != PROXY_SERVICE {
+            // A rollback must not wait for a node either.
+            if (self.outlook.is_owned || self.restoration.is_some()) && name != PROXY_SERVICE {
                 needs.stranded.push(service.id.clone());
             }
         }

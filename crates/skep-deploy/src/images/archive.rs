@@ -19,8 +19,9 @@ use skep_engine::image::Content;
 
 use super::{
     format::{Blob, Manifest, NAME_KEYS, write_tar},
-    layers::{Layer, blob_path, content_digest},
+    layers::{Layer, blob_path},
 };
+use crate::digests::content_digest;
 
 /// The maximum size of a JSON file in an archive, in bytes.
 const LONGEST: u64 = 8 << 20;

@@ -8,7 +8,7 @@ use std::{
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
-use super::layers::format_digest;
+use crate::digests::format_digest;
 
 /// The annotations with an image's name: containerd's, and the OCI's own.
 pub(super) const NAME_KEYS: [&str; 2] =

@@ -5,15 +5,10 @@ use serde_json::Value;
 use skep_engine::{ApiVersion, Engine, EngineError, image::Content};
 use tokio_util::sync::CancellationToken;
 
-use super::layers::content_digest;
+use crate::digests::short_digest;
 
 /// From this version on (Engine 29.2), containerd's store reports the pulls and builds of an image as its `Identity`.
 const IDENTITY_API: ApiVersion = ApiVersion { major: 1, minor: 53 };
-
-/// Returns twelve hexadecimal digits.
-pub fn short_digest(content: impl AsRef<[u8]>) -> String {
-    content_digest(content)["sha256:".len()..][..12].to_owned()
-}
 
 /// An image of an engine.
 #[derive(Debug, Clone)]

@@ -6,9 +6,10 @@
 use std::collections::HashSet;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use sha2::{Digest as _, Sha256};
 use skep_engine::{Engine, EngineError, image::ImageSummary};
 use tokio_util::sync::CancellationToken;
+
+use crate::digests::content_digest;
 
 /// The number of images that are inspected in parallel.
 const AT_ONCE: usize = 8;
@@ -60,16 +61,6 @@ pub(super) fn as_saved(ids: &[String]) -> Vec<Layer> {
 
 /// The empty configuration of a container.
 const NO_CONFIG: &str = r#"{"Hostname":"","Domainname":"","User":"","AttachStdin":false,"AttachStdout":false,"AttachStderr":false,"Tty":false,"OpenStdin":false,"StdinOnce":false,"Env":null,"Cmd":null,"Image":"","Volumes":null,"WorkingDir":"","Entrypoint":null,"OnBuild":null,"Labels":null}"#;
-
-/// Returns the digest of some content: `sha256:abc`.
-pub(super) fn content_digest(content: impl AsRef<[u8]>) -> String {
-    format_digest(&Sha256::digest(content))
-}
-
-pub(super) fn format_digest(digest: &[u8]) -> String {
-    let hex: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("sha256:{hex}")
-}
 
 /// Returns the IDs of the layers that an engine does not need. `images` has the layers of each image from the bottom up,
 /// `existing` those of the engine's images.

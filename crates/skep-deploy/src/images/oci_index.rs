@@ -14,10 +14,11 @@ use skep_engine::image::ImageSummary;
 use super::{
     ImageSource,
     format::{Manifest, NAME_KEYS, write_tar},
-    layers::{blob_path, content_digest},
+    layers::blob_path,
     names::{familiar_name, full_name},
     tar_filter::Listing,
 };
+use crate::digests::content_digest;
 
 /// Marks a signature or another file about an image.
 const SUBJECT_KEY: &str = "io.containerd.manifest.subject";

@@ -10,7 +10,7 @@ use super::{
     Proxy, VOLUME,
     table::{Address, RouteTable, Upstreams},
 };
-use crate::images::short_digest;
+use crate::digests::short_digest;
 
 const ROUTES: &str = "/apps/http/servers/https/routes";
 

@@ -182,6 +182,19 @@ pub async fn await_routes(
     Ok(broken)
 }
 
+/// Returns the selected services that the proxy does not reach now. Without a proxy, there are none.
+pub(crate) async fn list_unreached(
+    access: &SwarmAccess,
+    is_meant: impl Fn(&Service) -> bool,
+    cancel: &CancellationToken,
+) -> Result<Vec<String>, ClusterError> {
+    let mut services = access.services().list(cancel).await?;
+    let has_proxy = services.iter().any(|one| one.spec.name == PROXY_SERVICE);
+    services.retain(|one| has_proxy && is_meant(one));
+    let answers = request_routes(access, &services, cancel).await?.into_iter();
+    Ok(answers.filter(|one| one.outcome.is_failure()).map(|one| one.route.service).collect())
+}
+
 /// Repeats the requests that no task has received, until the deadline.
 async fn repeat_unreached(
     access: &SwarmAccess,

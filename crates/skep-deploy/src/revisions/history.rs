@@ -57,14 +57,17 @@ impl History {
         }
     }
 
+    /// Returns whether the newest deployment has either worked, or was rolled back.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.revisions.last().is_none_or(|one| one.is_good() || one.returned_to.is_some())
+    }
+
     /// Returns whether the `running` services are a version of their own, such as one that `docker` has deployed. The
     /// remains of a failed deployment are not.
     pub(crate) fn lacks(&self, running: &Release) -> bool {
-        let is_settled =
-            self.revisions.last().is_none_or(|one| one.is_good() || one.returned_to.is_some());
         let is_known =
             self.find_last_good().is_some_and(|one| one.release.has_same_servers(running));
-        is_settled && !is_known && !running.services.is_empty()
+        self.is_settled() && !is_known && !running.services.is_empty()
     }
 
     /// Returns the last revision that worked before the `running` version.

@@ -53,9 +53,7 @@ impl WayBack {
     ) -> Result<Option<Self>, ClusterError> {
         let ObservedStack { history, running, .. } =
             Box::pin(ObservedStack::read(access, stack, now, cancel)).await?;
-        let is_due =
-            history.revisions.last().is_some_and(|one| !one.is_good() && one.returned_to.is_none());
-        Ok(history.find_last_good().filter(|_| is_due).map(|good| Self {
+        Ok(history.find_last_good().filter(|_| !history.is_settled()).map(|good| Self {
             stack: stack.into(),
             revision: good.number,
             migration_note: describe_migrations(good, &running),
@@ -147,11 +145,15 @@ impl Rollout {
         storage::write(access, history, cancel).await
     }
 
-    /// Records how the rollout has ended. A rollout that has not waited for its services stays unconfirmed.
+    /// Records how the rollout has ended. A rollout that has not waited for all its changes stays unconfirmed.
     #[doc(hidden)]
     pub async fn end_revision(&self, outcome: Outcome, context: Context<'_>) {
         let number = self.progress().attempt.as_ref().map(|attempt| attempt.number);
-        if number.is_none() || outcome == Outcome::Good && self.deployment.options.detaches {
+        let is_stranded =
+            |step: &&Step| step.id.as_ref().is_some_and(|id| self.needs.stranded.contains(id));
+        let is_untested =
+            self.deployment.options.detaches || self.list_service_changes().iter().any(is_stranded);
+        if number.is_none() || outcome == Outcome::Good && is_untested {
             return;
         }
         let returned = self.way_back().filter(|way| way.taken == Some(Ok(())));

@@ -10,11 +10,12 @@ use skep_engine::{
 use skep_model::Events;
 
 use super::*;
+use crate::digests::content_digest;
 use crate::images::{
     archive::Archive,
     find_host_image,
     format::{NAME_KEYS, write_tar},
-    layers::{as_saved, blob_path, content_digest},
+    layers::{as_saved, blob_path},
     oci_index::write_index,
     tar_filter::TarFilter,
 };
