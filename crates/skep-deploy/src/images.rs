@@ -63,7 +63,6 @@ use self::{
     names::is_same,
     source::{DesiredImage, find_host_image},
 };
-#[doc(hidden)]
 pub use crate::digests::short_digest;
 
 /// The result for an image on a machine.
