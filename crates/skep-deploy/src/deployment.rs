@@ -282,7 +282,9 @@ impl Deployment {
         let images = Box::pin(self.choose_images(&current, host, &built, loaded, cancel)).await?;
         warnings.extend(images.warnings);
         needs.unanswered.extend(images.unanswered);
-        Box::pin(self.limit_logs(&mut project, &current, cancel)).await?;
+        if self.plan_safeguards(&mut project, &current) {
+            Box::pin(self.limit_logs(&mut project, &current, cancel)).await?;
+        }
         let choices = images.choices;
         let built = choices.iter().filter_map(images::ImageChoice::to_processor).collect();
         processors::exclude_processors(&mut project, &built, &access.nodes, &current.services);

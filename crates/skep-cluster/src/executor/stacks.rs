@@ -149,7 +149,7 @@ impl Run<'_> {
         if broken.iter().all(|short| short.service != PROXY_SERVICE) {
             let update = rollouts.iter().find_map(|one| one.plan_routes_after(broken.is_empty()));
             let updated = self.update_routes(update).await;
-            match updated.and(executor.request_deployed_routes(&rollouts, &mut broken).await) {
+            match updated.and(executor.request_deployed_routes(rollouts, &mut broken).await) {
                 Err(error) if !broken.is_empty() && !error.is_cancelled() => {
                     executor.context.events.warn("", error.to_string());
                 }

@@ -45,7 +45,7 @@ impl Deployment {
     ) -> Result<(), ClusterError> {
         let mut services = Vec::from_iter(&mut project.services);
         services.retain(|one| one.spec["TaskTemplate"]["LogDriver"].is_null());
-        if !self.options.has_safeguards || services.is_empty() {
+        if services.is_empty() {
             return Ok(());
         }
         let logging = match self.options.has_engine_logging {

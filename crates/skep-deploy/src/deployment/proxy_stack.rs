@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, path::Path, sync::Arc};
 use serde_json::json;
 use skep_access::ClusterError;
 use skep_service::{
-    routes::PROXY_STACK,
+    routes::{PROXY_SERVICE, PROXY_STACK},
     stack::{ComposeFile, Project, Workflow},
 };
 
-use super::Deployment;
+use super::{Current, Deployment};
 use crate::proxy::{PORTS, Proxy, VOLUME, services};
 
 impl Proxy {
@@ -34,7 +34,7 @@ impl Proxy {
     fn to_project(&self) -> Result<Project, ClusterError> {
         // The routing mesh would hide the address of the client.
         let ports = PORTS.map(|port| json!({"target": port, "published": port, "mode": "host"}));
-        let mut caddy = json!({
+        let caddy = json!({
             "image": self.image.replace('$', "$$"),
             "entrypoint": ["caddy", "run", "--resume"],
             "user": "0",
@@ -45,13 +45,29 @@ impl Proxy {
             "dns_opt": ["timeout:1"],
             "deploy": {"endpoint_mode": "dnsrr"},
         });
-        if self.has_safeguards {
-            // Each request has a connection of its own, whose port could otherwise stay in use for a minute.
-            caddy["sysctls"] = json!({"net.ipv4.tcp_tw_reuse": "1"});
-        }
         let text = json!({"services": {"caddy": caddy}, "volumes": {"data": {}}}).to_string();
         let files = [ComposeFile { name: "the proxy".into(), text }];
         Ok(Project::load(PROXY_STACK, &files, Path::new("/"), &BTreeMap::new())?)
+    }
+}
+
+impl Deployment {
+    /// Returns whether the stack has safeguards, and adds the proxy's own. The proxy keeps its safeguards, because the
+    /// projects that share it would otherwise restart it in turn.
+    pub(super) fn plan_safeguards(&self, project: &mut Project, current: &Current<'_>) -> bool {
+        let (Some(proxy), [caddy]) = (self.as_proxy(), &mut project.services[..]) else {
+            return self.options.has_safeguards;
+        };
+        // Each request has a connection of its own, whose port could otherwise stay in use for a minute.
+        let sysctls = json!({"net.ipv4.tcp_tw_reuse": "1"});
+        let running =
+            current.find_service(PROXY_SERVICE).map(|one| &one.spec.task_template.container_spec);
+        let has_safeguards = proxy.has_safeguards
+            || running.and_then(|one| one.rest.get("Sysctls")) == Some(&sysctls);
+        if has_safeguards {
+            caddy.spec["TaskTemplate"]["ContainerSpec"]["Sysctls"] = sysctls;
+        }
+        has_safeguards
     }
 }
 

@@ -27,6 +27,9 @@ pub(super) const KEEPS_STREAMS: &str = "stream_close_delay";
 /// certificate. Its response is `status CODE` if a task has answered, and otherwise `error REASON`.
 pub(super) const CHECK_ADDRESS: &str = "127.0.0.1:2020";
 
+/// The `@id` of a server that opens a connection to a task for each request. Caddy keeps the key, and ignores its value.
+const SINGLE_USE: &str = "skep-single-use-connections";
+
 /// A whole configuration. It can have keys, so it is not `Debug`.
 #[derive(Clone, PartialEq)]
 pub(super) struct Config(Value);
@@ -91,11 +94,25 @@ impl Config {
         self
     }
 
+    /// Stops the reuse of connections to tasks if the proxy has safeguards, or had them in its `running` configuration.
+    /// Without safeguards, the proxy's container would run out of ports under load.
+    pub(super) fn with_safeguards(mut self, proxy: &Proxy, running: Option<&Self>) -> Self {
+        if proxy.has_safeguards || running.is_some_and(|running| !running.reuses_connections()) {
+            self.0["apps"]["http"]["servers"]["https"]["@id"] = SINGLE_USE.into();
+        }
+        self
+    }
+
+    fn reuses_connections(&self) -> bool {
+        self.0["apps"]["http"]["servers"]["https"]["@id"] != SINGLE_USE
+    }
+
     /// Replaces the routes, and has certificates ordered for the names that have none of the user's.
     pub(super) fn with_routes(mut self, table: &RouteTable) -> Self {
         // The redirect of plain HTTP has the port of a local cluster.
         let location = self.0.pointer(HTTP_REDIRECT).and_then(Value::as_str).unwrap_or_default();
-        let mut routes = to_routes(table, to_handler);
+        let mut routes =
+            to_routes(table, |services| to_handler(services, self.reuses_connections()));
         routes.extend(table.redirects.iter().map(|(name, target)| {
             let redirect = to_redirect(&location.replace("{http.request.host}", target));
             json!({"match": [{"host": [name]}], "handle": [redirect]})
@@ -216,7 +233,7 @@ impl Config {
 }
 
 /// Caddy takes the first route that matches. In reverse order, each path precedes its own prefixes.
-fn to_routes(table: &RouteTable, to_handler: fn(&Upstreams) -> Value) -> Vec<Value> {
+fn to_routes(table: &RouteTable, to_handler: impl Fn(&Upstreams) -> Value) -> Vec<Value> {
     let to_route = |(Address { host, path }, upstreams): (&Address, &Upstreams)| {
         if path.is_empty() {
             return json!({"match": [{"host": [host]}], "handle": [to_handler(upstreams)]});
@@ -239,9 +256,14 @@ fn to_report(body: &str) -> Value {
 }
 
 /// Returns the handler for visitors, which holds a request until a task accepts the connection.
-fn to_handler(services: &Upstreams) -> Value {
+fn to_handler(services: &Upstreams, reuses_connections: bool) -> Value {
     let mut handler = to_reverse_proxy(services, "30s");
     handler[KEEPS_STREAMS] = "720h".into();
+    if reuses_connections {
+        // The proxy must close an idle connection before the task does, which is after 2 s for gunicorn.
+        handler["transport"]["keep_alive"] =
+            json!({"idle_timeout": "1s", "max_idle_conns_per_host": 32});
+    }
     handler
 }
 
@@ -297,6 +319,21 @@ mod tests {
         assert!(updated.0.to_string().contains("https://b:8443{http.request.uri}"));
         assert!(updated == settings.with_routes(&next));
         assert!(Config::parse(br#"{"apps": {"http": 1}}"#).is_none());
+    }
+
+    #[test]
+    fn connections_are_reused_until_any_project_has_safeguards() {
+        let configure = |has_safeguards, running: Option<&Config>| {
+            let proxy = Proxy { has_safeguards, ..Proxy::default() };
+            Config::of_proxy(&proxy)
+                .with_safeguards(&proxy, running)
+                .with_routes(&create_table(&["web a"]))
+        };
+        let plain = configure(false, None);
+        let safe = configure(true, Some(&plain));
+        let reuses = [&plain, &safe].map(|one| one.0.to_string().contains("idle_timeout"));
+        assert_eq!(reuses, [true, false]);
+        assert!(configure(false, Some(&safe)) == safe);
     }
 
     #[test]

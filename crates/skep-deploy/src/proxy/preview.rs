@@ -68,6 +68,7 @@ impl Proxy {
             None => Vec::new(),
         };
         let wanted = Config::of_proxy(self)
+            .with_safeguards(self, running)
             .keeping_certificates(running, &others)
             .trusting(&trusted)
             .with_routes(&table);

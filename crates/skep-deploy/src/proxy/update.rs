@@ -131,6 +131,7 @@ impl RouteUpdate {
         routes.retain(|route| proxy.routes.iter().all(|own| own.service != route.service));
         Some(
             Config::of_proxy(proxy)
+                .with_safeguards(proxy, running)
                 .keeping_certificates(running, &routes)
                 .trusting(trusted)
                 .with_routes(&table),
