@@ -136,6 +136,7 @@ pub(crate) async fn inspect_container(
     task: &Id,
     cancel: &CancellationToken,
 ) -> Option<Value> {
+    // A container that cannot be inspected only leaves its task without details.
     let inspect = async {
         let label = format!("com.docker.swarm.task.id={task}");
         let filters = filters_json(&[("label", &label)]);

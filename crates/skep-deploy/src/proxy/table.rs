@@ -118,7 +118,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_redirect_that_is_being_reversed_is_no_loop() {
+    fn a_redirect_that_is_being_reversed_does_not_loop() {
         assert!(create_table(&["web a / www.a", "web www.a / a"]).redirects.is_empty());
     }
 

@@ -195,7 +195,7 @@ impl Rollout {
     }
 
     /// Returns whether the rollout may have caused the failure of a service. A service that it has left unchanged, and that
-    /// was unhealthy before, is no reason to undo it.
+    /// was unhealthy before, is not a reason to undo it.
     #[doc(hidden)]
     pub fn may_have_broken(&self, service: &str) -> bool {
         let was_unhealthy =

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use skep_cluster::{
     ClusterError,
     connect::nodes::SwarmAccess,
@@ -65,6 +65,7 @@ impl Rollouts {
             return Err(ClusterError::SeveralNotConverged(all));
         };
         if ways.is_empty() && rollouts.iter().all(|rollout| rollout.restores().is_none()) {
+            // Without an answer, the failure only lacks this advice.
             ways = Box::pin(find_earlier_ways(session, &services, &all)).await.unwrap_or_default();
         }
         // The advice for a single service is to roll it back, or concerns tasks that a rollback has replaced.
@@ -126,22 +127,25 @@ pub fn describe_restored_step(step: &Step) -> Option<String> {
     }
 }
 
-/// Returns the ways back from deployments of earlier commands. Without an answer, the failure only lacks that advice.
+/// Returns the ways back from deployments of earlier commands.
 async fn find_earlier_ways(
     session: Session<'_>,
     services: &Services,
     broken: &[Shortfall],
-) -> Option<Vec<WayBack>> {
+) -> Result<Vec<WayBack>, Failure> {
     let cancel = session.cancel;
-    let cluster = session.selection.options().engine.is_none().then(|| session.cluster())?.ok()?;
-    let access = SwarmAccess::connect(services.engine(), Some(&cluster), cancel).await.ok()?;
-    let mut all = services.list(cancel).await.ok()?;
+    if session.selection.options().engine.is_some() {
+        return Ok(Vec::new());
+    }
+    let cluster = session.cluster()?;
+    let access = SwarmAccess::connect(services.engine(), Some(&cluster), cancel).await?;
+    let mut all = services.list(cancel).await?;
     all.retain(|one| broken.iter().any(|short| short.service == one.spec.name));
     let stacks =
         BTreeSet::from_iter(all.iter().filter_map(|one| one.spec.labels.get(NAMESPACE_LABEL)));
     let each =
         stacks.into_iter().map(|stack| WayBack::find(&access, stack, cluster.home().now(), cancel));
-    Some(join_all(each).await.into_iter().flatten().flatten().collect())
+    Ok(try_join_all(each).await?.into_iter().flatten().collect())
 }
 
 /// Adds to a failure which revisions run now, and the commands that restore them.
