@@ -294,7 +294,7 @@ impl Rollout {
         let waiting = Context { events, ..self.limit(context) };
         let unsettled = self.progress().unsettled.clone();
         // A service that is down must not wait for the others before it gets its old version back.
-        let is_fatal = |name: &str| self.can_roll_back() && self.may_have_broken(name);
+        let is_fatal = |name: &str| self.can_roll_back() && self.fails_with(name);
         let broken =
             Box::pin(self.stacks.services().converge_until(&unsettled, &is_fatal, waiting)).await?;
         warn_of_new_anonymous_volumes(&self.access, &self.plan, &self.needs, context).await;

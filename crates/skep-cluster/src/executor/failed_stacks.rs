@@ -15,7 +15,7 @@ const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(120);
 impl Run<'_> {
     /// Records the outcome of a rollout whose wait has ended, and undoes the rollout if one of its services is `broken`.
     pub(super) async fn conclude_rollout(&self, rollout: &Rollout, broken: &[Shortfall]) {
-        match broken.iter().any(|short| rollout.may_have_broken(&short.service)) {
+        match broken.iter().any(|short| rollout.fails_with(&short.service)) {
             true => self.abandon_rollout(rollout).await,
             false => rollout.end_revision(Outcome::Good, self.executor.context).await,
         }

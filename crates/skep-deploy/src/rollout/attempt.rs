@@ -194,14 +194,15 @@ impl Rollout {
             && self.progress().attempt.as_ref().is_some_and(|one| one.last_good.is_some())
     }
 
-    /// Returns whether the rollout may have caused the failure of a service. A service that it has left unchanged, and that
-    /// was unhealthy before, is not a reason to undo it.
+    /// Returns whether the failure of a service is a reason to undo the rollout. It is not for an optional job, or for an
+    /// unchanged service that was unhealthy before.
     #[doc(hidden)]
-    pub fn may_have_broken(&self, service: &str) -> bool {
+    pub fn fails_with(&self, service: &str) -> bool {
         let was_unhealthy =
             self.progress().attempt.as_ref().is_some_and(|one| one.unhealthy.contains(service));
         let is_changed = self.list_service_changes().iter().any(|step| step.name == service);
-        is_changed || self.has_service(service) && !was_unhealthy
+        let is_suspect = is_changed || self.has_service(service) && !was_unhealthy;
+        is_suspect && !self.deployment.workflow().is_optional_job(service)
     }
 
     /// Notes the way back after a failure. Returns the deployment that takes it, if that happens automatically.

@@ -45,6 +45,20 @@ pub struct Workflow {
     pub(super) dependency_options: dependencies::DependencyOptions,
 }
 
+impl Workflow {
+    /// Returns whether others wait for a service to complete, and all of them continue if it fails.
+    #[doc(hidden)]
+    pub fn is_optional_job(&self, name: &str) -> bool {
+        let mut waiting =
+            self.dependencies.iter().filter(|(_, all)| all.contains_key(name)).peekable();
+        let optional = &self.dependency_options.optional;
+        waiting.peek().is_some()
+            && waiting.all(|(own, all)| {
+                all[name] == Condition::Completed && optional.contains(&(own.clone(), name.into()))
+            })
+    }
+}
+
 /// Collects a workflow while the services are parsed.
 #[derive(Debug, Default)]
 pub(super) struct WorkflowReader {
