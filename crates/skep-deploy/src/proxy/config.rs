@@ -359,8 +359,9 @@ mod tests {
 
     #[test]
     fn the_longest_prefix_comes_first() {
-        let routes =
-            to_routes(&create_table(&["api a /api", "web a", "new a /API/v2"]), to_handler);
+        let routes = to_routes(&create_table(&["api a /api", "web a", "new a /API/v2"]), |all| {
+            to_handler(all, false)
+        });
         let paths = Value::from_iter(routes.iter().map(|route| route["match"][0]["path"].clone()));
         assert_eq!(paths, json!([["/api/v2", "/api/v2/*"], ["/api", "/api/*"], null]));
     }
@@ -371,7 +372,7 @@ mod tests {
             Config::of_proxy(&Proxy::default()).with_routes(&create_table(&["web a / www.a"]));
         assert!(config.can_check());
         *config.0.pointer_mut(ROUTES).unwrap() =
-            to_routes(&create_table(&["new a"]), to_handler).into();
+            to_routes(&create_table(&["new a"]), |all| to_handler(all, false)).into();
         assert!(!config.can_check());
     }
 }
