@@ -73,7 +73,7 @@ pub(crate) fn have_their_causes(lab: &Lab) {
         // A busy node reports the failure after a short monitor window.
         .env("MONITOR", "30s")
         .exits(4)
-        .says("the new version stays deployed for r_web\n")
+        .says("the new version stays deployed for r_web fix:")
         .says("`skep stack rollback --to 1");
     lab.skep("stack rm r").succeeds();
 
