@@ -70,11 +70,20 @@ check_sockets() {
     fail $STARTING "it does not listen on port $port"
 }
 
-# Sets `address` to one of the task's own.
+# Sets `address` to the task's own address in the network of its default gateway. Another one may be in the network
+# ingress, where the engine drops each connection that a task opens (moby, `addRedirectRules`).
 find_address() {
-    while read -r first second kind; do
-        [ "$first" != '|--' ] || address=$second
-        [ "$kind" != LOCAL ] || [ "${address%%.*}" = 127 ] || return
+    gateway=0 network=0 mask=0
+    while read -r _ target via _ _ _ _ bits _; do
+        case $bits in
+        Mask) ;;
+        00000000) gateway=$((0x$via)) ;;
+        *) [ $((gateway & 0x$bits)) != $((0x$target)) ] || network=$((0x$target)) mask=$((0x$bits)) ;;
+        esac
+    done </proc/net/route
+    while IFS=' .' read -r mark a b c d; do
+        [ "$mark" != '|--' ] || address=$a.$b.$c.$d number=$((a | b << 8 | c << 16 | d << 24))
+        [ "$b" != LOCAL ] || [ "${address%%.*}" = 127 ] || [ $((number & mask)) != $network ] || return
     done </proc/net/fib_trie
     address=127.0.0.1
 }
