@@ -181,8 +181,12 @@ pub(crate) fn most_informative_task<'a>(
             || (task.status.state == TaskState::Complete
                 && task.desired_state > TaskState::Complete)
     };
-    let latest =
-        |tasks: &mut dyn Iterator<Item = &'a Task>| tasks.max_by_key(|task| task.status.timestamp);
+    // A rollback stops the successor of a crashed task. The engine rejects that successor if another cleanup has removed
+    // its network first, which says nothing about the crash.
+    let rank = |task: &&Task| {
+        (!task.status.err.contains("error while removing network"), task.status.timestamp)
+    };
+    let latest = |tasks: &mut dyn Iterator<Item = &'a Task>| tasks.max_by_key(rank);
     let live = |task: &&Task| task.desired_state <= TaskState::Running;
     latest(&mut tasks.iter().filter(failed).filter(|task| is_new(task)))
         .or_else(|| tasks.iter().filter(live).find(|task| is_refused(task)))
@@ -323,6 +327,19 @@ mod tests {
         };
         assert_eq!(missing("No such image: app:1").as_deref(), Some("app:1"));
         assert_eq!(missing("task: non-zero exit (1)"), None);
+    }
+
+    #[test]
+    fn a_failed_cleanup_does_not_hide_a_crash() {
+        let tasks = [
+            ("failed", "task: non-zero exit (3)"),
+            ("rejected", "error while removing network: unknown network a"),
+        ];
+        let tasks = tasks.map(|(state, error)| {
+            let task = serde_json::json!({"ID": state, "Status": {"State": state, "Err": error}});
+            serde_json::from_value(task).unwrap()
+        });
+        assert_eq!(most_informative_task(&tasks, |_| true).unwrap().id.as_str(), "failed");
     }
 
     #[test]
