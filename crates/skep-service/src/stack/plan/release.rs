@@ -15,6 +15,7 @@ use crate::{
     api::{Task, TaskState},
     change::{PREVIOUS_IMAGE_LABEL, diff_specs},
     pins::remove_constraints,
+    routes::Route,
     spec::is_job,
     stack::{
         NAMESPACE_LABEL, Stacks,
@@ -90,7 +91,8 @@ fn runs_to_completion(service: &Value, tasks: &[Task]) -> bool {
         "on-failure" => has_completed,
         _ => false,
     };
-    ends || is_job(spec)
+    // A server can exit with 0, too, as when its engine stops.
+    ends && Route::of_spec(spec).is_none() || is_job(spec)
 }
 
 fn list_networks(spec: &Value) -> impl Iterator<Item = &str> {
@@ -221,5 +223,24 @@ impl Release {
             services: self.list_servers().map(to_service).collect(),
             warnings: Vec::new(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_completed_service_with_a_host_name_is_not_a_job() {
+        let task = json!({"ID": "t", "ServiceID": "s", "Status": {"State": "complete"}});
+        let tasks = [serde_json::from_value(task).unwrap()];
+        let template = json!({"RestartPolicy": {"Condition": "on-failure"}});
+        let mut service = json!({"ID": "s", "Spec": {"Name": "web", "TaskTemplate": template}});
+        assert!(runs_to_completion(&service, &tasks));
+        service["Spec"]["Labels"] =
+            json!({"skep.https.hosts": "a.example", "skep.https.port": "80"});
+        assert!(!runs_to_completion(&service, &tasks));
     }
 }

@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl StackService {
-    /// Returns the route of a service whose tasks are meant to keep running.
+    /// Returns the route of a service, unless the service is a job.
     #[doc(hidden)]
     pub fn find_served_route(&self) -> Option<Route> {
         Route::of_spec(&self.spec).filter(|_| !is_job(&self.spec))
