@@ -11,13 +11,13 @@
 //!
 //! Operations that depend on what an earlier one finds, such as the restart after a resize, go the same way.
 
+mod applied_stacks;
 mod assembly;
 mod broken_nodes;
 mod clearance;
 mod data_warnings;
 mod dispatch;
 mod failed_machines;
-mod failed_stacks;
 mod guests;
 mod locks;
 mod membership;

@@ -40,7 +40,7 @@ use skep_data::volumes::{DataGap, Depth, Inventory};
 use skep_machine::HostEngine;
 use skep_model::{MachineName, Mount};
 use skep_service::{
-    api::{Id, Service, Task},
+    api::{Service, Task},
     routes::{PROXY_SERVICE, PROXY_STACK, Route},
     stack::{self, Project, ResolveImage, Stacks, Workflow},
 };
@@ -158,7 +158,7 @@ pub struct Preparations {
     /// The routes of the swarm's services, if the stack has any before or after the deployment.
     pub(crate) routes: Option<Vec<Route>>,
     /// The services whose nodes are all down. The rollout does not wait for them, because no other version would run either.
-    pub(crate) stranded: Vec<Id>,
+    pub(crate) stranded: BTreeSet<String>,
 }
 
 /// A swarm before a deployment.

@@ -44,7 +44,7 @@ impl ObservedStack {
         now: SystemTime,
         cancel: &CancellationToken,
     ) -> Result<Self, ClusterError> {
-        let mut history = storage::read(access, stack, cancel).await?;
+        let mut history = storage::read_history(access, stack, cancel).await?;
         let stacks = Stacks::new(&access.manager);
         let newest = history.revisions.last().map(|one| one.release.clone()).unwrap_or_default();
         let is_own =
@@ -104,12 +104,12 @@ pub async fn delete_revisions(
     stack: &str,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    let mut history = storage::read(access, stack, cancel).await?;
+    let mut history = storage::read_history(access, stack, cancel).await?;
     if std::mem::take(&mut history.revisions).is_empty() {
         return Ok(());
     }
     // The empty history replaces the copy of a manager that is down now.
-    storage::write(access, history, cancel).await
+    storage::write_history(access, history, cancel).await
 }
 
 /// Returns the releases of all stacks to which a rollback can return. Their images and files must not be pruned.
@@ -117,6 +117,6 @@ pub(crate) async fn list_kept_releases(
     access: &SwarmAccess,
     cancel: &CancellationToken,
 ) -> Result<Vec<Release>, ClusterError> {
-    let histories = storage::read_all(access, cancel).await?;
+    let histories = storage::read_histories(access, None, cancel).await?;
     Ok(histories.into_iter().flat_map(|one| one.revisions).map(|one| one.release).collect())
 }

@@ -9,8 +9,10 @@
 
 mod attempt;
 mod change;
+mod routes;
 
 use std::{
+    collections::BTreeSet,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::SystemTime,
@@ -40,7 +42,6 @@ use crate::{
     },
     images::{ImageSource, ImageTransfer},
     ownership::record_stack,
-    proxy::{RouteUpdate, await_routes, services::list_routes},
 };
 
 /// One phase of a deployment. Each skips what is so already.
@@ -103,9 +104,16 @@ struct Progress {
     updated: Vec<String>,
     /// The services to wait for.
     unsettled: Vec<Id>,
+    /// The services that have not converged, or that the proxy does not reach; `None` until the wait has a result.
+    broken: Option<BTreeSet<String>>,
+    /// Whether only a part of the objects could be applied.
+    is_aborted: bool,
+    has_requested_routes: bool,
     is_pruned: bool,
     attempt: Option<attempt::Attempt>,
     way_back: Option<WayBack>,
+    /// The automatic rollback, once it is applied.
+    rollback: Option<Arc<Rollout>>,
 }
 
 impl Rollout {
@@ -157,54 +165,6 @@ impl Rollout {
         }
         changes.extend(self.needs.unanswered.iter().map(StackChange::of_note));
         changes
-    }
-
-    /// Returns the update that must precede [`apply`](Self::apply) if a host name gets another service or port: the proxy
-    /// then tries both.
-    pub fn plan_routes_before(&self) -> Option<RouteUpdate> {
-        let present = self.needs.routes.as_ref()?;
-        let mut coming = list_routes(&self.deployment.project);
-        // A new path must not take requests from the rest of its host name before its service runs.
-        coming.retain(|new| {
-            let mut others =
-                present.iter().filter(|old| (&old.service, old.port) != (&new.service, new.port));
-            others.any(|old| old.find_shared_host(new).is_some())
-        });
-        (!coming.is_empty()).then(|| RouteUpdate::before_change(coming))
-    }
-
-    /// Returns the update that follows [`prune`](Self::prune), or a [`wait`](Self::wait) that has failed.
-    pub fn plan_routes_after(&self, has_converged: bool) -> Option<RouteUpdate> {
-        self.needs.routes.as_ref()?;
-        let options = &self.deployment.options;
-        let is_settled = has_converged && !options.detaches;
-        Some(RouteUpdate {
-            proxy: options.proxy.clone(),
-            coming: Vec::new(),
-            keeps_previous: !is_settled,
-            has_failed: !has_converged,
-            awaits_certificates: is_settled && self.restores().is_none(),
-        })
-    }
-
-    /// Requests the stack's host names through the proxy, unless the deployment is detached or one of its services is
-    /// `broken`. Returns the services that the proxy does not reach in time.
-    ///
-    /// # Errors
-    /// As [`await_routes`].
-    #[doc(hidden)]
-    pub async fn await_routes(
-        &self,
-        broken: &[Shortfall],
-        context: Context<'_>,
-    ) -> Result<Vec<Shortfall>, ClusterError> {
-        let Deployment { project, options, .. } = &self.deployment;
-        let is_broken =
-            project.services.iter().any(|one| broken.iter().any(|short| short.service == one.name));
-        if options.detaches || is_broken {
-            return Ok(Vec::new());
-        }
-        Box::pin(await_routes(&self.access, &list_routes(project), self.limit(context))).await
     }
 
     /// Refuses a plan that lacks the answer of a node.
@@ -261,7 +221,12 @@ impl Rollout {
         let applied = match deployment.options.detaches {
             true => stacks.apply(plan, tell, warn, context.cancel).await,
             false => {
-                stacks.apply_in_order(plan, deployment.workflow(), tell, self.limit(context)).await
+                let mut workflow = deployment.workflow().clone();
+                // A dependency whose node is down must not keep a broken version running.
+                for others in workflow.dependencies.values_mut() {
+                    others.retain(|name, _| self.restores().is_none() || self.awaits(name));
+                }
+                stacks.apply_in_order(plan, &workflow, tell, self.limit(context)).await
             }
         };
         if let Err(error @ StackError::Dependency { short, .. }) = &applied {
@@ -269,16 +234,15 @@ impl Rollout {
             self.progress().updated.retain(|name| *name != short.service);
             return Err(ClusterError::NotConverged(short.clone()));
         }
-        let deployed = applied?;
+        let mut deployed = applied?;
         observer(RolloutEvent::Applied(self));
         if let Some(cluster) = &self.access.cluster {
             let ids: Vec<_> = deployed.iter().map(|service| &service.id).collect();
             cluster.publish_services(stacks.services(), ids, context).await;
         }
         if !deployment.options.detaches {
-            let mut unsettled =
-                stacks.list_unsettled(plan, &deployed, now(), context.cancel).await?;
-            unsettled.retain(|id| !self.needs.stranded.contains(id));
+            deployed.retain(|service| self.awaits(&service.name));
+            let unsettled = stacks.list_unsettled(plan, &deployed, now(), context.cancel).await?;
             self.progress().unsettled = unsettled;
         }
         Ok(())
@@ -299,7 +263,27 @@ impl Rollout {
             Box::pin(self.stacks.services().converge_until(&unsettled, &is_fatal, waiting)).await?;
         warn_of_new_anonymous_volumes(&self.access, &self.plan, &self.needs, context).await;
         self.progress().updated.retain(|name| broken.iter().all(|one| one.service != *name));
+        self.note_broken(broken)
+    }
+
+    /// Returns whether the rollout waits for a service. It does not if the service would stay down in any version.
+    fn awaits(&self, service: &str) -> bool {
+        let restoration = self.deployment.restoration.as_ref();
+        !self.needs.stranded.contains(service)
+            && restoration.is_none_or(|one| !one.down_before.contains(service))
+    }
+
+    /// Records the result of a wait, and returns it as an error if a service is broken.
+    fn note_broken(&self, broken: Vec<Shortfall>) -> Result<(), ClusterError> {
+        let names = broken.iter().map(|short| short.service.clone());
+        self.progress().broken.get_or_insert_default().extend(names);
         if broken.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(broken)) }
+    }
+
+    /// Returns whether the wait has ended, and no service has turned out to be broken.
+    #[doc(hidden)]
+    pub fn has_converged(&self) -> bool {
+        self.progress().broken.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
     /// Removes the services, secrets, configs, images and copied binds that neither the files nor a rollback need.

@@ -147,6 +147,7 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], production::{
         faults_are_refused_or_survived,
         rollbacks_restore_whole_stacks,
+        outages_hide_no_fault_and_undo_no_fix,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Release], installed::{
         from_a_package_on_stable,

@@ -20,6 +20,7 @@ const PACKAGE: &str = include_str!("../../fixtures/sessions/newer-package.md");
 const UNCHANGED: &str = include_str!("../../fixtures/sessions/team-unchanged.md");
 const BROKEN: &str = include_str!("../../fixtures/sessions/example-broken.md");
 const ROLLBACKS: &str = include_str!("../../fixtures/sessions/rollbacks.md");
+const OUTAGES: &str = include_str!("../../fixtures/sessions/outages.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
 pub(crate) fn the_page_is_followed_with_two_stores() {
@@ -52,6 +53,10 @@ pub(crate) fn rollbacks_restore_whole_stacks() {
         as_ann.follow(describe_small_app(base).split_once("```console").unwrap().0);
         [SMALL_APP, ROLLBACKS].iter().for_each(|text| as_ann.follow(text));
     });
+}
+
+pub(crate) fn outages_hide_no_fault_and_undo_no_fix() {
+    on_three_hosts(|_, _, as_ann, _| as_ann.follow(OUTAGES));
 }
 
 /// Calls `play` with Ann's lab, BusyBox, and the shells of Ann and Bob. Afterwards, Bob removes the cluster.

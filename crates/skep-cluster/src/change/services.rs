@@ -38,7 +38,7 @@ pub struct SwarmServices {
 #[non_exhaustive]
 pub enum RollbackWait {
     Never,
-    /// Only if a route changes, and without events.
+    /// Only if a route changes or a revision is restored, and without events.
     ForRoutes,
     Quietly,
     WithEvents,

@@ -63,7 +63,7 @@ impl Review {
         Self {
             deletes: deployment.options.prunes
                 && rollout.describe_changes().iter().any(StackChange::removes_service),
-            protects: checkout.is_some_and(|one| one.source.protects),
+            protects: rollout.is_protected(),
             risks: rollout.needs().risks.clone(),
             confirms_risks: checkout.is_some_and(|one| one.confirms_risks),
             ..Self::default()

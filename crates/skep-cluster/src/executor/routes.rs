@@ -1,15 +1,9 @@
 //! Updates the proxy for rollbacks and removals; a deployment does that itself. Changes that affect no route leave the proxy
 //! alone, so that one that is down does not block them. Also requests the host names at the end of a change.
 
-use std::sync::Arc;
-
-use futures_util::future::join_all;
 use skep_access::{ClusterError, team};
-use skep_deploy::{
-    proxy::{RouteUpdate, await_routes},
-    rollout::Rollout,
-};
-use skep_service::{Services, converge::Shortfall, routes::Route, stack::Project};
+use skep_deploy::proxy::{RouteUpdate, await_routes};
+use skep_service::{Services, routes::Route, stack::Project};
 
 use super::{Executor, HeldLocks, data_warnings::removes_service};
 use crate::operation::Operation;
@@ -77,21 +71,6 @@ impl Executor<'_> {
                 Err(error)
             }
         }
-    }
-
-    /// Adds the services of `rollouts` that the proxy does not reach to `broken`.
-    pub(super) async fn request_deployed_routes(
-        &self,
-        rollouts: &[Arc<Rollout>],
-        broken: &mut Vec<Shortfall>,
-    ) -> Result<(), ClusterError> {
-        let each =
-            Vec::from_iter(rollouts.iter().map(|one| one.await_routes(broken, self.context)));
-        let mut ended = Ok(());
-        for unreached in join_all(each).await {
-            ended = ended.and(unreached.map(|unreached| broken.extend(unreached)));
-        }
-        ended
     }
 
     /// Fails if the proxy does not reach a service of stacks that needed no deployment.

@@ -1,18 +1,18 @@
-//! Runs the phases of deployments.
+//! Prepares and applies the stacks of deployments.
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess, store::edit::update_record};
 use skep_deploy::{
     deployment::Deployment,
     overlay::check_overlay,
     proxy::RouteUpdate,
+    revisions::Outcome,
     rollout::{DeployPhase, Rollout},
 };
-use skep_service::{api::Id, converge::Shortfall, routes::PROXY_SERVICE, stack::Stacks};
+use skep_service::stack::Stacks;
 
-use super::{Executor, Observer, Review, Run, locks::HeldLocks, services::settle_others};
+use super::{Executor, Observer, Review, Run, locks::HeldLocks};
 use crate::operation::{Operation, Order, Phase};
 
 impl Executor<'_> {
@@ -70,24 +70,32 @@ impl Run<'_> {
         &self,
         deployment: &Deployment,
     ) -> Result<Arc<Rollout>, ClusterError> {
+        let context = self.executor.context;
+        let rolls_back = deployment.options.rolls_back && !deployment.options.is_draft;
         let error = match self.prepare_rollout(deployment).await {
             Ok(rollout) => match self.apply_rollout(&rollout).await {
                 Ok(()) => return Ok(rollout),
                 Err(error) if error.is_cancelled() => return Err(error),
+                Err(error) if rolls_back => {
+                    rollout.abort();
+                    self.executor.add_output(rollout);
+                    error
+                }
                 Err(error) => {
-                    self.abandon_rollout(&rollout).await;
+                    // If this fails, the error only lacks the note of migrations.
+                    let _ = rollout.plan_way_back(context.cancel).await;
+                    rollout.end_revision(Outcome::Failed, context).await;
                     error
                 }
             },
             Err(error) => error,
         };
-        // The file's earlier stacks have changed already, and may need their own rollback.
-        if deployment.options.rolls_back
-            && !deployment.options.is_draft
+        // This rolls the stack back, and also tests the file's earlier stacks, which have changed already.
+        if rolls_back
             && !error.is_cancelled()
             && let Err(other) = Box::pin(self.await_services(&[], &[], false)).await
         {
-            self.executor.context.events.warn("", other.to_string());
+            context.events.warn("", other.to_string());
         }
         Err(error)
     }
@@ -124,65 +132,11 @@ impl Run<'_> {
         self.run_nested(Phase::of_deployment([DeployPhase::Apply(rollout.clone())])).await
     }
 
-    async fn update_routes(&self, update: Option<RouteUpdate>) -> Result<(), ClusterError> {
+    pub(super) async fn update_routes(
+        &self,
+        update: Option<RouteUpdate>,
+    ) -> Result<(), ClusterError> {
         let Some(update) = update else { return Ok(()) };
         self.run_nested(Operation::UpdateRoutes(update.into()).into()).await
-    }
-
-    /// Waits for applied stacks, prunes those that run, and updates the proxy. Returns the services that do not converge.
-    pub(super) async fn settle_rollouts(
-        &self,
-        rollouts: &[Arc<Rollout>],
-    ) -> Result<Vec<Shortfall>, ClusterError> {
-        let executor = self.executor;
-        let each = rollouts.iter().cloned().map(|rollout| {
-            let phases = [DeployPhase::Wait(rollout.clone()), DeployPhase::Prune(rollout)];
-            self.run_nested(Phase::of_deployment(phases))
-        });
-        let mut broken = Vec::new();
-        for ended in join_all(Vec::from_iter(each)).await {
-            match ended {
-                Err(ClusterError::SeveralNotConverged(short)) => broken.extend(short),
-                ended => ended?,
-            }
-        }
-        if broken.iter().all(|short| short.service != PROXY_SERVICE) {
-            let update = rollouts.iter().find_map(|one| one.plan_routes_after(broken.is_empty()));
-            let updated = self.update_routes(update).await;
-            match updated.and(executor.request_deployed_routes(rollouts, &mut broken).await) {
-                Err(error) if !broken.is_empty() && !error.is_cancelled() => {
-                    executor.context.events.warn("", error.to_string());
-                }
-                updated => updated?,
-            }
-        }
-        Ok(broken)
-    }
-
-    /// Completes the deployed stacks, or rolls them back. If one does not converge, or with `is_last`, also waits for the
-    /// other services of `stacks` and for those that were `healthy`, so that the error names all that do not.
-    pub(super) async fn await_services(
-        &self,
-        stacks: &[String],
-        healthy: &[Id],
-        is_last: bool,
-    ) -> Result<(), ClusterError> {
-        let executor = self.executor;
-        let rollouts = executor.take_outputs::<Arc<Rollout>>();
-        let mut broken = self.settle_rollouts(&rollouts).await?;
-        for rollout in &rollouts {
-            self.conclude_rollout(rollout, &broken).await;
-        }
-        let has_others = !stacks.is_empty() || !healthy.is_empty();
-        if has_others && (is_last || !broken.is_empty()) {
-            let cluster = executor.open_cluster()?;
-            broken
-                .extend(settle_others(&cluster, stacks, healthy, &broken, executor.context).await?);
-        }
-        match <[_; 1]>::try_from(broken) {
-            Ok([short]) => Err(ClusterError::NotConverged(Box::new(short))),
-            Err(broken) if broken.is_empty() => Ok(()),
-            Err(broken) => Err(ClusterError::SeveralNotConverged(broken)),
-        }
     }
 }

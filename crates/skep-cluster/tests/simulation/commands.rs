@@ -348,8 +348,12 @@ pub(crate) fn edit_spec(cluster: &Cluster, edit: Edit, directory: &Path) -> Opti
 }
 
 pub(crate) fn load_stack(text: String) -> Project {
+    load_named_stack("shop", text)
+}
+
+pub(crate) fn load_named_stack(name: &str, text: String) -> Project {
     let files = [ComposeFile { name: "compose.yaml".into(), text }];
-    Project::load("shop", &files, Path::new("/"), &Default::default()).unwrap()
+    Project::load(name, &files, Path::new("/"), &Default::default()).unwrap()
 }
 
 fn update_of(change: Change) -> Option<NodeUpdate> {

@@ -22,8 +22,8 @@ pub(crate) struct Guest {
     /// The system's additional CA certificates, by path.
     roots: BTreeMap<String, String>,
     daemon_json: String,
-    /// The history of the only stack.
-    revisions: String,
+    /// The history of each stack.
+    revisions: BTreeMap<String, String>,
     has_registry: bool,
     is_restart_due: bool,
     /// The process ID of the engine.
@@ -118,8 +118,18 @@ impl Guest {
             }
             "updating the system's root certificates" => self.is_restart_due = true,
 
-            "reading revisions" => output.stdout.clone_from(&self.revisions),
-            "writing revisions" => self.revisions = input(),
+            "reading revisions" => {
+                let wanted = words_of(command).last().unwrap();
+                let files = self
+                    .revisions
+                    .iter()
+                    .filter(|(stack, _)| wanted.is_empty() || *stack == wanted);
+                output.stdout.extend(files.flat_map(|(_, history)| [history.as_str(), "\n"]));
+            }
+            "writing revisions" => {
+                let stack = words_of(command).iter().nth_back(1).unwrap();
+                self.revisions.insert(stack.clone(), input());
+            }
 
             "`test`" => output.code = (!self.has_registry).into(),
             "starting the registry" => self.has_registry = true,

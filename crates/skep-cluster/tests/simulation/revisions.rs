@@ -7,15 +7,17 @@ use skep_cluster::{
     change::{self, RollbackWait, SwarmServices},
     connect::nodes::SwarmAccess,
     deployment::Deployment,
+    machines::power::Power,
     revisions::{Outcome, list_revisions},
 };
-use skep_service::stack::Workflow;
+use skep_service::stack::{Condition, Workflow};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    commands::load_stack,
-    history::Command,
+    commands::load_named_stack,
+    history::{Change, Command},
     images::IMAGE,
+    planned::Runner,
     player::{Player, kill_after},
 };
 
@@ -45,26 +47,28 @@ impl Site {
         site
     }
 
-    /// Each version changes two services, one of them with a volume, and has a third that no other version has.
     async fn deploy(&self, version: &str, is_safe: bool) -> Result<(), ClusterError> {
-        let project = load_stack(format!(
-            "x-quick: &quick {{image: {IMAGE}, deploy: {{update_config: {{monitor: 100ms}}, restart_policy: {{delay: 100ms}}}}}}
-services:
-  db: {{<<: *quick, command: [db-{version}], volumes: ['data:/data']}}
-  web: {{<<: *quick, command: ['{version}']}}
-  only-{version}: {{<<: *quick, command: [only-{version}]}}
-volumes: {{data: {{}}}}"
-        ));
-        let mut deployment = Deployment::new(project, Workflow::default());
-        deployment.pins_volumes = true;
-        deployment.options.prunes = true;
+        let mut deployment = describe_version("shop", version, "");
         deployment.options.rolls_back = is_safe;
+        self.run_deployment(&deployment).await
+    }
+
+    async fn run_deployment(&self, deployment: &Deployment) -> Result<(), ClusterError> {
         let access = SwarmAccess::of_cluster(&self.cluster, &self.cancel).await?;
         let home = self.cluster.home();
         let context = self.player.context(&self.cancel);
         let change =
-            change::deploy_stack(&deployment, &access, home.engine(), home.now(), &|_| {}, context);
+            change::deploy_stack(deployment, &access, home.engine(), home.now(), &|_| {}, context);
         Box::pin(change.execute()).await
+    }
+
+    /// Runs `up` with a file that has these stacks.
+    async fn apply_file(&self, stacks: &[Deployment]) -> Result<(), ClusterError> {
+        let mut spec = self.player.spec([("manager", 1), ("worker", 1)]);
+        spec.stacks = Some(stacks.iter().map(|one| one.project.clone()).collect());
+        spec.deployments = stacks.into();
+        let context = self.player.context(&self.cancel);
+        Box::pin(Runner { player: &self.player, context, is_undisturbed: false }.apply(&spec)).await
     }
 
     async fn roll_back(&self, to: Option<u32>) -> Result<(), ClusterError> {
@@ -105,6 +109,25 @@ volumes: {{data: {{}}}}"
             .world
             .damage(&machine.parse().unwrap(), |guest| guest.has_full_disk = true);
     }
+}
+
+/// Each version changes two services, one of them with a volume, and has a third that no other version has. `more` has
+/// further services.
+fn describe_version(stack: &str, version: &str, more: &str) -> Deployment {
+    let text = format!(
+        "x-quick: &quick {{image: {IMAGE}, deploy: {{update_config: {{monitor: 100ms}}, restart_policy: {{delay: 100ms}}}}}}
+services:
+  db: {{<<: *quick, command: [db-{version}], volumes: ['data:/data']}}
+  web: {{<<: *quick, command: ['{version}']}}
+  only-{version}: {{<<: *quick, command: [only-{version}]}}
+  {more}
+volumes: {{data: {{}}}}"
+    );
+    let mut deployment = Deployment::new(load_named_stack(stack, text), Workflow::default());
+    deployment.pins_volumes = true;
+    deployment.options.prunes = true;
+    deployment.options.rolls_back = true;
+    deployment
 }
 
 fn list_commands(version: &str) -> BTreeSet<String> {
@@ -200,4 +223,71 @@ async fn full_disks_prevent_neither_a_deployment_nor_its_rollback() {
     site.deploy("three", true).await.unwrap();
     site.deploy(BROKEN, true).await.unwrap_err();
     assert_eq!(site.list_running().await, list_commands("three"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_prune_does_not_prevent_the_rollback_of_another_stack() {
+    let site = Site::launch(1, &[]).await;
+    let describe =
+        |blog, shop| [describe_version("blog", blog, ""), describe_version("shop", shop, "")];
+    site.apply_file(&describe("a", "one")).await.unwrap();
+    site.player.bench.world.fail_request("DELETE /services/");
+    let error = site.apply_file(&describe("b", BROKEN)).await.unwrap_err();
+    let mut expected = &list_commands("b") | &list_commands("one");
+    expected.insert("only-a".into());
+    assert_eq!(site.list_running().await, expected);
+    assert!(error.to_string().contains("shop_web"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_was_down_affects_neither_a_rollback_nor_a_fix() {
+    let site = Site::launch(1, &[]).await;
+    let manager = site.cluster.record().machines[0].node.as_ref().unwrap();
+    let mail = &format!(
+        "mail: {{<<: *quick, command: [mail], deploy: {{placement: {{constraints: [node.id=={manager}]}}}}}}"
+    );
+    let deploy =
+        async |version| site.run_deployment(&describe_version("shop", version, mail)).await;
+    deploy("one").await.unwrap();
+    let drain = Command::Docker { machine: 0, change: Change::Drain };
+    Box::pin(site.player.run_command(&drain, false, &site.cancel)).await.unwrap();
+    assert_eq!(site.list_running().await, list_commands("one"));
+
+    deploy(BROKEN).await.unwrap_err();
+    assert_eq!(site.list_running().await, list_commands("one"));
+    let error = deploy("three").await.unwrap_err();
+    assert!(error.to_string().contains("shop_mail"), "{error}");
+    assert!(site.list_running().await.is_superset(&list_commands("three")));
+    assert_eq!(site.list_outcomes().await, [Outcome::Good, Outcome::Failed, Outcome::Good]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_stack_does_not_delay_the_rollback_of_another() {
+    let site = Site::launch(1, &[]).await;
+    site.apply_file(&[describe_version("shop", "one", "")]).await.unwrap();
+    let pending = "mail: {<<: *quick, deploy: {placement: {constraints: [node.id==none]}}}";
+    let mut stacks = [describe_version("blog", "a", pending), describe_version("shop", BROKEN, "")];
+    stacks[1].options.timeout = Some(Duration::from_secs(5));
+    tokio::time::timeout(Duration::from_secs(30), site.apply_file(&stacks)).await.unwrap_err();
+    assert!(site.list_running().await.is_superset(&list_commands("one")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_does_not_wait_for_a_dependency_whose_node_is_down() {
+    let site = Site::launch(1, &[]).await;
+    let mut workflow = Workflow::default();
+    workflow
+        .dependencies
+        .insert("shop_web".into(), [("shop_db".into(), Condition::Healthy)].into());
+    for version in ["one", "two"] {
+        let mut deployment =
+            Deployment::new(describe_version("shop", version, "").project, workflow.clone());
+        deployment.pins_volumes = true;
+        site.run_deployment(&deployment).await.unwrap();
+    }
+    let stop = Command::Power { machine: 1, power: Power::Cut, force: true };
+    Box::pin(site.player.run_command(&stop, false, &site.cancel)).await.unwrap();
+    assert!(!site.list_running().await.contains("db-two"));
+    site.roll_back(Some(1)).await.unwrap();
+    assert_eq!(Vec::from_iter(site.list_running().await), ["one", "only-one"]);
 }

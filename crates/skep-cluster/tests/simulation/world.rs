@@ -73,6 +73,8 @@ struct State {
     outages: BTreeSet<String>,
     /// The number of queries to engines until one gets no answer.
     miss: Option<usize>,
+    /// The start of the next request that an engine answers with an error.
+    failing: Option<&'static str>,
     ledger: Ledger,
     manager_files: ManagerFiles,
 }
@@ -142,6 +144,11 @@ impl World {
     /// Lets an engine miss a query, after so many others. Returns whether the previous one was still to come.
     pub(crate) fn miss_query(&self, after: Option<usize>) -> bool {
         std::mem::replace(&mut self.lock().miss, after).is_some()
+    }
+
+    /// Lets the next request fail that begins with `start`.
+    pub(crate) fn fail_request(&self, start: &'static str) {
+        self.lock().failing = Some(start);
     }
 
     pub(crate) fn fill_disk(&self, id: &MachineId, is_full: bool) {
@@ -360,7 +367,10 @@ impl Engines for World {
         }
         let mut tasks = self.follow_tasks();
         tasks.retain(|task| task.host == host);
+        let fails =
+            self.lock().failing.take_if(|start| asked.request.starts_with(*start)).is_some();
         let (status, body) = match asked.request.split('?').next().unwrap_or_default() {
+            _ if fails => (500, json!({"message": "input/output error"})),
             "GET /_ping" => (200, json!("OK")),
             "GET /info" => {
                 let (status, mut info) = self.ask_swarm(&host, &asked);

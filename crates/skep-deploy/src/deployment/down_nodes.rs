@@ -30,10 +30,15 @@ impl Deployment {
             let Some(node) = find_awaited_node(service, &access.nodes) else { continue };
             let name = &service.spec.name;
             warnings.push(format!("{name} cannot run while node {} is down", node.called()));
+            let is_down = current
+                .find_service(name)
+                .is_some_and(|known| find_awaited_node(known, &access.nodes).is_some());
             // The plan of a cluster file checks all services again at its end. Routes need the proxy before that.
             // A rollback must not wait for a node either.
-            if (self.outlook.is_owned || self.restoration.is_some()) && name != PROXY_SERVICE {
-                needs.stranded.push(service.id.clone());
+            if (self.outlook.is_owned && is_down || self.restoration.is_some())
+                && name != PROXY_SERVICE
+            {
+                needs.stranded.insert(name.clone());
             }
         }
         warnings

@@ -31,6 +31,8 @@ pub(crate) struct Restoration {
     pub(crate) revision: Revision,
     /// Whether it undoes a deployment that has just failed. Then it has no revision of its own.
     pub(crate) is_automatic: bool,
+    /// The services that were down before the deployment that it undoes, and which that deployment has not changed.
+    pub(crate) down_before: BTreeSet<String>,
     /// The jobs, which are neither run, nor removed, nor waited for.
     spared: BTreeSet<String>,
     migration_note: Option<String>,
@@ -84,11 +86,11 @@ impl Deployment {
         let target =
             to.map_or_else(|| history.find_rollback_target(&running), |to| history.find(to));
         match target.cloned() {
-            Some(target) if is_whole => Ok(Some(Self::of_revision(stack, target, &running, false))),
+            Some(target) if is_whole => Ok(Some(Self::of_revision(stack, target, &running))),
             None if is_whole => Err(refuse_missing(stack, to, &history)),
             Some(mut target) if history.has_replaced_a_failure() => {
                 target.release.services.retain(|name, _| running.services.contains_key(name));
-                let mut deployment = Self::of_revision(stack, target, &running, false);
+                let mut deployment = Self::of_revision(stack, target, &running);
                 deployment.options.prunes = false;
                 Ok(Some(deployment))
             }
@@ -96,12 +98,7 @@ impl Deployment {
         }
     }
 
-    pub(crate) fn of_revision(
-        stack: &str,
-        revision: Revision,
-        running: &Release,
-        is_automatic: bool,
-    ) -> Self {
+    pub(crate) fn of_revision(stack: &str, revision: Revision, running: &Release) -> Self {
         let mut release = revision.release.clone();
         // A dependency that stays as it is must not hold up the rollback, even if it is down.
         let changing = &release.list_differing(running) - &release.jobs;
@@ -131,7 +128,8 @@ impl Deployment {
             spared: list_spared(&revision, running),
             migration_note: describe_migrations(&revision, running),
             revision,
-            is_automatic,
+            is_automatic: false,
+            down_before: BTreeSet::new(),
         }));
         deployment
     }
@@ -165,7 +163,7 @@ impl Deployment {
         // revision, and the next plan must be empty all the same.
         let history = match plan.is_done() {
             true => None,
-            false => storage::read(access, &plan.stack, cancel).await.ok(),
+            false => storage::read_history(access, &plan.stack, cancel).await.ok(),
         };
         let is_needed = |kind: Kind, name: &str| {
             let uses = |one: &Revision| one.release.list_objects(kind).contains(name);

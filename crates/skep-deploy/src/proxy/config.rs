@@ -14,8 +14,6 @@ use crate::digests::short_digest;
 
 const ROUTES: &str = "/apps/http/servers/https/routes";
 
-const CHECK_ROUTES: &str = "/apps/http/servers/check/routes";
-
 const HTTP_REDIRECT: &str = "/apps/http/servers/http/routes/0/handle/0/headers/Location/0";
 
 const CERTIFICATES: &str = "/apps/tls/certificates/load_pem";
@@ -23,9 +21,13 @@ const CERTIFICATES: &str = "/apps/tls/certificates/load_pem";
 /// Without it, each new configuration closes all WebSockets. Caddy has it since 2.7.
 pub(super) const KEEPS_STREAMS: &str = "stream_close_delay";
 
-/// The server for skep's own requests, which only the proxy's container reaches. It has the same routes, and needs no
-/// certificate. Its response is `status CODE` if a task has answered, and otherwise `error REASON`.
+/// The server for skep's own requests, which only the proxy's container reaches. Its response is `status CODE` if a task
+/// has answered, and otherwise `error REASON`.
 pub(super) const CHECK_ADDRESS: &str = "127.0.0.1:2020";
+
+/// The header in which such a request names its service and port. A service is thus tested before it has a route, and
+/// another service with the same host name cannot answer for it.
+pub(super) const UPSTREAM_HEADER: &str = "Skep-Upstream";
 
 /// The `@id` of a server that opens a connection to a task for each request. Caddy keeps the key, and ignores its value.
 const SINGLE_USE: &str = "skep-single-use-connections";
@@ -111,25 +113,23 @@ impl Config {
     pub(super) fn with_routes(mut self, table: &RouteTable) -> Self {
         // The redirect of plain HTTP has the port of a local cluster.
         let location = self.0.pointer(HTTP_REDIRECT).and_then(Value::as_str).unwrap_or_default();
-        let mut routes =
-            to_routes(table, |services| to_handler(services, self.reuses_connections()));
+        let mut routes = to_routes(table, self.reuses_connections());
         routes.extend(table.redirects.iter().map(|(name, target)| {
             let redirect = to_redirect(&location.replace("{http.request.host}", target));
             json!({"match": [{"host": [name]}], "handle": [redirect]})
         }));
         routes.push(json!({"handle": [{"handler": "static_response", "status_code": 404}]}));
-        let servers = &mut self.0["apps"]["http"]["servers"];
-        servers["https"]["routes"] = routes.into();
-        servers["check"] = json!({
-            "listen": [CHECK_ADDRESS],
-            "automatic_https": {"disable": true},
-            "routes": to_routes(table, to_check_handler),
-            "errors": to_report("error {http.error.message}"),
-        });
+        self.0["apps"]["http"]["servers"]["https"]["routes"] = routes.into();
         let ordered = Vec::from_iter(
             table.list_names().into_iter().filter(|host| self.find_own_certificate(host).is_none()),
         );
         self.0["apps"]["tls"]["certificates"]["automate"] = ordered.into();
+        self.with_check_server()
+    }
+
+    /// Adds the server at [`CHECK_ADDRESS`].
+    pub(super) fn with_check_server(mut self) -> Self {
+        self.0["apps"]["http"]["servers"]["check"] = to_check_server();
         self
     }
 
@@ -175,17 +175,13 @@ impl Config {
         self.clone().closing_streams() == other.clone().closing_streams()
     }
 
+    /// Returns whether it has the server at [`CHECK_ADDRESS`], which earlier releases do not write.
+    pub(super) fn can_check(&self) -> bool {
+        self.0["apps"]["http"]["servers"]["check"] == to_check_server()
+    }
+
     /// Returns the routes that visitors get.
     pub(super) fn list_routes(&self) -> RouteTable {
-        self.parse_routes(ROUTES)
-    }
-
-    /// Returns whether [`CHECK_ADDRESS`] has the routes that visitors get. Earlier releases neither write nor update it.
-    pub(super) fn can_check(&self) -> bool {
-        self.parse_routes(CHECK_ROUTES).upstreams == self.list_routes().upstreams
-    }
-
-    fn parse_routes(&self, pointer: &str) -> RouteTable {
         let parse_dial = |upstream: &Value| {
             let (service, port) =
                 upstream["dial"].as_str()?.strip_prefix("tasks.")?.split_once(".:")?;
@@ -205,7 +201,7 @@ impl Config {
             let target = location.strip_prefix("https://")?.split([':', '{']).next()?;
             Some((route["match"][0]["host"][0].as_str()?.to_owned(), target.to_owned()))
         };
-        let routes = self.0.pointer(pointer).and_then(Value::as_array).into_iter().flatten();
+        let routes = self.0.pointer(ROUTES).and_then(Value::as_array).into_iter().flatten();
         RouteTable {
             upstreams: routes.clone().filter_map(parse_upstreams).collect(),
             redirects: routes.filter_map(parse_redirect).collect(),
@@ -233,15 +229,16 @@ impl Config {
 }
 
 /// Caddy takes the first route that matches. In reverse order, each path precedes its own prefixes.
-fn to_routes(table: &RouteTable, to_handler: impl Fn(&Upstreams) -> Value) -> Vec<Value> {
+fn to_routes(table: &RouteTable, reuses_connections: bool) -> Vec<Value> {
     let to_route = |(Address { host, path }, upstreams): (&Address, &Upstreams)| {
+        let handler = to_handler(upstreams, reuses_connections);
         if path.is_empty() {
-            return json!({"match": [{"host": [host]}], "handle": [to_handler(upstreams)]});
+            return json!({"match": [{"host": [host]}], "handle": [handler]});
         }
         json!({
             "match": [{"host": [host], "path": [path, format!("{path}/*")]}],
             // The first handler does nothing. It keeps earlier releases from reading this as the route of the whole name.
-            "handle": [{"handler": "vars"}, to_handler(upstreams)],
+            "handle": [{"handler": "vars"}, handler],
         })
     };
     table.upstreams.iter().rev().map(to_route).collect()
@@ -255,9 +252,24 @@ fn to_report(body: &str) -> Value {
     json!({"routes": [{"handle": [{"handler": "static_response", "status_code": 200, "body": body}]}]})
 }
 
-/// Returns the handler for visitors, which holds a request until a task accepts the connection.
+/// Returns the address of the tasks of a service.
+pub(super) fn format_upstream(service: &str, port: u16) -> String {
+    format!("tasks.{service}.:{port}")
+}
+
+/// Returns the handler for visitors, which holds a request until a task accepts the connection. Swarm takes a task out of
+/// DNS 2 s before it stops it.
 fn to_handler(services: &Upstreams, reuses_connections: bool) -> Value {
-    let mut handler = to_reverse_proxy(services, "30s");
+    let mut sources = Vec::from_iter(services.iter().map(|(service, port)| {
+        json!({"source": "a", "name": format!("tasks.{service}."), "port": port.to_string(), "refresh": "500ms"})
+    }));
+    // Caddy only uses these after a failed lookup.
+    let fallbacks = services.iter().map(|(service, port)| format_upstream(service, *port));
+    let mut handler = to_reverse_proxy(fallbacks, "30s");
+    handler["dynamic_upstreams"] = match sources.len() {
+        1 => sources.remove(0),
+        _ => json!({"source": "multi", "sources": sources}),
+    };
     handler[KEEPS_STREAMS] = "720h".into();
     if reuses_connections {
         // The proxy must close an idle connection before the task does, which is after 2 s for gunicorn.
@@ -267,29 +279,26 @@ fn to_handler(services: &Upstreams, reuses_connections: bool) -> Value {
     handler
 }
 
-/// Returns the handler for skep's own requests, which tries the tasks in turn and reports soon.
-fn to_check_handler(services: &Upstreams) -> Value {
-    let mut handler = to_reverse_proxy(services, "3s");
-    handler["load_balancing"]["selection_policy"] = json!({"policy": "round_robin"});
+fn to_check_server() -> Value {
+    let mut handler =
+        to_reverse_proxy([format!("{{http.request.header.{UPSTREAM_HEADER}}}")], "3s");
     handler["transport"]["response_header_timeout"] = "5s".into();
     handler["headers"] = json!({"request": {"set": {"X-Forwarded-Proto": ["https"]}}});
     handler["handle_response"] = json!([to_report("status {http.reverse_proxy.status_code}")]);
-    handler
+    json!({
+        "listen": [CHECK_ADDRESS],
+        "automatic_https": {"disable": true},
+        "routes": [{"handle": [handler]}],
+        "errors": to_report("error {http.error.message}"),
+    })
 }
 
-/// Swarm takes a task out of DNS 2 s before it stops it. A request that reaches no task is tried at others. A request that a
-/// task has received is never repeated, because it may be what has crashed the task.
-fn to_reverse_proxy(services: &Upstreams, try_duration: &str) -> Value {
-    let mut sources = Vec::from_iter(services.iter().map(|(service, port)| {
-        json!({"source": "a", "name": format!("tasks.{service}."), "port": port.to_string(), "refresh": "500ms"})
-    }));
-    let dials =
-        services.iter().map(|(service, port)| json!({"dial": format!("tasks.{service}.:{port}")}));
+/// A request that reaches no task is tried at others. A request that a task has received is never repeated, because it may
+/// be what has crashed the task.
+fn to_reverse_proxy(upstreams: impl IntoIterator<Item = String>, try_duration: &str) -> Value {
     json!({
         "handler": "reverse_proxy",
-        "dynamic_upstreams": if sources.len() == 1 { sources.remove(0) } else { json!({"source": "multi", "sources": sources}) },
-        // For a failed lookup.
-        "upstreams": Vec::from_iter(dials),
+        "upstreams": Vec::from_iter(upstreams.into_iter().map(|address| json!({"dial": address}))),
         // No request matches, which leaves only failed connections. Source: Caddy, `tryAgain` in `reverseproxy.go`.
         "load_balancing": {"try_duration": try_duration, "try_interval": "50ms", "retry_match": [{"not": [{}]}]},
         // If a reused connection closes without a response, Go itself repeats a GET, and a POST is lost. Source: Go,
@@ -359,20 +368,8 @@ mod tests {
 
     #[test]
     fn the_longest_prefix_comes_first() {
-        let routes = to_routes(&create_table(&["api a /api", "web a", "new a /API/v2"]), |all| {
-            to_handler(all, false)
-        });
+        let routes = to_routes(&create_table(&["api a /api", "web a", "new a /API/v2"]), false);
         let paths = Value::from_iter(routes.iter().map(|route| route["match"][0]["path"].clone()));
         assert_eq!(paths, json!([["/api/v2", "/api/v2/*"], ["/api", "/api/*"], null]));
-    }
-
-    #[test]
-    fn routes_that_an_earlier_release_has_changed_cannot_be_checked() {
-        let mut config =
-            Config::of_proxy(&Proxy::default()).with_routes(&create_table(&["web a / www.a"]));
-        assert!(config.can_check());
-        *config.0.pointer_mut(ROUTES).unwrap() =
-            to_routes(&create_table(&["new a"]), |all| to_handler(all, false)).into();
-        assert!(!config.can_check());
     }
 }

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     caddy::{Caddy, POLL_INTERVAL},
-    config::CHECK_ADDRESS,
+    config::{CHECK_ADDRESS, UPSTREAM_HEADER, format_upstream},
 };
 
 /// It is longer than the proxy's own limits for such a request.
@@ -31,6 +31,8 @@ const CONCURRENT_REQUESTS: usize = 16;
 pub struct RouteAnswer {
     route: Route,
     host: String,
+    /// Whether visitors must have the route by now.
+    is_public: bool,
     pub outcome: RouteOutcome,
 }
 
@@ -48,12 +50,18 @@ pub enum RouteOutcome {
     Unrouted,
     /// The request could not be sent.
     Unknown(String),
+    /// This proxy cannot send such requests at all.
+    Unsupported(String),
 }
 
 impl RouteOutcome {
     /// Returns whether visitors reach no task.
     pub fn is_failure(&self) -> bool {
         matches!(self, Self::Unreached(_) | Self::Unrouted)
+    }
+
+    fn is_unknown(&self) -> bool {
+        matches!(self, Self::Unknown(_))
     }
 
     fn is_unreached(&self) -> bool {
@@ -73,7 +81,7 @@ impl RouteOutcome {
                 Self::Unreached(error.into())
             }
             (0, Some(("error", error))) => Self::Silent(error.into()),
-            (126 | 127, _) => Self::Unknown("the proxy's image has no `wget`".into()),
+            (126 | 127, _) => Self::Unsupported("the proxy's image has no `wget`".into()),
             _ if output.contains("Connection refused") => {
                 Self::Unreached("the proxy does not listen yet".into())
             }
@@ -83,7 +91,7 @@ impl RouteOutcome {
 
     /// Takes the outcome of a later request. One that could not be sent does not end a failure.
     fn update(&mut self, later: Self) {
-        if !(self.is_failure() && matches!(later, Self::Unknown(_))) {
+        if !(self.is_failure() && matches!(later, Self::Unknown(_) | Self::Unsupported(_))) {
             *self = later;
         }
     }
@@ -108,18 +116,29 @@ impl fmt::Display for RouteAnswer {
                 write!(f, "{url} reaches no task of {service} ({error})")
             }
             RouteOutcome::Unrouted => write!(f, "{url} is not routed to {service}"),
-            RouteOutcome::Unknown(reason) => write!(f, "{url} was not checked: {reason}"),
+            RouteOutcome::Unknown(reason) | RouteOutcome::Unsupported(reason) => {
+                write!(f, "{url} was not checked: {reason}")
+            }
         }
     }
 }
 
-/// Requests each host name of `services` once. Skips the services that are not meant to have a task.
+/// Requests each host name of `services` once. Skips the services whose desired state has no task.
 ///
 /// # Errors
 /// [`ClusterError::Service`], [`ClusterError::Cancelled`].
 pub async fn request_routes(
     access: &SwarmAccess,
     services: &[Service],
+    cancel: &CancellationToken,
+) -> Result<Vec<RouteAnswer>, ClusterError> {
+    request_services(access, services, true, cancel).await
+}
+
+async fn request_services(
+    access: &SwarmAccess,
+    services: &[Service],
+    is_public: bool,
     cancel: &CancellationToken,
 ) -> Result<Vec<RouteAnswer>, ClusterError> {
     let mut answers = Vec::new();
@@ -130,6 +149,7 @@ pub async fn request_routes(
             answers.extend(route.hosts.iter().map(|host| RouteAnswer {
                 route: route.clone(),
                 host: host.clone(),
+                is_public,
                 outcome: RouteOutcome::Unknown(String::new()),
             }));
         }
@@ -150,15 +170,33 @@ pub async fn await_routes(
     routes: &[Route],
     context: Context<'_>,
 ) -> Result<Vec<Shortfall>, ClusterError> {
+    Ok(await_answers(access, routes, true, context).await?.unreached)
+}
+
+/// The result of the requests for several routes.
+#[derive(Debug, Default)]
+pub(crate) struct Reachability {
+    pub(crate) unreached: Vec<Shortfall>,
+    /// Whether a request could not be sent this time.
+    pub(crate) has_gaps: bool,
+}
+
+/// As [`await_routes`]. The proxy only needs to have the routes if they `are_public`.
+pub(crate) async fn await_answers(
+    access: &SwarmAccess,
+    routes: &[Route],
+    are_public: bool,
+    context: Context<'_>,
+) -> Result<Reachability, ClusterError> {
     if routes.is_empty() {
-        return Ok(Vec::new());
+        return Ok(Reachability::default());
     }
     let deadline = context.deadline();
     let client = access.services();
     let mut services = client.list(context.cancel).await?;
     let has_proxy = services.iter().any(|one| one.spec.name == PROXY_SERVICE);
     services.retain(|one| has_proxy && routes.iter().any(|route| route.service == one.spec.name));
-    let mut answers = request_routes(access, &services, context.cancel).await?;
+    let mut answers = request_services(access, &services, are_public, context.cancel).await?;
     Box::pin(repeat_unreached(access, &mut answers, deadline, context)).await?;
     let mut broken: Vec<Shortfall> = Vec::new();
     let mut unrouted = Vec::new();
@@ -179,20 +217,27 @@ pub async fn await_routes(
             reasons: unrouted,
         });
     }
-    Ok(broken)
+    Ok(Reachability {
+        unreached: broken,
+        has_gaps: answers.iter().any(|one| one.outcome.is_unknown()),
+    })
 }
 
-/// Returns the selected services that the proxy does not reach now. Without a proxy, there are none.
+/// Returns the selected services that the proxy does not reach now, or that cannot be requested now. Without
+/// a proxy, there are none.
 pub(crate) async fn list_unreached(
     access: &SwarmAccess,
-    is_meant: impl Fn(&Service) -> bool,
+    is_selected: impl Fn(&Service) -> bool,
     cancel: &CancellationToken,
 ) -> Result<Vec<String>, ClusterError> {
     let mut services = access.services().list(cancel).await?;
     let has_proxy = services.iter().any(|one| one.spec.name == PROXY_SERVICE);
-    services.retain(|one| has_proxy && is_meant(one));
+    services.retain(|one| has_proxy && is_selected(one));
     let answers = request_routes(access, &services, cancel).await?.into_iter();
-    Ok(answers.filter(|one| one.outcome.is_failure()).map(|one| one.route.service).collect())
+    Ok(answers
+        .filter(|one| one.outcome.is_failure() || one.outcome.is_unknown())
+        .map(|one| one.route.service)
+        .collect())
 }
 
 /// Repeats the requests that no task has received, until the deadline.
@@ -248,7 +293,7 @@ async fn send_requests(
     for chunk in answers.chunks_mut(CONCURRENT_REQUESTS) {
         let each = chunk.iter_mut().map(|answer| async move {
             let outcome = match caddy {
-                Ok(Some(caddy)) => caddy.request(&answer.route, &answer.host, cancel).await,
+                Ok(Some(caddy)) => caddy.request(answer, cancel).await,
                 Ok(None) => RouteOutcome::Unreached("the proxy has no running task".into()),
                 Err(error) => RouteOutcome::Unknown(with_causes(error)),
             };
@@ -260,21 +305,23 @@ async fn send_requests(
 }
 
 impl Caddy {
-    async fn request(&self, route: &Route, host: &str, cancel: &CancellationToken) -> RouteOutcome {
-        let Some(config) =
-            self.config.as_ref().filter(|config| config.list_routes().serves(route, host))
-        else {
+    async fn request(&self, answer: &RouteAnswer, cancel: &CancellationToken) -> RouteOutcome {
+        let RouteAnswer { route, host, is_public, .. } = answer;
+        let Some(config) = &self.config else { return RouteOutcome::Unrouted };
+        if *is_public && !config.list_routes().serves(route, host) {
             return RouteOutcome::Unrouted;
-        };
+        }
         if !config.can_check() {
-            return RouteOutcome::Unknown(
+            return RouteOutcome::Unsupported(
                 "an earlier release of skep has configured the proxy".into(),
             );
         }
         let agent = concat!("skep/", env!("CARGO_PKG_VERSION"));
         let url = format!("http://{CHECK_ADDRESS}{}", route.path);
+        let upstream =
+            format!("{UPSTREAM_HEADER}: {}", format_upstream(&route.service, route.port));
         let wget = json!({
-            "Cmd": ["wget", "-q", "-O", "-", "-U", agent, "--header", format!("Host: {host}"), url],
+            "Cmd": ["wget", "-q", "-O", "-", "-U", agent, "--header", format!("Host: {host}"), "--header", upstream, url],
             "Env": ["http_proxy="],
         });
         match timeout(scaled(REQUEST_TIMEOUT), self.container.run_command(wget, cancel)).await {

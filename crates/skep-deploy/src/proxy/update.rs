@@ -1,6 +1,11 @@
 //! Gives the proxy the routes of the swarm's services.
 
-use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::SystemTime};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    sync::Arc,
+    time::SystemTime,
+};
 
 use ipnet::IpNet;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
@@ -29,9 +34,13 @@ pub struct RouteUpdate {
     pub(crate) coming: Vec<Route>,
     /// Whether tasks may run that need the previous routes.
     pub(crate) keeps_previous: bool,
-    /// Whether a deployment has failed. Its new paths then take no requests from the services that have them now.
-    pub(crate) has_failed: bool,
+    /// The services of a failed deployment. Their new paths take no requests from the services that have them now.
+    pub(crate) failed: BTreeSet<String>,
+    /// The services that are about to be removed.
+    pub(crate) leaving: BTreeSet<String>,
     pub(crate) awaits_certificates: bool,
+    /// Whether it changes no route, and only lets a new proxy, or that of an earlier release, take skep's requests.
+    pub(crate) only_enables_checks: bool,
 }
 
 impl RouteUpdate {
@@ -76,13 +85,17 @@ impl RouteUpdate {
         let repeats_orders = lacking.iter().any(|host| earlier.contains_key(host));
         if repeats_orders || caddy.config.as_ref().is_none_or(|running| !running.is_same(&config)) {
             let ca = self.proxy.as_ref().and_then(|proxy| proxy.acme.as_ref()?.ca.as_deref());
-            let step =
-                context.events.step(&caddy.container.node.name, "updating the routes of the proxy");
+            let action = match self.only_enables_checks {
+                true => "preparing the proxy",
+                false => "updating the routes of the proxy",
+            };
+            let step = context.events.step(&caddy.container.node.name, action);
             let load = Box::pin(caddy.load(&config, ca, context));
-            step.end_with(match caddy.config {
-                Some(_) => delay_connections(access, &caddy.container, load, context).await,
-                // It does not listen yet.
-                None => load.await,
+            let has_visitors =
+                caddy.config.as_ref().is_some_and(|one| !one.list_routes().upstreams.is_empty());
+            step.end_with(match has_visitors {
+                true => delay_connections(access, &caddy.container, load, context).await,
+                false => load.await,
             })?;
         }
         if lacking.is_empty() {
@@ -107,22 +120,30 @@ impl RouteUpdate {
         services: &[Service],
         trusted: &[IpNet],
     ) -> Option<Config> {
+        if self.only_enables_checks {
+            let config = running.cloned().or_else(|| self.proxy.as_deref().map(Config::of_proxy));
+            return config.map(Config::with_check_server);
+        }
+        let services = services.iter().filter(|one| !self.leaving.contains(&one.spec.name));
         let previous = running.filter(|_| self.keeps_previous);
         let mut upstreams = previous.map(Config::list_routes).unwrap_or_default().upstreams;
         upstreams.retain(|_, targets| {
             targets.retain(|(name, _)| {
-                services.iter().any(|one| one.spec.name == *name && may_run_previous(one))
+                services.clone().any(|one| one.spec.name == *name && may_run_previous(one))
             });
             !targets.is_empty()
         });
-        let mut routes = Vec::from_iter(services.iter().filter_map(Route::of_service));
+        let mut routes = Vec::from_iter(services.filter_map(Route::of_service));
         let mut table = RouteTable { upstreams, ..RouteTable::default() };
         table.add(&routes);
         table.add(&self.coming);
-        if let Some(old) = running.filter(|_| self.has_failed).map(Config::list_routes) {
+        if let Some(old) = running.map(Config::list_routes) {
             let names = old.list_names();
-            table.upstreams.retain(|new, _| {
-                new.path.is_empty() || !names.contains(&new.host) || old.upstreams.contains_key(new)
+            table.upstreams.retain(|new, targets| {
+                let takes_requests = !new.path.is_empty()
+                    && names.contains(&new.host)
+                    && !old.upstreams.contains_key(new);
+                !takes_requests || targets.iter().any(|(name, _)| !self.failed.contains(name))
             });
         }
         let Some(proxy) = &self.proxy else {
@@ -252,14 +273,27 @@ mod tests {
     }
 
     #[test]
+    fn the_proxy_of_an_earlier_release_gets_the_check_server_and_no_route() {
+        let earlier = Config::of_proxy(&Proxy::default());
+        let update = RouteUpdate { only_enables_checks: true, ..RouteUpdate::default() };
+        let config =
+            update.plan_config(Some(&earlier), &[create_service("80", "updating")], &[]).unwrap();
+        assert!(config.can_check() && !earlier.can_check());
+        assert_eq!(config.list_routes(), earlier.list_routes());
+    }
+
+    #[test]
     fn a_failed_deployment_takes_no_path_from_a_running_service() {
         let mut services = [create_service("80", "completed"), create_service("81", "updating")];
         services[1].spec.labels.insert("skep.https.path".into(), "/api".into());
         let first = RouteUpdate { proxy: Some(Arc::default()), ..RouteUpdate::default() };
         let running = first.plan_config(None, &services[..1], &[]);
-        for has_failed in [true, false] {
-            let update = RouteUpdate { has_failed, ..RouteUpdate::default() };
-            assert_eq!(update.plan_config(running.as_ref(), &services, &[]) == running, has_failed);
+        for (failed, is_withheld) in [("web", true), ("worker", false)] {
+            let update = RouteUpdate { failed: [failed.into()].into(), ..RouteUpdate::default() };
+            assert_eq!(
+                update.plan_config(running.as_ref(), &services, &[]) == running,
+                is_withheld
+            );
         }
     }
 }

@@ -101,7 +101,8 @@ fn parse_newest(outputs: &[Vec<u8>]) -> Result<Vec<History>, ClusterError> {
     Ok(newest.into_values().collect())
 }
 
-async fn read_histories(
+/// Returns the history of one stack, or those of all stacks.
+pub(super) async fn read_histories(
     access: &SwarmAccess,
     stack: Option<&str>,
     cancel: &CancellationToken,
@@ -112,14 +113,7 @@ async fn read_histories(
     parse_newest(&run_on_managers(access, "read the revisions", build, cancel).await?)
 }
 
-pub(super) async fn read_all(
-    access: &SwarmAccess,
-    cancel: &CancellationToken,
-) -> Result<Vec<History>, ClusterError> {
-    read_histories(access, None, cancel).await
-}
-
-pub(crate) async fn read(
+pub(crate) async fn read_history(
     access: &SwarmAccess,
     stack: &str,
     cancel: &CancellationToken,
@@ -128,7 +122,7 @@ pub(crate) async fn read(
     Ok(History { schema: SCHEMA, stack: stack.into(), ..found.unwrap_or_default() })
 }
 
-pub(crate) async fn write(
+pub(crate) async fn write_history(
     access: &SwarmAccess,
     mut history: History,
     cancel: &CancellationToken,

@@ -2,12 +2,13 @@
 //!
 //! A history that cannot be read or written only causes a warning, because the deployment may be the urgent fix.
 
-use std::{collections::BTreeSet, time::SystemTime};
+use std::{collections::BTreeSet, sync::Arc, time::SystemTime};
 
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_service::{
     Kind,
+    api::Service,
     stack::{Action, Step},
 };
 use tokio_util::sync::CancellationToken;
@@ -16,6 +17,7 @@ use super::Rollout;
 use crate::{
     deployment::{Deployment, describe_migrations},
     ownership::name_deployer,
+    proxy::{requests::list_unreached, services::list_routes},
     revisions::{ObservedStack, Outcome, Revision, storage},
 };
 
@@ -111,6 +113,11 @@ impl Rollout {
             found.outcome = Outcome::Good;
             history.push(found);
         }
+        // Only a request shows that a service is down although its tasks run.
+        let looks_healthy =
+            |one: &Service| self.keeps(&one.spec.name) && !unhealthy.contains(&one.spec.name);
+        let unreached = Box::pin(list_unreached(access, looks_healthy, cancel)).await?;
+        unhealthy.extend(unreached);
         let differing = history.find_last_good().map(|good| good.release.list_differing(&running));
         unhealthy.retain(|name| differing.as_ref().is_some_and(|all| !all.contains(name)));
         for kept in &mut history.revisions {
@@ -142,31 +149,37 @@ impl Rollout {
         let number = history.push(revision);
         // The way back is known from here on, even if the managers' disks are full.
         self.progress().attempt = Some(Attempt { number, jobs, last_good, unhealthy });
-        storage::write(access, history, cancel).await
+        storage::write_history(access, history, cancel).await
     }
 
-    /// Records how the rollout has ended. A rollout that has not waited for all its changes stays unconfirmed.
+    /// Records how the rollout has ended. One that was not tested stays unconfirmed instead of good.
     #[doc(hidden)]
     pub async fn end_revision(&self, outcome: Outcome, context: Context<'_>) {
         let number = self.progress().attempt.as_ref().map(|attempt| attempt.number);
-        let is_stranded =
-            |step: &&Step| step.id.as_ref().is_some_and(|id| self.needs.stranded.contains(id));
-        let is_untested =
-            self.deployment.options.detaches || self.list_service_changes().iter().any(is_stranded);
-        if number.is_none() || outcome == Outcome::Good && is_untested {
+        if number.is_none() || outcome == Outcome::Good && !self.is_tested() {
             return;
         }
         let returned = self.way_back().filter(|way| way.taken == Some(Ok(())));
         let recorded = async {
-            let mut history = storage::read(&self.access, &self.plan.stack, context.cancel).await?;
+            let mut history =
+                storage::read_history(&self.access, &self.plan.stack, context.cancel).await?;
             let own = history.revisions.iter_mut().find(|one| Some(one.number) == number);
             // The beginning has warned if it could not record the revision.
             let Some(revision) = own else { return Ok(()) };
             revision.outcome = outcome;
             revision.returned_to = returned.map(|way| way.revision);
-            storage::write(&self.access, history, context.cancel).await
+            storage::write_history(&self.access, history, context.cancel).await
         };
         self.warn_of_history(Box::pin(recorded).await, context);
+    }
+
+    /// Returns whether the rollout has waited for all its changes, and has requested its host names.
+    fn is_tested(&self) -> bool {
+        let progress = self.progress();
+        !self.deployment.options.detaches
+            && self.list_service_changes().iter().all(|step| self.awaits(&step.name))
+            && progress.broken.is_some()
+            && (progress.has_requested_routes || list_routes(&self.deployment.project).is_empty())
     }
 
     fn warn_of_history(&self, recorded: Result<(), ClusterError>, context: Context<'_>) {
@@ -183,8 +196,10 @@ impl Rollout {
         self.deployment.options.checkout.as_ref().is_some_and(|one| one.source.protects)
     }
 
-    fn has_service(&self, name: &str) -> bool {
-        self.plan.steps.iter().any(|step| step.kind == Kind::Service && step.name == name)
+    /// Returns whether the stack has a service, and the rollout leaves it unchanged.
+    fn keeps(&self, service: &str) -> bool {
+        let is_own = |step: &&Step| step.kind == Kind::Service && step.name == service;
+        self.plan.steps.iter().find(is_own).is_some_and(|step| step.action == Action::Keep)
     }
 
     /// Returns whether a failure is followed by an automatic rollback.
@@ -194,15 +209,27 @@ impl Rollout {
             && self.progress().attempt.as_ref().is_some_and(|one| one.last_good.is_some())
     }
 
-    /// Returns whether the failure of a service is a reason to undo the rollout. It is not for an optional job, or for an
-    /// unchanged service that was unhealthy before.
-    #[doc(hidden)]
-    pub fn fails_with(&self, service: &str) -> bool {
+    /// Returns whether the failure of one of its services is a reason to undo the rollout. It is not for an optional job,
+    /// or for an unchanged service that was unhealthy before.
+    pub(super) fn fails_with(&self, service: &str) -> bool {
         let was_unhealthy =
             self.progress().attempt.as_ref().is_some_and(|one| one.unhealthy.contains(service));
-        let is_changed = self.list_service_changes().iter().any(|step| step.name == service);
-        let is_suspect = is_changed || self.has_service(service) && !was_unhealthy;
-        is_suspect && !self.deployment.workflow().is_optional_job(service)
+        let is_unrelated = was_unhealthy && self.keeps(service);
+        !is_unrelated && !self.deployment.workflow().is_optional_job(service)
+    }
+
+    /// Notes that the rollout has failed before all its objects were applied.
+    #[doc(hidden)]
+    pub fn abort(&self) {
+        self.progress().is_aborted = true;
+    }
+
+    /// Returns whether there is a reason to undo the rollout.
+    #[doc(hidden)]
+    pub fn has_failed(&self) -> bool {
+        let broken = self.progress().broken.clone();
+        let is_aborted = self.progress().is_aborted;
+        is_aborted || broken.iter().flatten().any(|name| self.fails_with(name))
     }
 
     /// Notes the way back after a failure. Returns the deployment that takes it, if that happens automatically.
@@ -215,7 +242,9 @@ impl Rollout {
         cancel: &CancellationToken,
     ) -> Result<Option<Deployment>, ClusterError> {
         let attempt = self.progress().attempt.clone();
-        let Some(Attempt { last_good: Some(good), jobs, .. }) = attempt else { return Ok(None) };
+        let Some(Attempt { last_good: Some(good), jobs, mut unhealthy, .. }) = attempt else {
+            return Ok(None);
+        };
         if self.restores() == Some(good.number) {
             return Ok(None);
         }
@@ -231,9 +260,26 @@ impl Rollout {
         running.jobs.extend(jobs);
         let migration_note = describe_migrations(&good, &running);
         self.progress().way_back = Some(WayBack { migration_note, ..way });
-        let mut deployment = Deployment::of_revision(stack, good, &running, true);
+        let mut deployment = Deployment::of_revision(stack, good, &running);
+        if let Some(restoration) = &mut deployment.restoration {
+            unhealthy.retain(|name| self.keeps(name));
+            restoration.down_before = unhealthy;
+            restoration.is_automatic = true;
+        }
         deployment.options.is_quiet = self.deployment.options.is_quiet;
         Ok(self.can_roll_back().then_some(deployment))
+    }
+
+    /// Notes that the automatic `rollback` is applied.
+    #[doc(hidden)]
+    pub fn replace_with(&self, rollback: Arc<Self>) {
+        self.progress().rollback = Some(rollback);
+    }
+
+    /// Returns the rollout whose services the stack has now: its automatic rollback, or else itself.
+    #[doc(hidden)]
+    pub fn latest(self: &Arc<Self>) -> Arc<Self> {
+        self.progress().rollback.clone().unwrap_or_else(|| self.clone())
     }
 
     /// Notes the result of the automatic rollback.
