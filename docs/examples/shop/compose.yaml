@@ -12,8 +12,8 @@ services:
     environment:
       NODE: "{{.Node.Hostname}}" # Swarm fills in the name of the node.
       GUNICORN_CMD_ARGS: --reload
-    healthcheck: # The image has no curl, so bash sends the request.
-      test: [CMD, bash, -c, 'exec <>/dev/tcp/127.0.0.1/8000; printf "GET /health HTTP/1.0\r\n\r\n" >&0; grep "200 OK"']
+    healthcheck: # The image has no curl, so bash sends the request. A server on 127.0.0.1 alone must not pass.
+      test: [CMD, bash, -c, 'exec <>/dev/tcp/127.0.0.2/8000; printf "GET /health HTTP/1.0\r\n\r\n" >&0; grep "200 OK"']
       interval: 3s
       retries: 20
       start_period: 3m
