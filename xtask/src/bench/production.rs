@@ -17,13 +17,16 @@ use crate::images;
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// The changes that run under load, each with the start of its line in the scripts' output.
-const PROBED: [(&str, &str); 6] = [
+const PROBED: [(&str, &str); 9] = [
     ("update ", "rolling update"),
     ("routes ", "eight changed routes"),
     ("crash ", "a release that crashes"),
     ("loopback ", "a release on 127.0.0.1"),
     ("port ", "a release on another port"),
     ("status ", "a release that answers 500"),
+    ("route ", "a release whose route has the wrong port"),
+    ("volume-crash ", "a release with a volume that crashes"),
+    ("volume-port ", "a release with a volume on another port"),
 ];
 
 impl Bench<'_> {

@@ -21,7 +21,8 @@ release() {
 
 # As `release` for a version that must be rolled back, and also prints the result of 50 requests a second.
 break_site() {
-    "$SKEP_BIN" --name prod service probe shop_web --watch --duration "$3" --rate 50 --format json >probe.json &
+    skep service probe shop_idle --path /index.html --watch --duration "$3" --rate 50 --timeout "${PATIENCE:-5s}" \
+        --format json >probe.json &
     release "undo-$1" "$2" 4
     # The probe prints its result at its end, and must have seen the whole release.
     [ ! -s probe.json ]
@@ -34,7 +35,7 @@ layer=$(tar -xOf "$images/ping-latest.tar" manifest.json | sed -E 's/.*"Layers":
 tar -xOf "$images/ping-latest.tar" "$layer" >app/layer.tar
 cat >compose.yaml <<'END'
 services:
-  web: {build: app, init: true, x-skep-https: {host: shop.example, port: 80}}
+  web: {build: app, init: true, x-skep-https: {host: shop.example, port: "${PORT:-80}"}}
 END
 serve='exec httpd -f -h /www'
 
@@ -44,10 +45,15 @@ sed -i '1i safe-deploy = true' skep.prod.toml
 release setup "$serve" 0
 for _ in $(seq "$runs"); do release safe "$serve" 0; done
 
+# A probe ends with the first update of its service, which is before the rollback. The probes therefore follow a service
+# that never changes, and request a path of `web`.
+echo '  idle: {image: "localhost/nginx:1.26", x-skep-https: {host: shop.example, port: 80, path: /idle}}' >>compose.yaml
+release setup "$serve" 0
 break_site crash 'exit 3' 35s
-break_site loopback "$serve -p 127.0.0.1:80" 70s
+break_site loopback "$serve -p 127.0.0.1:80" 45s
 break_site port "$serve -p 8000" 70s
 break_site status 'exec nc -ll -p 80 -e printf "HTTP/1.0 500 Error\r\n\r\n"' 70s
+PORT=8000 break_site route "$serve" 70s
 
 since=$(date +%s)
 skep stack rollback >&2
@@ -55,3 +61,10 @@ for machine in $(skep machine ls -q); do
     skep ssh "$machine" "sudo docker events --since $since --until 0s --filter event=load"
 done >loads
 echo "loads $(wc -l <loads)"
+
+# A service with a volume stops first. Its requests wait in the proxy, for up to 30 s.
+sed -i 's|init: true|&, volumes: ["data:/data"]|; $a volumes: {data: {}}' compose.yaml
+release setup "$serve" 0
+PATIENCE=35s
+break_site volume-crash 'exit 3' 40s
+break_site volume-port "$serve -p 8000" 55s
