@@ -97,22 +97,7 @@ impl Run<'_> {
 
     async fn settle_rollouts(&self, rollouts: &[Arc<Rollout>]) -> Result<Faults, ClusterError> {
         let mut faults = self.test_rollouts(rollouts).await?;
-        let mut is_routed = false;
-        if !faults.is_proxy_down {
-            let updated = self.update_routes(Rollout::plan_final_routes(rollouts)).await;
-            is_routed = updated.is_ok();
-            faults.collect([updated])?;
-        }
-        if !is_routed && !faults.is_proxy_down {
-            // The proxy may have rejected the file's settings. The update of a rollback keeps the running ones.
-            for rollout in
-                rollouts.iter().filter(|one| one.has_failed() && one.latest().has_converged())
-            {
-                let updated =
-                    self.update_routes(Rollout::plan_final_routes(&[rollout.latest()])).await;
-                rollout.note_rollback(updated.map_err(|error| with_causes(&error)));
-            }
-        }
+        let is_routed = !faults.is_proxy_down && self.route_rollouts(rollouts, &mut faults).await?;
         let working = rollouts.iter().map(Rollout::latest).filter(|one| one.has_converged());
         let prunes = working.map(|one| self.run_nested(Operation::PruneStack(one).into()));
         faults.collect(join_all(Vec::from_iter(prunes)).await)?;
@@ -125,6 +110,28 @@ impl Run<'_> {
             rollout.end_revision(outcome, self.executor.context).await;
         }
         Ok(faults)
+    }
+
+    /// Returns whether the proxy has accepted the final routes.
+    async fn route_rollouts(
+        &self,
+        rollouts: &[Arc<Rollout>],
+        faults: &mut Faults,
+    ) -> Result<bool, ClusterError> {
+        let updated = self.update_routes(Rollout::plan_final_routes(rollouts)).await;
+        if updated.is_ok() {
+            return Ok(true);
+        }
+        faults.collect([updated])?;
+        // The proxy may have rejected the file's settings. The update of a rollback keeps the running ones.
+        for rollout in rollouts.iter().filter(|one| one.has_failed()) {
+            let rollback = rollout.latest();
+            if rollback.has_converged() && !faults.is_proxy_down {
+                let updated = self.update_routes(Rollout::plan_final_routes(&[rollback])).await;
+                rollout.note_rollback(updated.map_err(|error| with_causes(&error)));
+            }
+        }
+        Ok(false)
     }
 
     /// Tests the proxy's stack, and then the other stacks at once, because they may need each other.
