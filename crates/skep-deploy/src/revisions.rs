@@ -35,6 +35,8 @@ pub(crate) struct ObservedStack {
     pub(crate) running: Release,
     /// The names of the services that do not run as they should.
     pub(crate) unhealthy: BTreeSet<String>,
+    /// The services whose request could not be sent. They count neither as working nor as down.
+    pub(crate) unchecked: BTreeSet<String>,
 }
 
 impl ObservedStack {
@@ -60,14 +62,16 @@ impl ObservedStack {
         if running.services.is_empty() && stacks.parts(stack, cancel).await?.is_empty() {
             history.revisions.clear();
         }
+        let mut unchecked = BTreeSet::new();
         // A version that no deployment has confirmed only counts as good if visitors reach it.
         if !history.is_settled() || history.lacks(&running) {
             let looks_healthy = |one: &Service| is_own(one) && !unhealthy.contains(&one.spec.name);
             let unreached = Box::pin(list_unreached(access, looks_healthy, cancel)).await?;
-            unhealthy.extend(unreached);
+            unhealthy.extend(unreached.down);
+            unchecked = unreached.unknown;
         }
-        history.confirm_newest(&running, &unhealthy);
-        Ok(Self { history, running, unhealthy })
+        history.confirm_newest(&running, &(&unhealthy | &unchecked));
+        Ok(Self { history, running, unhealthy, unchecked })
     }
 }
 

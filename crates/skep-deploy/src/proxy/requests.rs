@@ -2,7 +2,7 @@
 //!
 //! The client is `wget` in the proxy's own container, so the result depends on no DNS record, certificate or firewall.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeSet, fmt, time::Duration};
 
 use futures_util::future::join_all;
 use serde_json::json;
@@ -223,21 +223,35 @@ pub(crate) async fn await_answers(
     })
 }
 
-/// Returns the selected services that the proxy does not reach now, or that cannot be requested now. Without
-/// a proxy, there are none.
+/// The names of the services that requests have not reached.
+#[derive(Debug)]
+pub(crate) struct UnreachedServices {
+    pub(crate) down: BTreeSet<String>,
+    /// A request for these services could not be sent, so they may or may not work.
+    pub(crate) unknown: BTreeSet<String>,
+}
+
+/// Returns the selected services that the proxy does not reach now. Without a proxy, there are none.
 pub(crate) async fn list_unreached(
     access: &SwarmAccess,
     is_selected: impl Fn(&Service) -> bool,
     cancel: &CancellationToken,
-) -> Result<Vec<String>, ClusterError> {
+) -> Result<UnreachedServices, ClusterError> {
     let mut services = access.services().list(cancel).await?;
     let has_proxy = services.iter().any(|one| one.spec.name == PROXY_SERVICE);
     services.retain(|one| has_proxy && is_selected(one));
-    let answers = request_routes(access, &services, cancel).await?.into_iter();
-    Ok(answers
-        .filter(|one| one.outcome.is_failure() || one.outcome.is_unknown())
-        .map(|one| one.route.service)
-        .collect())
+    let answers = request_routes(access, &services, cancel).await?;
+    let list = |matches: fn(&RouteOutcome) -> bool| {
+        answers
+            .iter()
+            .filter(|one| matches(&one.outcome))
+            .map(|one| one.route.service.clone())
+            .collect()
+    };
+    Ok(UnreachedServices {
+        down: list(RouteOutcome::is_failure),
+        unknown: list(RouteOutcome::is_unknown),
+    })
 }
 
 /// Repeats the requests that no task has received, until the deadline.

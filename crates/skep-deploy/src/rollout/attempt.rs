@@ -103,13 +103,16 @@ impl Rollout {
     ) -> Result<(), ClusterError> {
         let Self { deployment, access, plan, .. } = self;
         let options = &deployment.options;
-        let ObservedStack { mut history, running, mut unhealthy } =
+        let ObservedStack { mut history, running, mut unhealthy, unchecked } =
             ObservedStack::read(access, &plan.stack, now, cancel).await?;
         let last_jobs =
             history.find_last_good().map(|one| one.release.jobs.clone()).unwrap_or_default();
         let mut found = Revision::new(running.clone(), &[], now);
         found.release.jobs.extend(last_jobs);
-        if history.lacks(&running) && unhealthy.is_subset(&found.release.jobs) {
+        if history.lacks(&running)
+            && unchecked.is_empty()
+            && unhealthy.is_subset(&found.release.jobs)
+        {
             found.outcome = Outcome::Good;
             history.push(found);
         }
@@ -117,7 +120,7 @@ impl Rollout {
         let looks_healthy =
             |one: &Service| self.keeps(&one.spec.name) && !unhealthy.contains(&one.spec.name);
         let unreached = Box::pin(list_unreached(access, looks_healthy, cancel)).await?;
-        unhealthy.extend(unreached);
+        unhealthy.extend(unreached.down);
         let differing = history.find_last_good().map(|good| good.release.list_differing(&running));
         unhealthy.retain(|name| differing.as_ref().is_some_and(|all| !all.contains(name)));
         for kept in &mut history.revisions {
