@@ -130,7 +130,7 @@ fn an_update_is_drawn(lab: &Lab, browser: &Browser) {
     browser.click("a.button");
     browser.until("the service's log", || {
         browser.ask(
-            "return document.querySelector('#log').textContent.includes('start worker process')",
+            "return document.querySelector('#log')?.textContent.includes('start worker process')",
         ) == true
     });
     browser.is_accessible("log");
@@ -239,9 +239,9 @@ fn a_shell_is_in_a_task(browser: &Browser) {
     browser.click("[data-node=worker1] h3 a");
     browser.click("a[href$='/images']");
     browser.until("the machine's images", || {
-        browser
-            .ask("return document.querySelector('#report').textContent.includes('localhost/nginx')")
-            == true
+        browser.ask(
+            "return document.querySelector('#report')?.textContent.includes('localhost/nginx')",
+        ) == true
     });
     browser.is_accessible("report");
     browser.ask("history.back()");

@@ -2,10 +2,7 @@
 
 use std::{net::TcpListener, ops::Range, path::PathBuf, time::Duration};
 
-use fantoccini::{
-    Client, ClientBuilder, Locator,
-    error::{CmdError, ErrorStatus},
-};
+use fantoccini::{Client, ClientBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
 use serde_json::{Value, json};
 use skep_tests::lab::target;
@@ -27,6 +24,15 @@ const PORTS: Range<u16> = 9515..9615;
 /// Runs the accessibility checks.
 const CHECK: &str = "const [done] = arguments;
     axe.run().then(({ violations }) => done(violations.map((one) => [one.id, one.nodes.map((node) => node.html)])));";
+
+/// Aims and clicks in one step. WebDriver's own click takes several, and reports success if a live update has moved the
+/// element in between.
+const CLICK: &str = "const element = document.querySelector(arguments[0]);
+    element?.scrollIntoView({ block: 'nearest' });
+    const box = element?.getClientRects()[0];
+    const is_hit = !!box && element.contains(document.elementFromPoint(box.x + box.width / 2, box.y + box.height / 2));
+    if (is_hit) element.click();
+    return is_hit";
 
 /// A browser with one page.
 pub(super) struct Browser {
@@ -90,25 +96,10 @@ impl Browser {
         }
     }
 
-    /// Clicks an element, which a live update may replace between the lookup and the click.
+    /// Clicks an element once it is visible and uncovered.
     #[track_caller]
     pub(super) fn click(&self, selector: &str) {
-        let click = async || {
-            let wait = self.client.wait().at_most(PATIENCE);
-            let element = wait.for_element(Locator::Css(selector)).await.expect("it is there");
-            match element.click().await {
-                Err(CmdError::Standard(error))
-                    if error.error == ErrorStatus::StaleElementReference =>
-                {
-                    None
-                }
-                clicked => {
-                    clicked.expect("it can be pressed");
-                    Some(())
-                }
-            }
-        };
-        until_within(PATIENCE, selector, || self.runtime.block_on(click()));
+        self.until(selector, || self.ask_with(CLICK, json!(selector)) == true);
     }
 
     /// Types into the focused element.
