@@ -21,27 +21,20 @@ export function show(place, ...children) {
   match(place, h("div", null, ...children));
 }
 
+/** Old nodes are reused, in their order, for fresh nodes of the same kind. */
+const kindOf = (node) => `${node.nodeName} ${node.dataset?.key ?? ""}`;
+
 function match(old, fresh) {
-  const known = new Map();
-  for (const child of old.children) {
-    if (child.dataset?.key) known.set(child.dataset.key, child);
-  }
+  const unused = new Map([...old.childNodes].map((child) => [kindOf(child), []]));
+  for (const child of old.childNodes) unused.get(kindOf(child)).push(child);
+  const pairs = [...fresh.childNodes].map((child) => [unused.get(kindOf(child))?.shift(), child]);
+  // Removals come first, so that the remaining nodes need no move, which would take their focus.
+  for (const gone of [...unused.values()].flat()) gone.remove();
   let next = old.firstChild;
-  for (const child of [...fresh.childNodes]) {
-    const same = child.dataset?.key ? known.get(child.dataset.key) : next;
-    const fits = same && same.nodeName === child.nodeName && same.dataset?.key === child.dataset?.key;
-    if (!fits) {
-      old.insertBefore(child, next);
-      continue;
-    }
+  for (const [same, child] of pairs) {
     if (same === next) next = next.nextSibling;
-    else old.insertBefore(same, next);
-    update(same, child);
-  }
-  while (next) {
-    const gone = next;
-    next = next.nextSibling;
-    gone.remove();
+    else old.insertBefore(same ?? child, next);
+    if (same) update(same, child);
   }
 }
 

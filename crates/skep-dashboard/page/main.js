@@ -19,6 +19,9 @@ const PAGES = { "": swarmPage, service: servicePage, stack: stackPage, node: nod
 /** After this time without a timer, the computer was suspended, and connections may be dead. */
 const SUSPENDED = 5 * 60_000;
 
+/** A pressed link delays a draw by up to this time. */
+const PRESS_TIMEOUT = 10_000;
+
 let now = null;
 let source = null;
 /** Why no updates arrive. */
@@ -29,7 +32,7 @@ let failure = "";
 let drawn = 0;
 let shown = 0;
 
-async function draw() {
+async function draw({ is_new_page = false } = {}) {
   // A swarm has at least one node: without any, no manager has responded yet.
   if (!now?.nodes.length) return showTrouble();
   const { hash } = location;
@@ -40,6 +43,7 @@ async function draw() {
   if (page !== shellPage) closeShell();
   const mine = ++drawn;
   const { title, content } = await page(now, decodeURIComponent(id), part);
+  if (!is_new_page) await awaitRelease();
   // A page that fetches data may be ready after a newer one, or after another page was opened.
   if (mine < shown || hash !== location.hash) return;
   shown = mine;
@@ -48,6 +52,24 @@ async function draw() {
   show(place("summary"), summary(now));
   showTrouble();
   show(place("main"), content);
+  holdHeights(now.crash_loops.length > 0 || now.nodes.some((node) => node.tasks.some((task) => task.is_old)));
+}
+
+/** Waits while a link or a button is pressed, because the browser drops a click whose target has moved away. */
+async function awaitRelease() {
+  const deadline = performance.now() + PRESS_TIMEOUT;
+  while (document.querySelector("a:active, button:active") && performance.now() < deadline) {
+    await new Promise(requestAnimationFrame);
+  }
+}
+
+/** Keeps the top of the page from shrinking while tasks are replaced, so that the links below it do not bounce. */
+function holdHeights(is_held) {
+  const { style } = document.body;
+  for (const id of ["header", "placement"]) {
+    if (!is_held) style.removeProperty(`--${id}-height`);
+    else if (place(id)) style.setProperty(`--${id}-height`, `${place(id).getBoundingClientRect().height}px`);
+  }
 }
 
 function showTrouble() {
@@ -71,7 +93,8 @@ function summary({ nodes, services, waiting, managers, manager, crash_loops, che
     item(`${count(tasks, "running task")}`),
     crash_loops.length > 0 && item(`${count(crash_loops.length, "service")} failing`, "bad"),
     waiting.length > 0 && item(`${count(waiting.length, "pending task")}`, "warn"),
-    checks.length > 0 && item(h("a", { href: "#/checks" }, problems ? `${count(problems, "check")} failed` : "checks passed"), problems ? "bad" : "good"),
+    checks.length > 0 && h("li", { class: problems ? "bad" : "good", "data-key": "checks" },
+      h("a", { href: "#/checks" }, problems ? `${count(problems, "check")} failed` : "checks passed")),
     manager && item(`data from ${manager}`, "quiet"),
   ];
 }
@@ -98,9 +121,10 @@ document.addEventListener("visibilitychange", () => {
   else listen();
 });
 addEventListener("online", () => document.hidden || listen());
+addEventListener("resize", () => holdHeights(false));
 addEventListener("hashchange", async () => {
   failure = "";
-  await draw();
+  await draw({ is_new_page: true });
   place("main").focus({ preventScroll: true });
   scrollTo(0, 0);
 });

@@ -36,7 +36,7 @@ export function shellPage(now, id) {
       id: "shell", class: "log terminal", tabindex: "0", role: "textbox", "aria-multiline": "true",
       "aria-label": `Terminal of ${name}`, "aria-describedby": "keys", "data-kept": true, "data-key": `shell-${id}`,
     }),
-    h("p", { id: "shell-end", role: "status", "data-kept": true }),
+    h("p", { id: "shell-end", role: "status", "data-kept": true, "data-key": `end-${id}` }),
   ];
   requestAnimationFrame(draw);
   return { title: `Shell: ${name}`, content };

@@ -2,6 +2,7 @@
 
 mod beside;
 pub(crate) mod browser;
+mod redraws;
 pub(crate) mod window;
 
 use std::collections::BTreeSet;
@@ -226,7 +227,12 @@ fn a_crash_loop_leads_to_its_log(lab: &Lab, browser: &Browser) {
                   --restart-delay 100ms localhost/nginx:1.22 false";
     lab.skep(create).succeeds();
     browser.ask("location.hash = '#/'");
-    browser.click("[data-service=broken].failing a.error");
+    browser.until("the crash loop", || {
+        browser
+            .ask_with("return !!document.querySelector(arguments[0])", json!(redraws::CRASH_LINK))
+            == true
+    });
+    redraws::links_stay_usable(browser);
     browser.until("the log of the failed task", || {
         browser.ask("return document.querySelector('h1').textContent.startsWith('Log of ')") == true
     });

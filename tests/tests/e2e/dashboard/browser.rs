@@ -2,7 +2,10 @@
 
 use std::{net::TcpListener, ops::Range, path::PathBuf, time::Duration};
 
-use fantoccini::{Client, ClientBuilder};
+use fantoccini::{
+    Client, ClientBuilder, Locator,
+    actions::{InputSource, MOUSE_BUTTON_LEFT, MouseActions, PointerAction},
+};
 use hyper_util::client::legacy::connect::HttpConnector;
 use serde_json::{Value, json};
 use skep_tests::lab::target;
@@ -100,6 +103,27 @@ impl Browser {
     #[track_caller]
     pub(super) fn click(&self, selector: &str) {
         self.until(selector, || self.ask_with(CLICK, json!(selector)) == true);
+    }
+
+    /// Presses the mouse button on an element, calls `meanwhile`, and releases the button at the same place.
+    #[track_caller]
+    pub(super) fn click_during(&self, selector: &str, meanwhile: impl FnOnce()) {
+        let perform = |action| {
+            let actions = MouseActions::new("mouse".into()).then(action);
+            self.runtime.block_on(self.client.perform_actions(actions)).expect("the mouse works");
+        };
+        self.ask_with(
+            "document.querySelector(arguments[0]).scrollIntoView({ block: 'nearest' })",
+            json!(selector),
+        );
+        let element = self
+            .runtime
+            .block_on(self.client.find(Locator::Css(selector)))
+            .expect("the element exists");
+        perform(PointerAction::MoveToElement { element, duration: None, x: 0.0, y: 0.0 });
+        perform(PointerAction::Down { button: MOUSE_BUTTON_LEFT });
+        meanwhile();
+        perform(PointerAction::Up { button: MOUSE_BUTTON_LEFT });
     }
 
     /// Types into the focused element.
