@@ -28,11 +28,11 @@ function match(old, fresh) {
   const unused = new Map([...old.childNodes].map((child) => [kindOf(child), []]));
   for (const child of old.childNodes) unused.get(kindOf(child)).push(child);
   const pairs = [...fresh.childNodes].map((child) => [unused.get(kindOf(child))?.shift(), child]);
-  // Removals come first, so that the remaining nodes need no move, which would take their focus.
   for (const gone of [...unused.values()].flat()) gone.remove();
   let next = old.firstChild;
   for (const [same, child] of pairs) {
-    if (same === next) next = next.nextSibling;
+    // A node that moves loses the focus, so its siblings move around it instead.
+    if (same === next || same?.contains(document.activeElement)) next = same.nextSibling;
     else old.insertBefore(same ?? child, next);
     if (same) update(same, child);
   }
