@@ -45,6 +45,10 @@ pub use service::{
 pub use task::{ContainerStatus, PortStatus, Task, TaskState, TaskStatus};
 pub use volume::Volume;
 
+/// docker's label with the name of an object's stack. It is here for the crates that do not read Compose files.
+#[doc(hidden)]
+pub const NAMESPACE_LABEL: &str = "com.docker.stack.namespace";
+
 use serde::{Deserialize, Deserializer};
 
 /// Deserializes `null`, which engines send for empty lists and maps, as the default.

@@ -138,7 +138,7 @@ impl Stacks {
 }
 
 /// docker's label with the name of an object's stack.
-pub const NAMESPACE_LABEL: &str = "com.docker.stack.namespace";
+pub const NAMESPACE_LABEL: &str = skep_api::NAMESPACE_LABEL;
 
 /// docker's label with a service's image as written in the file, without the digest.
 pub(crate) const IMAGE_LABEL: &str = "com.docker.stack.image";

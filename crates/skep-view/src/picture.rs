@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, HashMap};
 
 use jiff::Timestamp;
 use serde::Serialize;
-use skep_api::{Availability, Id, Mode, Node, NodeState, Service, Task, TaskState, UpdateState};
+use skep_api::{
+    Availability, Id, Mode, NAMESPACE_LABEL, Node, NodeState, Service, Task, TaskState, UpdateState,
+};
 use skep_model::natural;
-use skep_service::stack::NAMESPACE_LABEL;
 use skep_swarm::{Quorum, quorum};
 
 /// The state of a swarm.
