@@ -12,7 +12,6 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 
 pub use self::overlay::overlay_pools;
-pub(crate) use crate::unusable::not_allowed;
 pub use crate::unusable::{Taken, Unusable};
 use crate::{MachineError, unusable::OVERLAY_POOL};
 

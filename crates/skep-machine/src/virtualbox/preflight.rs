@@ -21,7 +21,7 @@ use crate::{
     DriverOptions, MachineError, Request,
     host::{self, HostRoot},
     limits::{self, Bounds, Flags},
-    subnet::{Unusable, not_allowed},
+    unusable::{Unusable, not_allowed},
     vbox_error::{HOW_TO_INSTALL, VBoxError},
 };
 
