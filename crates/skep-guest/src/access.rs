@@ -9,7 +9,7 @@ use std::{
 
 use skep_context::scaled;
 
-use crate::{GuestError, command::quote};
+use crate::{GuestError, Route, command::quote};
 
 /// Timeout for a connection and the SSH banner.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,6 +62,28 @@ impl Access {
     /// The address of the machine's sshd.
     pub fn address(&self) -> SocketAddr {
         SocketAddr::new(self.host, self.port)
+    }
+
+    /// Returns the machine as the user's own `ssh` knows it, for `DOCKER_HOST`: `ssh://ann@web1`, or
+    /// `ssh://root@192.0.2.1:2222` for a host without an alias.
+    #[doc(hidden)]
+    pub fn ssh_url(&self) -> String {
+        let port = if self.port == 22 { String::new() } else { format!(":{}", self.port) };
+        format!("ssh://{}@{}{port}", self.user, self.url_host())
+    }
+
+    /// Returns the alias, or else the address. An IPv6 address is in brackets.
+    pub(crate) fn url_host(&self) -> String {
+        self.route().alias.unwrap_or_else(|| match self.host {
+            IpAddr::V4(host) => host.to_string(),
+            IpAddr::V6(host) => format!("[{host}]"),
+        })
+    }
+
+    /// Returns how `ssh` reaches the machine.
+    #[doc(hidden)]
+    pub fn route(&self) -> Route {
+        Route::parse(self.jump.as_deref())
     }
 
     /// The `ssh` command line of an interactive login, or of a command. The caller replaces itself

@@ -54,6 +54,7 @@ pub mod probe;
 pub mod ready;
 pub mod registry;
 pub mod relay;
+mod route;
 pub mod run;
 pub mod settings;
 mod sudo_tunnel;
@@ -71,6 +72,8 @@ pub use keys::{KeyPair, check_private_key, is_known_hosts, known_hosts_line};
 pub use obstacle::Obstacle;
 pub use ready::{Requirement, wait_until_ready};
 pub use relay::Relay;
+#[doc(hidden)]
+pub use route::Route;
 pub use run::Output;
 #[doc(hidden)]
 pub use sudo_tunnel::SudoTunnel;
