@@ -8,9 +8,11 @@ mod console;
 mod dashboard;
 mod doctor;
 mod dry_run;
+mod encrypted;
 mod file;
 mod image;
 mod inspect;
+mod keys;
 mod lifecycle;
 mod live;
 mod machine_options;
@@ -151,19 +153,19 @@ fn with_cluster(skep: Program, name: &ClusterName) -> Program {
 
 /// Prints text to standard output. Control characters are escaped, even if it is not a terminal.
 pub(crate) fn print_text(text: &str) -> Result<(), Failure> {
-    write_stdout(&visible::text(text))
+    write_stdout(visible::text(text).as_bytes())
 }
 
 /// Prints data for other programs to standard output: template output, shell commands. Unchanged,
 /// except on a terminal, where control characters are escaped.
 pub(crate) fn hand_on(text: &str) -> Result<(), Failure> {
-    if io::stdout().is_terminal() { print_text(text) } else { write_stdout(text) }
+    if io::stdout().is_terminal() { print_text(text) } else { write_stdout(text.as_bytes()) }
 }
 
 /// A closed pipe (`| head`) is not an error.
-fn write_stdout(text: &str) -> Result<(), Failure> {
+fn write_stdout(bytes: &[u8]) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
-    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
+    match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         Err(error) => Err(Failure::failed(format!("cannot write to standard output: {error}"))),
         Ok(()) => Ok(()),

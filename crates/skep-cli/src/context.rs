@@ -8,11 +8,13 @@ use std::{
     env,
     ffi::OsString,
     path::PathBuf,
-    sync::{Mutex, PoisonError, atomic::AtomicU8},
+    sync::{Mutex, OnceLock, PoisonError, atomic::AtomicU8},
     time::SystemTime,
 };
 
-use skep_cluster::{Cluster, Home, change::SwarmServices, connect::nodes::SwarmAccess};
+use skep_cluster::{
+    Cluster, Home, change::SwarmServices, connect::nodes::SwarmAccess, file::secrets::Keyring,
+};
 use skep_engine::Engine;
 use skep_environment::{
     self as environment,
@@ -55,6 +57,8 @@ pub struct Context {
     closing: Mutex<String>,
     /// That of a task, with which skep ends.
     pub(crate) exit_code: AtomicU8,
+    /// The keys for encrypted files, which stay unlocked until the command ends.
+    pub(crate) keyring: OnceLock<Keyring>,
     /// The engine of `--engine`.
     engine: OnceCell<Engine>,
 }
@@ -155,6 +159,7 @@ impl Context {
             cancel,
             closing: Mutex::default(),
             exit_code: AtomicU8::new(0),
+            keyring: OnceLock::new(),
             engine: OnceCell::new(),
         }
     }

@@ -35,7 +35,11 @@ pub const MACHINE_COMMANDS: [(&str, &str); 4] = [
         "sudo tail -n 5000 /var/log/docker/current || sudo journalctl -u docker -n 5000",
     ),
     ("events.txt", "sudo docker events --since 24h --until 0s"),
-    ("info.txt", "sudo docker info; sudo docker ps -a"),
+    // The usual columns include the command, whose arguments can be secret.
+    (
+        "info.txt",
+        r"sudo docker info; sudo docker ps -a --format 'table {{.ID}}\t{{.Image}}\t{{.RunningFor}}\t{{.Status}}\t{{.Ports}}\t{{.Names}}'",
+    ),
     ("host.txt", "uptime; free -m; df -h; sudo dmesg | tail -n 200"),
 ];
 

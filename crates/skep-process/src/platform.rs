@@ -40,6 +40,12 @@ pub fn read_total_memory(root: &Path) -> Option<u64> {
     system::read_total_memory(root)
 }
 
+/// Returns a directory for temporary files that are kept in memory; `None` if the system has none.
+#[doc(hidden)]
+pub fn find_memory_directory() -> Option<&'static Path> {
+    system::find_memory_directory()
+}
+
 /// Returns the memory that new programs can use, in bytes; `None` if the system does not show it.
 pub fn read_available_memory(root: &Path) -> Option<u64> {
     system::read_available_memory(root)

@@ -162,7 +162,15 @@ pub fn text(path: impl AsRef<Path>, limit: u64) -> io::Result<String> {
 /// # Errors
 /// As [`bytes`].
 pub fn lines(path: impl AsRef<Path>, limit: u64, line: usize) -> io::Result<String> {
-    let text = text(path, limit)?;
+    limit_lines(text(path, limit)?, line)
+}
+
+/// Returns `text` if none of its lines has more than `line` bytes.
+///
+/// # Errors
+/// [`Refusal::LongLine`].
+#[doc(hidden)]
+pub fn limit_lines(text: String, line: usize) -> io::Result<String> {
     match text.lines().zip(1..).find(|(content, _)| content.len() > line) {
         None => Ok(text),
         Some((content, number)) => {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use serde_json::{Map, Value, json};
 
-use crate::mask::mask_value;
+use crate::mask::{conceal_value, has_encrypted_values, mask_value};
 
 /// The label with the image of a service's previous version, whose own name for it has moved to another one.
 pub const PREVIOUS_IMAGE_LABEL: &str = "skep.previous-image";
@@ -49,6 +49,18 @@ impl Change {
             pairs.into_iter().filter(|(old, new)| old != new).map(entry).collect();
         // Only the order differs.
         if entries.is_empty() { vec![self.clone()] } else { entries }
+    }
+
+    fn conceal(self) -> Self {
+        let old = self
+            .old
+            .as_ref()
+            .map(|old| conceal_value(&self.field, old, self.new.as_ref(), "(old)"));
+        let new = self
+            .new
+            .as_ref()
+            .map(|new| conceal_value(&self.field, new, self.old.as_ref(), "(new)"));
+        Self { old, new, ..self }
     }
 
     /// The change with its secrets masked, as it is displayed. Take the [entries](Self::entries)
@@ -141,8 +153,9 @@ impl fmt::Display for Truncation<'_> {
     }
 }
 
-/// The differences, in the order of fields.
+/// The differences, in the order of fields. They have no texts of a service with values from encrypted files.
 pub(crate) fn diff_specs(old: &Value, new: &Value) -> Vec<Change> {
+    let is_secret = has_encrypted_values(old) || has_encrypted_values(new);
     let (mut left, mut right) = (BTreeMap::new(), BTreeMap::new());
     let (mut old, new) = (normalize_spec("", old), normalize_spec("", new));
     let replaced = take_replaced_files(&mut old, &new);
@@ -154,7 +167,8 @@ pub(crate) fn diff_specs(old: &Value, new: &Value) -> Vec<Change> {
     fields.retain(|field| field.strip_prefix("Labels.") != Some(PREVIOUS_IMAGE_LABEL));
     let change = |field: String| {
         let (old, new) = (left.get(&field).cloned(), right.get(&field).cloned());
-        (old != new).then_some(Change { field, old, new })
+        let change = (old != new).then_some(Change { field, old, new })?;
+        Some(if is_secret { change.conceal() } else { change })
     };
     fields.into_iter().filter_map(change).chain(replaced).collect()
 }
@@ -317,6 +331,22 @@ fn flatten_fields(field: &str, value: &Value, out: &mut BTreeMap<String, Value>)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn encrypted_values_on_either_side_hide_the_texts_of_both() {
+        let spec = |value: &str, label: &str| {
+            let container = json!({"Labels": {label: "true"}, "Args": [value], "Env": ["A=hunter", format!("B={value}")]});
+            json!({"Labels": {"a": value}, "TaskTemplate": {"ContainerSpec": container}})
+        };
+        let encrypted = spec("hunter1=", crate::mask::ENCRYPTED_LABEL);
+        let plain = spec("hunter2=", "other");
+        for changes in [diff_specs(&encrypted, &plain), diff_specs(&plain, &encrypted)] {
+            assert!(!format!("{changes:?}").contains("hunter"), "{changes:?}");
+            let variables = changes.iter().find(|one| one.field.ends_with("Env")).unwrap();
+            let lines = Vec::from_iter(variables.entries().iter().map(Change::to_string));
+            assert_eq!(lines, [r#"~ TaskTemplate.ContainerSpec.Env: "B=…(old)" → "B=…(new)""#]);
+        }
+    }
 
     #[test]
     fn the_engines_defaults_are_not_changes() {

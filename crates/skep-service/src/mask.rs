@@ -5,6 +5,44 @@ use serde_json::Value;
 /// Parts of the names of secret variables.
 const SECRET: [&str; 7] = ["pass", "pwd", "secret", "token", "key", "credential", "auth"];
 
+/// The container label of services that have values from encrypted files. It is stored in the swarm, because the old
+/// values of a change are secret too, and no file has them anymore.
+pub(crate) const ENCRYPTED_LABEL: &str = "skep.encrypted-values";
+
+/// Fields that lists of services and tasks show anyway, and that plans must read.
+const PUBLIC_FIELDS: [&str; 4] = [
+    "TaskTemplate.ContainerSpec.Image",
+    "TaskTemplate.Placement.",
+    "UpdateConfig.",
+    "RollbackConfig.",
+];
+
+pub(super) fn has_encrypted_values(spec: &Value) -> bool {
+    spec["TaskTemplate"]["ContainerSpec"]["Labels"].get(ENCRYPTED_LABEL).is_some()
+}
+
+/// Replaces the texts on one side of a change. Those that the `other` side lacks get a `mark`, so that the sides still differ.
+pub(super) fn conceal_value(
+    field: &str,
+    value: &Value,
+    other: Option<&Value>,
+    mark: &str,
+) -> Value {
+    match value {
+        _ if PUBLIC_FIELDS.iter().any(|public| field.starts_with(public)) => value.clone(),
+        Value::Array(list) => {
+            list.iter().map(|one| conceal_value(field, one, other, mark)).collect()
+        }
+        Value::String(text) => {
+            let is_kept = other.and_then(Value::as_array).is_some_and(|all| all.contains(value));
+            let name =
+                text.split_inclusive('=').next().filter(|_| field.ends_with("ContainerSpec.Env"));
+            format!("{}…{}", name.unwrap_or_default(), if is_kept { "" } else { mark }).into()
+        }
+        _ => value.clone(),
+    }
+}
+
 /// The text without secrets. Use it before a text is shortened.
 ///
 /// - `DB_PASSWORD=x` becomes `DB_PASSWORD=…` if the name contains pass, pwd, secret, token, key,

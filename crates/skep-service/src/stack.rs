@@ -18,6 +18,7 @@ mod deploy;
 mod dotenv;
 mod fault;
 mod hints;
+mod input;
 mod interpolate;
 mod last_wins;
 mod loader;
@@ -35,11 +36,19 @@ mod project;
 mod reader;
 mod resets;
 mod schema;
+mod secret_sources;
+mod secret_values;
 mod service;
 mod unsupported;
 mod workflow;
 mod yaml;
 
+#[doc(hidden)]
+pub use self::{
+    fault::DecryptionError,
+    input::StackInput,
+    secret_sources::{CommandOutputs, SecretSources, has_encrypted_name},
+};
 pub use crate::{
     change::{Change, PAUSED, PREVIOUS_IMAGE_LABEL},
     mask::mask_secrets,

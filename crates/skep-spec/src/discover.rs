@@ -11,7 +11,7 @@ use skep_access::ClusterError;
 use skep_deploy::{deployment::list_host_binds, images::short_digest};
 use skep_model::ClusterName;
 use skep_service::stack::{
-    ComposeFile, LoadOptions, Project, Rules, Unsupported, collect_variables,
+    ComposeFile, LoadOptions, Project, Rules, SecretSources, StackInput, Unsupported,
 };
 
 use super::load::read_compose_file;
@@ -96,15 +96,20 @@ pub fn inspect_directory(
         let read = |name: &String| {
             Ok(ComposeFile { name: name.clone(), ..read_compose_file(&directory.join(name))? })
         };
-        let sources = files.iter().map(read).collect::<Result<Vec<_>, ClusterError>>()?;
-        let variables = collect_variables(variables, &env_files, &[])?.0;
+        let mut input = StackInput::default();
+        input.files = files.iter().map(read).collect::<Result<_, ClusterError>>()?;
+        input.directory = directory.to_owned();
+        input.environment.clone_from(variables);
+        input.env_files.clone_from(&env_files);
         let mut options = LoadOptions::from(unsupported);
         options.rules = rules;
         options.has_private_nodes = true;
         options.builds_all = unsupported == Unsupported::Refused;
-        Ok::<_, ClusterError>(Project::load_with_workflow(
-            &name, &sources, directory, &variables, options,
-        )?)
+        input.options = options;
+        // The description needs no key. A comment is valid both as a secret and as an env file.
+        let mut secrets = SecretSources::default();
+        secrets.decrypt_with(|path| path.metadata().map(|_| b"#".to_vec()));
+        Ok::<_, ClusterError>(input.load(&name, &secrets, &mut Vec::new())?)
     };
     let loaded = load(Unsupported::Ignored).ok();
     let mut text = STARTER.split_once("# [stack.")?.0.replace("\"lab\"", &format!("\"{name}\""));

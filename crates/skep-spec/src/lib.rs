@@ -24,6 +24,8 @@ mod load;
 mod origin;
 mod project;
 mod protection;
+#[doc(hidden)]
+pub mod secrets;
 mod user;
 
 pub use self::{
@@ -37,6 +39,6 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use self::{
-    environment::is_from_own_file, origin::find_origin, project::add_project_keys,
-    protection::set_protection,
+    environment::is_from_own_file, load::encrypted::resolve_path, origin::find_origin,
+    project::add_project_keys, protection::set_protection,
 };

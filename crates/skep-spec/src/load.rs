@@ -2,6 +2,7 @@
 
 mod checkout;
 mod credentials;
+pub(crate) mod encrypted;
 mod proxy;
 
 use std::{
@@ -20,10 +21,7 @@ use skep_pki::{CaCertificate, CaCertificates, MAX_FILE, Purpose};
 use skep_read::limit;
 use skep_service::{
     routes::PROXY_STACK,
-    stack::{
-        ComposeFile, LoadOptions, Project, Rules, Unsupported, Variables, collect_variables,
-        config_with_options,
-    },
+    stack::{ComposeFile, LoadOptions, Rules, StackInput, Unsupported, Variables},
 };
 
 use crate::{
@@ -33,6 +31,7 @@ use crate::{
         parse_stacks,
     },
     resolve_mounts,
+    secrets::Keyring,
     user::UserEnvironment,
 };
 
@@ -48,6 +47,7 @@ pub struct ClusterFile {
     engine_versions: EngineVersions,
     production: ProductionKeys,
     options: LoadOptions,
+    keyring: Option<Keyring>,
 }
 
 impl ClusterFile {
@@ -71,6 +71,7 @@ impl ClusterFile {
             engine_versions,
             production,
             options: LoadOptions::default(),
+            keyring: None,
         })
     }
 
@@ -171,16 +172,13 @@ impl ClusterFile {
     ) -> Result<String, ClusterError> {
         let unknown = || refuse(format!("{} has no stack {name}", self.path.display()));
         let stack = self.stacks.get(name).ok_or_else(unknown)?;
-        let StackInputs { files, directory, variables, options } =
-            self.read_inputs(stack, environment, context)?;
-        let (text, warnings) =
-            config_with_options(Some(name), &files, &directory, &variables, treatment, options)?;
-        warnings.iter().for_each(|warning| context.events.warn("", warning.as_str()));
-        Ok(text)
+        let access =
+            self.secret_access(UserEnvironment { variables: environment, home_directory: None });
+        access.merge_stack(Some(name), &self.read_input(stack, environment)?, treatment, context)
     }
 
     /// Returns the desired state of the cluster `name`, with the certificates, Compose files and scripts that the
-    /// file names. Changes nothing.
+    /// file names. Decrypts secrets and runs their commands if the file allows that, and changes nothing.
     ///
     /// A file without nodes keeps those in the cluster's record. If that may be lost, call
     /// [`rebuild`](skep_access::rebuild::rebuild) first.
@@ -205,7 +203,7 @@ impl ClusterFile {
             Some(paths) => Certificates::Exactly(self.read_certificates(paths, home, context)?),
         };
         let drivers = [file.driver, record.as_ref().map(|record| record.driver)];
-        let mut deployments = self.read_stacks(drivers, environment.variables, context)?;
+        let mut deployments = Box::pin(self.read_stacks(drivers, environment, context)).await?;
         for (deployment, stack) in deployments.iter_mut().zip(self.stacks.values()) {
             if stack.registry_auth {
                 credentials::add_credentials(deployment, environment, context).await?;
@@ -307,22 +305,21 @@ impl ClusterFile {
     }
 
     /// `drivers` are those of the file and of the existing cluster.
-    fn read_stacks(
+    async fn read_stacks(
         &self,
         drivers: [Option<DriverKind>; 2],
-        variables: &BTreeMap<String, String>,
+        user: UserEnvironment<'_>,
         context: Context<'_>,
     ) -> Result<Vec<Deployment>, ClusterError> {
+        let access = self.secret_access(user);
         let mut deployments = Vec::new();
         for (name, stack) in &self.stacks {
-            let StackInputs { files, directory, variables, mut options } =
-                self.read_inputs(stack, variables, context)?;
+            let mut input = self.read_input(stack, user.variables)?;
+            let options = &mut input.options;
             options.has_private_nodes &= !drivers.contains(&Some(DriverKind::Ssh));
             options.warns_of_default_env = drivers.contains(&Some(DriverKind::Ssh))
                 && !stack.env_file.iter().any(|path| path.ends_with(".env"));
-            let (project, workflow) =
-                Project::load_with_workflow(name, &files, &directory, &variables, options)?;
-            project.warnings.iter().for_each(|warning| context.events.warn("", warning.as_str()));
+            let (project, workflow) = access.load_stack(name, &input, context).await?;
             let mut deployment = Deployment::new(project, workflow);
             deployment.pins_volumes = stack.pin_volumes.unwrap_or(true);
             deployment.options.copies_binds = stack.copy_binds;
@@ -331,12 +328,11 @@ impl ClusterFile {
         Ok(deployments)
     }
 
-    fn read_inputs(
+    fn read_input(
         &self,
         stack: &WrittenStack,
         variables: &BTreeMap<String, String>,
-        context: Context<'_>,
-    ) -> Result<StackInputs, ClusterError> {
+    ) -> Result<StackInput, ClusterError> {
         let paths: Vec<_> = stack.compose.iter().map(|one| self.directory().join(one)).collect();
         let files = paths.iter().map(|path| read_compose_file(path)).collect::<Result<_, _>>()?;
         // Relative paths of all Compose files start at the first one.
@@ -354,20 +350,15 @@ impl ClusterFile {
             WrittenRules::Stack => Rules::Stack,
             WrittenRules::Compose => Rules::Compose,
         };
-        let env_files: Vec<_> =
-            stack.env_file.iter().map(|one| self.directory().join(one)).collect();
-        let (variables, warnings) = collect_variables(variables, &env_files, &stack.profiles)?;
-        warnings.iter().for_each(|warning| context.events.warn("", warning.as_str()));
-        Ok(StackInputs { files, directory, variables, options })
+        let mut input = StackInput::default();
+        input.files = files;
+        input.directory = directory;
+        input.environment.clone_from(variables);
+        input.env_files = stack.env_file.iter().map(|one| self.directory().join(one)).collect();
+        input.profiles.clone_from(&stack.profiles);
+        input.options = options;
+        Ok(input)
     }
-}
-
-/// What a stack is loaded from.
-struct StackInputs {
-    files: Vec<ComposeFile>,
-    directory: PathBuf,
-    variables: BTreeMap<String, String>,
-    options: LoadOptions,
 }
 
 fn parent_directory(file: &Path) -> &Path {

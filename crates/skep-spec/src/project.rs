@@ -7,8 +7,8 @@ use skep_deploy::{images::short_digest, ownership::find_project_of_file};
 
 use crate::{ClusterFile, discover::name_after, origin::locate};
 
-/// Adds `project`, `confirm-risks` and `safe-deploy` to the text of a new file at `path`, below its `name`. `entropy` must
-/// differ from call to call.
+/// Adds `project`, `confirm-risks`, `safe-deploy` and `secret-recipients` to the text of a new file at `path`, below its
+/// `name`. `entropy` must differ from call to call.
 ///
 /// # Errors
 /// [`ClusterError::Local`].
@@ -29,13 +29,17 @@ pub fn add_project_keys(
         )
     };
     let project = toml::Value::from(known.unwrap_or_else(new));
+    let stem = path.file_stem().unwrap_or_default().display();
+    let recipients = toml::Value::from(format!("{stem}.recipients"));
     let keys = format!(
         "\n# This file only changes the stacks of its own project. Give a copy for another project another value.\n\
          project = {project}\n\n\
          # Ask before a deployment undoes that of a colleague, or starts a service without its lost data.\n\
          confirm-risks = true\n\n\
          # Check that new tasks answer, roll back a deployment that fails, and limit the size of logs.\n\
-         safe-deploy = true\n"
+         safe-deploy = true\n\n\
+         # Decrypt secrets and env files named *.age. This file lists the public keys for which they are encrypted.\n\
+         secret-recipients = {recipients}\n"
     );
     let mut lines = Vec::from_iter(text.split_inclusive('\n'));
     let is_head = |line: &&str| line.starts_with("name = ") || line.starts_with("driver = ");

@@ -26,6 +26,7 @@ mod names;
 mod partial;
 mod paths;
 mod releases;
+mod secrets;
 mod selection;
 mod signals;
 mod stacks;

@@ -20,6 +20,7 @@ const PACKAGE: &str = include_str!("../../fixtures/sessions/newer-package.md");
 const UNCHANGED: &str = include_str!("../../fixtures/sessions/team-unchanged.md");
 const BROKEN: &str = include_str!("../../fixtures/sessions/example-broken.md");
 const ROLLBACKS: &str = include_str!("../../fixtures/sessions/rollbacks.md");
+const SECRETS: &str = include_str!("../../fixtures/sessions/secrets.md");
 const OUTAGES: &str = include_str!("../../fixtures/sessions/outages.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
@@ -51,7 +52,7 @@ pub(crate) fn faults_are_refused_or_survived() {
 pub(crate) fn rollbacks_restore_whole_stacks() {
     on_three_hosts(|_, base, as_ann, _| {
         as_ann.follow(describe_small_app(base).split_once("```console").unwrap().0);
-        [SMALL_APP, ROLLBACKS].iter().for_each(|text| as_ann.follow(text));
+        [SMALL_APP, ROLLBACKS, SECRETS].iter().for_each(|text| as_ann.follow(text));
     });
 }
 

@@ -5,7 +5,10 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use skep_service::spec::Label;
 
-use super::format::{Inspection, TemplateListing};
+use super::{
+    file::FileSelection,
+    format::{Inspection, TemplateListing},
+};
 
 /// `skep secret …`
 #[derive(Debug, Subcommand)]
@@ -26,6 +29,66 @@ pub enum Secret {
     /// Remove secrets
     #[command(visible_alias = "remove")]
     Rm(Objects),
+    #[command(flatten)]
+    File(SecretFile),
+}
+
+/// The commands for encrypted files.
+#[derive(Debug, Subcommand)]
+pub enum SecretFile {
+    /// Edit or create an encrypted file
+    ///
+    /// Opens $VISUAL or $EDITOR on a copy in memory.
+    Edit {
+        #[command(flatten)]
+        target: EncryptedFile,
+        /// Directory for the editor's copy, such as a RAM disk
+        #[arg(long, value_name = "DIR")]
+        temp_dir: Option<PathBuf>,
+    },
+    /// Write standard input to an encrypted file
+    ///
+    /// Replaces the file, and needs no private key. On a terminal, it asks for one line.
+    Encrypt(EncryptedFile),
+    /// Print the content of an encrypted file
+    Decrypt {
+        /// Encrypted file
+        #[arg(value_name = "FILE")]
+        path: PathBuf,
+    },
+    /// List or change the keys for encrypted files
+    ///
+    /// A change encrypts all .age files of the cluster file's stacks again.
+    Recipients(ChangeRecipients),
+}
+
+/// An encrypted file to write.
+#[derive(Debug, Args)]
+pub struct EncryptedFile {
+    /// Secret or env file whose name ends in .age
+    #[arg(value_name = "FILE")]
+    pub path: PathBuf,
+    #[command(flatten)]
+    pub which: FileSelection,
+}
+
+/// `skep secret recipients`
+#[derive(Debug, Args)]
+pub struct ChangeRecipients {
+    /// Additional files to encrypt again
+    #[arg(value_name = "FILE")]
+    pub paths: Vec<PathBuf>,
+    /// Add a public key, or a file of them (repeatable)
+    #[arg(long, value_name = "KEY")]
+    pub add: Vec<String>,
+    /// Remove a public key, also by its name (repeatable)
+    #[arg(long, value_name = "KEY")]
+    pub remove: Vec<String>,
+    /// Apply a list that was edited or merged
+    #[arg(long)]
+    pub reencrypt: bool,
+    #[command(flatten)]
+    pub which: FileSelection,
 }
 
 /// `skep config …`

@@ -107,6 +107,9 @@ pub struct DeployArgs {
     pub format: Format,
     #[command(flatten)]
     pub variables: VariableArgs,
+    /// Run the x-skep-command of secrets on this host
+    #[arg(long)]
+    pub secret_commands: bool,
     #[command(flatten)]
     pub unsupported: UnsupportedArg,
     /// Remove services that are no longer in the files
@@ -145,6 +148,9 @@ pub struct VariableArgs {
     /// Activate a profile; * for all (repeatable)
     #[arg(long = "profile", value_name = "NAME")]
     pub profiles: Vec<String>,
+    /// Decrypt secrets and env files named *.age
+    #[arg(long)]
+    pub decrypt: bool,
 }
 
 /// How keys are treated that swarm services do not support.

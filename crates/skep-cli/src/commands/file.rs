@@ -30,7 +30,9 @@ use skep_terminal::session::no_answer_error;
 
 use super::{
     confirmation::{ask_yes_no, with_questions},
-    hand_on, machine_options, print_json_with, print_text,
+    hand_on,
+    keys::unlock_file,
+    machine_options, print_json_with, print_text,
     stack::say_urls,
 };
 use crate::{
@@ -116,7 +118,8 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
             hand_on(&text.map_err(|error| Failure::usage(error.to_string()))?)
         }
         args::file::File::Validate(which) => {
-            let found = context.selection.require_file(which.file.as_deref())?;
+            let mut found = context.selection.require_file(which.file.as_deref())?;
+            found.file = unlock_file(context, found.file).await?;
             let home = context.home()?;
             let name = found.cluster(&home);
             let spec = Box::pin(found.file.to_spec(
@@ -136,7 +139,8 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
 
 pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Result<(), Failure> {
     context.selection.needs_no_engine()?;
-    let found = context.selection.require_file(args.which.file.as_deref())?;
+    let mut found = context.selection.require_file(args.which.file.as_deref())?;
+    found.file = unlock_file(context, found.file).await?;
     let (home, name) = found.select_target()?;
     found.warn_of_origin(&home, &name)?;
     let notes = without_known_notes(&context.events, &home, &name, &found.file);
@@ -231,6 +235,7 @@ async fn apply_file(
         .with_fix("set it in the file, or run the command in another directory"));
     }
     found.warn_of_origin(&home, &name)?;
+    found.file = unlock_file(context, found.file).await?;
     let consent = found.to_consent(&home, &name, args.yes);
     let up = FileUp::new(context, args, &found, (&home, &name), watched)?;
     if args.dry_run { Box::pin(up.preview()).await } else { Box::pin(up.submit(consent)).await }

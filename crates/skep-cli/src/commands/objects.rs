@@ -25,6 +25,7 @@ pub(super) async fn run_secret(context: &Context, command: Secret) -> Result<(),
     let kind = ObjectKind::Secret;
     match command {
         Secret::Create { create: new, driver } => create_object(context, kind, new, driver).await,
+        Secret::File(command) => Box::pin(super::encrypted::run(context, command)).await,
         Secret::Ls(args) => list_objects(context, kind, &args).await,
         Secret::Inspect(args) => inspect_objects(context, kind, &args).await,
         Secret::Rm(names) => remove_objects(context, kind, &names).await,

@@ -4,24 +4,33 @@ mod deploy;
 mod revisions;
 
 use std::{
-    collections::BTreeMap,
     io::{self, Write as _},
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use skep_cluster::{Cluster, change::StackRemoval, file::ClusterFile, rollout::RolloutEvent};
+use skep_cluster::{
+    Cluster,
+    change::StackRemoval,
+    file::{
+        ClusterFile,
+        secrets::{Keyring, SecretAccess},
+    },
+    rollout::RolloutEvent,
+};
 use skep_environment::selection::find_file;
 use skep_model::natural;
 use skep_read::limit;
 use skep_service::{
     Services,
-    stack::{self, ComposeFile, NAMESPACE_LABEL, Stacks, Unsupported, Variables, check_name},
+    stack::{ComposeFile, NAMESPACE_LABEL, StackInput, Stacks, Unsupported, Variables, check_name},
 };
 use skep_terminal::reports::services::note_completed;
 
 use super::{
-    hand_on, print_list, print_text,
+    hand_on,
+    keys::{unlock_file, unlock_keys},
+    print_list, print_text,
     service::{logs, view},
 };
 use crate::{
@@ -92,16 +101,21 @@ async fn read_compose_files(
     Ok((sources, directory.map_err(nowhere)?))
 }
 
-fn read_variables(
+/// Returns the input of a stack, and with `--decrypt` the keys for it.
+async fn read_input(
     context: &Context,
+    files: &[PathBuf],
     args: &VariableArgs,
-) -> Result<BTreeMap<String, String>, Failure> {
-    let (variables, warnings) =
-        stack::collect_variables(&context::variables(), &args.env_files, &args.profiles)?;
-    for warning in warnings {
-        context.events.warn("", warning);
-    }
-    Ok(variables)
+) -> Result<(StackInput, Option<Keyring>), Failure> {
+    let mut input = StackInput::default();
+    (input.files, input.directory) = read_compose_files(context, files).await?;
+    input.environment = context::variables();
+    input.env_files.clone_from(&args.env_files);
+    input.profiles.clone_from(&args.profiles);
+    // The command reports invalid files when it reads the stack.
+    let list = || input.list_encrypted_files(None).unwrap_or_default();
+    let keyring = if args.decrypt { Some(unlock_keys(context, list).await?) } else { None };
+    Ok((input, keyring))
 }
 
 async fn print_config(
@@ -115,22 +129,19 @@ async fn print_config(
     if files.is_empty() {
         let has_options = !variables.env_files.is_empty()
             || !variables.profiles.is_empty()
+            || variables.decrypt
             || unsupported == Unsupported::Ignored;
         let path = find_file().filter(|_| !has_options);
-        return hand_on(&merge_project(context, path, treatment)?);
+        return hand_on(&merge_project(context, path, treatment).await?);
     }
-    let (sources, directory) = read_compose_files(context, files).await?;
-    let environment = read_variables(context, variables)?;
-    let (text, warnings) =
-        stack::config_with(&sources, &directory, &environment, treatment, unsupported)?;
-    for warning in &warnings {
-        context.events.warn("", warning.as_str());
-    }
-    hand_on(&text)
+    let (mut input, keyring) = read_input(context, files, variables).await?;
+    input.options.unsupported = unsupported;
+    let access = SecretAccess::new(keyring, false);
+    hand_on(&access.merge_stack(None, &input, treatment, context.operation())?)
 }
 
 /// Returns the merged files of the only stack of a cluster file.
-fn merge_project(
+async fn merge_project(
     context: &Context,
     path: Option<PathBuf>,
     treatment: Variables,
@@ -141,6 +152,7 @@ fn merge_project(
         let fix = "name it with --compose-file, or run the command without options beside a skep.toml with one stack";
         return Err(Failure::usage("missing Compose file").with_fix(fix));
     };
+    let file = unlock_file(context, file.clone()).await?;
     Ok(file.merge_stack(stack, &context::variables(), treatment, context.operation())?)
 }
 

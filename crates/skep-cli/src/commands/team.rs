@@ -17,7 +17,7 @@ use skep_model::ClusterName;
 use super::confirmation::{ask_yes_no, with_questions};
 use crate::{
     advice::name_option,
-    args::{Command, file::File},
+    args::{Command, file::File, objects::Secret},
     context::Context,
     failure::{Failure, one_line},
     persona::Persona,
@@ -65,6 +65,7 @@ fn uses_cluster(command: &Command) -> bool {
     match command {
         Command::File(File::Init { from_cluster: true, .. }) => true,
         Command::File(_)
+        | Command::Secret(Secret::File(_))
         | Command::Os(_)
         | Command::Doctor(_)
         | Command::ShellInit { .. }

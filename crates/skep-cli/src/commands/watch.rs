@@ -28,6 +28,7 @@ use skep_terminal::reports::{
 
 use super::{
     file::{Watched, up_and_follow},
+    keys::unlock_file,
     service::logs::{list_of_stacks, print_sources},
 };
 use crate::{
@@ -188,6 +189,7 @@ impl Session<'_> {
         let path = self.args.which.file.clone().or_else(find_file).unwrap_or_else(|| NAME.into());
         let file =
             ClusterFile::read(&path)?.with_all_builds(self.args.build).with_watch_rules(true);
+        let file = unlock_file(context, file).await?;
         let cluster_file = skep_read::bytes(&path, skep_read::limit::RECORD)?;
         let name = name.or(context.global.name.as_ref()).or(file.content().name.as_ref());
         let name = name.cloned().unwrap_or_else(default_cluster);

@@ -99,7 +99,7 @@ pub(super) fn is_destructive(command: &Command) -> bool {
             | Service::Forward { .. }
             | Service::Probe(_),
         )
-        | Command::Secret(Secret::Create { .. } | Secret::Ls(_) | Secret::Inspect(_))
+        | Command::Secret(Secret::Create { .. } | Secret::Ls(_) | Secret::Inspect(_) | Secret::File(_))
         | Command::Config(Config::Create { .. } | Config::Ls(_) | Config::Inspect(_))
         | Command::Network(
             Network::Create(_)

@@ -12,8 +12,12 @@ const REMOVED: &str = "[removed]";
 const NAMES: &str = r#"(?:pass(?:w|p|_|\b)|secret|token|apikey|[_-](?:key|pwd|auth)|credential|authorization|"auth")\w*"#;
 
 /// Secrets that are known by their form. Groups stay.
-fn secret_patterns() -> [String; 5] {
+fn secret_patterns() -> [String; 8] {
     [
+        // The engine's events have the commands of health checks and the labels of containers, which can use decrypted variables.
+        r"(?s-u)( container exec_(?:create|start): ).*?( [0-9a-f]{64} \()".into(),
+        r"(?-u)( [0-9a-f]{64} \().*(, name=[^,]*).*, skep\.encrypted-values=true.*(\))".into(),
+        r"(?-u)()AGE-SECRET-KEY-[A-Z0-9-]+".into(),
         r"(?s-u)()-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\z)"
             .into(),
         r"(?-u)()SWM(?:TKN|KEY)-[A-Za-z0-9+/=-]+".into(),
@@ -60,8 +64,9 @@ impl Secrets {
             text = keys.replace_all(&text, NoExpand(REMOVED.as_bytes())).into_owned();
         }
         for form in &self.forms {
-            text =
-                form.replace_all(&text, format!("${{1}}{REMOVED}${{2}}").as_bytes()).into_owned();
+            text = form
+                .replace_all(&text, format!("${{1}}{REMOVED}${{2}}${{3}}").as_bytes())
+                .into_owned();
         }
         text
     }
@@ -90,6 +95,19 @@ mod tests {
         let secrets = Secrets::of_store(Path::new("/nonexistent"));
         assert_eq!(secrets.forms.len(), secret_patterns().len());
         String::from_utf8(secrets.redact(text.as_bytes())).unwrap()
+    }
+
+    #[test]
+    fn events_lose_the_commands_and_labels_that_can_have_decrypted_values() {
+        let id = "0a".repeat(32);
+        let event = format!(
+            "1 container exec_start: ping\n-a hunter {id} (a=hunter, name=web, skep.encrypted-values=true, z=hunter)\n"
+        );
+        let other = format!("2 container die {id} (exitCode=1, name=db)\n");
+        assert_eq!(
+            redact(&(event + &other)),
+            format!("1 container exec_start: [removed] {id} ([removed], name=web)\n{other}")
+        );
     }
 
     #[test]

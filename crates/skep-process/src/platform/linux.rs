@@ -16,6 +16,14 @@ use super::Route;
 
 pub(super) const NAME: &str = "Linux";
 
+pub(super) fn find_memory_directory() -> Option<&'static Path> {
+    /// Source: statfs(2).
+    const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
+    let is_tmpfs =
+        |path: &&Path| rustix::fs::statfs(*path).is_ok_and(|found| found.f_type == TMPFS_MAGIC);
+    ["/dev/shm", "/tmp"].into_iter().map(Path::new).find(is_tmpfs)
+}
+
 fn read_system_file(path: impl AsRef<Path>) -> Option<String> {
     skep_read::text(path, skep_read::limit::SYSTEM).ok()
 }

@@ -20,6 +20,10 @@ pub(super) fn read_available_memory(_root: &Path) -> Option<u64> {
     read_memory(System::available_memory)
 }
 
+pub(super) fn find_memory_directory() -> Option<&'static Path> {
+    None
+}
+
 fn read_memory(amount: fn(&System) -> u64) -> Option<u64> {
     let mut system = System::new();
     system.refresh_memory();

@@ -10,9 +10,14 @@ use super::{
     options::{LoadOptions, Unsupported},
     reader::{Faults, parse_bool},
     schema::{ValueType, find_type},
+    secret_sources::SecretSources,
+    secret_values::SecretValues,
     yaml::{Content, Entry, MergeTag, Node},
 };
 use crate::spec::Memory;
+
+/// Stands for a decrypted value. It is a required variable, so that a deployment of the output fails.
+const PLACEHOLDER: &str = " ${ENCRYPTED_VALUE:?}";
 
 /// How variables in a file are handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,13 +68,33 @@ pub fn config_with_options(
     variables: Variables,
     options: LoadOptions,
 ) -> Result<(String, Vec<String>), StackError> {
+    merge_to_text(
+        stack,
+        sources,
+        directory,
+        environment,
+        variables,
+        options,
+        &SecretSources::default(),
+    )
+}
+
+pub(super) fn merge_to_text(
+    stack: Option<&str>,
+    sources: &[ComposeFile],
+    directory: &Path,
+    environment: &BTreeMap<String, String>,
+    variables: Variables,
+    options: LoadOptions,
+    secrets: &SecretSources,
+) -> Result<(String, Vec<String>), StackError> {
     let faults = Faults::default();
     let environment = name_project(stack, environment, options.rules);
-    let mut context = LoadContext::new(directory, &environment, &faults, options);
+    let mut context = LoadContext::new(directory, &environment, &faults, options, secrets);
     context.keeps_variables = variables == Variables::Kept;
     let mut loader = Loader::default();
     let whole = loader.merge_files(stack, sources, &context);
-    let (faults, notes) = faults.into_parts();
+    let (faults, notes) = faults.into_parts(&secrets.values);
     loader.warnings.extend(notes);
     let is_accepted = loader.accept_unknown_keys(options.rules);
     let Some(mut whole) = whole.filter(|_| faults.is_empty() && is_accepted) else {
@@ -79,7 +104,7 @@ pub fn config_with_options(
         service.value.get_mut("depends_on").into_iter().for_each(complete_dependencies);
     }
     let mut text = String::new();
-    write_node(&mut text, &whole, &mut Vec::new(), variables);
+    write_node(&mut text, &whole, &mut Vec::new(), variables, &secrets.values);
     Ok((text.trim_start().to_owned(), loader.warnings))
 }
 
@@ -105,7 +130,13 @@ fn complete_dependencies(node: &mut Node) {
 }
 
 /// Writes a value after its key or dash. `path` has its keys, and `[]` for lists.
-fn write_node<'n>(out: &mut String, node: &'n Node, path: &mut Vec<&'n str>, variables: Variables) {
+fn write_node<'n>(
+    out: &mut String,
+    node: &'n Node,
+    path: &mut Vec<&'n str>,
+    variables: Variables,
+    secrets: &SecretValues,
+) {
     let depth = path.len();
     let begin = |out: &mut String| {
         out.push('\n');
@@ -118,6 +149,7 @@ fn write_node<'n>(out: &mut String, node: &'n Node, path: &mut Vec<&'n str>, var
     });
     match &node.content {
         _ if node.is_null() => out.push_str(" null"),
+        Content::Scalar { .. } if secrets.occur_in(node) => out.push_str(PLACEHOLDER),
         Content::Scalar { text, plain } => {
             let text = match variables {
                 Variables::Replaced => text.replace('$', "$$"),
@@ -136,7 +168,7 @@ fn write_node<'n>(out: &mut String, node: &'n Node, path: &mut Vec<&'n str>, var
                 begin(out);
                 out.push('-');
                 path.push("[]");
-                write_node(out, item, path, variables);
+                write_node(out, item, path, variables, secrets);
                 path.pop();
             }
         }
@@ -146,7 +178,7 @@ fn write_node<'n>(out: &mut String, node: &'n Node, path: &mut Vec<&'n str>, var
                 out.push_str(&format_scalar(entry.key.clone(), false));
                 out.push(':');
                 path.push(&entry.key);
-                write_node(out, &entry.value, path, variables);
+                write_node(out, &entry.value, path, variables, secrets);
                 path.pop();
             }
         }

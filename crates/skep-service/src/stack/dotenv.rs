@@ -6,11 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_read::limit;
-
 use super::{
     fault::{Fault, Place, StackError},
     interpolate::{Environment, Unset, VariableError, substitute_text},
+    secret_sources::SecretSources,
 };
 
 /// The name of the file that `docker compose` reads by default.
@@ -30,12 +29,25 @@ pub fn collect_variables(
     profiles: &[String],
 ) -> Result<(BTreeMap<String, String>, Vec<String>), StackError> {
     let mut warnings = Vec::new();
-    let variables = read_variables(&Environment::new(environment), env_files, &mut warnings);
+    let secrets = SecretSources::default();
+    let variables =
+        collect_with_secrets(environment, env_files, profiles, &secrets, &mut warnings)?;
+    Ok((variables, warnings))
+}
+
+pub(super) fn collect_with_secrets(
+    environment: &BTreeMap<String, String>,
+    env_files: &[PathBuf],
+    profiles: &[String],
+    secrets: &SecretSources,
+    warnings: &mut Vec<String>,
+) -> Result<BTreeMap<String, String>, StackError> {
+    let variables = read_variables(&Environment::new(environment, secrets), env_files, warnings);
     let mut variables = variables.map_err(|fault| StackError::Files { faults: vec![fault] })?;
     if !profiles.is_empty() {
         variables.insert(PROFILES_VARIABLE.to_owned(), profiles.join(","));
     }
-    Ok((variables, warnings))
+    Ok(variables)
 }
 
 /// Returns the variables of `outer`, and those of `files` that it lacks. Messages omit the text after a `$`, which may
@@ -47,13 +59,17 @@ pub(super) fn read_variables(
 ) -> Result<BTreeMap<String, String>, Fault> {
     let mut variables = outer.values.clone();
     for file in files {
-        for assignment in read_assignments(file)? {
+        for assignment in read_assignments(file, outer.secrets)? {
             let Assignment { name, place, .. } = &assignment;
             if outer.values.contains_key(name) {
                 continue;
             }
             let mut missing = BTreeSet::new();
             let value = assignment.evaluate(&outer.with_values(&variables), &mut missing)?;
+            let is_secret = outer.secrets.decrypts(file) || outer.secrets.values.has_place(place);
+            if let Some(value) = value.as_ref().filter(|_| is_secret) {
+                outer.secrets.values.add_variable(name, value);
+            }
             if !missing.is_empty() {
                 warnings.push(format!(
                     "{place}: {name} refers to a variable that is not set; single quotes keep a `$`"
@@ -91,7 +107,7 @@ pub(super) fn parse_values(
 pub(super) fn suggest_default_file(directory: &Path, unset: &Unset) -> Option<String> {
     unset.first()?;
     let path = directory.join(DEFAULT_NAME);
-    let names: BTreeSet<_> = read_assignments(&path)
+    let names: BTreeSet<_> = read_assignments(&path, &SecretSources::default())
         .ok()?
         .into_iter()
         .filter_map(|one| one.template.and(Some(one.name)))
@@ -118,21 +134,25 @@ impl Assignment {
         variables: &Environment<'_>,
         missing: &mut BTreeSet<String>,
     ) -> Result<Option<String>, Fault> {
-        let value = match &self.template {
+        let secrets = variables.secrets;
+        let value = secrets.values.track(&self.place, || match &self.template {
             Some(template) => substitute_text(template, variables, missing).map(Some),
             None => variables.use_value(&self.name).map(|value| value.map(str::to_owned)),
-        };
+        });
+        let is_secret =
+            secrets.decrypts(Path::new(&*self.place.file)) || secrets.values.has_place(&self.place);
         let describe = |error| match error {
             VariableError::Form(_) => "invalid expression after `${`".to_owned(),
+            VariableError::Unset { .. } if is_secret => "a required variable is not set".to_owned(),
             error => error.to_string(),
         };
         value.map_err(|error| Fault::at(&self.place, describe(error)).of(&self.name))
     }
 }
 
-fn read_assignments(path: &Path) -> Result<Vec<Assignment>, Fault> {
+fn read_assignments(path: &Path, secrets: &SecretSources) -> Result<Vec<Assignment>, Fault> {
     let start = Place { file: path.to_string_lossy().into(), line: 1 };
-    match skep_read::text(path, limit::ENV_FILE) {
+    match secrets.read_env_file(path) {
         Ok(text) => parse_assignments(&text, start),
         Err(error) => Err(Fault::unreadable(&start, path.display(), &error)),
     }
@@ -253,8 +273,12 @@ mod tests {
         let templates = parsed.map_err(|fault| fault.to_string())?.into_iter();
         let last = templates.filter_map(|one| one.template).next_back().ok_or("nothing")?;
         let variables = BTreeMap::from([("B".to_owned(), "b".to_owned())]);
-        substitute_text(&last, &Environment::new(&variables), &mut BTreeSet::new())
-            .map_err(|error| error.to_string())
+        substitute_text(
+            &last,
+            &Environment::new(&variables, &SecretSources::default()),
+            &mut BTreeSet::new(),
+        )
+        .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -44,7 +44,8 @@ impl Fault {
         match error.kind() {
             io::ErrorKind::NotFound => Self::at(place, format!("{NOT_FOUND}{path}"))
                 .with_fix("create it, or correct the path"),
-            _ => Self::at(place, format!("cannot read {path}: {error}")),
+            _ => Self::at(place, format!("cannot read {path}: {error}"))
+                .with_fix(DecryptionError::find_fix(error).unwrap_or_else(|| "".into())),
         }
     }
 
@@ -73,6 +74,32 @@ impl fmt::Display for Fault {
             write!(f, "{}: ", self.path)?;
         }
         f.write_str(&self.problem)
+    }
+}
+
+/// Why an encrypted file cannot be read. It travels in an [`io::Error`], like the other errors of reading a file.
+#[derive(Debug, thiserror::Error)]
+#[error("{problem}")]
+pub struct DecryptionError {
+    problem: String,
+    fix: Advice,
+}
+
+impl DecryptionError {
+    /// `problem` follows the words "cannot read FILE:".
+    pub fn new(problem: impl Into<String>, fix: impl Into<Advice>) -> Self {
+        Self { problem: problem.into(), fix: fix.into() }
+    }
+
+    /// Returns the fix if `error` contains an error of this type.
+    pub fn find_fix(error: &io::Error) -> Option<Advice> {
+        Some(error.get_ref()?.downcast_ref::<Self>()?.fix.clone())
+    }
+}
+
+impl From<DecryptionError> for io::Error {
+    fn from(error: DecryptionError) -> Self {
+        Self::other(error)
     }
 }
 

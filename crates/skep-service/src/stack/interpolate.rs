@@ -11,6 +11,7 @@ use std::{
 use super::{
     fault::{Fault, Place},
     reader::parse_bool,
+    secret_sources::SecretSources,
     yaml::{Content, Node, is_null_word},
 };
 
@@ -21,23 +22,28 @@ const MAX_VALUES: usize = 64 << 20;
 #[derive(Debug)]
 pub(super) struct Environment<'e> {
     pub(super) values: &'e BTreeMap<String, String>,
+    pub(super) secrets: &'e SecretSources,
     /// `None` once the limit is exceeded.
     budget: Rc<Cell<Option<usize>>>,
 }
 
 impl<'e> Environment<'e> {
-    pub(super) fn new(values: &'e BTreeMap<String, String>) -> Self {
-        Self { values, budget: Rc::new(Cell::new(Some(MAX_VALUES))) }
+    pub(super) fn new(values: &'e BTreeMap<String, String>, secrets: &'e SecretSources) -> Self {
+        Self { values, secrets, budget: Rc::new(Cell::new(Some(MAX_VALUES))) }
     }
 
     /// Returns other variables that count against the same limit.
-    pub(super) fn with_values<'o>(&self, values: &'o BTreeMap<String, String>) -> Environment<'o> {
-        Environment { values, budget: self.budget.clone() }
+    pub(super) fn with_values<'o>(
+        &'o self,
+        values: &'o BTreeMap<String, String>,
+    ) -> Environment<'o> {
+        Environment { values, secrets: self.secrets, budget: self.budget.clone() }
     }
 
     /// Returns a value, and counts its size. Only the first use above the limit is an error; later ones are empty.
     pub(super) fn use_value(&self, name: &str) -> Result<Option<&'e str>, VariableError> {
         let Some(value) = self.values.get(name) else { return Ok(None) };
+        self.secrets.values.note_use(name);
         let Some(budget) = self.budget.get() else { return Ok(Some(&value[..0])) };
         self.budget.set(budget.checked_sub(value.len()));
         self.budget.get().map(|_| Some(value.as_str())).ok_or(VariableError::TooMuch)
@@ -72,7 +78,10 @@ pub(super) fn interpolate_node(
     match &mut node.content {
         Content::Scalar { text, plain } if text.contains('$') => {
             let mut missing = BTreeSet::new();
-            let new = substitute_text(text, environment, &mut missing);
+            let new = environment
+                .secrets
+                .values
+                .track(&node.place, || substitute_text(text, environment, &mut missing));
             unset.extend(missing.into_iter().map(|name| (name, node.place.clone())));
             match new {
                 // An interpolated value is a string, even if it is empty or `null`, or a boolean if
@@ -253,7 +262,11 @@ mod tests {
     fn with(text: &str) -> Result<String, VariableError> {
         let environment = [("A", "one"), ("EMPTY", "")];
         let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        substitute_text(text, &Environment::new(&environment.into()), &mut BTreeSet::new())
+        substitute_text(
+            text,
+            &Environment::new(&environment.into(), &SecretSources::default()),
+            &mut BTreeSet::new(),
+        )
     }
 
     #[test]

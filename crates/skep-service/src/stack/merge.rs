@@ -18,6 +18,7 @@ use std::collections::{HashMap, HashSet};
 use super::{
     normalize::{expand_names, expand_pairs},
     options::Rules,
+    secret_sources::COMMAND_KEY,
     yaml::{Content, Entry, Node},
 };
 
@@ -156,6 +157,7 @@ fn is_replaced(path: &[&str], rules: MergeRules) -> bool {
         ["services", _, "networks", _, "aliases"] => rules != MergeRules::Compose,
         ["services", _, "command" | "entrypoint"]
         | ["services", _, "healthcheck", "test"]
+        | ["secrets", _, COMMAND_KEY]
         | ["services", _, "ulimits", _] => true,
         _ => false,
     }

@@ -25,6 +25,7 @@ use super::{
     last_wins::LastOfEach,
     options::{LoadOptions, Rules},
     reader::{Cursor, Faults},
+    secret_sources::SecretSources,
     yaml::{Content, Entry, Node},
 };
 use crate::spec::{Ports, Words, port::MAX_PORTS};
@@ -42,6 +43,7 @@ pub(super) struct LoadContext<'w> {
     pub(super) directory: &'w Path,
     pub(super) environment: &'w BTreeMap<String, String>,
     pub(super) variables: Environment<'w>,
+    pub(super) secrets: &'w SecretSources,
     pub(super) faults: &'w Faults,
     pub(super) options: LoadOptions,
     /// Whether values keep their variables, and so cannot be taken apart.
@@ -83,17 +85,19 @@ impl<'w> LoadContext<'w> {
         environment: &'w BTreeMap<String, String>,
         faults: &'w Faults,
         options: LoadOptions,
+        secrets: &'w SecretSources,
     ) -> Self {
         let left = Rc::new(Budgets {
             bytes: MAX_FILES.into(),
             ports: MAX_PORTS.into(),
             env_lines: MAX_ENV_LINES.into(),
         });
-        let variables = Environment::new(environment);
+        let variables = Environment::new(environment, secrets);
         Self {
             directory,
             environment,
             variables,
+            secrets,
             faults,
             options,
             keeps_variables: false,

@@ -1,6 +1,6 @@
 //! The other objects of a stack: networks, volumes, secrets and configs.
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ipnet::IpNet;
@@ -13,8 +13,10 @@ use super::{
     normalize::LoadContext,
     reader::{Cursor, no_explanation},
     scoped_name,
+    secret_sources::{COMMAND_KEY, ENABLE_DECRYPTION, has_encrypted_name, is_ciphertext},
+    yaml::Content,
 };
-use crate::spec::{DriverConfig, VolumeOptions};
+use crate::spec::{DriverConfig, VolumeOptions, Words};
 
 const OVERLAY: &str = "overlay";
 
@@ -27,23 +29,32 @@ const CREATE_NETWORK: &str =
 
 /// Content of a secret or config. It is never printed.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Data(Vec<u8>);
+pub struct Data {
+    bytes: Vec<u8>,
+    is_memory_only: bool,
+}
 
 impl Data {
     /// The content, for a build that needs it.
     pub fn expose(&self) -> &[u8] {
-        &self.0
+        &self.bytes
+    }
+
+    /// Returns whether the content is from an encrypted file or a command, and so must not be written to a disk.
+    #[doc(hidden)]
+    pub fn is_memory_only(&self) -> bool {
+        self.is_memory_only
     }
 
     /// The API's JSON.
     pub(super) fn to_base64(&self) -> String {
-        STANDARD.encode(&self.0)
+        STANDARD.encode(&self.bytes)
     }
 }
 
 impl fmt::Debug for Data {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Data({} bytes)", self.0.len())
+        write!(f, "Data({} bytes)", self.bytes.len())
     }
 }
 
@@ -105,7 +116,7 @@ fn name_of(
     let mut old_name = None;
     let is_external = external.is_some_and(|cursor| match &cursor.node.content {
         // The old form `external: {name: …}`.
-        super::yaml::Content::Map(_) => {
+        Content::Map(_) => {
             if let Some(mut fields) = cursor.fields() {
                 old_name = fields.take("name").and_then(|cursor| cursor.text());
                 fields.end(no_explanation);
@@ -281,7 +292,7 @@ pub(super) fn parse_object(
     let (name, external) = name_of(stack, key, fields.take("external"), fields.take("name"));
     let place = cursor.place().clone();
     if external {
-        let from = ["file", "content", "environment", "driver", "driver_opts"];
+        let from = ["file", "content", "environment", "driver", "driver_opts", COMMAND_KEY];
         fields.ignore(&from, EXTERNAL);
         fields.ignore(&["template_driver", "labels"], EXTERNAL);
         fields.end(no_explanation);
@@ -294,6 +305,8 @@ pub(super) fn parse_object(
     }
     let driver = if secret { fields.take_word("driver") } else { None };
     let driver_options = if secret { fields.take("driver_opts") } else { None };
+    // A command replaces the other sources, of which `docker compose` requires one.
+    let command = if secret { fields.take(COMMAND_KEY) } else { None };
     let sources = [
         fields.take("file"),
         fields.take("environment"),
@@ -301,7 +314,7 @@ pub(super) fn parse_object(
         driver,
     ];
     fields.end(no_explanation);
-    if sources.iter().flatten().count() != 1 {
+    if command.is_none() && sources.iter().flatten().count() != 1 {
         let (what, ways) = match secret {
             true => ("secret", "file, environment, driver and external"),
             false => ("config", "file, content, environment and external"),
@@ -316,9 +329,25 @@ pub(super) fn parse_object(
     }
     let [file, environment, content, driver] = sources;
     let limit = if secret { limit::SECRET } else { limit::CONFIG };
-    let (data, origin) = if let Some(cursor) = file {
+    let mut is_memory_only = command.is_some();
+    let (data, origin) = if let Some(cursor) = command {
+        (read_output(&cursor, context)?, "the output of its command".to_owned())
+    } else if let Some(cursor) = file {
         let path = context.absolute(&cursor.text()?);
-        match skep_read::bytes(&path, limit) {
+        let file = Path::new(&path);
+        // The swarm shows the content of configs, so they are never decrypted.
+        is_memory_only = secret && context.secrets.decrypts(file);
+        let read = if secret {
+            context.secrets.read_file(file, limit)
+        } else {
+            skep_read::bytes(file, limit)
+        };
+        if !is_memory_only && has_encrypted_name(file) && read.as_deref().is_ok_and(is_ciphertext) {
+            let fix = if secret { ENABLE_DECRYPTION } else { "declare it as a secret" };
+            cursor
+                .note(format!("the file is deployed in its encrypted form; to decrypt it, {fix}"));
+        }
+        match read {
             Ok(data) => match context.spend(data.len()) {
                 Ok(()) => (data, path),
                 Err(problem) => return cursor.report(problem.to_string(), ""),
@@ -327,6 +356,7 @@ pub(super) fn parse_object(
         }
     } else if let Some(cursor) = environment {
         let name = cursor.text()?;
+        is_memory_only = context.secrets.values.has_variable(&name);
         match context.environment.get(&name) {
             Some(value) => (value.clone().into_bytes(), format!("the variable {name}")),
             None => return cursor.report(format!("the variable {name} is not set"), "set it"),
@@ -352,5 +382,28 @@ pub(super) fn parse_object(
         let problem = format!("{origin} has {size} bytes; the limit for a {what} is {limit}");
         return cursor.report(problem, "");
     }
-    Some(Object { name, create: Some(create), data: Some(Data(data)), origin, place })
+    let data = Some(Data { bytes: data, is_memory_only });
+    Some(Object { name, create: Some(create), data, origin, place })
+}
+
+/// Returns the output of the command at `cursor`, which is a list of words or a line without a shell.
+fn read_output(cursor: &Cursor<'_>, context: &LoadContext<'_>) -> Option<Vec<u8>> {
+    if context.secrets.values.occur_in(cursor.node) {
+        return cursor.report(
+            "a command cannot use encrypted variables, because other users see its arguments",
+            "",
+        );
+    }
+    let words: Vec<String> = match cursor.node.content {
+        Content::List(_) => cursor.items()?.iter().map(Cursor::text).collect::<Option<_>>()?,
+        _ => cursor.parse::<Words>()?.0,
+    };
+    if words.is_empty() {
+        return cursor.report("the command is empty", "");
+    }
+    context.secrets.find_output(words).or_else(|| {
+        let fix = "if you trust the Compose files, set `secret-commands = true` in the cluster file, \
+                   or use --secret-commands with --compose-file";
+        cursor.report("commands are not allowed as the source of a secret", fix)
+    })
 }

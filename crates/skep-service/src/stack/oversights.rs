@@ -3,10 +3,11 @@
 use super::{
     fault::{Fault, Place},
     reader::Faults,
+    secret_sources::COMMAND_KEY,
     yaml::{Content, Entry, Node},
 };
 
-/// The only extension key that skep reads. It belongs to a service.
+/// The extension key of a service.
 const EXTENSION: &str = "x-skep-https";
 
 /// The env file that projects keep for development.
@@ -31,6 +32,9 @@ fn resembles_extension(key: &str) -> bool {
 
 fn note_extension(entry: &Entry, path: &str, is_in_service: bool, faults: &Faults) {
     let advice = match (entry.key == EXTENSION, is_in_service) {
+        _ if path.starts_with("secrets.") && entry.key == COMMAND_KEY => return,
+        _ if entry.key == COMMAND_KEY => "move it directly under the name of a secret".to_owned(),
+        (false, _) if path.starts_with("secrets.") => format!("did you mean `{COMMAND_KEY}`?"),
         (true, true) => return,
         (true, false) => "move it directly under the name of a service".to_owned(),
         (false, true) => format!("did you mean `{EXTENSION}`?"),

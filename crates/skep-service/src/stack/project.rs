@@ -16,6 +16,7 @@ use super::{
     objects::{self, Network, Object},
     options::{LoadOptions, Unsupported},
     reader::{Cursor, Faults},
+    secret_sources::SecretSources,
     service::{self, Declared, StackService},
     workflow::{Workflow, WorkflowReader, resolve_bases, resolve_dependencies},
     yaml::{Content, Entry, Node},
@@ -62,7 +63,15 @@ impl Project {
         environment: &BTreeMap<String, String>,
         unsupported: Unsupported,
     ) -> Result<Self, StackError> {
-        Self::read(stack, sources, directory, environment, unsupported.into(), None)
+        Self::read(
+            stack,
+            sources,
+            directory,
+            environment,
+            unsupported.into(),
+            &SecretSources::default(),
+            None,
+        )
     }
 
     /// As [`Project::load`], for a caller that builds images and orders the deployment. A service without an `image` has
@@ -78,27 +87,35 @@ impl Project {
         options: LoadOptions,
     ) -> Result<(Self, Workflow), StackError> {
         let mut reader = WorkflowReader::default();
-        let project =
-            Self::read(stack, sources, directory, environment, options, Some(&mut reader))?;
+        let project = Self::read(
+            stack,
+            sources,
+            directory,
+            environment,
+            options,
+            &SecretSources::default(),
+            Some(&mut reader),
+        )?;
         Ok((project, reader.workflow))
     }
 
-    fn read(
+    pub(super) fn read(
         stack: &str,
         sources: &[ComposeFile],
         directory: &Path,
         environment: &BTreeMap<String, String>,
         options: LoadOptions,
+        secrets: &SecretSources,
         reader: Option<&mut WorkflowReader>,
     ) -> Result<Self, StackError> {
         check_name(stack)?;
         let faults = Faults::default();
         let environment = name_project(Some(stack), environment, options.rules);
-        let context = LoadContext::new(directory, &environment, &faults, options);
+        let context = LoadContext::new(directory, &environment, &faults, options, secrets);
         let mut loader = Loader::default();
         let whole = loader.merge_files(Some(stack), sources, &context);
         let project = whole.map(|whole| parse_project(stack, &whole, &context, reader));
-        let (faults, notes) = faults.into_parts();
+        let (faults, notes) = faults.into_parts(&secrets.values);
         loader.warnings.extend(notes);
         let is_accepted = loader.accept_unknown_keys(options.rules);
         match project {

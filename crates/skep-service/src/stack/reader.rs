@@ -7,6 +7,7 @@ use skep_model::Advice;
 
 use super::{
     fault::{Fault, Place},
+    secret_values::SecretValues,
     yaml::{Content, Entry, Node},
 };
 use crate::spec::ValueError;
@@ -38,8 +39,10 @@ impl Faults {
         self.faults.borrow_mut().split_off(count)
     }
 
-    /// Returns the errors and warnings.
-    pub(super) fn into_parts(self) -> (Vec<Fault>, Vec<String>) {
+    /// Returns the errors and warnings, without decrypted values.
+    pub(super) fn into_parts(mut self, secrets: &SecretValues) -> (Vec<Fault>, Vec<String>) {
+        let all = self.faults.get_mut().iter_mut().chain(self.notes.get_mut());
+        all.for_each(|fault| secrets.redact(fault));
         (self.faults.into_inner(), unique_warnings(&self.notes.into_inner()))
     }
 }

@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     api::PublishedPort,
+    mask::ENCRYPTED_LABEL,
     spec::{
         CredentialSpec, FileReference, Health, Host, KeyValue, Label, Memory, Options,
         PositiveSpan, ServiceCreate, Swap, Swapping, Words,
@@ -123,6 +124,9 @@ pub(super) fn parse_service(
     security
         .iter()
         .for_each(|cursor| security::parse_option(cursor, context, &mut container["Privileges"]));
+    if context.secrets.values.occur_in(cursor.node) {
+        container["Labels"][ENCRYPTED_LABEL] = "true".into();
+    }
     route.inspect(|route| https::add_route(&name, route, &mut spec));
     report_refusals(cursor, &spec);
     Some(StackService { name, image, spec })

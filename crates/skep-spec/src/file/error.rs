@@ -18,8 +18,17 @@ pub enum FileError {
 }
 
 /// The keys of `ProductionKeys`.
-pub(super) const PRODUCTION_KEYS: [&str; 7] =
-    ["project", "protect", "confirm-risks", "safe-deploy", "auto-rollback", "known-hosts", "proxy"];
+pub(super) const PRODUCTION_KEYS: [&str; 9] = [
+    "project",
+    "protect",
+    "confirm-risks",
+    "safe-deploy",
+    "auto-rollback",
+    "known-hosts",
+    "secret-recipients",
+    "secret-commands",
+    "proxy",
+];
 
 /// The similarity from which a known key is suggested.
 const ALIKE: f64 = 0.75;

@@ -31,6 +31,12 @@ pub(crate) struct ProductionKeys {
     /// A file with the keys of the hosts, in the format of OpenSSH. No other key is trusted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) known_hosts: Option<PathBuf>,
+    /// A file with the public keys for which secrets are encrypted. With it, secrets and env files named `*.age` are decrypted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) secret_recipients: Option<PathBuf>,
+    /// Whether the `x-skep-command` of a secret may run on this host, also for a plan.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) secret_commands: Option<bool>,
     /// The proxy that serves the host names of `x-skep-https`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) proxy: Option<WrittenProxy>,

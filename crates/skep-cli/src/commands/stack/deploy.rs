@@ -13,16 +13,14 @@ use serde_json::json;
 use skep_cluster::{
     change,
     deployment::Deployment,
+    file::secrets::SecretAccess,
     plan::Operation,
     rollout::{Rollout, RolloutEvent},
 };
-use skep_service::{
-    spec::image,
-    stack::{Action, LoadOptions, Project},
-};
+use skep_service::{spec::image, stack::Action};
 use skep_terminal::reports::rollouts::Rollouts;
 
-use super::{read_compose_files, read_variables, say_urls};
+use super::{read_input, say_urls};
 use crate::{
     args::{Format, stack::DeployArgs},
     commands::{print_json_with, print_lines, print_text, service::change::registry_credentials},
@@ -85,16 +83,11 @@ fn interruption_error(context: &Context, stack: &str) -> Failure {
 }
 
 async fn read_deployment(context: &Context, args: &DeployArgs) -> Result<Deployment, Failure> {
-    let (sources, directory) = read_compose_files(context, &args.compose_files).await?;
-    let variables = read_variables(context, &args.variables)?;
-    let mut options = LoadOptions::default();
-    options.unsupported = args.unsupported.into();
-    options.builds_all = args.build;
-    let (project, workflow) =
-        Project::load_with_workflow(&args.stack, &sources, &directory, &variables, options)?;
-    for warning in &project.warnings {
-        context.events.warn("", warning.as_str());
-    }
+    let (mut input, keyring) = read_input(context, &args.compose_files, &args.variables).await?;
+    input.options.unsupported = args.unsupported.into();
+    input.options.builds_all = args.build;
+    let access = SecretAccess::new(keyring, args.secret_commands);
+    let (project, workflow) = access.load_stack(&args.stack, &input, context.operation()).await?;
     let mut deployment = Deployment::new(project, workflow);
     deployment.resolve = args.resolve_image.into();
     deployment.pins_volumes = args.pin_volumes;

@@ -2,7 +2,9 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    ffi::OsStr,
     fs, io,
+    os::unix::ffi::OsStrExt as _,
     path::Path,
     time::Duration,
 };
@@ -10,10 +12,10 @@ use std::{
 use serde_json::json;
 use skep_access::ClusterError;
 use skep_model::Span;
-use skep_process::{ProcessError, Program};
+use skep_process::{ProcessError, Program, platform::find_memory_directory};
 use skep_read::limit;
 use skep_service::stack::Build;
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 use tokio_util::sync::CancellationToken;
 
 use super::{Builder, DockerCli, ImageBuild};
@@ -75,8 +77,19 @@ impl ImageBuild {
             };
         }
         let mut files = Vec::new();
-        for (id, data) in &build.secrets {
-            let file = tempfile::NamedTempFile::new()
+        for (index, (id, data)) in build.secrets.iter().enumerate() {
+            let file = match (data.is_memory_only(), find_memory_directory()) {
+                (false, _) => NamedTempFile::new(),
+                (true, Some(directory)) => NamedTempFile::new_in(directory),
+                (true, None) => {
+                    let name = format!("SKEP_BUILD_SECRET_{index}");
+                    docker = docker
+                        .arg(format!("--secret=id={id},env={name}"))
+                        .env(name, OsStr::from_bytes(data.expose()));
+                    continue;
+                }
+            };
+            let file = file
                 .and_then(|mut file| io::Write::write_all(&mut file, data.expose()).map(|()| file));
             let file = file.map_err(|source| ClusterError::Local {
                 action: format!("pass on secret {id}"),

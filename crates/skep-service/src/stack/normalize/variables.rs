@@ -10,6 +10,7 @@ use skep_read::limit;
 use super::{FileProblem, LoadContext, expand_pairs, one_is_a_list};
 use crate::stack::{
     dotenv::parse_values,
+    fault::Place,
     last_wins::LastOfEach,
     options::Rules,
     oversights::{DEFAULT_ENV_FILE, place_in_default_env},
@@ -50,7 +51,11 @@ pub(super) fn read_files(service: &mut Node, path: &str, context: &LoadContext<'
         let is_empty =
             matches!(&entry.value.content, Content::Scalar { text, .. } if text.is_empty());
         if is_stack && is_empty || entry.value.is_null() {
-            match context.variables.use_value(&entry.key) {
+            match context
+                .secrets
+                .values
+                .track(&entry.place, || context.variables.use_value(&entry.key))
+            {
                 Ok(Some(value)) => entry.value = Node::text(&entry.place, value),
                 Ok(None) => {}
                 Err(error) => context.report_error(&entry.place, path, error.to_string(), ""),
@@ -90,9 +95,23 @@ fn read_entries(files: &Cursor<'_>, is_raw: bool, context: &LoadContext<'_>) -> 
         let place = cursor.place();
         let is_marked = context.options.warns_of_default_env
             && Path::new(&file.path).ends_with(DEFAULT_ENV_FILE);
-        let origin = if is_marked { place_in_default_env() } else { place.clone() };
-        match read_file(&file, context) {
+        let secrets = &context.secrets.values;
+        let own = Place { file: context.absolute(&file.path).into(), line: 1 };
+        let is_encrypted = context.secrets.decrypts(Path::new(&file.path));
+        if is_encrypted {
+            secrets.add_place(&own);
+        }
+        let read = secrets.track(&own, || read_file(&file, context));
+        let origin = match (secrets.has_place(&own), is_marked) {
+            (true, _) => own,
+            (false, true) => place_in_default_env(),
+            (false, false) => place.clone(),
+        };
+        match read {
             Ok(found) => found.into_iter().for_each(|(key, value)| {
+                if is_encrypted {
+                    secrets.add_value(&value);
+                }
                 all.add(Entry { key, value: Node::text(&origin, value), place: place.clone() });
             }),
             Err(FileProblem::Unreadable { path, source }) => {
@@ -131,7 +150,8 @@ fn read_file(
     if context.left.env_lines.get() == 0 {
         return Ok(Vec::new());
     }
-    let text = match skep_read::lines(path, limit::ENV_FILE, limit::ENV_LINE) {
+    let text = context.secrets.read_env_file(path);
+    let text = match text.and_then(|text| skep_read::limit_lines(text, limit::ENV_LINE)) {
         Err(error) if error.kind() == ErrorKind::NotFound && !file.is_required => {
             return Ok(Vec::new());
         }
@@ -168,6 +188,7 @@ fn parse_raw(
             }
         };
         if key.is_empty() || key.contains(char::is_whitespace) {
+            let key = if context.secrets.decrypts(path) { "…" } else { key };
             let (path, line) = (path.to_owned(), number + 1);
             return Err(FileProblem::Name { path, line, key: key.to_owned() });
         }

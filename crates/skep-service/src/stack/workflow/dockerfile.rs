@@ -7,7 +7,10 @@ use std::{
 
 use crate::{
     spec::image::with_tag,
-    stack::interpolate::{Environment, substitute_text},
+    stack::{
+        interpolate::{Environment, substitute_text},
+        secret_sources::SecretSources,
+    },
 };
 
 /// A word with its position in the file.
@@ -68,7 +71,8 @@ pub(super) fn find_unneeded_names(
 
 fn parse_stages(text: &str, arguments: &BTreeMap<String, String>) -> Vec<Stage> {
     let none = BTreeMap::new();
-    let budget = Environment::new(&none);
+    let secrets = SecretSources::default();
+    let budget = Environment::new(&none, &secrets);
     let expand = |word: &str, variables: &BTreeMap<String, String>| {
         let word = word.trim_matches(['"', '\'']);
         substitute_text(word, &budget.with_values(variables), &mut BTreeSet::new()).ok()

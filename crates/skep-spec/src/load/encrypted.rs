@@ -1,0 +1,84 @@
+//! The encrypted files of a cluster file, and the lists of recipients that belong to them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
+
+use skep_access::ClusterError;
+
+use super::{ClusterFile, parent_directory};
+use crate::{
+    secrets::{Keyring, SecretAccess},
+    user::UserEnvironment,
+};
+
+impl ClusterFile {
+    /// Decrypts with these keys, which the caller can unlock, instead of reading the user's keys again.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_keyring(mut self, keyring: Keyring) -> Self {
+        self.keyring = Some(keyring);
+        self
+    }
+
+    /// Returns the path of `secret-recipients`. Without that key, no file is decrypted.
+    pub fn secret_recipients(&self) -> Option<PathBuf> {
+        Some(self.directory().join(self.production.secret_recipients.as_ref()?))
+    }
+
+    /// Returns the [resolved](resolve_path) paths of the encrypted files that the stacks name. Needs no key.
+    ///
+    /// # Errors
+    /// If a Compose file is unreadable or invalid.
+    #[doc(hidden)]
+    pub fn list_encrypted_files(
+        &self,
+        variables: &BTreeMap<String, String>,
+    ) -> Result<BTreeSet<PathBuf>, ClusterError> {
+        let mut files = BTreeSet::new();
+        for (name, stack) in &self.stacks {
+            let named = self.read_input(stack, variables)?.list_encrypted_files(Some(name))?;
+            files.extend(named.iter().map(|path| resolve_path(path)));
+        }
+        Ok(files)
+    }
+
+    /// Returns each list of recipients that this file or a cluster file beside it names, with its encrypted files. All paths
+    /// are resolved. A cluster whose Compose files cannot be read has no encrypted files here.
+    #[doc(hidden)]
+    pub fn group_encrypted_files(
+        &self,
+        variables: &BTreeMap<String, String>,
+    ) -> BTreeMap<PathBuf, BTreeSet<PathBuf>> {
+        let entries = self.directory().read_dir().into_iter().flatten().flatten();
+        let is_cluster_file = |name: &str| name.starts_with("skep.") && name.ends_with(".toml");
+        let beside = entries
+            .filter(|entry| entry.file_name().to_str().is_some_and(is_cluster_file))
+            .filter_map(|entry| Self::read(entry.path()).ok());
+        let mut groups = BTreeMap::<_, BTreeSet<_>>::new();
+        for file in beside.chain([self.clone()]) {
+            if let Some(list) = file.secret_recipients() {
+                let files = file.list_encrypted_files(variables).unwrap_or_default();
+                groups.entry(resolve_path(&list)).or_default().extend(files);
+            }
+        }
+        groups
+    }
+
+    pub(super) fn secret_access(&self, user: UserEnvironment<'_>) -> SecretAccess {
+        let keyring = || self.keyring.clone().unwrap_or_else(|| Keyring::of_user(user));
+        SecretAccess::new(
+            self.production.secret_recipients.is_some().then(keyring),
+            self.production.secret_commands == Some(true),
+        )
+    }
+}
+
+/// Returns the absolute path without links of a file that need not exist.
+pub fn resolve_path(path: &Path) -> PathBuf {
+    path.canonicalize().unwrap_or_else(|_| match path.file_name() {
+        Some(name) => resolve_path(parent_directory(path)).join(name),
+        None => path.to_owned(),
+    })
+}
