@@ -21,7 +21,6 @@ use skep_machine::DriverKind;
 use skep_model::ClusterName;
 use skep_store::StoreError;
 use tokio::time::timeout_at;
-use tokio_util::sync::CancellationToken;
 
 use self::state::lock_cache;
 pub use self::{
@@ -57,7 +56,7 @@ pub async fn refresh_store(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let Some(cluster) = open_shared(home, name) else { return Ok(()) };
-    let facts = read_hosts(&cluster, context.cancel).await;
+    let facts = read_hosts(&cluster, context).await;
     let _cache = match lock_cache(home, name) {
         // Another command of this store keeps it current.
         Err(StoreError::Locked { .. }) => return Ok(()),
@@ -67,10 +66,18 @@ pub async fn refresh_store(
 }
 
 /// Returns the answers of the hosts that respond.
-async fn read_hosts(cluster: &Cluster, cancel: &CancellationToken) -> Vec<SharedFacts> {
+async fn read_hosts(cluster: &Cluster, context: Context<'_>) -> Vec<SharedFacts> {
+    let cancel = context.cancel;
     let machines = cluster.record().machines.iter();
     let mut pending = FuturesUnordered::from_iter(machines.map(|machine| async move {
-        let guest = cluster.guest(machine, cancel).await?;
+        let guest = cluster.guest(machine, cancel).await.inspect_err(|error| {
+            // The command would only report the host of a broken proxy as stopped.
+            if cluster.access(machine).is_ok_and(|access| access.route().proxy.is_some())
+                && !error.is_cancelled()
+            {
+                context.events.warn("", error.to_string());
+            }
+        })?;
         Ok::<_, ClusterError>(read_state(&guest, cancel).await?)
     }));
     let mut answers = Vec::new();

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use skep_access::{Cluster, ClusterError, Home, team};
 use skep_context::Context;
-use skep_lifecycle::machines::{attach, host_keys};
+use skep_lifecycle::machines::{attach, host_keys, ssh_routes::update_routes};
 pub use skep_lifecycle::machines::{
     attach::{ExistingCluster, list_foreign_logins},
     host_keys::{HostKeys, update_pins},
@@ -36,22 +36,41 @@ pub async fn attach(
     context: Context<'_>,
 ) -> Result<Option<ClusterError>, ClusterError> {
     let file = file.filter(|file| has_hosts_of(file, name));
+    let hosts = match file {
+        Some(file) => Some(file.to_hosts(user, context).await),
+        None => None,
+    };
+    if let Some(Ok(spec)) = &hosts
+        && let Ok(cluster) = Cluster::open(home, name)
+    {
+        Box::pin(update_routes(&cluster, &list_hosts(name, spec), context)).await?;
+    }
     if let Ok(cluster) = Cluster::open(home, name) {
-        if let Some(known_hosts) = file.and_then(ClusterFile::known_hosts) {
-            update_pins(&cluster, &known_hosts, context.cancel).await?;
+        let team_file = file.and_then(ClusterFile::known_hosts);
+        let own_file = find_own_keys(user);
+        let pins = host_keys::refresh_pins(
+            &cluster,
+            team_file.as_deref(),
+            own_file.as_deref(),
+            context.cancel,
+        );
+        for machine in Box::pin(pins).await? {
+            context
+                .events
+                .warn(&machine, "the host key is revoked: give the host new keys, and pin them");
         }
         Box::pin(team::refresh_store(home, name, context)).await?;
     }
-    let Some(file) = file else { return Ok(None) };
+    let Some(hosts) = hosts else { return Ok(None) };
     // The refresh may have added hosts, or deleted the cluster.
     match Cluster::open(home, name) {
         Ok(cluster) if list_foreign_logins(&cluster).is_empty() => Ok(None),
         // The command reports a host that it cannot reach, and a plan an invalid one.
-        Ok(cluster) => match file.to_hosts(user, context).await {
+        Ok(cluster) => match hosts {
             Ok(spec) => replace_logins(&cluster, &spec, context).await.map(|()| None),
             Err(_) => Ok(None),
         },
-        Err(ClusterError::NoCluster { .. }) => match file.to_hosts(user, context).await {
+        Err(ClusterError::NoCluster { .. }) => match hosts {
             Ok(spec) => {
                 attach_hosts(home, name, &spec, find_own_keys(user).as_deref(), consent, context)
                     .await

@@ -20,6 +20,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(25);
 /// forward with a dead far end stays silent forever, so it does not wait long.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Time until an unused connection through a tunnel is closed.
+const TUNNEL_IDLE_TIMEOUT: Duration = Duration::from_millis(300);
+
 const PING: &str = "/_ping";
 
 impl Engine {
@@ -35,6 +38,19 @@ impl Engine {
         cancel: &CancellationToken,
     ) -> Result<Engine, EngineError> {
         ping_engine(&Wire::new(socket), deadline, cancel).await
+    }
+
+    /// As [`Engine::connect`], for a socket whose connections each hold one of a host's few SSH sessions.
+    ///
+    /// # Errors
+    /// As [`Engine::connect`].
+    #[doc(hidden)]
+    pub async fn connect_tunnel(
+        socket: &Path,
+        deadline: Duration,
+        cancel: &CancellationToken,
+    ) -> Result<Engine, EngineError> {
+        ping_engine(&Wire::closing_after(socket, TUNNEL_IDLE_TIMEOUT), deadline, cancel).await
     }
 
     /// As [`Engine::connect`], to an engine at a TCP address.

@@ -20,7 +20,7 @@ use hyper::{
 };
 use hyper_util::{
     client::legacy::{Client, Error as ClientError},
-    rt::TokioExecutor,
+    rt::{TokioExecutor, TokioTimer},
 };
 use skep_read::limit;
 use tokio::sync::Semaphore;
@@ -92,6 +92,13 @@ impl Wire {
     pub(crate) fn over_tcp(endpoint: crate::tcp::TcpEndpoint) -> Self {
         let name = endpoint.name();
         Self::with(Dial::Tcp(endpoint.into()), name.into())
+    }
+
+    /// As [`Wire::new`], but closes a connection that has been unused for `idle`.
+    pub(crate) fn closing_after(socket: &Path, idle: Duration) -> Self {
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(idle);
+        Self { client: builder.build(Dial::Unix(socket.into())), ..Self::new(socket) }
     }
 
     fn with(dial: Dial, socket: Arc<Path>) -> Self {

@@ -88,7 +88,7 @@ async fn over_ssh(destination: &str, cancel: &CancellationToken) -> Result<Engin
         Some(at) => destination.split_at(at),
         None => (destination, skep_engine::endpoint::DEFAULT_SOCKET),
     };
-    let forward = skep_guest::Forward::open(host, socket.as_ref(), cancel).await;
+    let forward = skep_guest::Forward::open_engine(host, socket.as_ref(), cancel).await;
     let forward = forward.map_err(|source| ConnectError::Ssh { host: host.to_owned(), source })?;
     let engine = Engine::connect(forward.socket(), scaled(CONNECT_TIMEOUT), cancel).await?;
     Ok(engine.keeping(forward))

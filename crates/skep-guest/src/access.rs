@@ -25,6 +25,36 @@ pub const GUEST_ENGINE_SOCKET: &str = "/run/docker.sock";
 /// 17 bytes longer.
 pub const MAX_SOCKET_PATH: usize = 86;
 
+/// Overrides the settings of a user's configuration that are meant for interactive logins.
+pub(crate) const UNATTENDED: [&str; 11] = [
+    // Older releases lack some of skep's options. A list of them would replace the user's own list.
+    "-oIgnoreUnknown=*",
+    "-oPermitLocalCommand=no",
+    "-oRemoteCommand=none",
+    "-oRequestTTY=auto",
+    "-oSessionType=default",
+    "-oStdinNull=no",
+    "-oForkAfterAuthentication=no",
+    "-oForwardAgent=no",
+    "-oForwardX11=no",
+    "-oTunnel=no",
+    "-oLogLevel=info",
+];
+
+/// Disables the other ways in which a user's configuration can trust a host key.
+const ONLY_THE_PIN: [&str; 3] =
+    ["-oKnownHostsCommand=none", "-oVerifyHostKeyDNS=no", "-oNoHostAuthenticationForLocalhost=no"];
+
+/// Drops the forwardings of the configuration, and also those of the command line.
+const NO_FORWARDINGS: &str = "-oClearAllForwardings=yes";
+
+/// The hybrid key exchange, the default of OpenSSH 9.0 to 9.8, takes twice as long as the rest of a login.
+pub(crate) const FAST_KEY_EXCHANGE: &str = "curve25519-sha256";
+
+/// A master transfers images. OpenSSH's default cipher takes twice as long on a processor with AES instructions (100 MB
+/// into a container: 0.19 s instead of 0.09 s), and also longer into an emulated machine.
+pub(crate) const FAST_CIPHER: &str = "aes128-gcm@openssh.com";
+
 /// Connection options of a machine: paths and addresses from the caller.
 ///
 /// `key` and `known_hosts` are existing files; [`Guest`] creates `control` and `engine`, and
@@ -54,7 +84,8 @@ pub struct Access {
     /// The local end of the machine's engine socket; at most [`MAX_SOCKET_PATH`] bytes.
     pub engine: PathBuf,
     /// Jump hosts in the format of `ssh -J`, if this host cannot reach the machine directly. The
-    /// login to them uses the user's own SSH configuration.
+    /// login to them uses the user's own SSH configuration. For a host of a cluster file, the text also has the
+    /// host's name in that configuration.
     pub jump: Option<String>,
 }
 
@@ -107,7 +138,11 @@ impl Access {
         argv.push("-oControlMaster=no".into());
         let has_options =
             command.first().is_some_and(|word| word.as_encoded_bytes().starts_with(b"-"));
+        if has_options {
+            argv.retain(|word| word != NO_FORWARDINGS);
+        }
         if terminal && !has_options {
+            argv.retain(|word| word != "-oLogLevel=info");
             // Otherwise each shell ends with "Shared connection to … closed."
             argv.push("-oLogLevel=error".into());
         }
@@ -118,7 +153,7 @@ impl Access {
             (false, false) => "-T".into(),
         });
         // Not after `--`, which also ends the options behind the host.
-        argv.push(self.host.to_string().into());
+        argv.push(self.ssh_host().into());
         argv.extend_from_slice(command);
         Ok(argv)
     }
@@ -126,6 +161,8 @@ impl Access {
     /// The arguments for a master that moves to the background after the login.
     pub(crate) fn master_args(&self, persist_seconds: u64) -> Result<Vec<OsString>, GuestError> {
         let mut args = self.options()?;
+        // `ssh` refuses `-N` after another type of session.
+        args.retain(|word| word != "-oSessionType=default");
         // With `-f`, `ssh` leaves its session, its process group and our pipes only after the
         // login. Until then it is a normal child process, whose error can be read.
         args.extend(["-f", "-N", "-T"].map(OsString::from));
@@ -134,32 +171,16 @@ impl Access {
         args.push("-oExitOnForwardFailure=yes".into());
         args.push("-oStreamLocalBindUnlink=yes".into());
         args.push("-oStreamLocalBindMask=0177".into());
-        // The hybrid key exchange, the default of OpenSSH 9.0 to 9.8, takes twice as long as the
-        // rest of a login.
-        args.push("-oKexAlgorithms=^curve25519-sha256".into());
-        // This connection transfers images. OpenSSH's default cipher takes twice as long on a
-        // processor with AES instructions (100 MB into a container: 0.19 s instead of 0.09 s), and
-        // also longer into an emulated machine.
-        args.push("-oCiphers=^aes128-gcm@openssh.com".into());
-        args.push("-L".into());
-        let local = plain_path(&self.engine)?.replace(':', "\\:");
-        args.push(format!("{local}:{GUEST_ENGINE_SOCKET}").into());
+        if self.route().alias.is_none() {
+            args.push(format!("-oKexAlgorithms=^{FAST_KEY_EXCHANGE}").into());
+            args.push(format!("-oCiphers=^{FAST_CIPHER}").into());
+        }
+        if self.forwards_engine() && !self.reads_configuration() {
+            args.push("-L".into());
+            let local = plain_path(&self.engine)?.replace(':', "\\:");
+            args.push(format!("{local}:{GUEST_ENGINE_SOCKET}").into());
+        }
         args.extend(self.destination());
-        Ok(args)
-    }
-
-    /// The arguments of a login that only stores the host's key in `seen`.
-    pub(crate) fn first_sight(&self, seen: &Path) -> Result<Vec<OsString>, GuestError> {
-        // ssh uses the first value of a setting.
-        let mut args: Vec<OsString> = vec![
-            format!("-oUserKnownHostsFile=\"{}\"", plain_path(seen)?).into(),
-            "-oStrictHostKeyChecking=accept-new".into(),
-            "-oHashKnownHosts=no".into(),
-            "-oPreferredAuthentications=none".into(),
-        ];
-        args.extend(self.options()?);
-        args.extend(self.destination());
-        args.push("true".into());
         Ok(args)
     }
 
@@ -171,8 +192,50 @@ impl Access {
         plain_path(&self.key).map(|_| key_options(&self.key))
     }
 
+    /// Returns whether the login leaves the choice of a key to the user's configuration and agent.
     fn has_own_keys(&self) -> bool {
         self.key.as_os_str().is_empty()
+            || self.has_two_identities() && self.own_keys_mark().exists()
+    }
+
+    /// Returns whether the user's own keys are an alternative to [`Access::key`].
+    pub(crate) fn has_two_identities(&self) -> bool {
+        !self.key.as_os_str().is_empty() && self.route().alias.is_some()
+    }
+
+    /// Returns the file that exists if the host has rejected [`Access::key`].
+    pub(crate) fn own_keys_mark(&self) -> PathBuf {
+        self.beside_control(".own")
+    }
+
+    /// Returns the path of the control socket with a suffix.
+    pub(crate) fn beside_control(&self, suffix: &str) -> PathBuf {
+        let mut path = self.control.clone().into_os_string();
+        path.push(suffix);
+        path.into()
+    }
+
+    /// Returns the options of another master to the same machine, which does not forward the engine's socket.
+    pub(crate) fn with_other_master(&self, suffix: &str) -> Self {
+        let key = if self.has_own_keys() { PathBuf::new() } else { self.key.clone() };
+        Self { key, control: self.beside_control(suffix), engine: PathBuf::new(), ..self.clone() }
+    }
+
+    /// Returns the options of a [visit](crate::Guest::visit), whose pin is beside its socket.
+    pub(crate) fn for_visit(&self) -> Self {
+        Self {
+            key: self.key.clone(),
+            known_hosts: self.beside_control("+.pin"),
+            ..self.with_other_master("+")
+        }
+    }
+
+    pub(crate) fn forwards_engine(&self) -> bool {
+        !self.engine.as_os_str().is_empty()
+    }
+
+    pub(crate) fn reads_configuration(&self) -> bool {
+        self.key.as_os_str().is_empty() || self.route().alias.is_some()
     }
 
     /// The path of the pinned host key, escaped for `ssh`.
@@ -187,20 +250,28 @@ impl Access {
                 return Err(bad_path(socket, "is too long for a socket; use a shorter directory"));
             }
         }
+        self.options_with_control(&plain_path(&self.control)?)
+    }
+
+    /// As [`Access::options`], with an escaped path of a control socket, or `none`.
+    pub(crate) fn options_with_control(&self, control: &str) -> Result<Vec<OsString>, GuestError> {
         check_user(&self.user)?;
+        let route = self.route();
         let mut options: Vec<OsString> = Vec::new();
-        if let Some(jump) = &self.jump {
-            // Not `-J`, because `ssh` would pass `-F none` to the jump hosts, too.
+        if let Some(jump) = &route.jump {
+            // Not `-J`, with which `ssh` would pass `-F none` to the jump hosts, and would not pass `BatchMode`.
             check_jump(jump)?;
             let words = jump_arguments(jump, "[%h]:%p");
             let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
             options.push(format!("-oProxyCommand=ssh {}", words.join(" ")).into());
         }
-        if !self.has_own_keys() {
+        if self.reads_configuration() {
+            options.extend(self.override_configuration(&route)?.into_iter().map(OsString::from));
+        } else {
             options.extend(["-F".into(), "none".into()]);
         }
         options.extend(self.identity()?);
-        options.extend(["-S".into(), plain_path(&self.control)?.into()]);
+        options.extend(["-S".into(), control.into()]);
         options.extend(["-p".into(), self.port.to_string().into()]);
         options.extend(["-l".into(), OsString::from(&self.user)]);
         options.push(format!("-oUserKnownHostsFile=\"{}\"", plain_path(&self.known_hosts)?).into());
@@ -214,23 +285,47 @@ impl Access {
             ]
             .map(OsString::from),
         );
-        let of_keys: &[&str] = match self.has_own_keys() {
-            // The user's configuration may be meant for interactive logins.
-            true => &["-oPermitLocalCommand=no", "-oRemoteCommand=none", "-oForwardAgent=no"],
-            false => &["-oIdentitiesOnly=yes", "-oIdentityAgent=none"],
-        };
-        options.extend(of_keys.iter().map(OsString::from));
-        options.extend(
-            ["-oPreferredAuthentications=publickey", "-oBatchMode=yes", "-oServerAliveCountMax=3"]
-                .map(OsString::from),
-        );
+        if !self.has_own_keys() {
+            options.push("-oIdentitiesOnly=yes".into());
+        }
+        if !self.reads_configuration() {
+            options.push("-oIdentityAgent=none".into());
+            options.push("-oPreferredAuthentications=publickey".into());
+        }
+        options.extend(["-oBatchMode=yes", "-oServerAliveCountMax=3"].map(OsString::from));
         options.push(format!("-oConnectTimeout={}", scaled(CONNECT_TIMEOUT).as_secs()).into());
         options.push(format!("-oServerAliveInterval={}", scaled(ALIVE_INTERVAL).as_secs()).into());
         Ok(options)
     }
 
-    fn destination(&self) -> [OsString; 2] {
-        ["--".into(), self.host.to_string().into()]
+    /// Returns the options that take priority over the user's configuration.
+    fn override_configuration(&self, route: &Route) -> Result<Vec<String>, GuestError> {
+        // A `ProxyCommand` passes these names to a shell, as it does the user's name.
+        if let Some(name) =
+            route.alias.iter().chain(&route.hostname).find(|name| check_user(name).is_err())
+        {
+            let host = name.escape_debug().to_string();
+            return Err(GuestError::BadHost { host, reason: "invalid host name".into() });
+        }
+        let fixed = UNATTENDED.into_iter().chain(ONLY_THE_PIN).chain([NO_FORWARDINGS]);
+        let mut options = Vec::from_iter(fixed.map(str::to_owned));
+        // The pin lists the host by its address.
+        options.push(match self.port {
+            22 => format!("-oHostKeyAlias={}", self.host),
+            port => format!("-oHostKeyAlias=[{}]:{port}", self.host),
+        });
+        options.extend(
+            route.hostname.iter().map(|name| format!("-oHostName={}", name.replace('%', "%%"))),
+        );
+        Ok(options)
+    }
+
+    fn ssh_host(&self) -> String {
+        self.route().alias.unwrap_or_else(|| self.host.to_string())
+    }
+
+    pub(crate) fn destination(&self) -> [OsString; 2] {
+        ["--".into(), self.ssh_host().into()]
     }
 }
 
@@ -308,7 +403,7 @@ pub(crate) fn key_options(key: &Path) -> Vec<OsString> {
 
 /// Escapes `%` in a path for `ssh`. Rejects characters that `ssh` expands or unquotes and that
 /// cannot be escaped.
-fn plain_path(path: &Path) -> Result<String, GuestError> {
+pub(crate) fn plain_path(path: &Path) -> Result<String, GuestError> {
     let Some(text) = path.to_str() else {
         return Err(bad_path(path, "is not valid UTF-8"));
     };

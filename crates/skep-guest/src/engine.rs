@@ -85,11 +85,16 @@ impl Guest {
         if let Some(machines) = crate::fake::installed_machines() {
             return if machines.has_engine(&self.access) { Ok(()) } else { Err(PingError::Absent) };
         }
-        match timeout(skep_context::scaled(PING_TIMEOUT), send_ping(&self.access.engine)).await {
-            Err(_) => Err(PingError::Silent),
-            Ok(Err(error)) => Err(PingError::Socket(error)),
-            Ok(Ok(answer)) => check_ping_response(&answer),
-        }
+        ping_socket(&self.access.engine).await
+    }
+}
+
+/// Pings the engine behind a socket of this host.
+pub(crate) async fn ping_socket(socket: &Path) -> Result<(), PingError> {
+    match timeout(skep_context::scaled(PING_TIMEOUT), send_ping(socket)).await {
+        Err(_) => Err(PingError::Silent),
+        Ok(Err(error)) => Err(PingError::Socket(error)),
+        Ok(Ok(answer)) => check_ping_response(&answer),
     }
 }
 

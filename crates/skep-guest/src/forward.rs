@@ -1,19 +1,32 @@
 //! Forwards a socket of another host with the user's own `ssh`: with its configuration, keys, agent
 //! and known hosts, as `docker -H ssh://…` does. For machines, use [`Guest`](crate::Guest).
 
-use std::path::{Path, PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use openssh::{ForwardType, KnownHosts, Session, SessionBuilder, Socket};
+use skep_process::Program;
+use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
 
-use crate::{GuestError, check_user};
+use crate::{
+    EngineTunnel, GuestError,
+    access::UNATTENDED,
+    check_user,
+    command::quote,
+    engine::{PingError, ping_socket},
+    tunnel::CONNECTION_TIMEOUT,
+};
 
 /// An SSH connection that forwards one socket, until it is dropped.
 #[derive(Debug)]
 pub struct Forward {
     /// Declared first, so that it is closed before its directory is deleted.
-    _session: Session,
-    _directory: tempfile::TempDir,
+    session: Session,
+    tunnel: Option<EngineTunnel>,
+    directory: tempfile::TempDir,
     socket: PathBuf,
 }
 
@@ -60,11 +73,58 @@ impl Forward {
         let session = cancel.run_until_cancelled(connect).await.unwrap_or_else(|| {
             Err(GuestError::Cancelled { machine: destination.into(), what: "logging in".into() })
         })?;
-        Ok(Self { _session: session, _directory: directory, socket })
+        Ok(Self { session, tunnel: None, directory, socket })
+    }
+
+    /// As [`Forward::open`], for the socket of an engine. If the sshd forwards no sockets, the host's docker CLI relays
+    /// the connections.
+    ///
+    /// # Errors
+    /// As [`Forward::open`].
+    #[doc(hidden)]
+    pub async fn open_engine(
+        destination: &str,
+        there: &Path,
+        cancel: &CancellationToken,
+    ) -> Result<Self, GuestError> {
+        let mut forward = Self::open(destination, there, cancel).await?;
+        let pinged = cancel.run_until_cancelled(ping_socket(&forward.socket)).await;
+        if matches!(pinged, Some(Err(PingError::Absent))) {
+            let engine = quote(&format!("--host=unix://{}", there.display()));
+            let ssh = Program::new("ssh")
+                .args(UNATTENDED)
+                .args([
+                    "-T",
+                    "-oBatchMode=yes",
+                    "-oControlMaster=no",
+                    "-oClearAllForwardings=yes",
+                    "-S",
+                ])
+                .arg(forward.session.control_socket())
+                .args([
+                    "--",
+                    &format!("ssh://{destination}"),
+                    "docker",
+                    &engine,
+                    "system",
+                    "dial-stdio",
+                ])
+                .deadline(CONNECTION_TIMEOUT);
+            let serve = move |stream| serve_connection(stream, ssh.clone());
+            forward.tunnel = Some(EngineTunnel::listen(forward.directory.path(), serve)?);
+        }
+        Ok(forward)
     }
 
     /// The socket here.
     pub fn socket(&self) -> &Path {
-        &self.socket
+        self.tunnel.as_ref().map_or(&self.socket, EngineTunnel::socket)
     }
+}
+
+async fn serve_connection(stream: UnixStream, ssh: Program) -> io::Result<()> {
+    let stream = stream.into_std()?;
+    stream.set_nonblocking(false)?;
+    let ended = ssh.connect_to(stream.into()).run(&CancellationToken::new()).await;
+    ended.map(drop).map_err(io::Error::other)
 }

@@ -12,7 +12,12 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{Access, GuestError, master, obstacle::Obstacle, probe::probe_way};
+use crate::{
+    Access, GuestError, master,
+    obstacle::Obstacle,
+    probe::probe_way,
+    sessions::{RATE_LIMIT_INTERVAL, is_refusal},
+};
 
 /// Timeout for a login after the sshd responded.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -118,6 +123,8 @@ impl Guest {
         let mut last = None;
         let mut rejected = 0;
         let mut speechless = 0;
+        // The firewall of an existing host may count connections.
+        let is_counted = access.reads_configuration();
         loop {
             // The longer a machine takes, the slower it is: limits and intervals grow with the wait.
             let waited = begin.elapsed();
@@ -126,7 +133,9 @@ impl Guest {
             // wait longer each time, because every abandoned attempt slows it further.
             let patience = Duration::from_secs(1 << speechless.min(2)).max(waited / 10).min(left);
             let attempt = async {
-                probe_way(access, patience).await.map_err(LoginFailure::Obstacle)?;
+                if !is_counted {
+                    probe_way(access, patience).await.map_err(LoginFailure::Obstacle)?;
+                }
                 Ok(master::start(
                     access,
                     silent,
@@ -150,6 +159,7 @@ impl Guest {
                 return Err(Self::unreachable(access, obstacle, Some(begin.elapsed())));
             }
             let time = match obstacle {
+                _ if is_counted => waited.clamp(REJECTED_RETRY_INTERVAL, RATE_LIMIT_INTERVAL),
                 Obstacle::KeyRejected | Obstacle::Ssh(_) | Obstacle::NotSsh(_) => {
                     REJECTED_RETRY_INTERVAL
                 }
@@ -179,7 +189,13 @@ impl Guest {
     /// As [`Guest::close_master`].
     pub async fn forget(access: &Access, cancel: &CancellationToken) -> Result<(), GuestError> {
         master::stop(access, cancel).await?;
-        master::remove_lock(access)
+        let visit = access.for_visit();
+        if visit.known_hosts.exists() {
+            master::stop(&visit, cancel).await?;
+            master::remove_files(&visit)?;
+            master::remove_if_present(&visit.known_hosts)?;
+        }
+        master::remove_files(access)
     }
 
     /// Closes the connection, which otherwise stays open for the next login.
@@ -198,6 +214,24 @@ impl Guest {
     /// The machine's name.
     pub fn machine(&self) -> &str {
         &self.access.machine
+    }
+
+    /// Returns whether the machine responds through a running master, without a new connection.
+    #[doc(hidden)]
+    pub async fn is_connected(access: &Access, patience: Duration) -> bool {
+        timeout(patience, Self::over(access).ping()).await.unwrap_or(false)
+    }
+
+    /// Returns whether the machine's sshd serves SFTP. An sshd that does not answer counts as one that does.
+    #[doc(hidden)]
+    pub async fn has_sftp(&self) -> bool {
+        let mut server = self.session.subsystem("sftp");
+        server.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        match timeout(skep_context::scaled(PING_TIMEOUT), server.status()).await {
+            Ok(Ok(status)) => status.success(),
+            Ok(Err(error)) => is_refusal(&error),
+            Err(_elapsed) => true,
+        }
     }
 
     /// Resumes a running master.
@@ -234,7 +268,7 @@ impl Guest {
     async fn ping(&self) -> bool {
         let mut nothing = self.session.raw_command(":");
         nothing.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        nothing.status().await.is_ok()
+        nothing.status().await.err().is_none_or(|error| is_refusal(&error))
     }
 
     pub(crate) fn unreachable(

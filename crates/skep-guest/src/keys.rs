@@ -56,6 +56,7 @@ impl KeyPair {
 /// Whether a `known_hosts` file contains only valid keys.
 pub fn is_known_hosts(text: &str) -> bool {
     let lines = text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
+    let lines = lines.map(|line| line.trim_start_matches("@revoked "));
     let mut keys =
         lines.map(|line| line.split_once(' ').map(|(_, key)| PublicKey::from_openssh(key)));
     let first = keys.next();

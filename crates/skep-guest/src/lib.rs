@@ -27,7 +27,8 @@
 //!
 //! **Never here:** the creation of machines and the paths of their files (an [`Access`] has both); the Docker API, except to
 //! check that the engine responds; this host's clock; the user's SSH configuration and agent, except in [`forward`],
-//! [`adopt::introduce`], and for an [`Access`] without a key. Private keys never appear in arguments, events or errors.
+//! [`adopt::introduce`], and for an [`Access`] without a key or from a cluster file.
+//! Private keys never appear in arguments, events or errors.
 //!
 //! **Start reading** at [`Guest`], then [`Command`].
 //!
@@ -48,6 +49,7 @@ mod file;
 pub mod forward;
 pub mod guest;
 pub mod keys;
+mod known_hosts;
 pub mod master;
 pub mod obstacle;
 pub mod probe;
@@ -56,10 +58,13 @@ pub mod registry;
 pub mod relay;
 mod route;
 pub mod run;
+mod sessions;
 pub mod settings;
-mod sudo_tunnel;
+mod ssh_config;
 pub mod transfer;
+mod tunnel;
 mod unmet;
+mod visit;
 mod vitals;
 
 pub use access::{Access, check_jump, check_user};
@@ -69,6 +74,8 @@ pub use file::Member;
 pub use forward::Forward;
 pub use guest::Guest;
 pub use keys::{KeyPair, check_private_key, is_known_hosts, known_hosts_line};
+#[doc(hidden)]
+pub use known_hosts::KnownHosts;
 pub use obstacle::Obstacle;
 pub use ready::{Requirement, wait_until_ready};
 pub use relay::Relay;
@@ -76,5 +83,7 @@ pub use relay::Relay;
 pub use route::Route;
 pub use run::Output;
 #[doc(hidden)]
-pub use sudo_tunnel::SudoTunnel;
+pub use ssh_config::SshConfig;
+#[doc(hidden)]
+pub use tunnel::{EngineTunnel, EngineTunnel as SudoTunnel};
 pub use vitals::Vitals;

@@ -17,20 +17,27 @@ use std::{
     io,
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
+    pin::Pin,
+    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use openssh_mux_client::Connection;
+use openssh_mux_client::{Connection, ForwardType, Socket};
 use rustix::process::{Pid, Signal, kill_process};
 use skep_context::{Polled, break_if, deadline_after, poll_for, scaled};
 use skep_process::{ProcessError, Program};
 use tokio::{
-    net::UnixStream,
+    net::{UnixStream, lookup_host},
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{Access, GuestError, obstacle::Obstacle};
+use crate::{
+    Access, GuestError, SshConfig,
+    access::{FAST_CIPHER, FAST_KEY_EXCHANGE, GUEST_ENGINE_SOCKET},
+    obstacle::Obstacle,
+    probe::read_host_key,
+};
 
 /// Time until an unused master exits.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -40,6 +47,18 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Interval for polling a condition on this host.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A login that an existing host has rejected is not repeated for this time. A command needs each host several times,
+/// and both sshd's `PerSourcePenalties` and fail2ban block a client after a few failures.
+const REJECTION_MEMORY: Duration = Duration::from_secs(30);
+
+/// Returns the recent rejections of this process.
+fn list_rejections() -> MutexGuard<'static, Vec<(PathBuf, Instant, Obstacle)>> {
+    static REJECTIONS: Mutex<Vec<(PathBuf, Instant, Obstacle)>> = Mutex::new(Vec::new());
+    let mut rejections = REJECTIONS.lock().unwrap_or_else(PoisonError::into_inner);
+    rejections.retain(|(_, time, _)| time.elapsed() < REJECTION_MEMORY);
+    rejections
+}
 
 /// Queries the master behind `control` for its process ID. A response only shows that the master
 /// runs, not its machine.
@@ -54,14 +73,25 @@ pub(crate) async fn query_pid(control: &Path) -> Option<Pid> {
 /// master `silent` first.
 ///
 /// Returns after the login, when both sockets exist.
-pub(crate) async fn start(
+pub(crate) fn start<'a>(
+    access: &'a Access,
+    silent: Option<Pid>,
+    deadline: Duration,
+    cancel: &'a CancellationToken,
+) -> Pin<Box<dyn Future<Output = Result<(), GuestError>> + Send + 'a>> {
+    // Every command can start a master, so its type would push callers over the compiler's recursion limit.
+    Box::pin(lock_and_start(access, silent, deadline, cancel))
+}
+
+async fn lock_and_start(
     access: &Access,
     silent: Option<Pid>,
     deadline: Duration,
     cancel: &CancellationToken,
 ) -> Result<(), GuestError> {
     let begin = Instant::now();
-    let args = access.master_args(IDLE_TIMEOUT.as_secs())?;
+    // An invalid path is reported before a lock file is created beside it.
+    access.options()?;
     let _lock = acquire_lock(access, deadline, cancel).await?;
     match query_pid(&access.control).await {
         Some(master) if silent == Some(master) => terminate_master(&access.control, master).await,
@@ -69,21 +99,112 @@ pub(crate) async fn start(
         None => {}
     }
     remove_sockets(access)?;
-    let left = deadline.saturating_sub(begin.elapsed()).max(Duration::from_millis(100));
-    let machine = access.machine.clone();
-    let obstacle = match Program::new("ssh").args(args).deadline(left).run_any(cancel).await {
-        Ok((status, _)) if status.success() => return Ok(()),
-        Ok((_, output)) => Obstacle::from_ssh(&String::from_utf8_lossy(&output.stderr)),
-        Err(ProcessError::Deadline { .. }) => {
-            Obstacle::Ssh(format!("the login did not finish within {:.0} s", left.as_secs_f32()))
-        }
-        Err(ProcessError::Cancelled { .. }) => return Err(cancelled_error(access)),
-        Err(source) => return Err(GuestError::Ssh { machine, source }),
+    let unreachable = |obstacle| {
+        let machine = access.machine.clone();
+        GuestError::Unreachable { machine, address: access.address(), obstacle, waited: None }
     };
-    Err(GuestError::Unreachable { machine, address: access.address(), obstacle, waited: None })
+    if let Some((.., obstacle)) =
+        list_rejections().iter().find(|(control, ..)| *control == access.control)
+    {
+        return Err(unreachable(obstacle.clone()));
+    }
+    let options = adapt_to_configuration(access, cancel).await;
+    let left = || deadline.saturating_sub(begin.elapsed()).max(Duration::from_millis(100));
+    let mut obstacle = try_login(access, &options, left(), cancel).await?;
+    if access.has_two_identities() && obstacle.as_ref().is_some_and(Obstacle::is_about_login_key) {
+        // Both identities in one login could exceed the host's `MaxAuthTries`.
+        switch_identity(access)?;
+        obstacle = try_login(access, &options, left(), cancel).await?;
+        if obstacle.is_some() {
+            switch_identity(access)?;
+        }
+    }
+    let Some(obstacle) = obstacle else {
+        forward_engine(access).await;
+        return Ok(());
+    };
+    if matches!(&obstacle, Obstacle::Ssh(text) if text.contains("UNKNOWN port")) {
+        // A master discards the error output of its proxy, which a plain `ssh` shows.
+        Box::pin(read_host_key(access, cancel)).await?;
+    }
+    if access.route().alias.is_some() && obstacle.is_about_login_key() {
+        list_rejections().push((access.control.clone(), Instant::now(), obstacle.clone()));
+    }
+    Err(unreachable(obstacle))
 }
 
-/// Stops the master, if there is one, and removes both sockets.
+/// Returns the options of a master that depend on the user's configuration.
+async fn adapt_to_configuration(access: &Access, cancel: &CancellationToken) -> Vec<String> {
+    let config = SshConfig::of_host(access, cancel).await;
+    let mut options = Vec::from_iter(config.prefer_algorithm("kexalgorithms", FAST_KEY_EXCHANGE));
+    options.extend(config.prefer_algorithm("ciphers", FAST_CIPHER));
+    let route = access.route();
+    if let Some(name) = route.hostname.filter(|_| route.jump.is_none() && !config.is_indirect()) {
+        let found = timeout(scaled(LOCAL_TIMEOUT), lookup_host((name, 0))).await;
+        let found = Vec::from_iter(found.into_iter().flatten().flatten());
+        // A host stays reachable after its DNS name has moved to its successor.
+        if found.is_empty()
+            || found.iter().any(std::net::SocketAddr::is_ipv4)
+                && found.iter().all(|one| one.ip() != access.host)
+        {
+            options.push(format!("-oHostName={}", access.host));
+        }
+    }
+    options
+}
+
+/// Starts the process of a master. Returns the obstacle if the login fails.
+async fn try_login(
+    access: &Access,
+    options: &[String],
+    deadline: Duration,
+    cancel: &CancellationToken,
+) -> Result<Option<Obstacle>, GuestError> {
+    let ssh = Program::new("ssh").args(options).args(access.master_args(IDLE_TIMEOUT.as_secs())?);
+    match ssh.deadline(deadline).run_any(cancel).await {
+        Ok((status, _)) if status.success() => Ok(None),
+        Ok((_, output)) => Ok(Some(Obstacle::from_ssh(&String::from_utf8_lossy(&output.stderr)))),
+        Err(ProcessError::Deadline { .. }) => {
+            let text = format!("the login did not finish within {:.0} s", deadline.as_secs_f32());
+            Ok(Some(Obstacle::Ssh(text)))
+        }
+        Err(ProcessError::Cancelled { .. }) => Err(cancelled_error(access)),
+        Err(source) => Err(GuestError::Ssh { machine: access.machine.clone(), source }),
+    }
+}
+
+/// Switches later logins between the stored key and the user's own keys.
+fn switch_identity(access: &Access) -> Result<(), GuestError> {
+    let mark = access.own_keys_mark();
+    if mark.exists() {
+        return remove_if_present(&mark);
+    }
+    fs_err::write(&mark, "").map_err(GuestError::local("write", mark))
+}
+
+/// Forwards the engine's socket through a master that has cleared all forwardings at its start.
+async fn forward_engine(access: &Access) {
+    if access.forwards_engine()
+        && access.reads_configuration()
+        && let Ok(mut master) = Connection::connect(&access.control).await
+    {
+        let from = Socket::UnixSocket { path: access.engine.as_path().into() };
+        let to = Socket::UnixSocket { path: Path::new(GUEST_ENGINE_SOCKET).into() };
+        // `Guest::engine_socket` repeats a failed request, and reports its error.
+        let _ = timeout(
+            scaled(LOCAL_TIMEOUT),
+            master.request_port_forward(ForwardType::Local, &from, &to),
+        )
+        .await;
+    }
+}
+
+/// Returns the masters that take the sessions for which the first one has no room, whether they run or not.
+pub(crate) fn list_spares(access: &Access) -> impl Iterator<Item = Access> {
+    ('a'..='p').map(|letter| access.with_other_master(&format!("+{letter}")))
+}
+
+/// Stops the master and its spares, if they run, and removes their sockets.
 pub(crate) async fn stop(access: &Access, cancel: &CancellationToken) -> Result<(), GuestError> {
     #[cfg(feature = "fake")]
     if crate::fake::installed_machines().is_some() {
@@ -92,6 +213,15 @@ pub(crate) async fn stop(access: &Access, cancel: &CancellationToken) -> Result<
     if !access.control.parent().is_some_and(Path::exists) {
         return Ok(());
     }
+    for spare in list_spares(access).filter(|spare| lock_path(spare).exists()) {
+        stop_one(&spare, cancel).await?;
+        remove_files(&spare)?;
+    }
+    stop_one(access, cancel).await
+}
+
+async fn stop_one(access: &Access, cancel: &CancellationToken) -> Result<(), GuestError> {
+    list_rejections().retain(|(control, ..)| *control != access.control);
     let _lock = acquire_lock(access, LOCAL_TIMEOUT * 5, cancel).await?;
     if let Some(master) = query_pid(&access.control).await {
         terminate_master(&access.control, master).await;
@@ -132,14 +262,13 @@ pub(crate) fn remove_if_present(path: &Path) -> Result<(), GuestError> {
 
 /// The lock file, which remains; the lock itself ends with its process.
 fn lock_path(access: &Access) -> PathBuf {
-    let mut path = access.control.clone().into_os_string();
-    path.push(".lock");
-    path.into()
+    access.beside_control(".lock")
 }
 
-/// Removes the lock file. Processes that still wait for it fail anyway, because the machine no
+/// Removes the files beside the sockets. Processes that still wait for the lock fail anyway, because the machine no
 /// longer exists.
-pub(crate) fn remove_lock(access: &Access) -> Result<(), GuestError> {
+pub(crate) fn remove_files(access: &Access) -> Result<(), GuestError> {
+    remove_if_present(&access.own_keys_mark())?;
     remove_if_present(&lock_path(access))
 }
 

@@ -2,6 +2,9 @@
 
 use std::{fmt, io};
 
+/// The text of [`Obstacle::Ssh`] for a revoked key.
+const REVOKED: &str = "the host key is revoked";
+
 /// The furthest stage that a login has reached, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Obstacle {
@@ -49,13 +52,19 @@ impl Obstacle {
         if let Some(text) = unusable.iter().find_map(|text| line(text)) {
             return Obstacle::KeyUnusable(text.to_owned());
         }
-        if has("IDENTIFICATION HAS CHANGED") {
+        if has("REVOKED HOST KEY") || has("revoked by file") {
+            Obstacle::Ssh(REVOKED.into())
+        } else if has("IDENTIFICATION HAS CHANGED") {
             Obstacle::HostKeyDiffers
         } else if has("host key is known for") {
             Obstacle::HostKeyUnknown
         } else if has("Host key verification failed") {
             Obstacle::HostKeyDiffers
-        } else if has("Permission denied (") {
+        } else if let Some(text) =
+            line("Permission denied (").filter(|text| !text.contains("publickey"))
+        {
+            Obstacle::Ssh(text.to_owned())
+        } else if has("Permission denied (") || has("Too many authentication failures") {
             Obstacle::KeyRejected
         } else if has("Connection refused") {
             Obstacle::Refused
@@ -64,30 +73,46 @@ impl Obstacle {
         } else if has("No route to host") || has("Network is unreachable") {
             Obstacle::NoRoute
         } else {
-            let last = stderr.lines().rev().map(str::trim).find(|line| !line.is_empty());
-            Obstacle::Ssh(last.unwrap_or("it exited without a message").to_owned())
+            Self::quote_ssh(stderr)
         }
+    }
+
+    /// Returns the last line of `ssh`'s error output that names a cause.
+    pub(crate) fn quote_ssh(stderr: &str) -> Self {
+        let mut lines = stderr.lines().rev().map(str::trim).filter(|line| !line.is_empty());
+        // These lines follow the message of a proxy or of the configuration's parser.
+        let sequels = ["UNKNOWN port", "kex_exchange_identification", "bad configuration options"];
+        let cause = lines.clone().find(|line| !sequels.iter().any(|text| line.contains(text)));
+        let line = cause.or_else(|| lines.next()).unwrap_or("it exited without a message");
+        Obstacle::Ssh(skep_pki::printable(line))
+    }
+
+    /// Returns whether another key of the user could succeed.
+    pub(crate) fn is_about_login_key(&self) -> bool {
+        matches!(self, Obstacle::KeyRejected | Obstacle::KeyUnusable(_))
     }
 
     /// Whether the obstacle is permanent until something is changed.
     pub(crate) fn is_final(&self) -> bool {
         match self {
             Obstacle::HostKeyDiffers | Obstacle::HostKeyUnknown | Obstacle::KeyUnusable(_) => true,
+            Obstacle::Ssh(text) => text == REVOKED,
             Obstacle::Refused
             | Obstacle::NoAnswer
             | Obstacle::NoRoute
             | Obstacle::Connection(_)
             | Obstacle::NoBanner
             | Obstacle::NotSsh(_)
-            | Obstacle::KeyRejected
-            | Obstacle::Ssh(_) => false,
+            | Obstacle::KeyRejected => false,
         }
     }
 
     /// The fix.
     pub fn hint(&self) -> &'static str {
         match self {
-            Obstacle::Refused => "the machine's sshd is not running (yet)",
+            Obstacle::Refused => {
+                "the machine's sshd is not running (yet), or a firewall rejects the connection"
+            }
             Obstacle::NoAnswer => "the machine is off, or a firewall drops the packets",
             Obstacle::NoRoute => "the machine is off, or its network is unreachable from this host",
             Obstacle::Connection(_) => "check this host's network",
@@ -102,9 +127,15 @@ impl Obstacle {
             Obstacle::HostKeyUnknown => "the machine's known_hosts file was changed or removed",
             Obstacle::KeyUnusable(_) => "the private key must be owned by you and have mode 0600",
             Obstacle::KeyRejected => {
-                "the machine's authorized_keys does not contain this key, or has another owner"
+                "the machine's authorized_keys lacks this key or has another owner, or the key needs `ssh-add`"
             }
-            Obstacle::Ssh(_) => "see sshd's log in the machine",
+            Obstacle::Ssh(text) if text == REVOKED => "give the host new keys, and pin them",
+            Obstacle::Ssh(text) if text.contains("Permission denied (") => {
+                "the host must accept a login without a password or a one-time code"
+            }
+            Obstacle::Ssh(_) => {
+                "see sshd's log in the machine, and your SSH configuration for an existing host"
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
-//! Checks whether an sshd responds, without starting `ssh`.
+//! Checks whether an sshd responds, without a login.
 
-use std::{io, net::SocketAddr, time::Duration};
+use std::{io, net::SocketAddr, path::PathBuf, pin::Pin, time::Duration};
 
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, BufReader},
@@ -8,10 +8,12 @@ use tokio::{
     time::timeout,
 };
 
-use skep_process::Program;
+use skep_process::{ProcessError, Program};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Access, access::jump_arguments, obstacle::Obstacle};
+use crate::{
+    Access, GuestError, KnownHosts, SshConfig, access::jump_arguments, obstacle::Obstacle,
+};
 
 /// Maximum length of the first line, in bytes; RFC 4253, section 4.2, allows 255 for the banner.
 const LINE: u64 = 255;
@@ -19,9 +21,71 @@ const LINE: u64 = 255;
 /// Timeout for the jump hosts.
 const JUMP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// As [`probe_sshd`], but through the jump hosts of a login.
+/// Timeout for an exchange of keys, including the start of a proxy.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// Returns the key that a host shows to `ssh`. Unlike `ssh-keyscan`, this takes the route of a login, and opens only one
+/// connection.
+pub(crate) async fn read_host_key(
+    access: &Access,
+    cancel: &CancellationToken,
+) -> Result<String, GuestError> {
+    let directory =
+        tempfile::tempdir().map_err(GuestError::local("create", "a temporary directory"))?;
+    let known_hosts = directory.path().join("known_hosts");
+    // A machine may have no key yet, and an empty path would enable the user's configuration.
+    let key = if access.reads_configuration() { PathBuf::new() } else { "/dev/null".into() };
+    let stranger = Access { key, known_hosts, ..access.clone() };
+    // `ssh` uses the first value of a setting.
+    let ssh = Program::new("ssh")
+        .args(["-oStrictHostKeyChecking=accept-new", "-oPreferredAuthentications=none"])
+        .args(stranger.options_with_control("none")?)
+        .args(stranger.destination())
+        .arg("true")
+        .deadline(skep_context::scaled(HANDSHAKE_TIMEOUT));
+    let machine = access.machine.clone();
+    let obstacle = match Box::pin(ssh.run_any(cancel)).await {
+        Ok((_, output)) => Obstacle::from_ssh(&String::from_utf8_lossy(&output.stderr)),
+        Err(ProcessError::Deadline { .. }) => Obstacle::NoAnswer,
+        Err(ProcessError::Cancelled { .. }) => {
+            return Err(GuestError::Cancelled { machine, what: "reading its host key".into() });
+        }
+        Err(source) => return Err(GuestError::Ssh { machine, source }),
+    };
+    let key = KnownHosts::read(&stranger.known_hosts)?.list_keys().into_iter().next();
+    key.ok_or(GuestError::Unreachable {
+        machine,
+        address: access.address(),
+        obstacle,
+        waited: None,
+    })
+}
+
+/// Probes a host with `ssh`, if the user's configuration does not lead straight to its address. Returns `None` for
+/// other hosts.
+#[doc(hidden)]
+pub async fn probe_configured(access: &Access) -> Option<Result<(), Obstacle>> {
+    // The caller cancels by dropping this.
+    let cancel = CancellationToken::new();
+    let has_name = access.route().hostname.is_some_and(|name| name != access.host.to_string());
+    if !has_name && !SshConfig::of_host(access, &cancel).await.is_indirect() {
+        return None;
+    }
+    Some(match read_host_key(access, &cancel).await {
+        Ok(_) => Ok(()),
+        Err(GuestError::Unreachable { obstacle, .. }) => Err(obstacle),
+        Err(error) => Err(Obstacle::Ssh(error.to_string())),
+    })
+}
+
+/// As [`probe_sshd`], but on the route of a login.
 pub(crate) async fn probe_way(access: &Access, patience: Duration) -> Result<(), Obstacle> {
-    match &access.jump {
+    // The erased type keeps callers below the compiler's recursion limit.
+    let configured: Pin<Box<dyn Future<Output = _> + Send>> = Box::pin(probe_configured(access));
+    if let Some(result) = configured.await {
+        return result;
+    }
+    match &access.route().jump {
         None => probe_sshd(access.address(), patience).await,
         Some(jump) => probe_through(jump, access.address(), patience).await.map(drop),
     }

@@ -9,7 +9,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub use crate::unmet::Unmet;
-use crate::{Command, Guest, GuestError};
+use crate::{
+    Command, Guest, GuestError,
+    access::GUEST_ENGINE_SOCKET,
+    engine::{PingError, ping_socket},
+};
 
 /// The shortest and the longest interval for checking unmet requirements. It grows with the wait, because the checks
 /// take the processor of a machine that is slow already.
@@ -26,6 +30,21 @@ for log in /var/log/docker/current /var/log/docker.log /var/log/skep/docker.log;
 done
 if command -v journalctl >/dev/null; then journalctl -q -u docker -n 10 --no-pager; fi
 "#;
+
+/// Prints the fix for an engine that does not respond on the socket `$1`.
+const ENGINE_FIX: &str = r#"
+if [ -S "$1" ] && ! command -v docker >/dev/null; then
+    echo "if the machine's sshd forwards no sockets, install the docker CLI there"; exit
+elif [ -d /run/systemd/system ]; then restart='systemctl restart docker'
+elif [ -d /etc/sv/docker ]; then restart='sv restart docker'
+elif [ -d /run/openrc ]; then restart='rc-service docker restart'
+else restart='/etc/init.d/docker restart'
+fi
+echo "see the engine's log on the machine; restart it there with \`sudo $restart\`"
+"#;
+
+/// Time until the engine is also pinged through a tunnel. It doubles, because a tunnel slows a booting machine.
+const TUNNEL_DELAY: Duration = Duration::from_secs(1);
 
 /// Time until a check for a crashing engine begins.
 const CRASH_CHECK_DELAY: Duration = Duration::from_secs(5);
@@ -105,7 +124,7 @@ impl Requirement {
 
     /// The engine responds on its socket.
     pub fn engine() -> Self {
-        let hint = "see the engine's log on the machine; restart it there with `sv restart docker`";
+        let hint = "see the engine's log on the machine, and restart it there";
         Self {
             description: "the engine".into(),
             check: Check::Engine,
@@ -131,9 +150,10 @@ impl Requirement {
     async fn check_reconnecting(
         &self,
         guest: &Guest,
+        tries_tunnel: bool,
         cancel: &CancellationToken,
     ) -> Result<Option<String>, GuestError> {
-        match self.check_once(guest, cancel).await {
+        match self.check_once(guest, tries_tunnel, cancel).await {
             Err(lost @ (GuestError::Lost { .. } | GuestError::Master { .. })) => {
                 Guest::connect(guest.access(), cancel).await.map_err(|_| lost)?;
                 Ok(Some("the connection was lost".to_owned()))
@@ -146,12 +166,21 @@ impl Requirement {
     async fn check_once(
         &self,
         guest: &Guest,
+        tries_tunnel: bool,
         cancel: &CancellationToken,
     ) -> Result<Option<String>, GuestError> {
         let command = match &self.check {
             Check::Engine => {
                 guest.engine_socket(cancel).await?;
-                return Ok(guest.ping_engine().await.err().map(|error| error.to_string()));
+                let mut pinged = guest.ping_engine().await;
+                // A forwarding that the sshd refuses looks like an engine that does not listen.
+                if tries_tunnel
+                    && matches!(pinged, Err(PingError::Absent))
+                    && let Ok(tunnel) = guest.open_engine_tunnel()
+                {
+                    pinged = ping_socket(tunnel.socket()).await;
+                }
+                return Ok(pinged.err().map(|error| error.to_string()));
             }
             Check::Script(command) => command,
         };
@@ -241,11 +270,21 @@ async fn until_met(
     let mut pending: Vec<(&Requirement, String)> =
         requirements.iter().map(|requirement| (requirement, String::new())).collect();
     let mut shown = String::new();
+    let mut next_tunnel = TUNNEL_DELAY;
     loop {
+        let tries_tunnel =
+            guest.access().reads_configuration() || begin.elapsed() >= next_tunnel.min(deadline);
+        if tries_tunnel {
+            next_tunnel = begin.elapsed() * 2;
+        }
         let mut unmet = Vec::new();
         for (requirement, _) in pending {
             let looked = cancel
-                .run_until_cancelled(Box::pin(requirement.check_reconnecting(guest, cancel)))
+                .run_until_cancelled(Box::pin(requirement.check_reconnecting(
+                    guest,
+                    tries_tunnel,
+                    cancel,
+                )))
                 .await;
             let cancelled = || Guest::cancelled(guest.access(), "waiting until ready");
             let reason = looked.ok_or_else(cancelled)??;
@@ -275,8 +314,15 @@ async fn until_met(
                 reason.push_str(&text);
             }
         }
-        let (description, hint) = (requirement.description.clone(), requirement.hint.clone());
-        unmet.push(Unmet { description, reason, hint });
+        let mut hint = requirement.hint.clone();
+        if matches!(requirement.check, Check::Engine) {
+            let ask =
+                Command::script("diagnosing: the engine", ENGINE_FIX).arg(GUEST_ENGINE_SOCKET);
+            let fix =
+                guest.run(&ask.deadline(CHECK_TIMEOUT), cancel).await.map(|output| output.text());
+            hint = fix.ok().filter(|fix| !fix.is_empty()).unwrap_or(hint);
+        }
+        unmet.push(Unmet { description: requirement.description.clone(), reason, hint });
     }
     Err(GuestError::NotReady { machine: guest.machine().to_owned(), waited, unmet })
 }

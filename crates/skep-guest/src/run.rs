@@ -7,12 +7,11 @@ use std::{
     task::{Context, Poll},
 };
 
-use openssh::Stdio;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, copy, copy_buf};
 use tokio_util::sync::CancellationToken;
 use tracing::field::{Empty, display};
 
-use crate::{Command, Guest, GuestError, master};
+use crate::{Command, Guest, GuestError, master, sessions::spawn_command};
 
 /// Maximum output in an error, in bytes.
 const TAIL: usize = 4096;
@@ -172,9 +171,7 @@ impl Guest {
         // The semaphore is never closed: waiting for a slot cannot fail.
         let _slot = self.slots.acquire().await;
         let line = format!("echo '{BEGIN}'; {}", command.line(&self.access.user));
-        let mut remote = self.session.raw_command(line);
-        remote.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = match remote.spawn().await {
+        let mut child = match Box::pin(spawn_command(&self.access, &line)).await {
             Ok(child) => child,
             // A master that exits during a request causes various errors, so check whether it still
             // responds.

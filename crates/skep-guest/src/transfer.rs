@@ -5,7 +5,10 @@
 
 use std::ffi::{OsStr, OsString};
 
-use crate::{Access, GuestError, access::check_user};
+use crate::{
+    Access, GuestError,
+    access::{check_user, plain_path},
+};
 
 /// The source or destination of a copy.
 #[derive(Debug, Clone, Copy)]
@@ -51,6 +54,43 @@ pub fn scp(from: End<'_>, to: End<'_>, how: Copying) -> Result<Vec<OsString>, Gu
     argv.push("--".into());
     argv.push(from.of_scp());
     argv.push(to.of_scp());
+    Ok(argv)
+}
+
+/// As [`scp`], through the running masters of the machines, whose sockets are in one directory. `scp` passes the same
+/// options to both ends, so each machine is named after its socket. Without `uses_sftp`, it speaks its original protocol.
+///
+/// # Errors
+/// [`GuestError::BadPath`].
+#[doc(hidden)]
+pub fn scp_through_masters(
+    ends: [End<'_>; 2],
+    how: Copying,
+    uses_sftp: bool,
+) -> Result<Vec<OsString>, GuestError> {
+    let [from, to] = ends;
+    let mut argv = match ends.map(End::access) {
+        [Some(one), Some(_)] => {
+            let directory = plain_path(one.control.parent().unwrap_or(&one.control))?;
+            let control = format!("-oControlPath=\"{directory}/%n\"");
+            let mut argv = Vec::from(
+                ["scp", "-3", "-F", "none", "-oProxyCommand=false", &control].map(OsString::from),
+            );
+            argv.extend(how.recursive.then(|| "-r".into()));
+            argv.extend(how.quiet.then(|| "-q".into()));
+            for end in ends {
+                if let End::There { access, path, .. } = end {
+                    let socket = access.control.file_name().unwrap_or_default().to_string_lossy();
+                    argv.push(format!("scp://{socket}/{}", percent_encode(path)).into());
+                }
+            }
+            argv
+        }
+        _ => scp(from, to, how)?,
+    };
+    if !uses_sftp {
+        argv.insert(1, "-O".into());
+    }
     Ok(argv)
 }
 
@@ -144,7 +184,13 @@ impl<'a> End<'a> {
             End::Here(path) => local_path(path),
             End::There { access, user, path } => {
                 let user = user.unwrap_or(&access.user);
-                format!("scp://{user}@{}/{}", access.address(), percent_encode(path)).into()
+                format!(
+                    "scp://{user}@{}:{}/{}",
+                    access.url_host(),
+                    access.port,
+                    percent_encode(path)
+                )
+                .into()
             }
         }
     }
@@ -164,10 +210,7 @@ impl<'a> End<'a> {
 /// The user and the host. IPv6 addresses are in brackets.
 fn user_at_host(access: &Access, user: Option<&str>) -> String {
     let user = user.unwrap_or(&access.user);
-    match access.host {
-        std::net::IpAddr::V4(host) => format!("{user}@{host}"),
-        std::net::IpAddr::V6(host) => format!("{user}@[{host}]"),
-    }
+    format!("{user}@{}", access.url_host())
 }
 
 /// A path that cannot look like an option.

@@ -23,9 +23,12 @@ pub mod registry;
 pub mod remove;
 mod request;
 pub mod reset;
+#[doc(hidden)]
+pub mod ssh_routes;
 pub mod switch;
 pub mod switch_all;
 pub mod unfinished;
+mod visit;
 
 pub(crate) use self::placement::record_for;
 pub use self::{

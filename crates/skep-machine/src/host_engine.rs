@@ -170,7 +170,7 @@ async fn log_in(
     cancel: &CancellationToken,
 ) -> Result<Engine, EngineError> {
     let (host, socket) = split_socket(destination);
-    let forward = Forward::open(host, socket.as_ref(), cancel).await;
+    let forward = Forward::open_engine(host, socket.as_ref(), cancel).await;
     let forward = forward.map_err(|error| EngineError::Broken {
         socket: format!("ssh://{destination}").into(),
         request: "log in".into(),

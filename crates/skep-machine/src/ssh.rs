@@ -7,18 +7,24 @@
 pub(crate) mod options;
 mod probe;
 
-use std::{collections::BTreeMap, net::Ipv4Addr, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use skep_context::{Context, scaled};
+use skep_guest::Guest;
 use skep_model::{Advice, Check, ClusterName, MachineName, MachineState, Reason, Setting};
 use skep_store::{Layout, Resource};
 
 pub use self::options::Host;
 use self::probe::{ProbeResult, probe_host};
 use crate::{
-    DriverOptions, MachineError, MachineId, MachinePlan, Reach, Request, Work,
+    DriverOptions, Login, MachineError, MachineId, MachinePlan, Reach, Request, Work,
     record::Record,
     roles::{Discovery, Lifecycle, Networking, PowerControl, Suspension},
     storage::{DriverStorage, of_machine, resource_owner},
@@ -40,6 +46,8 @@ const LOG_IN: &str = "log in to it to do this";
 #[derive(Debug)]
 pub struct SshDriver {
     storage: DriverStorage,
+    /// The directory of the store's sockets, and the store's ID.
+    masters: Option<(PathBuf, String)>,
 }
 
 /// `ssh.json`.
@@ -48,7 +56,26 @@ impl Record for Host {}
 impl SshDriver {
     /// Creates a driver for the machines of a store.
     pub fn new(layout: Layout) -> Self {
-        Self { storage: DriverStorage::new(layout, "ssh") }
+        Self { storage: DriverStorage::new(layout, "ssh"), masters: None }
+    }
+
+    /// Checks hosts through their open connections, because a firewall may limit new ones. The arguments are those of
+    /// [`Login::new`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_masters(self, sockets: &Path, store: &str) -> Self {
+        Self { masters: Some((sockets.into(), store.into())), ..self }
+    }
+
+    /// Returns whether a host's sshd responds.
+    async fn responds(&self, id: &MachineId, host: &Host, patience: Duration) -> bool {
+        if let Some((sockets, store)) = &self.masters {
+            let access = Login::new(&self.storage.layout, sockets, store, id).access(None);
+            if Guest::is_connected(&access, patience).await {
+                return true;
+            }
+        }
+        matches!(probe_host(host, patience).await, ProbeResult::Banner(_))
     }
 
     /// Records which host a machine is that another store has added.
@@ -159,12 +186,10 @@ impl PowerControl for SshDriver {
         Context { cancel, .. }: Context<'_>,
     ) -> Result<(), MachineError> {
         let host = self.storage.load::<Host>(id)?;
-        match cancel.run_until_cancelled(probe_host(&host, scaled(CONNECT_TIMEOUT))).await {
+        match cancel.run_until_cancelled(self.responds(id, &host, scaled(CONNECT_TIMEOUT))).await {
             None => Err(MachineError::Cancelled),
-            Some(ProbeResult::Banner(_)) => Ok(()),
-            Some(ProbeResult::Closed(_) | ProbeResult::NotSsh(_)) => {
-                self.refuse(id, "start", SWITCH_ON)
-            }
+            Some(true) => Ok(()),
+            Some(false) => self.refuse(id, "start", SWITCH_ON),
         }
     }
 
@@ -184,10 +209,10 @@ impl PowerControl for SshDriver {
         let each = self.storage.recorded(cluster)?.into_iter().map(|id| async move {
             let state = match self.storage.load::<Host>(&id) {
                 Err(_) => MachineState::Failed,
-                Ok(host) => match probe_host(&host, scaled(PROBE_TIMEOUT)).await {
-                    ProbeResult::Banner(_) => MachineState::Running,
-                    ProbeResult::Closed(_) | ProbeResult::NotSsh(_) => MachineState::Stopped,
-                },
+                Ok(host) if self.responds(&id, &host, scaled(PROBE_TIMEOUT)).await => {
+                    MachineState::Running
+                }
+                Ok(_) => MachineState::Stopped,
             };
             (id.machine, state)
         });

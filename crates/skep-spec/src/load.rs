@@ -3,6 +3,7 @@
 mod checkout;
 mod credentials;
 pub(crate) mod encrypted;
+mod hosts;
 mod proxy;
 
 use std::{
@@ -27,8 +28,7 @@ use skep_service::{
 use crate::{
     Certificates, ClusterSpec, cluster,
     file::{
-        Address, File, FileError, Machine, Node, Nodes, ProductionKeys, WrittenRules, WrittenStack,
-        parse_stacks,
+        File, FileError, Machine, Nodes, ProductionKeys, WrittenRules, WrittenStack, parse_stacks,
     },
     resolve_mounts,
     secrets::Keyring,
@@ -139,8 +139,9 @@ impl ClusterFile {
         let mut nodes = self.content.nodes().map_err(|error| refuse(error.to_string()))?;
         for node in &mut nodes {
             node.key = node.key.as_ref().map(|path| self.directory().join(path));
-            resolve_host(node, environment.home_directory, context).await?;
         }
+        hosts::resolve_hosts(&mut nodes, self.known_hosts(), environment.home_directory, context)
+            .await?;
         Ok(ClusterSpec {
             driver: self.content.driver,
             nodes: cluster::Nodes::Exactly(nodes),
@@ -242,8 +243,9 @@ impl ClusterFile {
                 scripts.insert(path.clone(), script);
             }
             resolve_mounts(self.directory(), node.mounts.iter_mut().flatten())?;
-            resolve_host(node, environment.home_directory, context).await?;
         }
+        hosts::resolve_hosts(&mut nodes, self.known_hosts(), environment.home_directory, context)
+            .await?;
         checkout.source.machines = nodes.iter().map(|node| node.name.clone()).collect();
         let checkout = Arc::new(checkout);
         for Deployment { options, .. } in &mut deployments {
@@ -368,23 +370,6 @@ fn parent_directory(file: &Path) -> &Path {
 pub(super) fn read_compose_file(path: &Path) -> Result<ComposeFile, ClusterError> {
     let text = skep_read::bytes(path, limit::COMPOSE_FILE).and_then(skep_read::utf8);
     Ok(ComposeFile { name: path.display().to_string(), text: text.map_err(unreadable(path))? })
-}
-
-/// Resolves a node's host with the configuration of `ssh`, and finds its first existing key.
-async fn resolve_host(
-    node: &mut Node,
-    home_directory: Option<&Path>,
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    let Some(address) = &node.host else { return Ok(()) };
-    let (host, keys) = address.resolve(context.cancel).await?;
-    let mut keys = keys.iter().filter_map(|key| match key.strip_prefix("~") {
-        Ok(rest) => Some(home_directory?.join(rest)),
-        Err(_) => Some(key.clone()),
-    });
-    node.key = node.key.take().or_else(|| keys.find(|key| key.is_file()));
-    node.host = Some(Address::At(host));
-    Ok(())
 }
 
 fn refuse(text: String) -> ClusterError {

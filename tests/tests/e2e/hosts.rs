@@ -15,6 +15,7 @@ use skep_tests::{
     host::docker,
     hosts::{Host, USER},
     server::Server,
+    session::Session,
 };
 
 /// `skep machine create` for the host, with the name `box` and its own key.
@@ -177,6 +178,25 @@ fn in_a_file(lab: &Lab, host: &Host) {
     assert_eq!(nodes, ["box Ready Leader", "inside Ready "]);
     a_lost_record_is_rebuilt(lab, || skep(&["up", "-f", &file]));
     skep(&["down"]).succeeds();
+}
+
+pub(crate) fn a_hardened_host_is_reached_as_ssh_reaches_it() {
+    let lab = Lab::with_machines("hardened");
+    // The host gets the label of a store, which any command creates.
+    lab.skep("ls").succeeds();
+    let host = Host::start(&lab);
+    let prelude = format!(
+        "HOST={} ADDRESS={} KEY={} NAME={}\n{}",
+        host.network,
+        host.address,
+        host.key.display(),
+        lab.cluster(),
+        include_str!("../../fixtures/sessions/hardened.sh"),
+    );
+    Session::new(&lab, "shop", &prelude)
+        .follow(include_str!("../../fixtures/sessions/hardened.md"));
+    host.remove();
+    lab.is_clean();
 }
 
 /// Both copies of the cluster's record are lost.

@@ -140,6 +140,7 @@ fn main() -> ExitCode {
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], hosts::{
         a_host_is_taken_over_ssh_and_given_back,
+        a_hardened_host_is_reached_as_ssh_reaches_it,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], production::{
         the_page_is_followed_with_two_stores,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use skep_engine::Engine;
+use skep_machine::System;
 use skep_model::Role;
 use skep_swarm::{LocalNodeState, LocalState, Swarm};
 use tokio::sync::OnceCell;
@@ -73,7 +74,14 @@ impl<'a> EngineQuery<'a> {
                 return Ok(engine.release().to_owned());
             }
             let name = &self.cluster.record().name;
-            if crate::store::owners::has_other_issuer(self.cluster.home(), name, &self.machine.name)
+            // This host may reach only the SSH port of an existing host.
+            let is_host = self.machine.system() == System::Found && self.machine.role.is_some();
+            if is_host
+                || crate::store::owners::has_other_issuer(
+                    self.cluster.home(),
+                    name,
+                    &self.machine.name,
+                )
             {
                 let engine =
                     Box::pin(self.cluster.engine_after_login(self.machine, cancel)).await?;

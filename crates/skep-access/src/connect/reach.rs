@@ -13,7 +13,7 @@ use std::{
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use skep_context::{Polled, poll_for};
-use skep_engine::Engine;
+use skep_engine::{Engine, EngineError};
 use skep_guest::{Access, Guest};
 use skep_machine::{DriverOptions, Login, MachineError, MachineId, Reach, System, first_sight};
 use skep_model::{ClusterName, MachineName, Role};
@@ -250,12 +250,16 @@ impl Cluster {
             Ok(engine) => return Ok(engine),
             Err(error) => error,
         };
-        // A colleague only joins the engine's group with their first change.
+        // The sshd may forward no sockets, and a colleague only joins the engine's group with their first change.
         if machine.system() == System::Found
-            && guest.access().user != "root"
-            && let Ok(Some(tunnel)) = Box::pin(guest.open_sudo_tunnel(cancel)).await
+            && !matches!(error, EngineError::Deadline { .. })
+            && let Ok(tunnel) = guest.open_engine_tunnel()
         {
-            return Ok(Engine::connect(tunnel.socket(), timeout, cancel).await?.keeping(tunnel));
+            match Box::pin(Engine::connect_tunnel(tunnel.socket(), timeout, cancel)).await {
+                Ok(engine) => return Ok(engine.keeping(tunnel)),
+                Err(_) if cancel.is_cancelled() => return Err(ClusterError::Cancelled),
+                Err(_) => {}
+            }
         }
         Err(error.into())
     }

@@ -395,7 +395,10 @@ impl Home {
                 };
                 Arc::new(VirtualBoxDriver::new(self.layout.clone(), &self.store, os, host))
             }
-            DriverOptions::Ssh(_) => Arc::new(SshDriver::new(self.layout.clone())),
+            DriverOptions::Ssh(_) => Arc::new(
+                SshDriver::new(self.layout.clone())
+                    .with_masters(&self.settings.runtime, &self.store),
+            ),
             DriverOptions::None(_) => Arc::new(NoneDriver::new(self.layout.clone())),
         }
     }

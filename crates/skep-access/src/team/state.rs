@@ -158,6 +158,12 @@ fn read_store(
     let mut record =
         ClusterRecord { contexts: Vec::new(), of_file: None, ..cluster.record().clone() };
     record.machines.retain(|machine| !marks::creation(home, name, &machine.name).is_set());
+    for machine in &mut record.machines {
+        if let DriverOptions::Ssh(Some(host)) = &mut machine.options {
+            // The rest of a route refers to this user's SSH configuration.
+            host.jump = host.route().jump;
+        }
+    }
     let layout = home.layout().cluster(name);
     let of_stacks =
         file::names(layout.directory())?.into_iter().filter(|one| is_mark_of_stack(one));

@@ -5,7 +5,7 @@
 use skep_access::{Cluster, ClusterError, Home, team};
 use skep_context::Context;
 use skep_lifecycle::machines::NewMachine;
-use skep_machine::{DriverKind, DriverOptions};
+use skep_machine::{DriverKind, DriverOptions, ssh::Host};
 use skep_model::ClusterName;
 use skep_spec::{ClusterFile, UserEnvironment, find_origin};
 
@@ -135,12 +135,12 @@ async fn select_by_hosts(
     Ok(vacant)
 }
 
-/// Private addresses repeat behind different jump hosts and ports.
+/// Private addresses repeat behind different jump hosts, proxies and ports.
 fn has_host(cluster: &Cluster, host: &NewMachine) -> bool {
     let Some(DriverOptions::Ssh(Some(own))) = &host.driver else { return false };
+    let locate = |host: &Host| (host.address, host.ssh_port, host.route().jump, host.route().proxy);
     cluster.record().machines.iter().any(|machine| {
-        matches!(&machine.options, DriverOptions::Ssh(Some(known))
-            if (known.address, known.ssh_port, &known.jump) == (own.address, own.ssh_port, &own.jump))
+        matches!(&machine.options, DriverOptions::Ssh(Some(known)) if locate(known) == locate(own))
     })
 }
 

@@ -1,11 +1,15 @@
 //! `machine ssh|scp|mount`: runs ssh, scp, rsync or sshfs with the machine's connection options.
 
-use std::{ffi::OsStr, os::unix::ffi::OsStrExt as _, path::Path};
+use std::{
+    ffi::{OsStr, OsString},
+    os::unix::ffi::OsStrExt as _,
+    path::Path,
+};
 
 use skep_environment::variable;
 use skep_guest::{
-    Access,
-    transfer::{Copying, End, plain, rsync, scp as scp_to, sshfs},
+    Access, Guest,
+    transfer::{Copying, End, plain, rsync, scp as scp_to, scp_through_masters, sshfs},
 };
 use skep_machine::System;
 use skep_model::MachineState;
@@ -24,7 +28,10 @@ pub async fn ssh(session: Session<'_>, args: &Ssh) -> Result<(), Failure> {
     // An existing SSH master proves that it runs; otherwise the driver is queried, which is much
     // faster than a connection timeout.
     let logged_in = access.as_ref().is_ok_and(|access| access.control.exists());
-    if !logged_in && !is_url(&found) {
+    // A failed login to an existing host says more than its state.
+    let has_cause = access.is_err()
+        && found.cluster.access(&found.machine).is_ok_and(|own| own.route().alias.is_some());
+    if !logged_in && !has_cause && !is_url(&found) {
         let state = found.state().await?;
         if state != MachineState::Running {
             let name = &found.machine.name;
@@ -57,7 +64,9 @@ pub async fn machine_access(
         )));
     }
     let access = found.cluster.access(&found.machine)?;
-    if !access.known_hosts.exists() && found.machine.system() != System::Skep {
+    // The login also finds out which of the user's keys the host accepts.
+    let needs_login = access.route().alias.is_some() && !access.control.exists();
+    if (needs_login || !access.known_hosts.exists()) && found.machine.system() != System::Skep {
         found.cluster.guest(&found.machine, session.cancel).await?;
     }
     Ok(access)
@@ -86,15 +95,36 @@ pub(super) async fn scp(session: Session<'_>, args: &Scp) -> Result<(), Failure>
     let to = destination.end(&args.destination, way_to.as_ref());
     let how = Copying { recursive: args.recursive, quiet: args.quiet };
     if !args.delta {
-        return session
-            .console
-            .become_program(&scp_to(from, to, how)?, "apt install openssh-client");
+        return session.console.become_program(
+            &Box::pin(prepare_scp(session, [from, to], how)).await?,
+            "apt install openssh-client",
+        );
     }
     match rsync(from, to, how)? {
         Some(argv) => session.console.become_program(&argv, "apt install rsync"),
         None => Err(Failure::usage("--delta cannot copy between two machines")
             .with_fix("omit --delta, or copy to this host first")),
     }
+}
+
+/// Returns the command line of `scp`. An existing host can have a route of its own, and can lack SFTP.
+async fn prepare_scp(
+    session: Session<'_>,
+    ends: [End<'_>; 2],
+    how: Copying,
+) -> Result<Vec<OsString>, Failure> {
+    let is_host = |end: &End<'_>| matches!(end, End::There { access, .. } if access.jump.is_some() || access.user != skep_machine::USER);
+    let has_other_user = |end: &End<'_>| matches!(end, End::There { access, user: Some(user), .. } if *user != access.user);
+    if !ends.iter().any(is_host) || ends.iter().any(has_other_user) {
+        return Ok(scp_to(ends[0], ends[1], how)?);
+    }
+    let mut uses_sftp = true;
+    for end in ends {
+        if let End::There { access, .. } = end {
+            uses_sftp &= Guest::connect(access, session.cancel).await?.has_sftp().await;
+        }
+    }
+    Ok(scp_through_masters(ends, how, uses_sftp)?)
 }
 
 /// The source or destination of a copy: `[[USER@]MACHINE:]PATH`.

@@ -1,15 +1,18 @@
 //! Authorizes the machine's key on a host where only the user's own `ssh` can log in: with an SSH
 //! agent, or with a key that needs one. Later logins do not need the agent.
 
-use std::{ffi::OsString, path::Path, time::Duration};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use skep_process::{ProcessError, Program};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     Access, Command, Guest, GuestError, Obstacle,
-    access::{check_jump, jump_arguments},
-    check_user,
+    access::{key_options, plain_path},
     command::{for_login_shell, quote},
 };
 
@@ -102,40 +105,21 @@ async fn run_ssh(
     Err(Guest::unreachable(access, Obstacle::from_ssh(&stderr), None))
 }
 
-/// Unlike all other logins, this one uses the user's configuration, agent and keys. The host's key
-/// must be the pinned one.
+/// This login uses the user's configuration, agent and keys, or a master that they have opened. The host's key must be
+/// the pinned one.
 fn ssh_arguments(access: &Access, key: Option<&Path>) -> Result<Vec<OsString>, GuestError> {
-    check_user(&access.user)?;
-    let mut words: Vec<OsString> = [
-        "-aTx",
-        "-oBatchMode=yes",
-        "-oConnectTimeout=10",
-        "-oControlMaster=no",
-        "-oControlPath=none",
-        "-oClearAllForwardings=yes",
-        "-oPermitLocalCommand=no",
-        "-oRemoteCommand=none",
-        "-oPreferredAuthentications=publickey",
-        "-oStrictHostKeyChecking=accept-new",
-        "-oUpdateHostKeys=no",
-        "-oGlobalKnownHostsFile=/dev/null",
-    ]
-    .map(OsString::from)
-    .into();
-    words.push(format!("-oUserKnownHostsFile=\"{}\"", access.pinned()?).into());
-    if let Some(jump) = &access.jump {
-        check_jump(jump)?;
-        let way = jump_arguments(jump, "[%h]:%p");
-        let way: Vec<_> = way.iter().map(|word| quote(word)).collect();
-        words.push(format!("-oProxyCommand=ssh {}", way.join(" ")).into());
-    }
+    let mut words = Vec::from(
+        ["-T", "-oControlMaster=no", "-oStrictHostKeyChecking=accept-new"].map(OsString::from),
+    );
     if let Some(key) = key {
         words.push("-oIdentitiesOnly=yes".into());
-        words.extend(crate::access::key_options(key));
+        words.extend(key_options(key));
     }
-    words.push(format!("-p{}", access.port).into());
-    words.push(format!("-l{}", access.user).into());
-    words.extend(["--".into(), access.host.to_string().into()]);
+    // Only a visit is linked there.
+    let control =
+        if access.control.is_symlink() { plain_path(&access.control)? } else { "none".into() };
+    words.extend(Access { key: PathBuf::new(), ..access.clone() }.options_with_control(&control)?);
+    words.extend(access.destination());
     Ok(words)
 }
 
@@ -162,7 +146,7 @@ mod tests {
         };
         let all = words(None).join(" ");
         assert!(!all.contains("IdentityAgent") && !all.contains("-F") && !all.contains("-i "));
-        assert!(all.ends_with("-p22 -ldocker -- 10.1.2.3"), "{all}");
+        assert!(all.contains("-p 22 -l docker") && all.ends_with("-- 10.1.2.3"), "{all}");
         let one = words(Some(Path::new("/home/ann/.ssh/id.pub"))).join(" ");
         assert!(one.contains("-oIdentitiesOnly=yes -i /home/ann/.ssh/id.pub"), "{one}");
         let usual = access("/k").interactive(false, &[]).unwrap();

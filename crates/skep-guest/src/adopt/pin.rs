@@ -1,29 +1,22 @@
 //! Pins a host's key on first contact.
 //!
 //! An existing host has its own key, which no seed contains. The key of the first contact is
-//! trusted (`ssh-keyscan`) and stored in the machine's own file. From then on, no other key is
+//! trusted and stored in the machine's own file. From then on, no other key is
 //! accepted.
 
-use std::{
-    ops::ControlFlow,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{ops::ControlFlow, path::Path, time::Duration};
 
 use skep_context::{Context, poll_for};
-use skep_process::{ProcessError, Program};
 use ssh_key::{HashAlg, PublicKey};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::AdoptError;
-use crate::{Access, Guest, GuestError, known_hosts_line, obstacle::Obstacle, probe::probe_way};
-
-/// The requested key types, best first: `ssh` uses them in the order of the file.
-const KINDS: [&str; 3] = ["ssh-ed25519", "ecdsa-sha2-", "ssh-rsa"];
-
-/// Timeout for each key, in seconds.
-const EACH: u64 = 10;
+use crate::{
+    Access, Guest, GuestError, KnownHosts, known_hosts_line,
+    obstacle::Obstacle,
+    probe::{probe_way, read_host_key},
+};
 
 /// Timeout for the connection, and again for the banner.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
@@ -31,61 +24,44 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Retry interval for an unresponsive host.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Waits for the host's sshd, up to the context's deadline plus the current attempt, and returns the lines that pin
-/// its keys, for the file [`Access::known_hosts`]. Writes nothing.
+/// Waits for the host's sshd, up to the context's deadline plus the current attempt, and returns the line that pins
+/// its key, for the file [`Access::known_hosts`]. Writes nothing.
 ///
 /// # Errors
-/// [`GuestError::Unreachable`] in [`AdoptError::Guest`]; [`AdoptError::NoHostKey`],
-/// [`AdoptError::Scan`].
+/// [`GuestError::Unreachable`] in [`AdoptError::Guest`]; [`AdoptError::Scan`].
 pub async fn pin(access: &Access, context: Context<'_>) -> Result<String, AdoptError> {
     let step = context.events.step(&access.machine, "reading its host key");
     let pinned = async {
-        wait_for_sshd(access, context).await?;
-        let keys = scan_keys(access, context.cancel).await?;
-        if keys.is_empty() {
-            return Err(AdoptError::NoHostKey {
-                machine: access.machine.clone(),
-                address: access.address(),
-                reason: "ssh-keyscan found no ed25519, ecdsa or rsa key; see the host's sshd log"
-                    .into(),
-            });
-        }
-        step.progress(keys.iter().map(|key| fingerprint(key)).collect::<Vec<_>>().join(", "));
-        Ok(keys.iter().map(|key| known_hosts_line(access.host, access.port, key)).collect())
+        let key = wait_for_key(access, context).await.map_err(|error| match error {
+            GuestError::Ssh { machine, source } => AdoptError::Scan { machine, source },
+            error => error.into(),
+        })?;
+        step.progress(fingerprint(&key));
+        Ok(known_hosts_line(access.host, access.port, &key))
     };
     let pinned = pinned.await;
     step.end_with(pinned)
 }
 
 /// The keys of the host `name` in a user's `known_hosts` file, as lines that pin them for `access`; empty if there are
-/// none.
+/// none. Revoked keys are left out.
 ///
 /// # Errors
-/// [`AdoptError::Scan`], [`GuestError::Cancelled`].
+/// [`GuestError::Local`], [`GuestError::Cancelled`].
 pub async fn known_keys(
     file: &Path,
     name: &str,
     access: &Access,
     cancel: &CancellationToken,
 ) -> Result<String, AdoptError> {
-    let name = match access.port {
-        22 => name.to_owned(),
-        port => format!("[{name}]:{port}"),
-    };
-    // Names in the file may be hashed.
-    let program = Program::new("ssh-keygen").args(["-F", &name, "-f"]).arg(file);
-    match program.deadline(Duration::from_secs(EACH)).run_any(cancel).await {
-        Ok((_, output)) => {
-            let keys = parse_keyscan(&String::from_utf8_lossy(&output.stdout)).into_iter();
-            Ok(keys.map(|key| known_hosts_line(access.host, access.port, &key)).collect())
-        }
-        Err(error) => Err(scan_error(access, error)),
-    }
+    let read = cancel.run_until_cancelled(async { KnownHosts::read(file) }).await;
+    let known = read.ok_or_else(|| Guest::cancelled(access, "reading its host key"))??;
+    Ok(known.pin_keys(&[KnownHosts::name_host(name, access.port)], access))
 }
 
 /// Returns the fingerprint of the first key that lines of a `known_hosts` file pin: `ED25519 SHA256:…`.
 pub fn describe_pin(lines: &str) -> String {
-    fingerprint(parse_keyscan(lines).first().map_or("", String::as_str))
+    fingerprint(KnownHosts::parse(lines).list_keys().first().map_or("", String::as_str))
 }
 
 /// Whether a `known_hosts` file contains a key.
@@ -106,20 +82,30 @@ pub async fn explain(
     if !differs {
         return error.into();
     }
-    let pinned: Vec<_> = pinned.lines().filter_map(|line| line.split_once(' ')).collect();
-    let Some((_, pinned)) = pinned.first() else { return error.into() };
     // Without the new key, the original error stays.
-    let shown = scan_keys(access, cancel).await.unwrap_or_default();
-    let kind = |key: &str| key.split(' ').next().unwrap_or_default().to_owned();
-    let same = shown.iter().find(|key| kind(key) == kind(pinned)).or(shown.first());
-    let Some(shown) = same else { return error.into() };
+    let Ok(shown) = Box::pin(read_host_key(access, cancel)).await else { return error.into() };
+    let pinned = KnownHosts::parse(pinned).list_keys();
+    let same = pinned.iter().find(|key| key.split(' ').next() == shown.split(' ').next());
+    let Some(pinned) = same.or(pinned.first()) else { return error.into() };
     AdoptError::HostKeyChanged {
         machine: access.machine.clone(),
         address: access.address(),
         pinned: fingerprint(pinned),
-        shown: fingerprint(shown),
+        shown: fingerprint(&shown),
         file: access.known_hosts.clone(),
     }
+}
+
+async fn wait_for_key(access: &Access, context: Context<'_>) -> Result<String, GuestError> {
+    // A firewall may count a probe as a connection. A local port may accept connections while its machine boots.
+    if !access.host.is_loopback() {
+        match Box::pin(read_host_key(access, context.cancel)).await {
+            Err(GuestError::Unreachable { .. }) if !context.timeout.is_zero() => {}
+            read => return read,
+        }
+    }
+    wait_for_sshd(access, context).await?;
+    Box::pin(read_host_key(access, context.cancel)).await
 }
 
 async fn wait_for_sshd(access: &Access, context: Context<'_>) -> Result<(), GuestError> {
@@ -136,68 +122,6 @@ async fn wait_for_sshd(access: &Access, context: Context<'_>) -> Result<(), Gues
     });
     let unreachable = |obstacle| Guest::unreachable(access, obstacle, Some(begin.elapsed()));
     polled.await?.met().map_err(unreachable)
-}
-
-/// The keys of a host, best first: `ssh-ed25519 AAAA…`.
-async fn scan_keys(access: &Access, cancel: &CancellationToken) -> Result<Vec<String>, AdoptError> {
-    if access.jump.is_some() {
-        return scan_through(access, cancel).await;
-    }
-    let program = Program::new("ssh-keyscan")
-        .args(["-T", &EACH.to_string(), "-t", "ed25519,ecdsa,rsa"])
-        .args(["-p", &access.port.to_string(), "--", &access.host.to_string()])
-        .deadline(Duration::from_secs(EACH * 4));
-    match program.run_any(cancel).await {
-        // Ignore the status: it is an error if any key type is missing.
-        Ok((_, output)) => Ok(parse_keyscan(&String::from_utf8_lossy(&output.stdout))),
-        Err(error) => Err(scan_error(access, error)),
-    }
-}
-
-/// Why the host's keys were not read.
-fn scan_error(access: &Access, error: ProcessError) -> AdoptError {
-    match error {
-        ProcessError::Cancelled { .. } => Guest::cancelled(access, "reading its host key").into(),
-        source => AdoptError::Scan { machine: access.machine.clone(), source },
-    }
-}
-
-/// The key of a host behind jump hosts, which `ssh-keyscan` does not support. A login without keys
-/// and passwords stores it.
-async fn scan_through(
-    access: &Access,
-    cancel: &CancellationToken,
-) -> Result<Vec<String>, AdoptError> {
-    let mut seen = access.control.clone().into_os_string();
-    seen.push(".seen");
-    let seen = PathBuf::from(seen);
-    let program = Program::new("ssh")
-        .args(access.first_sight(&seen)?)
-        .deadline(Duration::from_secs(EACH * 4));
-    let ended = program.run_any(cancel).await;
-    let text = skep_read::text(&seen, skep_read::limit::KEY).unwrap_or_default();
-    // The file may not exist.
-    let _ = fs_err::remove_file(&seen);
-    match ended {
-        Ok(_) => Ok(parse_keyscan(&text)),
-        Err(error) => Err(scan_error(access, error)),
-    }
-}
-
-/// Parses the output of `ssh-keyscan`: `HOST KIND KEY`, or `[HOST]:PORT KIND KEY`.
-fn parse_keyscan(text: &str) -> Vec<String> {
-    let key = |line: &str| {
-        let mut words = line.split_whitespace();
-        let (_, kind, key) = (words.next()?, words.next()?, words.next()?);
-        let place = KINDS.iter().position(|known| kind.starts_with(known))?;
-        let key = format!("{kind} {key}");
-        PublicKey::from_openssh(&key).ok().map(|_| (place, key))
-    };
-    let lines = text.lines().filter(|line| !line.starts_with('#'));
-    let mut keys: Vec<_> = lines.filter_map(key).collect();
-    keys.sort();
-    keys.dedup();
-    keys.into_iter().map(|(_, key)| key).collect()
 }
 
 /// A key's fingerprint in the format of `ssh-keygen -l`: `ED25519 SHA256:…`.
@@ -226,8 +150,7 @@ mod tests {
             "# 10.0.0.2:22 SSH-2.0-OpenSSH_9.2\n[10.0.0.2]:2222 {ecdsa}\n10.0.0.2 {ED25519}\n\
              10.0.0.2 ssh-ed25519 junk\n10.0.0.2 {ED25519}\nwrite_hostkey: no\n"
         );
-        assert_eq!(parse_keyscan(&text), [ED25519, ecdsa]);
-        assert!(parse_keyscan("").is_empty());
+        assert_eq!(KnownHosts::parse(text).list_keys(), [ED25519, ecdsa]);
         insta::assert_snapshot!(fingerprint(ED25519), @"ED25519 SHA256:T7SvZ2cslqpPj6nKzitCBHHlpVF3r3MvLwmFL0fk0IE");
         assert!(fingerprint(ecdsa).starts_with("ECDSA SHA256:"));
     }

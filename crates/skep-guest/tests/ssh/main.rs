@@ -2,6 +2,7 @@
 
 mod adopt;
 mod copy;
+mod hardened;
 mod login;
 mod run;
 mod sshd;

@@ -88,6 +88,16 @@ impl Sshd {
         (sshd, guest)
     }
 
+    /// Starts an sshd without SFTP and with further settings, and logs in.
+    pub(crate) async fn hardened(settings: &str) -> (Self, Guest) {
+        let mut sshd = Self::prepared().await;
+        let usual = std::fs::read_to_string(sshd.path("config")).unwrap();
+        write(&sshd.path("config"), &usual.replace("Subsystem sftp internal-sftp", settings));
+        sshd.start();
+        let guest = sshd.wait(SOON).await.unwrap();
+        (sshd, guest)
+    }
+
     pub(crate) fn start(&mut self) {
         let stop = CancellationToken::new();
         let program = Program::new(&self.program)
@@ -133,7 +143,7 @@ impl Drop for Sshd {
         let close = move || {
             let runtime =
                 tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(Guest::close_master(&access, &CancellationToken::new()))
+            runtime.block_on(Guest::forget(&access, &CancellationToken::new()))
         };
         // Another thread, because a test's runtime cannot be entered a second time.
         let closed = std::thread::spawn(close).join();

@@ -11,24 +11,22 @@ use skep_access::{
 };
 use skep_context::Context;
 use skep_guest::{
-    Access, Guest,
+    Guest,
     adopt::{
         AdoptError, check_installable, collect_facts,
         team::{SharedFacts, read_state},
     },
 };
-use skep_machine::{DriverOptions, System, Work, first_sight, ssh::SshDriver};
-use skep_model::{ClusterName, Events};
-use skep_store::{
-    Journal, file, kept,
-    layout::{ClusterLayout, MachineLayout},
-};
+use skep_machine::{DriverOptions, Work, ssh::SshDriver};
+use skep_model::ClusterName;
+use skep_store::{Journal, file, layout::ClusterLayout};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     NewMachine,
-    host_keys::{HostKeys, describe_access, find_keys, require_keys},
+    host_keys::{HostKeys, describe_access},
+    visit::{copy_key, stage_directory, visit_host},
 };
 
 /// A cluster that the hosts of a file already are.
@@ -57,22 +55,18 @@ impl ExistingCluster {
         own_file: Option<&Path>,
         context: Context<'_>,
     ) -> Result<Option<Self>, ClusterError> {
-        let root = home.layout().root();
-        let staged = TempDir::with_prefix_in(".attach-", root)
-            .map_err(ClusterError::of_file("write to", root))?;
+        let staged = stage_directory(home)?;
         file::create_private_dir(staged.path())?;
         let layout = ClusterLayout::at(staged.path());
-        // New hosts are read again when they are adopted, which shows these steps.
-        let silent = Events::none();
-        let quiet = Context { events: &silent, ..context };
-        let each = hosts.iter().map(|host| ask_host(home, name, host, &layout, own_file, quiet));
+        let each =
+            hosts.iter().map(|host| ask_host(home, name, host, staged.path(), own_file, context));
         let mut facts = Vec::new();
         let mut unverified = Vec::new();
         let mut errors = Vec::new();
         for answer in join_all(Vec::from_iter(each)).await {
             match answer {
                 Ok((keys, found)) => {
-                    unverified.extend(keys.filter(|keys| keys.is_first_sight));
+                    unverified.extend(keys.is_first_sight.then_some(keys));
                     facts.push(found);
                 }
                 Err(error) => errors.push(error),
@@ -80,12 +74,19 @@ impl ExistingCluster {
         }
         let found = choose_record(name, hosts, &facts, errors)
             .map_err(|error| explain_other_key(error, home.known_hosts().or(own_file)));
-        // A connection belongs to a machine's name, so only those to the cluster's own hosts may stay.
         let record = found.as_ref().ok().and_then(Option::as_ref).map(|(_, record)| record);
-        for host in hosts.iter().filter(|host| !record.is_some_and(|record| has_host(record, host)))
-        {
-            Guest::forget(&describe_access(home, name, host)?, &CancellationToken::new()).await?;
-            file::remove_dir(layout.machine(&host.name).directory())?;
+        for host in hosts {
+            let access = describe_access(home, name, host)?;
+            let files = layout.machine(&host.name);
+            if !record.is_some_and(|record| has_host(record, host)) {
+                file::remove_dir(files.directory())?;
+            } else if files.known_hosts().exists() {
+                Guest::take_over_visit(&access, context.cancel).await?;
+            }
+            // Otherwise the visit to a new host stays open for its adoption.
+            if found.is_err() && !facts.is_empty() {
+                Guest::forget(&access, &CancellationToken::new()).await?;
+            }
         }
         for machine in record.iter().flat_map(|record| &record.machines) {
             if !hosts.iter().any(|host| is_machine(host, machine)) {
@@ -142,23 +143,23 @@ impl ExistingCluster {
     }
 }
 
-/// Returns a host's keys unless they are required, and what it knows of its cluster. Writes its login files to `staged`.
+/// Returns a host's keys, and what it knows of its cluster. Writes its login files to `staged`.
 async fn ask_host(
     home: &Home,
     name: &ClusterName,
     host: &NewMachine,
-    staged: &ClusterLayout,
+    staged: &Path,
     own_file: Option<&Path>,
     context: Context<'_>,
-) -> Result<(Option<HostKeys>, SharedFacts), ClusterError> {
-    let (keys, guest) = log_in(home, name, host, staged, own_file, context).await?;
+) -> Result<(HostKeys, SharedFacts), ClusterError> {
+    let (keys, guest) = visit_host(home, name, host, staged, own_file, context).await?;
     Ok((keys, read_state(&guest, context.cancel).await?))
 }
 
 /// Returns why a new host cannot get an engine, if a login shows that. Only a host with a pinned key is asked.
 ///
 /// # Errors
-/// [`ClusterError::Local`], [`ClusterError::Guest`] if the login cannot be prepared or closed.
+/// [`ClusterError::Local`] if the login cannot be prepared.
 #[doc(hidden)]
 pub async fn find_engine_obstacle(
     home: &Home,
@@ -169,57 +170,13 @@ pub async fn find_engine_obstacle(
     if home.known_hosts().is_none() {
         return Ok(None);
     }
-    let root = home.layout().root();
-    let staged = TempDir::with_prefix_in(".attach-", root)
-        .map_err(ClusterError::of_file("write to", root))?;
-    let layout = ClusterLayout::at(staged.path());
+    let staged = stage_directory(home)?;
     let obstacle = async {
         // The adoption has more ways to log in, and repeats this check before it changes the host.
-        let (_, guest) = log_in(home, name, host, &layout, None, context).await.ok()?;
+        let (_, guest) = visit_host(home, name, host, staged.path(), None, context).await.ok()?;
         check_installable(&guest, &collect_facts(&guest, context.cancel).await.ok()?).err()
     };
-    let obstacle = obstacle.await;
-    Guest::forget(&describe_access(home, name, host)?, &CancellationToken::new()).await?;
-    Ok(obstacle)
-}
-
-/// Logs in to a host that the store does not have, with login files in `staged`.
-async fn log_in(
-    home: &Home,
-    name: &ClusterName,
-    host: &NewMachine,
-    staged: &ClusterLayout,
-    own_file: Option<&Path>,
-    context: Context<'_>,
-) -> Result<(Option<HostKeys>, Guest), ClusterError> {
-    let cancel = context.cancel;
-    let files = staged.machine(&host.name);
-    let mut access =
-        Access { known_hosts: files.known_hosts(), ..describe_access(home, name, host)? };
-    if copy_key(host, &files)? {
-        access.key = files.ssh_key();
-    }
-    let (lines, keys) = match require_keys(home, &access, cancel).await? {
-        Some(lines) => (lines, None),
-        None => {
-            let keys = find_keys(&host.name, &access, own_file, context).await?;
-            (keys.lines.clone(), Some(keys))
-        }
-    };
-    kept::write(&files.known_hosts(), lines.as_bytes())?;
-    // An earlier machine of this name may have left its connection.
-    Guest::close_master(&access, cancel).await?;
-    Ok((keys, first_sight::connect(&access, System::Found, cancel).await?))
-}
-
-/// Returns whether the host has a usable key. Otherwise the user's own `ssh` logs in: the file may name the key of a colleague.
-fn copy_key(host: &NewMachine, files: &MachineLayout) -> Result<bool, ClusterError> {
-    let key = host.key.as_ref().and_then(|path| skep_read::text(path, skep_read::limit::KEY).ok());
-    let Some(key) = key.filter(|key| skep_guest::check_private_key(key).is_ok()) else {
-        return Ok(false);
-    };
-    kept::write(&files.ssh_key(), key.as_bytes())?;
-    Ok(true)
+    Ok(obstacle.await)
 }
 
 /// Returns the hosts that still have the login of the colleague who has added them.
@@ -327,6 +284,7 @@ fn choose_record(
 mod tests {
     use skep_access::Settings;
     use skep_machine::{DriverKind, ssh::Host};
+    use skep_model::Events;
 
     use super::*;
 

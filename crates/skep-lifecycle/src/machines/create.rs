@@ -25,7 +25,7 @@ use skep_pki::Anchor;
 use skep_store::{Journal, Lock};
 use tokio_util::sync::CancellationToken;
 
-use self::first_login::{FirstLogin, first_login};
+use self::first_login::{FirstLogin, check_login, first_login};
 use super::{
     adopt::{self, Allowed},
     host_keys::{describe_access, require_keys},
@@ -55,11 +55,15 @@ pub async fn create(
     context: Context<'_>,
 ) -> Result<Cluster, ClusterError> {
     let Context { events, cancel, .. } = context;
+    let replaced = validate_request(home, &machine, cancel).await?;
+    let visited = Box::pin(check_login(home, &machine, context)).await?;
+    let is_logged_in = visited.is_some();
     // Read once, before anything changes: the key that was checked is the key that is stored.
-    let (replaced, entry) = validate_request(home, &machine, cancel).await?;
-    let host_keys = find_required_keys(home, &machine, cancel).await?;
+    let entry = first_login(&machine, is_logged_in, cancel).await?;
+    let host_keys = visited.or(find_required_keys(home, &machine, cancel).await?);
     on_stage(Stage::Looking);
-    let (name, asked) = Box::pin(choose_driver_and_cluster(home, &machine, context)).await?;
+    let (name, asked) =
+        Box::pin(choose_driver_and_cluster(home, &machine, is_logged_in, context)).await?;
     on_stage(Stage::Making);
 
     for incomplete in replaced {
@@ -79,8 +83,12 @@ pub async fn create(
             cluster.login(&own).store_key(key, None)?;
         }
         if let Some(lines) = &host_keys {
-            // An earlier machine of this name may have left its connection.
-            skep_guest::Guest::close_master(&cluster.login(&own).access(None), cancel).await?;
+            // This also closes the connection that an earlier machine of this name may have left.
+            skep_guest::Guest::take_over_visit(
+                &describe_access(home, &id.cluster, &machine)?,
+                cancel,
+            )
+            .await?;
             skep_store::kept::write(&cluster.files(&own.name).known_hosts(), lines.as_bytes())?;
         }
         let authority = home.authority()?;
@@ -189,8 +197,11 @@ pub async fn can_take(
     context: Context<'_>,
 ) -> Result<(ClusterName, DriverKind), ClusterError> {
     validate_request(home, machine, context.cancel).await?;
+    let is_logged_in = Box::pin(check_login(home, machine, context)).await?.is_some();
+    first_login(machine, is_logged_in, context.cancel).await?;
     find_required_keys(home, machine, context.cancel).await?;
-    let (cluster, options) = Box::pin(choose_driver_and_cluster(home, machine, context)).await?;
+    let (cluster, options) =
+        Box::pin(choose_driver_and_cluster(home, machine, is_logged_in, context)).await?;
     Ok((cluster, options.kind()))
 }
 
@@ -207,12 +218,12 @@ async fn find_required_keys(
     }
 }
 
-/// Checks a machine's name, engine options and key. Returns the machines that it replaces.
+/// Checks a machine's name and engine options. Returns the machines that it replaces.
 async fn validate_request(
     home: &Home,
     machine: &NewMachine,
     cancel: &CancellationToken,
-) -> Result<(Vec<Incomplete>, FirstLogin), ClusterError> {
+) -> Result<Vec<Incomplete>, ClusterError> {
     let replaced = Incomplete::named(home, &machine.name)?;
     for incomplete in &replaced {
         incomplete.refuse_used(cancel).await?;
@@ -227,13 +238,14 @@ async fn validate_request(
     if system.has_login() {
         engine_options::check(&machine.engine)?;
     }
-    Ok((replaced, first_login(machine, cancel).await?))
+    Ok(replaced)
 }
 
 /// Chooses the driver and the cluster, and checks whether the machine can be created there.
 async fn choose_driver_and_cluster(
     home: &Home,
     machine: &NewMachine,
+    is_logged_in: bool,
     context: Context<'_>,
 ) -> Result<(ClusterName, DriverOptions), ClusterError> {
     let place = machine.cluster.as_ref().unwrap_or(&machine.default_cluster);
@@ -280,6 +292,7 @@ async fn choose_driver_and_cluster(
     add_to_record(&mut record, machine, &asked)?;
     let checks = match checked {
         Some(checks) => checks,
+        None if is_logged_in => Vec::new(),
         None => {
             let request = request(Some(&record), &name, asked.clone());
             home.provider(kind).preflight(&request, context).await

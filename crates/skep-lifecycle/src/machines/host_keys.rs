@@ -5,7 +5,7 @@ use std::{path::Path, time::Duration};
 use futures_util::future::try_join_all;
 use skep_access::{Cluster, ClusterError, Home};
 use skep_context::Context;
-use skep_guest::{Access, Guest, adopt};
+use skep_guest::{Access, Guest, KnownHosts, SshConfig, adopt};
 use skep_machine::{DriverKind, DriverOptions, MachineId};
 use skep_model::{Check, ClusterName, MachineName};
 use tokio_util::sync::CancellationToken;
@@ -50,13 +50,43 @@ pub(super) fn describe_access(
     })
 }
 
-/// Returns a host's lines in a file; none if the file does not exist.
-async fn look_up(
-    file: &Path,
-    access: &Access,
-    cancel: &CancellationToken,
-) -> Result<String, ClusterError> {
-    Ok(adopt::known_keys(file, &access.host.to_string(), access, cancel).await?)
+/// Returns the names under which a file can list a host: its address, its `HostName` and its alias.
+fn list_names(access: &Access) -> Vec<String> {
+    let route = access.route();
+    let names = [access.host.to_string()].into_iter().chain(route.hostname).chain(route.alias);
+    names.map(|name| KnownHosts::name_host(&name, access.port)).collect()
+}
+
+/// Returns a host's lines in a team's file.
+async fn look_up(file: &KnownHosts, access: &Access, cancel: &CancellationToken) -> String {
+    let lines = file.pin_keys(&list_names(access), access);
+    if !lines.is_empty() {
+        return lines;
+    }
+    let config = SshConfig::of_host(access, cancel).await;
+    file.pin_keys(&Vec::from_iter(config.value("hostkeyalias").map(str::to_owned)), access)
+}
+
+fn refuse_key(what: &str, found: String, fix: &str) -> ClusterError {
+    let checks = vec![Check::fail(what, found, fix.to_owned())];
+    ClusterError::Preflight { driver: DriverKind::Ssh.to_string(), checks }
+}
+
+/// Refuses a host for which a team's file has only a certificate authority.
+fn refuse_authority(known: &KnownHosts, file: &Path, access: &Access) -> Result<(), ClusterError> {
+    if !known.has_authority(&list_names(access)) {
+        return Ok(());
+    }
+    let found = format!(
+        "{} has only a @cert-authority for {}, which skep does not support",
+        file.display(),
+        access.machine
+    );
+    let fix = format!(
+        "add a line with `{}` and the content of the host's /etc/ssh/ssh_host_ed25519_key.pub",
+        list_names(access)[0]
+    );
+    Err(refuse_key("known-hosts", found, &fix))
 }
 
 /// Returns a host's lines in the file of [`Home::known_hosts`], if there is one.
@@ -69,30 +99,73 @@ pub(super) async fn require_keys(
     cancel: &CancellationToken,
 ) -> Result<Option<String>, ClusterError> {
     let Some(file) = home.known_hosts() else { return Ok(None) };
-    let lines = look_up(file, access, cancel).await?;
+    let known = KnownHosts::read(file)?;
+    let lines = look_up(&known, access, cancel).await;
     if lines.is_empty() {
+        refuse_authority(&known, file, access)?;
         let found = format!("{} has no key of {}", file.display(), access.host);
-        let checks = vec![Check::fail("host key", found, "add its keys to that file")];
-        return Err(ClusterError::Preflight { driver: DriverKind::Ssh.to_string(), checks });
+        return Err(refuse_key(
+            "host key",
+            found,
+            "add its keys to that file; revoked keys do not count",
+        ));
     }
     Ok(Some(lines))
 }
 
-/// Returns the keys that this store or the user's own `known_hosts` file has of a host, or else those that it shows now.
+/// Returns the keys that this store or the user's own `known_hosts` files have of a host, or else the key that it shows
+/// now. Keys that these files or `team` revoke do not count.
 pub(super) async fn find_keys(
     machine: &MachineName,
     access: &Access,
     own_file: Option<&Path>,
+    team: &KnownHosts,
     context: Context<'_>,
 ) -> Result<HostKeys, ClusterError> {
     let keys = |lines, is_first_sight| HostKeys { machine: machine.clone(), lines, is_first_sight };
-    for file in [Some(access.known_hosts.as_path()), own_file].into_iter().flatten() {
-        let lines = look_up(file, access, context.cancel).await?;
+    let config = SshConfig::of_host(access, context.cancel).await;
+    let configured =
+        config.values("userknownhostsfile").chain(config.values("globalknownhostsfile"));
+    let files =
+        Vec::from_iter(configured.flat_map(str::split_whitespace).map(Path::new).chain(own_file));
+    // `ssh` also skips the files that it cannot read.
+    let own = KnownHosts::from_iter(files.iter().filter_map(|file| KnownHosts::read(file).ok()));
+    let address = [KnownHosts::name_host(&access.host.to_string(), access.port)];
+    let drop_revoked = |lines: &str| {
+        KnownHosts::parse(team.mark_revoked(&own.mark_revoked(lines))).pin_keys(&address, access)
+    };
+    let hostname = access.route().hostname.map(|name| KnownHosts::name_host(&name, access.port));
+    let own_names = match config.value("hostkeyalias") {
+        Some(name) => vec![name.to_owned()],
+        None => hostname.into_iter().chain(address.clone()).collect(),
+    };
+    let stored = KnownHosts::read(&access.known_hosts).unwrap_or_default();
+    for lines in [stored.pin_keys(&address, access), own.pin_keys(&own_names, access)] {
+        let lines = drop_revoked(&lines);
         if !lines.is_empty() {
             return Ok(keys(lines, false));
         }
     }
-    Ok(keys(adopt::pin(access, context.within(Duration::ZERO)).await?, true))
+    let shown = match Guest::find_visit(access).await.filter(|lines| drop_revoked(lines) == *lines)
+    {
+        Some(lines) => lines,
+        None => Box::pin(adopt::pin(access, context.within(Duration::ZERO))).await?,
+    };
+    if drop_revoked(&shown).is_empty() {
+        let found = format!("{machine} has the revoked key {}", adopt::describe_pin(&shown));
+        return Err(refuse_key("known-hosts", found, "give the host new keys, and pin them"));
+    }
+    Ok(keys(shown, true))
+}
+
+/// Adds the alias to the lines of a host whose `HostName` is not its address, so that later commands find the address
+/// without a login.
+fn add_alias(lines: String, access: &Access) -> String {
+    let route = access.route();
+    let has_name = route.hostname.is_some_and(|name| name != access.host.to_string());
+    let Some(alias) = route.alias.filter(|_| has_name) else { return lines };
+    let addition = format!(",{} ", KnownHosts::name_host(&alias, access.port));
+    lines.split_inclusive('\n').map(|line| line.replacen(' ', &addition, 1)).collect()
 }
 
 /// Returns the keys of the hosts that `file` lacks, to add them. `own_file` is the user's `~/.ssh/known_hosts`.
@@ -107,18 +180,24 @@ pub async fn list_missing_keys(
     own_file: Option<&Path>,
     context: Context<'_>,
 ) -> Result<Vec<HostKeys>, ClusterError> {
+    let known = &KnownHosts::read(file)?;
     let each = hosts.iter().map(|machine| async move {
         let access = describe_access(home, name, machine)?;
-        if !look_up(file, &access, context.cancel).await?.is_empty() {
+        if !look_up(known, &access, context.cancel).await.is_empty() {
             return Ok(None);
         }
-        find_keys(&machine.name, &access, own_file, context).await.map(Some)
+        let keys = find_keys(&machine.name, &access, own_file, known, context).await?;
+        if keys.is_first_sight {
+            refuse_authority(known, file, &access)?;
+        }
+        Ok::<_, ClusterError>(Some(HostKeys { lines: add_alias(keys.lines, &access), ..keys }))
     });
     Ok(try_join_all(each).await?.into_iter().flatten().collect())
 }
 
 /// Replaces the keys that the store has pinned by those in `file`, so that a reinstalled host needs one commit, and a key
-/// that was removed from the file stops being trusted. Hosts that the file lacks keep their keys.
+/// that was removed from the file stops being trusted. Hosts that the file lacks keep their keys, unless it revokes
+/// them.
 ///
 /// # Errors
 /// [`ClusterError::Store`], [`ClusterError::Host`].
@@ -127,22 +206,50 @@ pub async fn update_pins(
     file: &Path,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    let hosts =
-        cluster.record().machines.iter().filter(|one| one.options.kind() == DriverKind::Ssh);
-    let each = hosts.map(|machine| async move {
-        let access = cluster.access(machine)?;
-        let lines = look_up(file, &access, cancel).await?;
-        let pinned =
-            skep_read::text(&access.known_hosts, skep_read::limit::KEY).unwrap_or_default();
-        if lines.is_empty() || lines == pinned {
-            return Ok(());
+    refresh_pins(cluster, Some(file), None, cancel).await.map(drop)
+}
+
+/// As [`update_pins`], and applies the revocations of the user's own file. Returns the hosts without a valid key.
+///
+/// # Errors
+/// As [`update_pins`].
+#[doc(hidden)]
+pub async fn refresh_pins(
+    cluster: &Cluster,
+    file: Option<&Path>,
+    own_file: Option<&Path>,
+    cancel: &CancellationToken,
+) -> Result<Vec<MachineName>, ClusterError> {
+    let mut revoked = Vec::new();
+    if cluster.record().driver != DriverKind::Ssh {
+        return Ok(revoked);
+    }
+    let team = file.map(KnownHosts::read).transpose()?;
+    let own = own_file.and_then(|file| KnownHosts::read(file).ok()).unwrap_or_default();
+    for machine in &cluster.record().machines {
+        let path = cluster.files(&machine.name).known_hosts();
+        // The login restores a damaged pin.
+        let pinned = skep_read::text(&path, skep_read::limit::KEY)
+            .ok()
+            .filter(|text| skep_guest::is_known_hosts(text))
+            .unwrap_or_default();
+        let mut lines = pinned.clone();
+        if let Some(team) = &team {
+            let listed = look_up(team, &cluster.access(machine)?, cancel).await;
+            lines = if listed.is_empty() { team.mark_revoked(&pinned) } else { listed };
         }
-        skep_store::kept::write(&access.known_hosts, lines.as_bytes())?;
-        if !pinned.lines().any(|old| lines.lines().any(|new| new == old)) {
-            // An open connection does not check the key again.
-            Guest::close_master(&access, cancel).await?;
+        // A revoked key stays in the pin, because a host without a pin is trusted at first sight.
+        let lines = own.mark_revoked(&lines);
+        if !lines.is_empty() && KnownHosts::parse(&lines).list_keys().is_empty() {
+            revoked.push(machine.name.clone());
         }
-        Ok::<_, ClusterError>(())
-    });
-    try_join_all(each).await.map(drop)
+        if lines != pinned {
+            if pinned.is_empty() || pinned.lines().any(|old| !lines.lines().any(|new| new == old)) {
+                // An open connection does not check the key again.
+                Guest::close_master(&cluster.login(machine).access(None), cancel).await?;
+            }
+            skep_store::kept::write(&path, lines.as_bytes())?;
+        }
+    }
+    Ok(revoked)
 }

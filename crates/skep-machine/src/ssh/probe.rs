@@ -1,6 +1,6 @@
 //! Checks a host's sshd: opens a TCP connection and reads the first line.
 
-use std::{io, net::SocketAddr, time::Duration};
+use std::{io, net::SocketAddr, path::PathBuf, time::Duration};
 
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, BufReader},
@@ -8,7 +8,10 @@ use tokio::{
     time::timeout,
 };
 
-use skep_guest::{Obstacle, probe::probe_through};
+use skep_guest::{
+    Access, Obstacle,
+    probe::{probe_configured, probe_through},
+};
 
 use super::Host;
 
@@ -25,9 +28,25 @@ pub(super) enum ProbeResult {
     Closed(String),
 }
 
-/// Checks a host's sshd through the same jump hosts as a login.
+/// Checks a host's sshd on the same route as a login.
 pub(super) async fn probe_host(host: &Host, patience: Duration) -> ProbeResult {
-    match &host.jump {
+    let access = Access {
+        machine: host.address.to_string(),
+        host: host.address.into(),
+        port: host.ssh_port,
+        user: host.user.clone(),
+        jump: host.jump.clone(),
+        key: PathBuf::new(),
+        known_hosts: PathBuf::new(),
+        control: PathBuf::new(),
+        engine: PathBuf::new(),
+    };
+    match probe_configured(&access).await {
+        Some(Ok(())) => return ProbeResult::Banner("SSH-2.0".into()),
+        Some(Err(obstacle)) => return ProbeResult::Closed(obstacle.to_string()),
+        None => {}
+    }
+    match &host.route().jump {
         None => read_banner(host.sshd(), patience).await,
         Some(jump) => match probe_through(jump, host.sshd(), patience).await {
             Ok(banner) => ProbeResult::Banner(banner),

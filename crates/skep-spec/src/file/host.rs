@@ -1,18 +1,22 @@
 //! An existing host in a cluster file: `ann@192.0.2.10`, `192.0.2.10:2222`, or a name that `ssh` knows.
 
-use std::{fmt, net::Ipv4Addr, path::PathBuf, str::FromStr, time::Duration};
+use std::{
+    fmt,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+    str::FromStr,
+};
 
 use skep_access::ClusterError;
-use skep_guest::check_jump;
+use skep_guest::{
+    KnownHosts, SshConfig,
+    adopt::{self, NoAddress},
+};
 use skep_machine::ssh;
-use skep_process::Program;
 use tokio_util::sync::CancellationToken;
 
 const SSH: u16 = 22;
 const ENGINE: u16 = 2376;
-
-/// The time limit for `ssh`, and for the resolver.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A host that accepts logins over SSH.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,17 +25,6 @@ pub enum Address {
     At(ssh::Host),
     /// By a name that `ssh` knows: `[USER@]NAME[:PORT]`.
     Named(String),
-}
-
-/// The settings of `ssh` for a name.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct SshConfig {
-    host: String,
-    user: String,
-    port: u16,
-    keys: Vec<PathBuf>,
-    jump: Option<String>,
-    command: Option<String>,
 }
 
 impl Address {
@@ -44,78 +37,75 @@ impl Address {
         &self,
         cancel: &CancellationToken,
     ) -> Result<(ssh::Host, Vec<PathBuf>), ClusterError> {
+        let (host, keys) = self.resolve_route(None, cancel).await?;
+        // Callers may pass `jump` to `ssh -J`, unless only the user's configuration leads to the host.
+        let route = host.route();
+        let jump = if route.proxy.is_some() { host.jump } else { route.jump };
+        Ok((ssh::Host { jump, ..host }, keys))
+    }
+
+    /// As [`Address::resolve`], and logins to the host read the user's configuration. `known_hosts` is the file of the
+    /// pinned keys.
+    pub(crate) async fn resolve_route(
+        &self,
+        known_hosts: Option<&Path>,
+        cancel: &CancellationToken,
+    ) -> Result<(ssh::Host, Vec<PathBuf>), ClusterError> {
         let name = match self {
             Self::At(host) => return Ok((host.clone(), Vec::new())),
             Self::Named(name) => name,
         };
         let refuse =
             |why: String| ClusterError::Request { reason: format!("{name}: {why}").into() };
-        let program = Program::new("ssh").args(ssh_config_arguments(name)).deadline(LOOKUP_TIMEOUT);
-        let output = program.run(cancel).await.map_err(|error| refuse(error.to_string()))?;
-        let known = parse_ssh_config(&output.text());
-        if let Some(command) = &known.command {
-            let text = format!("ssh uses ProxyCommand `{command}`: use ProxyJump instead");
-            return Err(refuse(text));
-        }
-        if let Some(jump) = &known.jump {
-            check_jump(jump).map_err(|error| refuse(error.to_string()))?;
-        }
-        let host = &known.host;
-        let found = tokio::time::timeout(
-            LOOKUP_TIMEOUT,
-            tokio::net::lookup_host((host.as_str(), known.port)),
-        );
-        // A host without an address is refused below.
-        let found = found.await.ok().and_then(Result::ok).into_iter().flatten();
-        let address = found.map(|address| address.ip()).find_map(|address| match address {
-            std::net::IpAddr::V4(address) => Some(address),
-            std::net::IpAddr::V6(_) => None,
-        });
-        let Some(address) = address else {
-            let text = format!(
-                "no IPv4 address found for {host}: set HostName to its address in ~/.ssh/config"
-            );
-            return Err(refuse(text));
+        let config =
+            SshConfig::read(name, cancel).await.map_err(|error| refuse(error.to_string()))?;
+        let host = ssh::Host {
+            address: Box::pin(find_address(&config, known_hosts, cancel)).await.map_err(refuse)?,
+            ssh_port: read_port(&config),
+            engine_port: ENGINE,
+            user: config.value("user").unwrap_or_default().into(),
+            jump: config.to_route().to_text(),
         };
-        let SshConfig { user, port, keys, jump, .. } = known;
-        Ok((ssh::Host { address, ssh_port: port, engine_port: ENGINE, user, jump }, keys))
+        Ok((host, config.values("identityfile").map(PathBuf::from).collect()))
     }
 }
 
-/// Returns the arguments with which `ssh` prints its settings for a name, without connecting.
-fn ssh_config_arguments(name: &str) -> Vec<String> {
-    let (user, place) = match name.split_once('@') {
-        Some((user, place)) => (Some(user), place),
-        None => (None, name),
-    };
-    let (host, port) = match place.split_once(':') {
-        Some((host, port)) => (host, Some(port)),
-        None => (place, None),
-    };
-    let mut words = vec!["-G".to_owned()];
-    words.extend(user.map(|user| format!("-l{user}")));
-    words.extend(port.map(|port| format!("-p{port}")));
-    words.extend(["--".into(), host.into()]);
-    words
+fn read_port(config: &SshConfig) -> u16 {
+    config.value("port").and_then(|port| port.parse().ok()).unwrap_or(SSH)
 }
 
-/// Parses the output of `ssh -G`, which has a setting per line.
-fn parse_ssh_config(text: &str) -> SshConfig {
-    let mut known = SshConfig { port: SSH, ..SshConfig::default() };
-    for line in text.lines() {
-        let Some((key, value)) = line.split_once(' ') else { continue };
-        let some = || Some(value.to_owned()).filter(|value| value != "none");
-        match key {
-            "hostname" => known.host = value.into(),
-            "user" => known.user = value.into(),
-            "port" => known.port = value.parse().unwrap_or(SSH),
-            "identityfile" => known.keys.push(value.into()),
-            "proxyjump" => known.jump = some(),
-            "proxycommand" => known.command = some(),
-            _ => {}
+/// Returns the address of a host among the nodes. If only `ssh` can reach its name, the address is beside its pinned key,
+/// or the host is asked.
+async fn find_address(
+    config: &SshConfig,
+    known_hosts: Option<&Path>,
+    cancel: &CancellationToken,
+) -> Result<Ipv4Addr, String> {
+    let route = config.to_route();
+    let hostname = route.hostname.unwrap_or_default();
+    let alias = route.alias.unwrap_or_default();
+    let missing = format!("no IPv4 address found for {hostname}");
+    let fix = "set HostName to its address in ~/.ssh/config";
+    match adopt::resolve(&hostname).await {
+        Ok(address) if !address.is_loopback() || route.proxy.is_none() => return Ok(address),
+        Err(NoAddress::Silent | NoAddress::Unresolved(_)) if !config.is_indirect() => {
+            return Err(format!("{missing}: {fix}"));
         }
+        _ => {}
     }
-    known
+    // The login reports an unreadable file.
+    let pinned = known_hosts.and_then(|file| KnownHosts::read(file).ok()).unwrap_or_default();
+    if let Some(address) = pinned.find_address(&KnownHosts::name_host(&alias, read_port(config))) {
+        return Ok(address);
+    }
+    match config.query_address(cancel).await {
+        Ok(address) => {
+            address.ok_or_else(|| format!("{missing}, and the host reports none: {fix}"))
+        }
+        Err(obstacle) => Err(format!(
+            "{missing}, and the host cannot be asked ({obstacle}): log in once with `ssh {alias}`, or {fix}"
+        )),
+    }
 }
 
 impl FromStr for Address {
@@ -186,26 +176,5 @@ mod tests {
         {
             assert!(read(wrong).unwrap_err().contains("invalid host"), "{wrong}");
         }
-    }
-
-    #[test]
-    fn what_ssh_knows_is_taken_over() {
-        assert_eq!(ssh_config_arguments("ann@web1:2222"), ["-G", "-lann", "-p2222", "--", "web1"]);
-        assert_eq!(ssh_config_arguments("web1"), ["-G", "--", "web1"]);
-        let known = parse_ssh_config(
-            "host web1\nuser ann\nhostname 192.0.2.7\nport 2222\nidentityfile ~/.ssh/web\n\
-             identityfile ~/.ssh/id_rsa\nproxyjump bastion\nproxycommand none\n",
-        );
-        let keys = ["~/.ssh/web", "~/.ssh/id_rsa"].map(PathBuf::from).into();
-        let jump = Some("bastion".into());
-        let expected = SshConfig {
-            host: "192.0.2.7".into(),
-            user: "ann".into(),
-            port: 2222,
-            keys,
-            jump,
-            command: None,
-        };
-        assert_eq!(known, expected);
     }
 }

@@ -3,13 +3,18 @@
 use std::path::PathBuf;
 
 use secrecy::SecretString;
-use skep_access::ClusterError;
-use skep_guest::{Access, GuestError, Obstacle, adopt::introduce::try_login};
+use skep_access::{ClusterError, Home};
+use skep_context::Context;
+use skep_guest::{Access, Guest, GuestError, Obstacle, adopt::introduce::try_login};
 use skep_machine::{DriverKind, DriverOptions};
 use skep_model::{Advice, Check, Setting};
 use tokio_util::sync::CancellationToken;
 
-use crate::machines::NewMachine;
+use crate::machines::{
+    NewMachine,
+    host_keys::describe_access,
+    visit::{stage_directory, visit_host},
+};
 
 /// The first login to a machine, which does not have skep's key yet.
 pub(super) enum FirstLogin {
@@ -21,9 +26,46 @@ pub(super) enum FirstLogin {
     Agent(Option<PathBuf>),
 }
 
-/// Determines how the first login works, before anything changes.
+/// Logs in to a host of a cluster file, which replaces the checks that each need a connection. Returns the lines that pin
+/// its keys, or `None` if those checks are still due.
+pub(super) async fn check_login(
+    home: &Home,
+    machine: &NewMachine,
+    context: Context<'_>,
+) -> Result<Option<String>, ClusterError> {
+    let Some(name) = &machine.cluster else { return Ok(None) };
+    let Ok(access) = describe_access(home, name, machine) else { return Ok(None) };
+    let has_alias = access.route().alias.is_some();
+    let is_known =
+        has_alias || home.known_hosts().is_some() || Guest::find_visit(&access).await.is_some();
+    if !is_known || machine.key.as_ref().is_some_and(|key| !key.exists()) {
+        return Ok(None);
+    }
+    let staged = stage_directory(home)?;
+    match visit_host(home, name, machine, staged.path(), None, context).await {
+        Ok((keys, _)) => Ok(Some(keys.lines)),
+        Err(ClusterError::Guest(GuestError::Unreachable { obstacle, .. })) if has_alias => {
+            let fix = format!(
+                "{}; `ssh -o BatchMode=yes {} true` must succeed",
+                obstacle.hint(),
+                access.ssh_url()
+            );
+            let checks = vec![Check::fail(
+                format!("SSH on {}", access.address()),
+                obstacle.to_string(),
+                fix,
+            )];
+            Err(ClusterError::Preflight { driver: DriverKind::Ssh.to_string(), checks })
+        }
+        Err(error @ (ClusterError::Preflight { .. } | ClusterError::Cancelled)) => Err(error),
+        Err(_) => Ok(None),
+    }
+}
+
+/// Determines how the first login works, before anything changes. `is_logged_in` is the result of [`check_login`].
 pub(super) async fn first_login(
     machine: &NewMachine,
+    is_logged_in: bool,
     cancel: &CancellationToken,
 ) -> Result<FirstLogin, ClusterError> {
     let refuse = |found: String, fix: String| ClusterError::Preflight {
@@ -61,6 +103,9 @@ pub(super) async fn first_login(
             Some(_) => Err(refuse(why, fix)),
         };
     };
+    if is_logged_in {
+        return Ok(FirstLogin::Agent(machine.key.clone()));
+    }
     let way = Access {
         machine: machine.name.to_string(),
         host: host.address.into(),

@@ -1,0 +1,73 @@
+//! Logins to hosts that the store does not have yet.
+
+use std::path::Path;
+
+use skep_access::{ClusterError, Home};
+use skep_context::Context;
+use skep_guest::{Access, Guest, KnownHosts, adopt};
+use skep_model::{ClusterName, Events};
+use skep_store::{
+    kept,
+    layout::{ClusterLayout, MachineLayout},
+};
+use tempfile::TempDir;
+
+use super::{
+    NewMachine,
+    host_keys::{HostKeys, describe_access, find_keys, require_keys},
+};
+
+/// Creates a temporary directory for the login files of hosts.
+pub(super) fn stage_directory(home: &Home) -> Result<TempDir, ClusterError> {
+    let root = home.layout().root();
+    TempDir::with_prefix_in(".attach-", root).map_err(ClusterError::of_file("write to", root))
+}
+
+/// Logs in to a host as a machine of the cluster `name`, and writes its login files to `staged`. The connection stays open
+/// for the next visit.
+pub(super) async fn visit_host(
+    home: &Home,
+    name: &ClusterName,
+    host: &NewMachine,
+    staged: &Path,
+    own_file: Option<&Path>,
+    context: Context<'_>,
+) -> Result<(HostKeys, Guest), ClusterError> {
+    let cancel = context.cancel;
+    let silent = Events::none();
+    let quiet = Context { events: &silent, ..context };
+    let files = ClusterLayout::at(staged).machine(&host.name);
+    let mut access =
+        Access { known_hosts: files.known_hosts(), ..describe_access(home, name, host)? };
+    if copy_key(host, &files)? {
+        access.key = files.ssh_key();
+    } else if let Some(key) = host.key.as_ref().filter(|_| access.route().alias.is_some()) {
+        // A public or encrypted key selects one of the agent's keys.
+        access.key = key.canonicalize().unwrap_or_default();
+    }
+    let mut keys = match require_keys(home, &access, cancel).await? {
+        Some(lines) => HostKeys { machine: host.name.clone(), lines, is_first_sight: false },
+        None => {
+            Box::pin(find_keys(&host.name, &access, own_file, &KnownHosts::default(), quiet))
+                .await?
+        }
+    };
+    if let Some(own) = own_file.and_then(|file| KnownHosts::read(file).ok()) {
+        keys.lines = own.mark_revoked(&keys.lines);
+    }
+    kept::write(&files.known_hosts(), keys.lines.as_bytes())?;
+    match Guest::visit(&access, &keys.lines, cancel).await {
+        Ok(guest) => Ok((keys, guest)),
+        Err(error) => Err(adopt::explain(&access, &keys.lines, error, cancel).await.into()),
+    }
+}
+
+/// Returns whether the host has a usable key. Otherwise the user's own `ssh` logs in: the file may name the key of a colleague.
+pub(super) fn copy_key(host: &NewMachine, files: &MachineLayout) -> Result<bool, ClusterError> {
+    let key = host.key.as_ref().and_then(|path| skep_read::text(path, skep_read::limit::KEY).ok());
+    let Some(key) = key.filter(|key| skep_guest::check_private_key(key).is_ok()) else {
+        return Ok(false);
+    };
+    kept::write(&files.ssh_key(), key.as_bytes())?;
+    Ok(true)
+}
