@@ -30,7 +30,7 @@ pub struct Host {
     pub jump: Option<String>,
 }
 
-/// A host in a record. Releases that know no aliases still find its jump hosts.
+/// A host in a record. Without `route`, as in the shared state, it has the format that earlier releases read.
 #[derive(Serialize, Deserialize)]
 struct StoredHost {
     address: Ipv4Addr,
