@@ -1,7 +1,11 @@
 //! Container images of Debian packages, built without a registry. Each has more packages as a local
 //! apt source, so that a test can install them without a network.
 
-use std::{path::Path, process, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    process,
+    time::Duration,
+};
 
 use crate::{Run, host as engine, lab};
 
@@ -48,29 +52,55 @@ impl Image {
     /// If the packages cannot be downloaded or installed.
     #[track_caller]
     pub fn import(&self) {
+        let _lock = self.lock();
+        if !engine::has("image", self.name) {
+            let archive = self.find_or_build().display().to_string();
+            engine::docker(["import", &archive, self.name])
+                .within(Duration::from_secs(120))
+                .succeeds();
+        }
+    }
+
+    /// Returns the path of the root file system's archive, which is built once per build directory.
+    ///
+    /// # Panics
+    /// As [`import`](Self::import).
+    #[track_caller]
+    pub fn build_archive(&self) -> PathBuf {
+        let _lock = self.lock();
+        self.find_or_build()
+    }
+
+    fn path(&self) -> PathBuf {
         let folder = lab::target().join("images");
         fs_err::create_dir_all(&folder).expect("a directory can be made");
-        let archive = folder.join(format!("{}.tar", self.name.replace(':', "-")));
-        // Tests that start together wait for one build.
+        folder.join(format!("{}.tar", self.name.replace(':', "-")))
+    }
+
+    /// Tests that start together wait for one build.
+    fn lock(&self) -> std::fs::File {
         let lock =
-            std::fs::File::create(archive.with_extension("lock")).expect("a file can be made");
+            std::fs::File::create(self.path().with_extension("lock")).expect("a file can be made");
         lock.lock().expect("a file can be locked");
-        if engine::has("image", self.name) {
-            return;
-        }
+        lock
+    }
+
+    #[track_caller]
+    fn find_or_build(&self) -> PathBuf {
+        let archive = self.path();
         if !archive.is_file() {
             let new = archive.with_extension(format!("{}.new", process::id()));
             self.build(&new);
             fs_err::rename(&new, &archive).expect("a file can be renamed");
         }
-        let archive = archive.display().to_string();
-        engine::docker(["import", &archive, self.name]).within(Duration::from_secs(120)).succeeds();
+        archive
     }
 
     #[track_caller]
     fn build(&self, result: &Path) {
+        let offer = if self.offered.is_empty() { "" } else { OFFER };
         let customize =
-            format!("set -eu\noffered='{}'\n{}{OFFER}", self.offered, self.customize.trim_start());
+            format!("set -eu\noffered='{}'\n{}{offer}", self.offered, self.customize.trim_start());
         let mut mmdebstrap = Run::program("mmdebstrap")
             .args(["--quiet", "--mode=root", "--variant=minbase", "--format=tar"])
             .args([format!("--include={}", self.packages)])

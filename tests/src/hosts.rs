@@ -10,10 +10,10 @@ use crate::{Lab, Run, debian::Image, host as engine};
 
 /// The image. Change the tag if the same recipe builds a different one.
 const IMAGE: Image = Image {
-    name: "skep-test-host:2",
+    name: "skep-test-host:3",
     suite: "trixie",
     packages: "openssh-server,sudo,iptables,iproute2,procps",
-    offered: "docker.io docker-cli iptables ca-certificates openssl",
+    offered: "docker.io docker-cli iptables ca-certificates openssl nftables ufw",
     customize: CUSTOMIZE,
 };
 

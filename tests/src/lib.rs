@@ -27,6 +27,7 @@ pub mod server;
 pub mod session;
 pub mod ssh_offer;
 pub mod vboxmanage;
+pub mod virtual_hosts;
 pub mod watch;
 
 pub use lab::Lab;

@@ -52,7 +52,7 @@ const QEMU: Need = if cfg!(target_arch = "aarch64") {
 };
 
 /// All requirements except Docker.
-const NEEDS: [Need; 25] = [
+const NEEDS: [Need; 27] = [
     to_run("mmdebstrap", "mmdebstrap"),
     // Images contain packages of Debian. On Ubuntu, mmdebstrap finds their keys with gpg.
     to_run("/usr/share/keyrings/debian-archive-keyring.gpg", "debian-archive-keyring"),
@@ -77,6 +77,9 @@ const NEEDS: [Need; 25] = [
     to_test("zsh", "zsh"),
     to_test("tcsh", "tcsh"),
     to_test("time", "time"),
+    // Tests scan the ports of hosts, and connect virtual ones to a bridge.
+    to_test("nmap", "nmap"),
+    to_test("ip", "iproute2"),
     // install.sh must run in its shell, too.
     to_test("busybox", "busybox"),
     // The benchmark's reference is built under fakeroot.

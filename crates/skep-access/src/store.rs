@@ -7,5 +7,7 @@ pub mod home;
 pub mod journal;
 pub mod locks;
 pub mod marks;
+#[doc(hidden)]
+pub mod network;
 pub mod owners;
 pub mod record;

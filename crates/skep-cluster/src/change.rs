@@ -37,7 +37,7 @@ pub use skep_lifecycle::guard::enforce;
 
 pub(crate) use self::machines::import_machine;
 pub use self::{
-    certificates::{install_certificates, remove_certificates},
+    certificates::{install_certificates, remove_certificates, revoke_client_certificates},
     desired_state::FileOptions,
     images::{load_images, prune_images, pull_image, remove_image},
     machines::{create_machine, dissolve, down, machines, remove_machines, start, stop},
@@ -47,7 +47,7 @@ pub use self::{
     registry::{create_registry, remove_registry},
     services::{RollbackWait, SwarmServices},
     snapshots::{clone_cluster, remove_snapshots, restore_snapshot, save_snapshot},
-    stacks::{build_images, deploy_stack, prepare_stack, update_routes},
+    stacks::{build_images, deploy_stack, prepare_stack, update_firewall, update_routes},
     swarm::{
         init_swarm, join_swarm, leave_swarm, remove_services, rotate_ca, rotate_join_token,
         rotate_unlock_key, unlock_machines, unlock_nodes, update_swarm,

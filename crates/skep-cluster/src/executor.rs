@@ -21,6 +21,7 @@ mod failed_machines;
 mod guests;
 mod locks;
 mod membership;
+mod network;
 mod preview;
 mod readiness;
 mod review;

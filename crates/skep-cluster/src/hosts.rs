@@ -2,14 +2,21 @@
 
 mod identity;
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
 
-use skep_access::{Cluster, ClusterError, Home, team};
+use futures_util::future::try_join_all;
+use skep_access::{Cluster, ClusterError, ClusterRecord, Home, team};
 use skep_context::Context;
-use skep_lifecycle::machines::{attach, host_keys, ssh_routes::update_routes};
 pub use skep_lifecycle::machines::{
     attach::{ExistingCluster, list_foreign_logins},
     host_keys::{HostKeys, update_pins},
+};
+use skep_lifecycle::{
+    machines::{attach, host_keys, ssh_routes::update_routes},
+    network::{encryption::list_obstacles, facts::Inspection},
 };
 use skep_machine::DriverKind;
 use skep_model::{Advice, ClusterName};
@@ -99,6 +106,48 @@ pub async fn list_unpinned_keys(
     // The keys that the store has of another cluster's hosts do not count.
     let home = select_store(home, name, file, user, context).await?;
     list_missing_keys(&home, name, &spec, path, find_own_keys(user).as_deref(), context).await
+}
+
+/// Returns why a new file should not encrypt the traffic between its hosts; nothing if it can.
+///
+/// # Errors
+/// As [`ClusterFile::to_hosts`] and [`select_store`].
+#[doc(hidden)]
+pub async fn list_encryption_obstacles(
+    home: &Home,
+    name: &ClusterName,
+    file: &ClusterFile,
+    user: UserEnvironment<'_>,
+    context: Context<'_>,
+) -> Result<Vec<String>, ClusterError> {
+    let spec = file.to_hosts(user, context).await?;
+    let home =
+        select_store(home, name, file, user, context).await?.with_known_hosts(file.known_hosts());
+    let in_use = || vec!["the hosts have a swarm already, which keeps its setting".to_owned()];
+    if home.has_cluster(name) {
+        return Ok(in_use());
+    }
+    let mut record = ClusterRecord::new(name.clone(), DriverKind::Ssh);
+    spec.apply_to(&mut record, &BTreeSet::new())?;
+    let inspection = Inspection::new(&record, true);
+    let hosts = list_hosts(name, &spec);
+    let each =
+        hosts.iter().map(|host| attach::inspect_new_host(&home, name, host, &inspection, context));
+    let mut networks = BTreeMap::new();
+    for (host, found) in hosts.iter().zip(try_join_all(Vec::from_iter(each)).await?) {
+        match found {
+            Some(Ok(network)) if network.is_node => return Ok(in_use()),
+            Some(Ok(network)) => drop(networks.insert(host.name.clone(), network)),
+            Some(Err(error)) => return Ok(vec![error.to_string()]),
+            None => {
+                return Ok(vec![format!(
+                    "{}: the test for ESP needs a login with sudo",
+                    host.name
+                )]);
+            }
+        }
+    }
+    Ok(list_obstacles(&record, &networks).iter().map(|check| check.reason().text).collect())
 }
 
 /// Returns whether a file lists existing hosts for the cluster `name`.

@@ -84,6 +84,8 @@ pub use skep_access::{
 };
 pub use skep_data::volumes;
 pub use skep_deploy::{deployment, proxy, revisions, rollout, tasks};
+#[doc(hidden)]
+pub use skep_lifecycle::network;
 pub use skep_lifecycle::{guard, restarts, snapshots, upgrade};
 pub use skep_machine::HostEngine;
 pub use skep_recovery::backup;

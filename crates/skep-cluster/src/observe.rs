@@ -4,6 +4,7 @@ pub(crate) mod down_hosts;
 pub(crate) mod hosts;
 mod logins;
 mod lost_machines;
+mod network;
 pub(crate) mod ownership;
 
 pub(crate) mod refusal;
@@ -46,9 +47,10 @@ use tokio_util::sync::CancellationToken;
 
 use self::{
     down_hosts::list_skipped_hosts,
-    hosts::check_hosts,
+    hosts::inspect_hosts,
     logins::Logins,
     lost_machines::check_lost_machines,
+    network::{NetworkComparison, NetworkPlan},
     ownership::{find_ownership, keep_others},
 };
 use crate::state::{ClusterState, Health, Machine, Script};
@@ -67,6 +69,7 @@ pub(crate) struct Observed {
     /// The driver's warnings, if machines are added, and what lost machines return with.
     pub(crate) checks: Vec<Check>,
     pub(crate) logins: Logins,
+    pub(crate) network: NetworkPlan,
     pub(crate) ownership: Ownership,
     /// The pinned volumes whose data was deleted with the disks of machines that return.
     pub(crate) risks: Vec<String>,
@@ -138,10 +141,7 @@ pub(crate) async fn observe_cluster(
     let is_running =
         |machine: &MachineRecord| known.get(&machine.name) == Some(&MachineState::Running);
     let checks = match spec.driver {
-        Some(DriverKind::Ssh) => {
-            check_hosts(home, name, &*spec, context).await?;
-            Vec::new()
-        }
+        Some(DriverKind::Ssh) => Vec::new(),
         _ if !silent
             && target.machines.iter().all(|one| {
                 is_running(one) && spec.mounts_of(&target, one) == target.mounts_of(one)
@@ -156,6 +156,9 @@ pub(crate) async fn observe_cluster(
             checks
         }
     };
+    let network = NetworkComparison::new(cluster.as_ref(), &target, spec)?;
+    let new_hosts = inspect_hosts(home, name, spec, &network.inspection(), context).await?;
+    let network = Box::pin(network.plan(&survey, new_hosts, cancel));
     let states = states?;
     Box::pin(choose_engines(home, &before, &target, &spec.engine_versions, context)).await?;
     let grows = target.machines.len() > before.machines.len();
@@ -164,7 +167,9 @@ pub(crate) async fn observe_cluster(
     let (lost, risks) =
         Box::pin(check_lost_machines(home, &target, &states, &survey, returns)).await?;
     checks.extend(lost.into_iter().chain(of_others));
-    let Some(cluster) = cluster else {
+    let Some(cluster) = &cluster else {
+        let mut network = network.await?;
+        checks.append(&mut network.warnings);
         return Ok(Observed {
             cluster: None,
             survey: Arc::default(),
@@ -173,17 +178,21 @@ pub(crate) async fn observe_cluster(
             manager: None,
             checks,
             logins: Logins::default(),
+            network,
             ownership,
             risks,
             skipped_hosts: Vec::new(),
         });
     };
-    let (looked, logins) = tokio::join!(
-        Box::pin(observe_state(&cluster, &target, spec, &states, &survey, cancel)),
-        Box::pin(Logins::check(&cluster, &target, spec, &survey, cancel))
+    let (network, looked, logins) = tokio::join!(
+        network,
+        Box::pin(observe_state(cluster, &target, spec, &states, &survey, cancel)),
+        Box::pin(Logins::check(cluster, &target, spec, &survey, cancel))
     );
     let logins = logins?;
     let (mut state, manager) = looked?;
+    let mut network = network?;
+    checks.append(&mut network.warnings);
     for (_, machine) in state.machines.iter_mut().filter(|(name, _)| logins.failing.contains(name))
     {
         machine.health = Health::Node;
@@ -208,7 +217,8 @@ pub(crate) async fn observe_cluster(
     }));
     Ok(Observed {
         skipped_hosts: list_skipped_hosts(spec, &target, &survey),
-        cluster: Some(cluster),
+        cluster: Some(cluster.clone()),
+        network,
         survey: Arc::new(survey),
         target,
         state,

@@ -5,6 +5,7 @@
 
 mod description;
 mod goal;
+mod network;
 mod options;
 mod service_change;
 mod step;
@@ -19,6 +20,7 @@ use std::{
 
 use secrecy::SecretString;
 use serde_json::{Map, Value};
+use skep_access::store::network::{NetworkSettings, PrivateAddresses};
 use skep_data::volumes::{Volume, VolumeMove, VolumePlace};
 use skep_deploy::{
     deployment::{BindCopy, Deployment, ImageBuilds, Preparations, VolumePin},
@@ -28,6 +30,7 @@ use skep_deploy::{
 use skep_lifecycle::{
     import::machine::ImportedMachine,
     machines::{NewMachine, switch::Power, switch_all::StandbyMode},
+    network::firewall::FirewallUpdate,
     restarts::{RestartOptions, StoppedTasks},
     snapshots::clones::Identity,
     upgrade::NodeUpgrade,
@@ -147,6 +150,25 @@ pub enum Operation {
         names: Vec<MachineName>,
         is_last: bool,
         is_forced: bool,
+    },
+
+    /// Records the settings of the hosts' network, and the private addresses of the hosts that are not nodes yet.
+    #[non_exhaustive]
+    ConfigureNetwork {
+        settings: NetworkSettings,
+        addresses: PrivateAddresses,
+    },
+    UpdateFirewall(Box<FirewallUpdate>),
+    /// Gives the engine of an existing host its TLS port, or removes it.
+    #[non_exhaustive]
+    SetEnginePort {
+        machine: MachineName,
+        is_open: bool,
+    },
+    /// Tests the overlay traffic between existing hosts, perhaps in a new ingress network.
+    #[non_exhaustive]
+    ConfigureOverlay {
+        replaces_ingress: bool,
     },
 
     /// Creates and starts machines, and joins each to the swarm as soon as it can.

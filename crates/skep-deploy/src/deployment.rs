@@ -18,6 +18,7 @@ mod down_nodes;
 mod health_checks;
 mod images;
 mod log_limits;
+mod networks;
 mod pins;
 mod previous_versions;
 mod processors;
@@ -276,6 +277,8 @@ impl Deployment {
                 .await?;
             }
         }
+        Box::pin(networks::add_options(&mut project, access, self.restoration.is_some(), cancel))
+            .await?;
         warnings.extend(self.plan_routes(&mut project, &current, &mut needs)?);
         let (built, builds) =
             Box::pin(build::find_built(&self.builds, host, Some(access), cancel)).await?;

@@ -2,6 +2,8 @@
 //!
 //! Each node has a network namespace in the overlay network `ingress`, so the proof needs no image and no container.
 
+mod ingress;
+
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -9,6 +11,7 @@ use serde_json::Value;
 use skep_access::{
     ClusterError,
     connect::nodes::{NodeEngine, SwarmAccess},
+    store::network::{ENCRYPTED_OPTION, NetworkSettings},
 };
 use skep_context::{Context, scaled};
 use skep_guest::{Command, Guest};
@@ -19,6 +22,9 @@ use skep_service::{
 };
 use skep_swarm::{Availability, NodeState};
 use tokio_util::sync::CancellationToken;
+
+#[doc(hidden)]
+pub use self::ingress::{contradicts_keys, is_ingress_outdated, list_overlays};
 
 const SEND: &str = include_str!("overlay/send.sh");
 
@@ -39,6 +45,7 @@ struct Endpoint {
     address: String,
     /// The number of nodes that it knows of through port 7946, including itself.
     peers: usize,
+    is_encrypted: bool,
 }
 
 /// Checks the traffic between all active hosts, unless each has passed before. A fault is an error before the first
@@ -52,11 +59,7 @@ pub async fn check_overlay(
     has_safeguards: bool,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let is_active = |reached: &&NodeEngine| {
-        let mut own = access.nodes.iter().filter(|node| node.id == reached.id);
-        own.any(|node| node.state == NodeState::Ready && node.availability == Availability::Active)
-    };
-    let nodes = Vec::from_iter(access.reached.iter().filter(is_active));
+    let nodes = list_active(access);
     let has_hosts =
         access.cluster.as_ref().is_some_and(|one| !one.record().driver.features().makes_machines);
     if !has_hosts || nodes.len() < 2 {
@@ -68,15 +71,59 @@ pub async fn check_overlay(
     let timeout = scaled(if is_required { REQUIRED_TIMEOUT } else { OPTIONAL_TIMEOUT });
     match find_fault(access, &nodes, timeout, context).await {
         Ok(None) | Err(ClusterError::NoLogin { .. }) => {}
-        Ok(Some(reason)) if is_required => {
-            let fix = reason.advice().unwrap_or_else(|| "".into());
-            return Err(ClusterError::refusal(reason.text, fix));
-        }
+        Ok(Some(reason)) if is_required => return Err(refuse(reason)),
         Ok(Some(reason)) => context.events.warn("", reason),
         Err(error) if error.is_cancelled() => return Err(error),
         Err(error) => context.events.warn("", format!("cannot check the overlay network: {error}")),
     }
     Ok(())
+}
+
+/// Tests the traffic between all active hosts. With `replaces_ingress`, that network first gets the cluster's settings.
+///
+/// # Errors
+/// [`ClusterError::Guarded`] with the fault; errors of the hosts and their engines.
+#[doc(hidden)]
+pub async fn configure_overlay(
+    access: &SwarmAccess,
+    settings: &NetworkSettings,
+    replaces_ingress: bool,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let cancel = context.cancel;
+    let guests =
+        try_join_all(Vec::from_iter(access.reached.iter().map(|node| access.log_in(node, cancel))))
+            .await?;
+    let forget = Command::script(CHECKING, r#"rm -f "$1""#).arg(MARK);
+    run_each(&guests, vec![forget; guests.len()], cancel).await?;
+    // An interrupted run may have left the swarm without that network.
+    if replaces_ingress
+        || ingress::find_ingress(&list_overlays(&access.manager, cancel).await?).is_none()
+    {
+        let step = context.events.step("", "creating the network ingress");
+        step.end_with(ingress::replace_ingress(access, settings, context).await)?;
+    }
+    ingress::await_nodes(access, true, context).await?;
+    let nodes = list_active(access);
+    if nodes.len() > 1
+        && let Some(reason) = find_fault(access, &nodes, scaled(REQUIRED_TIMEOUT), context).await?
+    {
+        return Err(refuse(reason));
+    }
+    Ok(())
+}
+
+fn list_active(access: &SwarmAccess) -> Vec<&NodeEngine> {
+    let is_active = |reached: &&NodeEngine| {
+        let mut own = access.nodes.iter().filter(|node| node.id == reached.id);
+        own.any(|node| node.state == NodeState::Ready && node.availability == Availability::Active)
+    };
+    access.reached.iter().filter(is_active).collect()
+}
+
+fn refuse(reason: Reason) -> ClusterError {
+    let fix = reason.advice().unwrap_or_else(|| "".into());
+    ClusterError::refusal(reason.text, fix)
 }
 
 async fn find_fault(
@@ -97,9 +144,14 @@ async fn find_fault(
         return Ok(None);
     }
     let step = context.events.step("", CHECKING);
+    // A node is ready a moment before it is in that network. The list reports one that stays outside.
+    if list_overlays(&access.manager, cancel).await?.iter().any(|one| one["Name"] == "ingress") {
+        let _ = ingress::await_nodes(access, true, context.within(timeout)).await;
+    }
     let endpoints = list_endpoints(nodes, cancel).await?;
     let send = Command::script(CHECKING, SEND)
         .arg(timeout.as_secs().to_string())
+        .arg(endpoints.iter().any(|one| one.is_encrypted).to_string())
         .args(endpoints.iter().map(|one| &one.address))
         .deadline(timeout + Duration::from_secs(30));
     let results = run_each(&guests, vec![send; guests.len()], cancel).await?;
@@ -143,6 +195,7 @@ async fn list_endpoints(
             name,
             address: address.into(),
             peers: network["Peers"].as_array().map_or(0, Vec::len),
+            is_encrypted: !network["Options"][ENCRYPTED_OPTION].is_null(),
         })
     });
     try_join_all(Vec::from_iter(each)).await
@@ -161,21 +214,35 @@ fn explain_results(endpoints: &[Endpoint], results: &[String], port: u64) -> Opt
     if let Some((from, to)) = find_pair("blocked") {
         let cause = match from.peers.min(to.peers) < endpoints.len() {
             true => "they do not find each other on TCP and UDP port 7946".into(),
+            false if from.is_encrypted => {
+                format!("encrypted packets (ESP, and UDP port {port}) get no answer")
+            }
             false => format!("packets to UDP port {port} get no answer"),
         };
         let text =
             format!("containers on {} cannot reach those on {}: {cause}", from.name, to.name);
+        let esp = if from.is_encrypted { "ESP (IP protocol 50), " } else { "" };
         let fix = format!(
-            "allow UDP port {port}, and TCP and UDP port 7946, between all hosts, also in the firewall of their provider"
+            "allow {esp}UDP port {port}, and TCP and UDP port 7946, between all hosts, also in the firewall of their provider"
         );
         return Some(Reason::new(text, Advice::from(fix)));
+    }
+    if let Some((node, _)) =
+        endpoints.iter().zip(results).find(|(_, output)| output.contains("plain"))
+    {
+        let text =
+            format!("{} sends the packets of an encrypted network without encryption", node.name);
+        return Some(Reason::new(
+            text,
+            Advice::from("load the kernel module xt_bpf on that host, and restart its engine"),
+        ));
     }
     let (from, to) = find_pair("small")?;
     let text = format!(
         "large packets of containers on {} do not reach {}: the network between the hosts has a smaller MTU than they assume",
         from.name, to.name
     );
-    let fix = "set the MTU of each host's network interface to that of the provider's network";
+    let fix = "set `mtu` in the table [network] to the MTU of the network between the hosts";
     Some(Reason::new(text, Advice::from(fix)))
 }
 
@@ -190,12 +257,14 @@ mod tests {
                 name: format!("web{number}"),
                 address: format!("10.0.0.{number}"),
                 peers,
+                is_encrypted: false,
             });
             let results =
                 [result, "passed"].map(|word| format!("10.0.0.2 passed\n10.0.0.22 {word}\n"));
             explain_results(&endpoints, &results, 4790).map(|reason| reason.text)
         };
         assert_eq!(explain(2, "passed"), None);
+        assert!(explain(2, "passed\nplain").unwrap().contains("without encryption"));
         for (peers, result, cause) in
             [(2, "blocked", "UDP port 4790"), (1, "blocked", "7946"), (2, "small", "MTU")]
         {

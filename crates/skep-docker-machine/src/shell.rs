@@ -155,8 +155,11 @@ impl Endpoint {
             name: name.to_owned(),
             value: Some(value.to_owned()),
         };
+        // An empty value turns off the TLS of another machine; an `unset` would break `eval` without quotes. The path of
+        // the certificates stays, because skep recognizes its own variables by it.
+        let verifies = if self.host.starts_with("ssh://") { "" } else { "1" };
         let mut settings = vec![
-            set("DOCKER_TLS_VERIFY", "1"),
+            set("DOCKER_TLS_VERIFY", verifies),
             set("DOCKER_HOST", &self.host),
             set("DOCKER_CERT_PATH", &self.cert_path),
             set("DOCKER_MACHINE_NAME", &self.machine),

@@ -17,6 +17,7 @@
 //! | [`guard`] | protects the quorum when managers are stopped or removed |
 //! | [`restarts`] | restarts engines in an order that services survive |
 //! | [`certificates`] | CA certificates on running machines |
+//! | `network` | the firewall of existing hosts, and what their overlay networks need |
 //! | [`snapshots`] | saved swarms and their clones |
 //! | [`upgrade`] | new guest systems and engines, node by node |
 //! | [`import`] | machines of docker-machine |
@@ -31,6 +32,8 @@ pub mod certificates;
 pub mod guard;
 pub mod import;
 pub mod machines;
+#[doc(hidden)]
+pub mod network;
 pub mod restarts;
 pub mod snapshots;
 pub mod upgrade;

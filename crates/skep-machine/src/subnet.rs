@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-pub use self::overlay::overlay_pools;
+pub use self::overlay::{overlay_pools, overlay_pools_beside};
 pub use crate::unusable::{Taken, Unusable};
 use crate::{MachineError, unusable::OVERLAY_POOL};
 

@@ -37,6 +37,10 @@ pub enum ReadingKind {
     HttpsCertificate,
     /// URLs for which the proxy reaches no task.
     HttpsRoutes,
+    /// The public ports of a host whose rules are current.
+    Firewall,
+    /// Overlay networks without encryption, and obstacles to it.
+    Encryption,
 }
 
 impl ReadingKind {
@@ -61,6 +65,8 @@ impl ReadingKind {
             Self::Unanswered => "unanswered",
             Self::HttpsCertificate => "https-certificate",
             Self::HttpsRoutes => "https-routes",
+            Self::Firewall => "firewall",
+            Self::Encryption => "encryption",
         }
     }
 }

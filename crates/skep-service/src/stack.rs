@@ -145,6 +145,8 @@ impl Stacks {
         registry.and_then(|host| self.registries.get(host)).unwrap_or(&self.services)
     }
 }
+#[doc(hidden)]
+pub use self::service::public::PUBLIC_LABEL;
 
 /// docker's label with the name of an object's stack.
 pub const NAMESPACE_LABEL: &str = skep_api::NAMESPACE_LABEL;

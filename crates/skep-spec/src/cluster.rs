@@ -11,8 +11,11 @@ use std::{
 
 use ipnet::Ipv4Net;
 use skep_access::{
-    ClusterRecord, MachineRecord, certificates::trust::MachineSelection,
-    engine_versions::EngineVersions, error::conflict::Conflict,
+    ClusterRecord, MachineRecord,
+    certificates::trust::MachineSelection,
+    engine_versions::EngineVersions,
+    error::conflict::Conflict,
+    store::network::{NetworkKeys, PrivateAddresses, assign_addresses},
 };
 use skep_deploy::{deployment::Deployment, ownership::Checkout};
 use skep_machine::{DriverKind, DriverOptions, qemu};
@@ -72,6 +75,11 @@ pub struct ClusterSpec {
     pub known_hosts: Option<PathBuf>,
     /// Whether deletions need the cluster's name from now on.
     pub protects: Option<bool>,
+    /// The table `[network]` of a cluster file.
+    #[doc(hidden)]
+    pub network: NetworkKeys,
+    #[doc(hidden)]
+    pub private_addresses: PrivateAddresses,
     /// The cluster file that it is from.
     #[doc(hidden)]
     pub checkout: Option<Arc<Checkout>>,
@@ -191,6 +199,7 @@ impl ClusterSpec {
                 nodes::include(&mut wanted, nodes, made)?;
             }
         }
+        assign_addresses(&mut wanted, &self.private_addresses);
         wanted.add_anchors(self.certificates.named(), None, MachineSelection::All);
         *record = wanted;
         Ok(())

@@ -16,6 +16,17 @@ use crate::{
     origin::find_origin,
 };
 
+/// Only the hosts know whether they can encrypt, so that key begins as a comment.
+const NETWORK: &str = "
+[network]
+# Close the swarm's ports to strangers, and each published port without `x-skep-public`.
+firewall = true
+# Give the engines no TLS port, so that SSH is the only way to manage the hosts.
+engine-port = false
+# Encrypt the traffic between the hosts' containers. The hosts need ESP, and no NAT between them.
+# encrypt = true
+";
+
 /// Returns the name of a cluster's own file.
 pub fn name_environment(cluster: &ClusterName) -> String {
     format!("skep.{cluster}.toml")
@@ -70,6 +81,7 @@ pub fn describe_hosts(directory: &Path, cluster: &ClusterName, hosts: &[Address]
          # The keys of the hosts. Keep this file in version control, too.\n\
          known-hosts = \"skep.{cluster}.known_hosts\"\n"
     );
+    text += NETWORK;
     let managers = if hosts.len() < 3 { 1 } else { 3 };
     for (place, (host, name)) in hosts.iter().zip(name_nodes(hosts)).enumerate() {
         let _ = writeln!(text, "\n[[node]]\nname = \"{name}\"\nhost = \"{host}\"");

@@ -10,6 +10,7 @@ mod engine;
 mod error;
 mod host;
 mod machine;
+mod network;
 mod node;
 mod production;
 mod swarm;
@@ -241,6 +242,7 @@ impl File {
         }
         file.extend(toml::Table::try_from(production).map_err(whole)?);
         versions::add_to_nodes(&mut file, engines);
+        network::add_to_nodes(&mut file, &production.addresses);
         toml::to_string_pretty(&file).map_err(whole)
     }
 

@@ -255,6 +255,8 @@ impl ClusterFile {
         }
         Ok(ClusterSpec {
             protects: self.protects(),
+            network: self.production.network.unwrap_or_default().into(),
+            private_addresses: self.production.addresses.clone(),
             checkout: Some(checkout),
             driver: file.driver,
             subnet: file.subnet,

@@ -59,6 +59,7 @@ const COMMANDS: &[&str] = &[
     "cert ls",
     "cert verify",
     "cert rm",
+    "cert revoke",
     "swarm",
     "swarm init",
     "swarm join",

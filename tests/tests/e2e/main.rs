@@ -145,9 +145,13 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], production::{
         the_page_is_followed_with_two_stores,
     }));
+    tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Qemu, Pc], production::{
+        virtual_hosts_encrypt_their_traffic,
+    }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], production::{
         faults_are_refused_or_survived,
         rollbacks_restore_whole_stacks,
+        strangers_reach_only_public_ports,
         outages_hide_no_fault_and_undo_no_fix,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Release], installed::{

@@ -1,6 +1,6 @@
 //! Runs `docs/production.md` on three hosts, with two users and an ACME server, and then their faults.
 
-use skep_tests::{Lab, hosts::Host, run, session::Session};
+use skep_tests::{Lab, hosts::Host, run, session::Session, virtual_hosts::VirtualHosts};
 
 use crate::{
     applications::{BaseImage, copy_example, describe_small_app},
@@ -22,6 +22,8 @@ const BROKEN: &str = include_str!("../../fixtures/sessions/example-broken.md");
 const ROLLBACKS: &str = include_str!("../../fixtures/sessions/rollbacks.md");
 const SECRETS: &str = include_str!("../../fixtures/sessions/secrets.md");
 const OUTAGES: &str = include_str!("../../fixtures/sessions/outages.md");
+const FIREWALL: &str = include_str!("../../fixtures/sessions/firewall.md");
+const ENCRYPTION: &str = include_str!("../../fixtures/sessions/encryption.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
 pub(crate) fn the_page_is_followed_with_two_stores() {
@@ -58,6 +60,30 @@ pub(crate) fn rollbacks_restore_whole_stacks() {
 
 pub(crate) fn outages_hide_no_fault_and_undo_no_fix() {
     on_three_hosts(|_, _, as_ann, _| as_ann.follow(OUTAGES));
+}
+
+pub(crate) fn strangers_reach_only_public_ports() {
+    on_three_hosts(|_, _, as_ann, _| as_ann.follow(FIREWALL));
+}
+
+pub(crate) fn virtual_hosts_encrypt_their_traffic() {
+    let ann = Lab::with_machines("prod");
+    ann.skep("ls").succeeds();
+    let base = BaseImage::import(&ann, "ping-latest");
+    let caddy = BaseImage::import(&ann, "caddy-2");
+    let hosts = VirtualHosts::start(&ann, 2);
+    let prelude = format!(
+        "HOSTS=({}) NETWORK={} LABEL={} BASE={} CADDY={} ANN={}\n{PRELUDE}",
+        hosts.addresses.join(" "),
+        hosts.network,
+        ann.label().unwrap(),
+        base.0,
+        caddy.0,
+        ann.files().display(),
+    );
+    Session::new(&ann, "shop", &prelude).follow(ENCRYPTION);
+    drop(hosts);
+    ann.is_clean();
 }
 
 /// Calls `play` with Ann's lab, BusyBox, and the shells of Ann and Bob. Afterwards, Bob removes the cluster.

@@ -56,12 +56,19 @@ impl Bench<'_> {
             &first,
             2.0,
         )];
-        let [plain, safe, crash, loads] =
-            ["plain ", "safe ", "undo-crash ", "loads "].map(|name| {
+        let [open, closed, plain, safe, crash, loads] =
+            ["open ", "closed ", "plain ", "safe ", "undo-crash ", "loads "].map(|name| {
                 median(&Vec::from_iter(values(name).filter_map(|value| value.parse().ok())))
             });
         println!("a good release: {plain} ms, and {safe} ms with safe-deploy");
+        println!("a plan: {open} ms, and {closed} ms with the firewall");
         figures.extend([
+            Figure::new(
+                "skep plan on three hosts: firewall / none".into(),
+                Unit::Ratio,
+                closed / open,
+                1.2,
+            ),
             Figure::new(
                 "a good release: added by safe-deploy".into(),
                 Unit::Milliseconds,

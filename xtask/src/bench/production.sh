@@ -18,6 +18,15 @@ time_up() {
     echo "$1 $(($(date +%s%3N) - start))"
 }
 
+# Prints the milliseconds of several plans, over open connections.
+time_plans() {
+    for _ in $(seq $((runs * 5))); do
+        start=$(date +%s%3N)
+        VERSION=1.22 skep plan | grep -q 'up to date'
+        echo "$1 $(($(date +%s%3N) - start))"
+    done
+}
+
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=shop -out shop.pem -keyout shop.key \
     -addext 'subjectAltName=DNS:shop.example,DNS:*.shop.example' -addext basicConstraints=CA:FALSE 2>/dev/null
 cat >compose.yaml <<'END'
@@ -48,6 +57,12 @@ for run in $(seq "$runs"); do
     time_up first "$SKEP_HOME"
     time_up empty "$PWD/store-$run"
 done
+
+# The firewall stays on for the remaining figures.
+time_plans open
+printf '[network]\nfirewall = true\n' >>skep.prod.toml
+deploy 1.22
+time_plans closed
 
 skep service probe shop_web --watch --rate 50 --format json >probe.json &
 deploy 1.26

@@ -77,6 +77,7 @@ impl<'a> EngineQuery<'a> {
             // This host may reach only the SSH port of an existing host.
             let is_host = self.machine.system() == System::Found && self.machine.role.is_some();
             if is_host
+                || !self.cluster.has_engine_port(self.machine)
                 || crate::store::owners::has_other_issuer(
                     self.cluster.home(),
                     name,

@@ -1,4 +1,4 @@
-//! The docker CLI's access to engines: TCP with mutual TLS, as with docker-machine.
+//! The docker CLI's access to engines: TCP with mutual TLS, as with docker-machine, or SSH for hosts without that port.
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
@@ -9,7 +9,10 @@ use skep_pki::store::{AUTHORITY, CLIENT, CLIENT_KEY};
 use skep_process::Program;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cluster, ClusterError, ClusterRecord, Home, MachineRecord};
+use crate::{
+    Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
+    store::network::{NetworkSettings, closed_engine_port},
+};
 
 /// The docker CLI's settings for a machine's engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,8 +21,26 @@ pub struct EngineAccess {
     pub host: String,
     /// The machine's address alone, for `NO_PROXY`.
     pub address: String,
-    /// `DOCKER_CERT_PATH`: a directory with `ca.pem`, `cert.pem` and `key.pem`.
+    /// `DOCKER_CERT_PATH`: a directory with `ca.pem`, `cert.pem` and `key.pem`. It is unused for an `ssh://` host.
     pub certificates: PathBuf,
+}
+
+impl EngineAccess {
+    /// Returns whether the docker CLI connects over SSH, without certificates.
+    pub fn uses_ssh(&self) -> bool {
+        self.host.starts_with("ssh://")
+    }
+}
+
+impl Cluster {
+    /// Returns whether a machine's engine has a TLS port that skep's firewall does not close.
+    #[doc(hidden)]
+    pub fn has_engine_port(&self, machine: &MachineRecord) -> bool {
+        machine.system() != System::Found
+            || !closed_engine_port(&self.files(&machine.name)).is_set()
+                && NetworkSettings::load(self.home(), &self.record().name)
+                    .is_ok_and(|one| !one.has_firewall())
+    }
 }
 
 /// Returns the docker CLI's settings for a machine's engine. Renews the client certificate if it is due.
@@ -33,6 +54,7 @@ pub fn engine_access(
 ) -> Result<EngineAccess, ClusterError> {
     let home = cluster.home();
     if let DriverOptions::Ssh(Some(host)) = &machine.options
+        && cluster.has_engine_port(machine)
         && crate::store::owners::has_other_issuer(
             cluster.home(),
             &cluster.record().name,
@@ -65,7 +87,7 @@ pub async fn refused_by_cli(
     access: &EngineAccess,
     cancel: &CancellationToken,
 ) -> Option<String> {
-    if machine.system() == System::Skep {
+    if machine.system() == System::Skep || access.uses_ssh() {
         return None;
     }
     let version = Program::new("docker")
@@ -83,13 +105,16 @@ pub async fn refused_by_cli(
     lines.next().map(|line| line.trim().to_owned())
 }
 
-/// Returns the URL of a machine's engine: `tcp://192.168.99.100:2376`.
+/// Returns the URL of a machine's engine: `tcp://192.168.99.100:2376`, or `ssh://ann@web1` without a TLS port.
 ///
 /// # Errors
 /// As [`Cluster::reach`].
 pub fn url(cluster: &Cluster, machine: &MachineRecord) -> Result<String, ClusterError> {
     if let DriverOptions::None(Some(url)) = &machine.options {
         return Ok(url.to_string());
+    }
+    if !cluster.has_engine_port(machine) {
+        return Ok(cluster.access(machine)?.ssh_url());
     }
     let reach = cluster.reach(machine)?;
     Ok(format!("tcp://{}", SocketAddr::new(reach.host, reach.engine)))
@@ -183,6 +208,9 @@ pub async fn make_context(
 
 /// Returns the value of `docker context create --docker`, which is a line of CSV.
 fn format_endpoint(access: &EngineAccess) -> String {
+    if access.uses_ssh() {
+        return format!("host={}", access.host);
+    }
     let files = [("ca", AUTHORITY), ("cert", CLIENT), ("key", CLIENT_KEY)].map(|(key, name)| {
         let field = format!("{key}={}", access.certificates.join(name).display());
         if field.contains([',', '"']) {

@@ -21,7 +21,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cluster, ClusterError};
+use crate::{Cluster, ClusterError, store::network::NetworkSettings};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -88,8 +88,11 @@ impl Cluster {
         let ports = services
             .iter()
             .flat_map(|service| service.ports().into_iter().map(move |port| (service, port)));
+        let network = NetworkSettings::load(self.home(), &self.record().name)?;
         let each = ports
-            .filter(|(_, port)| port.protocol == PortProtocol::Tcp)
+            .filter(|(service, port)| {
+                port.protocol == PortProtocol::Tcp && !network.closes(service, port.published_port)
+            })
             .take(MAX_PORTS)
             .map(async |(service, port)| {
                 let addresses = self.list_addresses(service, &port, &tasks)?;

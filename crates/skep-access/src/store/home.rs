@@ -66,6 +66,9 @@ pub struct Home {
     opened: Instant,
     user: String,
     known_hosts: Option<PathBuf>,
+    /// Whether the engines of new hosts get a TLS port, instead of what their cluster says.
+    #[doc(hidden)]
+    pub engine_port: Option<bool>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -127,6 +130,7 @@ impl Home {
             opened: Instant::now(),
             user: "another user".into(),
             known_hosts: None,
+            engine_port: None,
         })
     }
 

@@ -149,6 +149,13 @@ impl MachineRecord {
         }
     }
 
+    /// Returns the address of an existing host for SSH, which is usually its public one.
+    #[doc(hidden)]
+    pub fn ssh_address(&self) -> Option<Ipv4Addr> {
+        let DriverOptions::Ssh(Some(host)) = &self.options else { return None };
+        Some(host.address)
+    }
+
     /// Returns its operating system.
     pub fn system(&self) -> System {
         self.options.features().system

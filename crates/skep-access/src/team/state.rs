@@ -25,11 +25,13 @@ use crate::{
 const SCHEMA: u64 = 1;
 
 /// The marks of a cluster that other stores need, besides those of its stacks. None has a key or a token.
-const CLUSTER_FILES: [&str; 3] = ["last-backup.json", "protected.json", "recovery.json"];
+const CLUSTER_FILES: [&str; 4] =
+    ["last-backup.json", "network.json", "protected.json", "recovery.json"];
 
 /// The same for each machine.
-const MACHINE_FILES: [&str; 7] = [
+const MACHINE_FILES: [&str; 8] = [
     "availability.json",
+    "closed-engine-port.json",
     "gone.json",
     "issuer.json",
     PIN,

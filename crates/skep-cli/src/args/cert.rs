@@ -62,6 +62,15 @@ pub enum Cert {
         #[command(flatten)]
         dry: DryRun,
     },
+    /// Revoke all client certificates of existing hosts
+    ///
+    /// Closes the TLS port of each engine, which restarts the engines one by one. Afterwards, `skep env` connects the
+    /// docker CLI over SSH.
+    #[command(arg = super::total_timeout())]
+    Revoke {
+        #[command(flatten)]
+        dry: DryRun,
+    },
 }
 
 /// Which trust store, on which machines.

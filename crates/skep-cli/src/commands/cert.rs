@@ -20,7 +20,7 @@ use skep_terminal::reports::certificates::{
     explain_verifications, say_behind, say_off, warn_of_restarts,
 };
 
-use super::{print_json, print_lines, print_text};
+use super::{dry_run, print_json, print_lines, print_text};
 use crate::{
     args::{Cert, DryRun, Format, Listing, Target},
     context::Context,
@@ -33,6 +33,7 @@ pub(super) async fn run(context: &Context, command: Cert) -> Result<(), Failure>
         Cert::Install { files, target, drain, dry } => {
             install_certificates(context, &files, &target, drain, dry).await
         }
+        Cert::Revoke { dry } => revoke_certificates(context, dry).await,
         Cert::Ls { target, listing } => list_certificates(context, &target, listing).await,
         Cert::Verify { files, server, machine, listing } => {
             verify_server(context, &files, &server, &machine, listing).await
@@ -41,6 +42,15 @@ pub(super) async fn run(context: &Context, command: Cert) -> Result<(), Failure>
             remove_certificates(context, &certificates, &target, drain, dry).await
         }
     }
+}
+
+async fn revoke_certificates(context: &Context, dry: DryRun) -> Result<(), Failure> {
+    let cluster = context.cluster()?;
+    let change = change::revoke_client_certificates(&cluster, context.operation());
+    if dry_run::execute(context, dry, change).await?.is_some() {
+        context.say("The engines accept no client certificate. `skep env` now connects over SSH.");
+    }
+    Ok(())
 }
 
 /// Reads and validates certificates before any change.

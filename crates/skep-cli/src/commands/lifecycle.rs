@@ -8,8 +8,10 @@ use skep_cluster::{
     create_from_snapshot,
     execute::up as bring_up,
     machines::down::Removed,
+    network::firewall::REMOVAL_COMMAND,
     plan::{Operation, Preview, preview},
     spec::Certificates,
+    store::network::NetworkSettings,
 };
 use skep_machine::DriverKind;
 use skep_model::ClusterName;
@@ -165,6 +167,7 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
     }
     let has_hosts =
         Cluster::open(&home, &name).is_ok_and(|one| one.record().driver == DriverKind::Ssh);
+    let has_firewall = NetworkSettings::load(&home, &name).is_ok_and(|one| one.has_firewall());
     let question = down_question(&home, &name, args.keep_machines);
     match submit_removal(context, args, question, async |consent| down.submit(consent).await)
         .await?
@@ -173,6 +176,9 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
         Ok(Some(Removed::Nothing)) => context.say(&nothing_to_remove(&home, &name)),
         Ok(Some(Removed::Machines(count))) if has_hosts => {
             context.say(&describe_release(&name, count));
+            if has_firewall {
+                context.say(&format!("Then remove its firewall with `{REMOVAL_COMMAND}`."));
+            }
         }
         Ok(Some(Removed::Machines(count))) => context.say(&describe_deletion(&home, &name, count)),
         Err(error) if error.is_cancelled() => {

@@ -1,5 +1,6 @@
 //! `skep network …`: the same commands as `docker network`.
 
+use skep_cluster::{ClusterError, store::network::NetworkSettings};
 use skep_engine::ApiVersion;
 use skep_model::natural;
 use skep_service::{
@@ -126,7 +127,11 @@ async fn create_network(context: &Context, args: CreateNetwork) -> Result<(), Fa
         ipam_options: args.ipam_opt,
         reserved: args.aux_address,
     };
-    let json = new.to_json().map_err(|error| Failure::usage(error.to_string()))?;
+    let mut json = new.to_json().map_err(|error| Failure::usage(error.to_string()))?;
+    if let Some(cluster) = context.own_cluster()? {
+        let settings = NetworkSettings::load(cluster.home(), &cluster.record().name);
+        settings.map_err(ClusterError::from)?.add_options(&mut json);
+    }
     let services = Services::new(&context.manager().await?);
     require_flag_support(&services, "--ipv4", args.ipv4.is_some())?;
     let id = services.create_network(&json, &context.cancel).await?;

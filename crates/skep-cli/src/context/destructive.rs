@@ -34,7 +34,7 @@ pub(super) fn is_destructive(command: &Command) -> bool {
         | Command::Machine(
             Machine::Rm { .. } | Machine::RegenerateCerts { .. } | Machine::Upgrade(_),
         )
-        | Command::Cert(Cert::Rm { .. })
+        | Command::Cert(Cert::Rm { .. } | Cert::Revoke { .. })
         | Command::Swarm(Swarm::Leave { .. } | Swarm::Restore(_) | Swarm::Recover(_))
         | Command::Node(Node::Rm(_))
         | Command::Service(Service::Rm { .. })

@@ -1,11 +1,23 @@
-//! Changes of the CA certificates that machines trust.
+//! Changes of the certificates that machines trust.
 
-use skep_access::connect::answers::{Answers, Scope};
-use skep_lifecycle::certificates::{Installed, Removal};
+use skep_access::{
+    Cluster, ClusterError,
+    connect::answers::{Answers, Scope},
+    store::network::NetworkSettings,
+};
+use skep_context::Context;
+use skep_lifecycle::{
+    certificates::{Installed, Removal},
+    restarts::RestartOptions,
+};
+use skep_machine::DriverKind;
 use skep_pki::{CaCertificate, Registry};
 
 use super::planned::Change;
-use crate::{executor::Executor, operation::Operation};
+use crate::{
+    executor::Executor,
+    operation::{Operation, Order, Phase},
+};
 
 /// Installs CA certificates: see [`install`](crate::certificates::install).
 pub fn install_certificates<'a>(
@@ -33,4 +45,28 @@ pub fn remove_certificates<'a>(
     let registry = registry.cloned();
     let operation = Operation::RemoveCertificates { machines, selectors, registry, drain };
     Change::of_phase(Executor::of_cluster(scope.cluster, scope.context), operation)
+}
+
+/// Makes the engines of existing hosts refuse all client certificates. An engine has no revocation list, so each loses its
+/// TLS port, and SSH remains the only way to reach it.
+pub fn revoke_client_certificates<'a>(
+    cluster: &'a Cluster,
+    context: Context<'a>,
+) -> Change<'a, ()> {
+    Change::new(Executor::of_cluster(cluster, context), move || async move {
+        let record = cluster.record();
+        if record.driver != DriverKind::Ssh {
+            return Err(ClusterError::request(
+                "only the engines of existing hosts work without client certificates",
+            ));
+        }
+        let mut settings = NetworkSettings::load(cluster.home(), &record.name)?;
+        settings.keys.engine_port = Some(false);
+        let names = record.machines.iter().map(|machine| machine.name.clone());
+        let ports = names.map(|machine| Operation::SetEnginePort { machine, is_open: false });
+        Ok(vec![
+            Operation::ConfigureNetwork { settings, addresses: Default::default() }.into(),
+            Phase::new(Order::Rolling(RestartOptions::default()), ports),
+        ])
+    })
 }

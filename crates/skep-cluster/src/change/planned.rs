@@ -132,7 +132,8 @@ impl<'a, T> Change<'a, T> {
         }
         let routes = executor.prepare_routes(review.operations()).await;
         let ended = plan.run(&executor, &on_done).await;
-        executor.update_routes(routes, ended).await?;
+        let ended = executor.update_routes(routes, ended).await;
+        executor.settle_firewall(review.operations(), ended).await?;
 
         take_result(&executor).ok_or_else(|| ClusterError::request("the change has no result"))
     }

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use skep_access::{ClusterError, connect::nodes::SwarmAccess};
+use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_deploy::{
     deployment::{Deployment, Preparations},
@@ -91,4 +91,13 @@ pub async fn prepare_stack(
     let rollout = Box::pin(executor.prepare_stack(deployment, stacks, access, &|_, _| {})).await?;
     rollout.record(context.cancel).await?;
     Ok((rollout.plan().clone(), rollout.needs().clone()))
+}
+
+/// Lets the hosts' firewall, if they have one, follow services that were changed through the engine directly.
+///
+/// # Errors
+/// The errors of the manager, and of hosts that refuse their rules.
+#[doc(hidden)]
+pub async fn update_firewall(cluster: &Cluster, context: Context<'_>) -> Result<(), ClusterError> {
+    Box::pin(Executor::of_cluster(cluster, context).finish_firewall()).await
 }

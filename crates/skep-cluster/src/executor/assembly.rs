@@ -425,7 +425,10 @@ async fn wait_for_endpoints(cluster: &Cluster, machines: &[&MachineRecord], cont
             context.events.warn(&machine.name, text);
         }
     };
-    join_all(machines.iter().copied().map(answers)).await;
+    join_all(Vec::from_iter(
+        machines.iter().copied().filter(|one| cluster.has_engine_port(one)).map(answers),
+    ))
+    .await;
 }
 
 /// Records the node of each machine, so that its entry in the swarm's list is known when it leaves or is removed.

@@ -17,6 +17,7 @@ use skep_lifecycle::{
         adopt::without_force, create::create, dissolution::dissolve_swarm, down::down, maintenance,
         registry, remove::remove_cleared, reset, switch::switch_and_check, switch_all,
     },
+    network::state::Upcoming,
     snapshots::{self, clones},
     upgrade::{Attempt, systems::prepare_guest_system},
 };
@@ -157,6 +158,19 @@ impl Run<'_> {
                 .await
             }),
 
+            Operation::ConfigureNetwork { settings, addresses } => {
+                boxed(executor.configure_network(settings, addresses))
+            }
+            Operation::UpdateFirewall(update) => {
+                boxed(async move { update.run(&open()?, context).await })
+            }
+            Operation::SetEnginePort { machine, is_open } => boxed(async move {
+                maintenance::set_engine_port(&open()?, machine, *is_open, context).await
+            }),
+            Operation::ConfigureOverlay { replaces_ingress } => {
+                boxed(executor.configure_overlay(*replaces_ingress))
+            }
+
             Operation::Assemble(assembly) => {
                 let (home, name) = executor.place()?;
                 boxed(assembly::assemble_cluster(home, name, assembly, context))
@@ -219,7 +233,11 @@ impl Run<'_> {
                 boxed(async move { backup.commit_volumes(&open()?, machines, context).await })
             }
             Operation::RestartSwarm(recovery) => {
-                boxed(async move { recovery.restart_swarm(&open()?, context).await })
+                boxed(async move {
+                    // The machines may have new addresses.
+                    executor.try_to_update_firewall(Upcoming::default()).await?;
+                    recovery.restart_swarm(&open()?, context).await
+                })
             }
             Operation::RejoinNode { machine, role, manager } => {
                 boxed(async move { rejoin_node(&open()?, machine, *role, manager, context).await })

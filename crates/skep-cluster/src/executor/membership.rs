@@ -24,7 +24,7 @@ use skep_access::{
 };
 use skep_context::{Context, Polled, Unmet, deadline_after, poll_for, scaled};
 use skep_engine::Engine;
-use skep_machine::subnet::overlay_pools;
+use skep_lifecycle::network::pools::choose_pools;
 use skep_model::{MachineName, Role};
 use skep_recovery::addresses;
 use skep_spec::ClusterSpec;
@@ -398,8 +398,8 @@ impl<'a> Membership<'a> {
             self.leave_what_is_gone(&machine, &swarm).await?;
             let step = self.context.events.step(&machine, "initializing the swarm");
             let mut options = self.spec.swarm.initial().options(address);
-            let root = &self.cluster.home().settings().host_root;
-            let (pools, found) = overlay_pools(root, &options.pools);
+            let (pools, found) =
+                Box::pin(choose_pools(self.cluster, &options.pools, self.context.cancel)).await;
             if let Some(check) = found {
                 step.progress(format!("{}: {}", check.what, check.found));
             }

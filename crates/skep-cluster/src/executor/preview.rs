@@ -209,6 +209,7 @@ impl Executor<'_> {
                 states.iter().try_for_each(|(machine, _)| refuse_host(&cluster, machine))?;
             }
             Operation::Provision { machine }
+            | Operation::SetEnginePort { machine, .. }
             | Operation::RenewCertificates { machine, .. }
             | Operation::UpgradeEngine { machine } => {
                 let cluster = self.open_cluster()?;
@@ -293,6 +294,9 @@ impl Executor<'_> {
             Operation::AwaitTasks(_)
             | Operation::AwaitLogin { .. }
             | Operation::ReconnectNode { .. }
+            | Operation::ConfigureNetwork { .. }
+            | Operation::UpdateFirewall(_)
+            | Operation::ConfigureOverlay { .. }
             | Operation::AwaitServices { .. }
             | Operation::RenewStoreCertificates { .. }
             | Operation::PrepareGuestSystem(_)

@@ -10,7 +10,7 @@ use skep_access::{
 };
 use skep_context::scaled;
 use skep_deploy::health_program::equip_machines;
-use skep_lifecycle::{guard::enforce, machines::gone};
+use skep_lifecycle::{guard::enforce, machines::gone, network::state::Upcoming};
 use skep_model::{Advice, MachineName, Reason, Role};
 use skep_recovery::redirect::with_redirected_workers;
 use skep_swarm::{
@@ -53,6 +53,8 @@ impl Run<'_> {
         let cluster = self.executor.open_cluster()?;
         let cancel = self.executor.context.cancel;
         let swarm = self.connect(&cluster, machine).await?;
+        let upcoming = Upcoming { data_port: options.data_path_port, ..Upcoming::default() };
+        self.executor.update_firewall(upcoming).await?;
         let init = swarm.init(options, cancel);
         let joined = match options.force_new_cluster {
             true => {
@@ -103,6 +105,7 @@ impl Run<'_> {
         options.availability = request.availability.clone();
         options.members =
             Some(swarm.nodes(context.cancel).await?.into_iter().map(|node| node.id).collect());
+        self.executor.update_firewall(Upcoming::default()).await?;
         Box::pin(equip_machines(&cluster, std::slice::from_ref(machine), context)).await;
         let joined = self.connect(&cluster, machine).await?.join(&options, context.cancel).await?;
         cluster.replace_former_nodes(&swarm, machine, &joined.node, context).await?;

@@ -1,11 +1,16 @@
 //! Checks existing hosts before they become machines of a cluster.
 
+use std::collections::BTreeMap;
+
 use futures_util::future::join_all;
 use skep_access::{ClusterError, ClusterRecord, EngineOptions, Home};
 use skep_context::Context;
-use skep_lifecycle::machines::{NewMachine, attach::find_engine_obstacle, create::can_take};
+use skep_lifecycle::{
+    machines::{NewMachine, attach::inspect_new_host, create::can_take},
+    network::facts::{HostNetwork, Inspection},
+};
 use skep_machine::{DriverKind, DriverOptions};
-use skep_model::{Check, ClusterName, Verdict};
+use skep_model::{Check, ClusterName, MachineName, Verdict};
 use skep_spec::{ClusterSpec, file::Address};
 
 /// Checks whether all hosts that are not in the cluster yet can be adopted. Changes nothing.
@@ -18,15 +23,26 @@ pub async fn check_hosts(
     spec: impl Into<ClusterSpec>,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    let spec = &spec.into();
+    inspect_hosts(home, name, &spec.into(), &Inspection::default(), context).await.map(drop)
+}
+
+/// As [`check_hosts`], and returns the networks of the hosts that accept a login before their adoption.
+pub(super) async fn inspect_hosts(
+    home: &Home,
+    name: &ClusterName,
+    spec: &ClusterSpec,
+    inspection: &Inspection,
+    context: Context<'_>,
+) -> Result<BTreeMap<MachineName, HostNetwork>, ClusterError> {
+    let mut networks = BTreeMap::new();
     if spec.driver != Some(DriverKind::Ssh) {
-        return Ok(());
+        return Ok(networks);
     }
     let home = &home.clone().with_known_hosts(spec.known_hosts.clone());
     let new = new_hosts(home, name, spec)?;
     let looked = join_all(new.iter().map(|machine| async move {
         can_take(home, machine, context).await?;
-        Box::pin(find_engine_obstacle(home, name, machine, context)).await
+        Box::pin(inspect_new_host(home, name, machine, inspection, context)).await
     }));
     let mut wrong = Vec::new();
     for (machine, looked) in new.iter().zip(looked.await) {
@@ -39,17 +55,18 @@ pub async fn check_hosts(
                 };
                 wrong.extend(failed.map(of));
             }
-            other => wrong.extend(other?.map(|obstacle| {
-                Check::fail(
-                    format!("{}: engine", machine.name),
-                    obstacle.to_string(),
-                    "install Docker Engine on the host",
-                )
-            })),
+            Err(error) => return Err(error),
+            Ok(None) => {}
+            Ok(Some(Ok(network))) => drop(networks.insert(machine.name.clone(), network)),
+            Ok(Some(Err(obstacle))) => wrong.push(Check::fail(
+                format!("{}: engine", machine.name),
+                obstacle.to_string(),
+                "install Docker Engine on the host",
+            )),
         }
     }
     match wrong.is_empty() {
-        true => Ok(()),
+        true => Ok(networks),
         false => {
             let driver = DriverKind::Ssh.to_string();
             Err(ClusterError::Preflight { driver, checks: wrong })

@@ -10,7 +10,7 @@ use skep_recovery::swarm::Source;
 use skep_swarm::{Availability, Node, NodeId, NodeUpdate};
 
 use super::{
-    JoinRequest, Operation,
+    JoinRequest, Operation, network,
     step::{DELETES_DISK, MOVES_CONSTRAINED, MOVES_TASKS, RESTARTS_ENGINES, Step},
 };
 
@@ -150,6 +150,18 @@ impl Operation {
             }
             Self::Provision { machine } => {
                 step(format!("~ provision {machine}"), MAY_RESTART).restarting(machine)
+            }
+            Self::ConfigureNetwork { settings, addresses } => {
+                step(network::describe_settings(settings, addresses), "")
+            }
+            Self::UpdateFirewall(update) => Description::of_steps(update.list_steps()),
+            Self::SetEnginePort { machine, is_open } => {
+                let verb = if *is_open { "+ open" } else { "- close" };
+                step(format!("{verb} the TLS port of {machine}"), "restarts its engine")
+                    .restarting(machine)
+            }
+            Self::ConfigureOverlay { replaces_ingress } => {
+                step(network::describe_overlay(*replaces_ingress), "")
             }
             Self::UpgradeEngine { machine } => {
                 step(format!("~ upgrade the engine of {machine}"), MAY_RESTART).restarting(machine)

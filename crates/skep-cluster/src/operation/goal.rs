@@ -98,6 +98,7 @@ impl Operation {
             | Self::Revive { machine }
             | Self::ReconnectNode { machine }
             | Self::Provision { machine }
+            | Self::SetEnginePort { machine, .. }
             | Self::UpgradeEngine { machine }
             | Self::ConfigureEngine { machine, .. }
             | Self::RunScript { machine, .. }
@@ -148,6 +149,9 @@ impl Operation {
             | Self::DrainForUpgrade { .. }
             | Self::ReplaceSystem { .. }
             | Self::RenewStoreCertificates { .. }
+            | Self::ConfigureNetwork { .. }
+            | Self::UpdateFirewall(_)
+            | Self::ConfigureOverlay { .. }
             | Self::DissolveSwarm
             | Self::UnlockNodes { .. }
             | Self::RotateCa(_)

@@ -9,6 +9,7 @@ use skep_service::{
     make::{Made, Resolve},
     routes::Route,
     spec::{ServiceCreate, ServiceUpdate},
+    stack::PUBLIC_LABEL,
 };
 
 /// The creation, update or rollback of a service.
@@ -83,6 +84,22 @@ impl ServiceChange {
     pub(crate) fn compare_routes(&self) -> Option<[Option<Route>; 2]> {
         let ServiceAction::RollBack(before) = &self.action else { return None };
         Some([before, self.after.as_ref()?].map(Route::of_service))
+    }
+
+    /// Returns whether the service may publish other ports afterwards, or call others public.
+    pub(crate) fn may_change_ports(&self) -> bool {
+        let list_ports = |Service { spec, .. }: &Service| {
+            let ports = spec.endpoint_spec.as_ref().map(|one| one.ports.clone());
+            (ports.unwrap_or_default(), spec.labels.get(PUBLIC_LABEL).cloned())
+        };
+        let before = match &self.action {
+            ServiceAction::Scale(..) | ServiceAction::Restart(_) => return false,
+            ServiceAction::Create(..) => Default::default(),
+            ServiceAction::Update(before, ..) | ServiceAction::RollBack(before) => {
+                list_ports(before)
+            }
+        };
+        self.after.as_ref().is_none_or(|after| list_ports(after) != before)
     }
 
     pub(crate) fn changes_route(&self) -> bool {

@@ -1,8 +1,9 @@
 //! The operations for the steps of a plan, and their order.
 //!
 //! ```text
-//!  for the machines:  clocks ─► stuck nodes ─► silent engines ─► hosts ─► assembly: create, start, join
-//!  for the swarm:     certificates ─► mounts ─► scripts ─► engine settings ─► roles, sizes, labels, registry, images
+//!  for the machines:  clocks ─► stuck nodes ─► silent engines ─► hosts ─► firewall ─► assembly: create, start, join
+//!  for the swarm:     certificates ─► mounts ─► scripts ─► engine settings and ports ─► overlay
+//!                     ─► roles, sizes, labels, registry, images
 //!                     ─► stacks ─► services run ─► demotions ─► removals ─► services still run
 //! ```
 
@@ -197,9 +198,18 @@ impl<'a> Phases<'a> {
 
     /// Returns the operations on machines that have no [`Step`].
     pub(super) fn list_additional(&self) -> Vec<Operation> {
+        let network = &self.observed.network;
         self.set_clocks()
             .chain(self.reconnect_nodes())
             .chain(self.await_logins())
+            .chain(
+                network
+                    .before_joins
+                    .iter()
+                    .chain(&network.engine_ports)
+                    .chain(&network.overlay)
+                    .cloned(),
+            )
             .chain(self.remount_machines(&self.observed.target))
             .collect()
     }
@@ -224,7 +234,9 @@ impl<'a> Phases<'a> {
             Phase::new(Order::Sequence, self.reconnect_nodes()),
         ];
         let renewals = self.renewals.iter().cloned();
+        let firewall = Phase::new(Order::Sequence, self.observed.network.before_joins.clone());
         if !assembles {
+            phases.push(firewall);
             let renewals =
                 renewals.map(|machine| Operation::RenewCertificates { machine, is_forced: false });
             phases.push(Phase::new(Order::Rolling(RestartOptions::default()), renewals));
@@ -239,6 +251,7 @@ impl<'a> Phases<'a> {
                 hosts.map(|host| Operation::AdoptHost(Box::new(host))),
             ));
         }
+        phases.push(firewall);
         let steps =
             self.assembly.iter().cloned().chain(renewals.map(|machine| Step::Renew { machine }));
         let is_new = !is_ssh && !home.layout().cluster(name).directory().exists();
@@ -280,6 +293,11 @@ impl<'a> Phases<'a> {
             ),
             Phase::new(Order::Parallel, self.scripts.iter().cloned()),
             Phase::new(Order::Rolling(RestartOptions::default()), self.engines.iter().cloned()),
+            Phase::new(
+                Order::Rolling(RestartOptions::default()),
+                self.observed.network.engine_ports.clone(),
+            ),
+            Phase::new(Order::Sequence, self.observed.network.overlay.clone()),
         ];
         let changes = self.changes.iter().cloned().chain([wait(false)]);
         let losses = self.demotions.iter().cloned().chain(removal).chain([wait(true)]);

@@ -2,6 +2,7 @@
 
 mod data;
 mod https;
+mod network;
 
 use std::{
     collections::BTreeSet,
@@ -23,6 +24,9 @@ use skep_pki::{store::AUTHORITY, valid_until};
 use skep_service::{Services, health::Trouble};
 use skep_swarm::{Node, Quorum};
 use tokio_util::sync::CancellationToken;
+
+#[doc(hidden)]
+pub use self::network::describe_open_ports;
 
 const DAY: i64 = 86_400;
 
@@ -49,11 +53,12 @@ pub async fn take_readings(
         .collect();
     let swarm = async {
         let manager = cluster.manager(cancel).await?.0;
-        let (swarm, data) = tokio::join!(
+        let (swarm, data, network) = tokio::join!(
             read_swarm(&manager, home.now(), cancel),
-            data::read_data(cluster, &manager, cancel)
+            data::read_data(cluster, &manager, cancel),
+            network::read_network(cluster, &manager, cancel)
         );
-        Ok::<_, ClusterError>((swarm?, data?))
+        Ok::<_, ClusterError>((swarm?, data?, network?))
     };
     let (machines, certificates, swarm) =
         tokio::join!(join_all(machines), lifetimes(cluster, cancel), Box::pin(swarm));
@@ -61,8 +66,8 @@ pub async fn take_readings(
     if swarm.is_err() && record.swarm.is_some() {
         unanswered.insert("the managers".to_owned());
     }
-    let ((mut all, node_margin), data) = swarm.unwrap_or_default();
-    all.extend(data.readings);
+    let ((mut all, node_margin), data, network) = swarm.unwrap_or_default();
+    all.extend(data.readings.into_iter().chain(network));
     all.extend(data::judge_marks(cluster, &data.held));
     unanswered.extend(data.unanswered);
     for (machine, readings) in record.machines.iter().zip(machines) {

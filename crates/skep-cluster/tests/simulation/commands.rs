@@ -337,6 +337,7 @@ pub(crate) fn edit_spec(cluster: &Cluster, edit: Edit, directory: &Path) -> Opti
             spec.certificates = Certificates::Exactly(ROOT[..is_trusted.into()].to_vec());
         }
         Edit::Image => spec.images.push(save_image(directory)),
+        Edit::Firewall(exists) => spec.network.firewall = Some(exists),
         Edit::Registry(exists) => spec.registry = Some(exists),
         Edit::Stack(exists) => {
             let text = "services:\n  web:\n    image: localhost/app:1\n";

@@ -14,7 +14,9 @@ use crate::{
 };
 
 /// The kinds that need real hosts, disks or a streamed response, each with the end-to-end test that covers it.
-const NOT_SIMULATED: [(&str, &str); 13] = [
+const NOT_SIMULATED: [(&str, &str); 15] = [
+    ("SetEnginePort", "production::strangers_reach_only_public_ports"),
+    ("ConfigureOverlay", "production::virtual_hosts_encrypt_their_traffic"),
     ("UpdateRoutes", "production::the_page_is_followed_with_two_stores"),
     ("CopyBind", "production::faults_are_refused_or_survived"),
     ("InstallHealthCheck", "production::faults_are_refused_or_survived"),
@@ -109,10 +111,12 @@ fn scripts() -> Vec<Vec<Event>> {
             Command::Edit(Edit::TaskHistory),
             Command::Edit(Edit::Registry(true)),
             Command::Edit(Edit::Registry(false)),
+            Command::Edit(Edit::Firewall(true)),
             Command::Edit(Edit::Stack(true)),
             Command::Edit(Edit::Stack(false)),
             Command::Edit(Edit::Stack(true)),
             Swarm(SwarmCommand::RemoveStack),
+            Command::Edit(Edit::Firewall(false)),
             Command::Image(ImageCommand::Pull),
             Command::Image(ImageCommand::Remove),
             Command::Image(ImageCommand::Load),

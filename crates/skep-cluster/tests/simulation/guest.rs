@@ -24,6 +24,8 @@ pub(crate) struct Guest {
     daemon_json: String,
     /// The history of each stack.
     revisions: BTreeMap<String, String>,
+    /// The line of its firewall's script that has the rules.
+    pub(crate) firewall: Option<String>,
     has_registry: bool,
     is_restart_due: bool,
     /// The process ID of the engine.
@@ -66,7 +68,12 @@ impl Guest {
 
     /// Runs a command. `role` is the one in the certificate of the machine's node.
     pub(crate) fn run(&mut self, command: &Command, role: Option<Role>) -> Output {
-        let needs_space = ["writing volume ", "writing revisions", "saving the swarm's state"];
+        let needs_space = [
+            "writing volume ",
+            "writing revisions",
+            "installing the firewall",
+            "saving the swarm's state",
+        ];
         if self.has_full_disk && needs_space.iter().any(|one| command.what().starts_with(one)) {
             return Output { code: 2, ..Output::default() };
         }
@@ -131,6 +138,11 @@ impl Guest {
                 self.revisions.insert(stack.clone(), input());
             }
 
+            "inspecting its network" => output
+                .stdout
+                .extend(self.firewall.iter().map(|line| format!("firewall {line}\nloaded"))),
+            "installing the firewall" => self.firewall = input().lines().nth(1).map(Into::into),
+            "removing the firewall" => self.firewall = None,
             "`test`" => output.code = (!self.has_registry).into(),
             "starting the registry" => self.has_registry = true,
             "removing the registry" => self.has_registry = false,
@@ -138,6 +150,7 @@ impl Guest {
             // Nothing listens on the swarm's port after a node has left.
             "`grep`" => output.code = 1,
             "`cat`"
+            | "checking the kernel"
             | "saving the swarm's state"
             | "comparing the swarm's state"
             | "waiting for a Raft snapshot"

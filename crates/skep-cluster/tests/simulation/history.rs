@@ -118,6 +118,7 @@ pub(crate) enum Edit {
     TaskHistory,
     Image,
     Certificate(bool),
+    Firewall(bool),
     Registry(bool),
     Stack(bool),
 }

@@ -14,6 +14,7 @@ mod coverage;
 mod data;
 mod data_commands;
 mod effect;
+mod firewall;
 mod guest;
 mod history;
 mod images;

@@ -1,8 +1,9 @@
 # shellcheck shell=sh
-# Sends a small and a full-sized packet to addresses of the ingress network: send SECONDS ADDRESS…
+# Sends a small and a full-sized packet to addresses of the ingress network: send SECONDS IS_ENCRYPTED ADDRESS…
 # Prints a line for each address: "ADDRESS passed", "ADDRESS blocked", or "ADDRESS small" if only small packets pass.
-seconds=$1
-shift
+# The last line is "plain" if the kernel has encrypted no packet although it should have.
+seconds=$1 is_encrypted=$2
+shift 2
 export LC_ALL=C
 
 inside() { nsenter --net=/var/run/docker/netns/ingress_sbox "$@"; }
@@ -30,6 +31,10 @@ mtu=$(inside ip -o link show eth0 | sed -n 's/.* mtu \([0-9]*\).*/\1/p')
 [ -n "$mtu" ] || exit 1
 exchange 127.0.0.1 8
 
+# The state also has the keys, which must stay on this host.
+list_sequence_numbers() { ip xfrm state | grep -o 'oseq 0x[1-9a-f][0-9a-f]*' || :; }
+[ "$is_encrypted" = false ] || before=$(list_sequence_numbers)
+
 for address; do
     if ! retry "$seconds" "$address" 8; then
         echo "$address blocked"
@@ -40,3 +45,4 @@ for address; do
     fi &
 done
 wait
+[ "$is_encrypted" = false ] || [ "$(list_sequence_numbers)" != "$before" ] || echo plain

@@ -39,7 +39,10 @@ async fn find_machine<'r>(
     }
     let addresses = resolve_host(host).await;
     let has_address = |one: &&MachineRecord| {
-        record.address(one).is_some_and(|own| addresses.contains(&own.into()))
+        one.ssh_address()
+            .into_iter()
+            .chain(record.address(one))
+            .any(|own| addresses.contains(&own.into()))
     };
     (record.machines.iter().find(has_address), addresses)
 }
@@ -80,7 +83,7 @@ pub(super) async fn check_hosts(
     entrance: &str,
     record: &ClusterRecord,
 ) -> Vec<String> {
-    let own = record.machine(entrance).and_then(|machine| record.address(machine));
+    let own = record.machine(entrance).and_then(|one| one.ssh_address().or(record.address(one)));
     let own = own.map_or_else(String::new, |address| format!(" ({address})"));
     let found = join_all(Vec::from_iter(hosts.iter().map(|host| find_machine(host, record)))).await;
     let warnings = hosts.iter().zip(found).filter_map(|(host, found)| {
@@ -114,7 +117,7 @@ pub(super) async fn probe_ports(machine: &MachineRecord) -> Vec<String> {
     let each = PORTS.map(async |port| {
         let connected = timeout(
             scaled(NETWORK_TIMEOUT),
-            TcpStream::connect(SocketAddr::from((machine.address?, port))),
+            TcpStream::connect(SocketAddr::from((machine.ssh_address()?, port))),
         )
         .await;
         matches!(connected, Ok(Ok(_))).then(|| {

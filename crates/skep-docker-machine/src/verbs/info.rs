@@ -146,6 +146,9 @@ pub(super) async fn print_config(
         return Err(no_swarm_master(&found, "Error running connection boilerplate"));
     }
     let access = found.access()?;
+    if access.uses_ssh() {
+        return session.print_lines([format!("-H={}", access.host)]);
+    }
     let file = |name: &str| access.certificates.join(name).display().to_string();
     session.console.print(&format!(
         "--tlsverify\n--tlscacert=\"{}\"\n--tlscert=\"{}\"\n--tlskey=\"{}\"\n-H={}\n",

@@ -36,7 +36,7 @@ pub struct Merged {
 }
 
 /// The engine's listen addresses: its socket, `port` on every interface, and the compatible ones
-/// `found` on its command line and in its file.
+/// `found` on its command line and in its file. With port 0, no address for other hosts is compatible.
 pub(crate) fn listen_addresses(port: u16, found: &[String]) -> Vec<Value> {
     let ours = format!(":{port}");
     let is_own = |host: &String| OWN_SOCKETS.contains(&host.as_str());
@@ -45,9 +45,15 @@ pub(crate) fn listen_addresses(port: u16, found: &[String]) -> Vec<Value> {
     if hosts.is_empty() {
         hosts.push("unix:///var/run/docker.sock".into());
     }
-    hosts.push(format!("tcp://0.0.0.0:{port}"));
+    hosts.extend((port != 0).then(|| format!("tcp://0.0.0.0:{port}")));
+    let is_local = |host: &&String| {
+        let address = host.strip_prefix("tcp://");
+        address.is_none_or(|one| {
+            ["127.", "localhost:", "[::1]"].iter().any(|own| one.starts_with(own))
+        })
+    };
     // Drop other addresses with this port, because skep's covers every interface.
-    let others = found.iter().filter(|host| !is_own(host));
+    let others = found.iter().filter(|host| !is_own(host) && (port != 0 || is_local(host)));
     hosts.extend(
         others.filter(|host| !(host.starts_with("tcp://") && host.ends_with(&ours))).cloned(),
     );
@@ -173,6 +179,12 @@ mod tests {
 
     fn object(value: Value) -> Map<String, Value> {
         value.as_object().unwrap().clone()
+    }
+
+    #[test]
+    fn without_a_port_only_local_addresses_stay() {
+        let found = ["tcp://0.0.0.0:2375", "tcp://127.0.0.1:2375", "unix:///a"].map(String::from);
+        assert_eq!(listen_addresses(0, &found)[1..], ["tcp://127.0.0.1:2375", "unix:///a"]);
     }
 
     #[test]

@@ -131,6 +131,7 @@ pub struct Tls {
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub owner: Owner,
+    /// The TLS port. With 0, the engine listens for no other host, and its TLS files are removed.
     pub port: u16,
     /// New TLS files; `None` keeps the existing ones.
     pub tls: Option<Tls>,
@@ -290,10 +291,14 @@ fn plan_changes(
     hosts.extend(found.unit.hosts.iter().cloned());
     let mut wanted = settings.options.clone();
     wanted.insert("hosts".into(), daemon::listen_addresses(settings.port, &hosts).into());
-    wanted.insert("tlsverify".into(), true.into());
-    wanted.insert("tlscacert".into(), paths.ca.into());
-    wanted.insert("tlscert".into(), paths.certificate.into());
-    wanted.insert("tlskey".into(), paths.key.into());
+    if settings.port == 0 {
+        change.gone.extend([paths.key, paths.certificate, paths.ca].map(str::to_owned));
+    } else {
+        wanted.insert("tlsverify".into(), true.into());
+        wanted.insert("tlscacert".into(), paths.ca.into());
+        wanted.insert("tlscert".into(), paths.certificate.into());
+        wanted.insert("tlskey".into(), paths.key.into());
+    }
     check_flags(machine, found, &wanted)?;
     add_flags(found, &mut wanted);
     let merged = daemon::merge(text, before, &wanted).map_err(damaged)?;

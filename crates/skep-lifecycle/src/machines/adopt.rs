@@ -10,6 +10,7 @@ use skep_access::{
     engine_options::{self, ENV, OptionError, OptionProblem},
     store::{
         marks::{self, Issuer},
+        network::{NetworkSettings, closed_engine_port},
         owners,
     },
 };
@@ -25,6 +26,8 @@ use skep_model::{Advice, Reason};
 use skep_pki::{Authority, needs_renewal};
 use skep_swarm::Swarm;
 use tokio_util::sync::CancellationToken;
+
+use crate::network::firewall::remove_rules;
 
 /// Timeout for releasing a host, which restarts its engine.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -121,6 +124,10 @@ pub(crate) async fn release_host(
     let guest = cluster.guest(machine, cancel).await?;
     let found = adopt::collect_facts(&guest, cancel).await?;
     if found.owner.as_ref() == Some(&owner_of(cluster, machine)) {
+        // The firewall protects a node for as long as it is in a swarm.
+        if found.swarm.is_none() {
+            remove_rules(&guest, cancel).await?;
+        }
         adopt::release(&guest, &found, cancel).await?;
     }
     // Last, because skep logs in with this key. A key that the user has provided remains.
@@ -157,11 +164,12 @@ impl Adoption<'_> {
             adopt::install(&guest, &found, self.context).await?;
             adopt::collect_facts(&guest, cancel).await?
         };
+        let has_port = self.choose_port(&found)?;
         let step = events.step(name, "writing the engine's settings");
         let settings = Settings {
             owner: owner_of(self.cluster, self.machine),
-            port: self.cluster.reach(self.machine)?.engine,
-            tls: self.tls(&found)?,
+            port: if has_port { self.cluster.reach(self.machine)?.engine } else { 0 },
+            tls: if has_port { self.tls(&found)? } else { None },
             env,
             options: daemon,
         };
@@ -185,6 +193,18 @@ impl Adoption<'_> {
         let guest = self.let_user_in(guest, &found).await?;
         wait_until_ready(&guest, &[Requirement::engine()], self.context).await?;
         self.cluster.engine(self.machine, cancel).await
+    }
+
+    /// Returns whether the engine gets a TLS port. Only an engine without one follows its cluster here, because nodes must
+    /// not restart all at once.
+    fn choose_port(&self, found: &HostFacts) -> Result<bool, ClusterError> {
+        let home = self.cluster.home();
+        let mark = closed_engine_port(&self.cluster.files(&self.machine.name));
+        let of_cluster = NetworkSettings::load(home, &self.cluster.record().name)?.keys.engine_port;
+        if found.ca.is_none() && home.engine_port.or(of_cluster) == Some(false) {
+            mark.set(marks::Nothing {})?;
+        }
+        Ok(!mark.is_set())
     }
 
     /// Returns new TLS files, if the current ones are due for renewal or from an unknown authority.

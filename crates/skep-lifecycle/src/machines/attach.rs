@@ -28,6 +28,7 @@ use super::{
     host_keys::{HostKeys, describe_access},
     visit::{copy_key, stage_directory, visit_host},
 };
+use crate::network::facts::{HostNetwork, Inspection};
 
 /// A cluster that the hosts of a file already are.
 #[derive(Debug)]
@@ -156,27 +157,32 @@ async fn ask_host(
     Ok((keys, read_state(&guest, context.cancel).await?))
 }
 
-/// Returns why a new host cannot get an engine, if a login shows that. Only a host with a pinned key is asked.
+/// Returns the network of a new host, or why it cannot get an engine; `None` without a login. Only a host with a
+/// pinned key is asked.
 ///
 /// # Errors
 /// [`ClusterError::Local`] if the login cannot be prepared.
 #[doc(hidden)]
-pub async fn find_engine_obstacle(
+pub async fn inspect_new_host(
     home: &Home,
     name: &ClusterName,
     host: &NewMachine,
+    inspection: &Inspection,
     context: Context<'_>,
-) -> Result<Option<AdoptError>, ClusterError> {
+) -> Result<Option<Result<HostNetwork, AdoptError>>, ClusterError> {
     if home.known_hosts().is_none() {
         return Ok(None);
     }
     let staged = stage_directory(home)?;
-    let obstacle = async {
+    let found = async {
         // The adoption has more ways to log in, and repeats this check before it changes the host.
         let (_, guest) = visit_host(home, name, host, staged.path(), None, context).await.ok()?;
-        check_installable(&guest, &collect_facts(&guest, context.cancel).await.ok()?).err()
+        let installable =
+            check_installable(&guest, &collect_facts(&guest, context.cancel).await.ok()?);
+        let network = inspection.run(&guest, context.cancel).await.ok()?;
+        Some(installable.map(|()| network))
     };
-    Ok(obstacle.await)
+    Ok(found.await)
 }
 
 /// Returns the hosts that still have the login of the colleague who has added them.
@@ -235,7 +241,8 @@ fn explain_other_key(error: ClusterError, file: Option<&Path>) -> ClusterError {
 
 fn is_machine(host: &NewMachine, machine: &MachineRecord) -> bool {
     let Some(DriverOptions::Ssh(Some(own))) = &host.driver else { return false };
-    machine.name == host.name && machine.address == Some(own.address)
+    machine.name == host.name
+        && [machine.address, machine.ssh_address()].contains(&Some(own.address))
 }
 
 fn has_host(record: &ClusterRecord, host: &NewMachine) -> bool {
@@ -267,10 +274,12 @@ fn choose_record(
         }
         return errors.into_iter().next().filter(|_| facts.is_empty()).map_or(Ok(None), Err);
     };
-    // A host that is down is pinned with the key that the others know. One with a wrong key must be noticed.
+    // A host that is down is pinned with the key that the others know. One with a wrong or revoked key must be noticed.
     let is_about_key = |error: &ClusterError| {
-        matches!(error, ClusterError::Host(AdoptError::HostKeyChanged { .. }))
-            || error.is_cancelled()
+        matches!(
+            error,
+            ClusterError::Host(AdoptError::HostKeyChanged { .. }) | ClusterError::Guarded { .. }
+        ) || error.is_cancelled()
     };
     if let Some(error) = errors.into_iter().find(is_about_key) {
         return Err(error);

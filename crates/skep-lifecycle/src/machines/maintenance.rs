@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 use skep_access::{
-    Cluster, ClusterError, Home, MachineRecord, certificates::tls, engine_options,
-    store::edit::update_record,
+    Cluster, ClusterError, Home, MachineRecord,
+    certificates::tls,
+    engine_options,
+    store::{edit::update_record, marks::Nothing, network::closed_engine_port},
 };
 use skep_context::Context;
 use skep_guest::{
@@ -98,6 +100,19 @@ pub async fn provision_machine(
     let machine = find_with_login(cluster, name)?;
     let allowed = Allowed { renew: renews, ..Allowed::default() };
     renew_machine(cluster, machine, &cluster.home().authority()?, allowed, context).await
+}
+
+/// Gives the engine of an existing host its TLS port, or removes it.
+#[doc(hidden)]
+pub async fn set_engine_port(
+    cluster: &Cluster,
+    name: &MachineName,
+    is_open: bool,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let mark = closed_engine_port(&cluster.files(name));
+    if is_open { mark.clear() } else { mark.set(Nothing {}) }?;
+    provision_machine(cluster, name, false, context).await
 }
 
 /// Replaces a lost certificate authority, and with `client` the store's client certificate.

@@ -19,7 +19,18 @@ const SMALLEST: u8 = 16;
 /// overlaps a route of the host with the root directory `root`. An empty list stands for the
 /// engine's default. The check reports an overlap.
 pub fn overlay_pools(root: &Path, asked: &[Ipv4Net]) -> (Vec<Ipv4Net>, Option<Check>) {
-    choose_pools(asked, &HostRoot::new(root).routes())
+    overlay_pools_beside(root, asked, Vec::new())
+}
+
+/// As [`overlay_pools`], and also avoids the `routes` of other hosts.
+#[doc(hidden)]
+pub fn overlay_pools_beside(
+    root: &Path,
+    asked: &[Ipv4Net],
+    mut routes: Vec<Taken>,
+) -> (Vec<Ipv4Net>, Option<Check>) {
+    routes.extend(HostRoot::new(root).routes());
+    choose_pools(asked, &routes)
 }
 
 fn choose_pools(asked: &[Ipv4Net], routes: &[Taken]) -> (Vec<Ipv4Net>, Option<Check>) {

@@ -7,8 +7,9 @@ use super::{
     yaml::{Content, Entry, Node},
 };
 
-/// The extension key of a service.
-const EXTENSION: &str = "x-skep-https";
+/// The extension keys that belong to a service.
+const HTTPS: &str = "x-skep-https";
+const PUBLIC: &str = "x-skep-public";
 
 /// The env file that projects keep for development.
 pub(super) const DEFAULT_ENV_FILE: &str = ".env";
@@ -23,23 +24,26 @@ fn list_entries(node: Option<&Node>) -> &[Entry] {
     }
 }
 
-/// Returns whether a key is [`EXTENSION`] with up to two typing errors.
-fn resembles_extension(key: &str) -> bool {
-    key.starts_with("x-")
-        && key.len() <= EXTENSION.len() + 2
-        && strsim::osa_distance(&key.to_lowercase(), EXTENSION) <= 2
+/// Returns the extension that a key is with up to two typing errors.
+fn find_extension(key: &str) -> Option<&'static str> {
+    [HTTPS, PUBLIC].into_iter().find(|extension| {
+        key.starts_with("x-")
+            && key.len() <= extension.len() + 2
+            && strsim::osa_distance(&key.to_lowercase(), extension) <= 2
+    })
 }
 
 fn note_extension(entry: &Entry, path: &str, is_in_service: bool, faults: &Faults) {
-    let advice = match (entry.key == EXTENSION, is_in_service) {
+    let extension = find_extension(&entry.key).unwrap_or(HTTPS);
+    let advice = match (entry.key == extension, is_in_service) {
         _ if path.starts_with("secrets.") && entry.key == COMMAND_KEY => return,
         _ if entry.key == COMMAND_KEY => "move it directly under the name of a secret".to_owned(),
         (false, _) if path.starts_with("secrets.") => format!("did you mean `{COMMAND_KEY}`?"),
         (true, true) => return,
         (true, false) => "move it directly under the name of a service".to_owned(),
-        (false, true) => format!("did you mean `{EXTENSION}`?"),
+        (false, true) => format!("did you mean `{extension}`?"),
         (false, false) => {
-            format!("did you mean `{EXTENSION}`, directly under the name of a service?")
+            format!("did you mean `{extension}`, directly under the name of a service?")
         }
     };
     faults.note(Fault::at(&entry.place, format!("this key has no effect; {advice}")).of(path));
@@ -49,11 +53,11 @@ fn note_extension(entry: &Entry, path: &str, is_in_service: bool, faults: &Fault
 pub(super) fn note_top_level_extensions(file: &Node, faults: &Faults) {
     let services = list_entries(file.get("services"));
     let is_used = |anchor: &Entry| {
-        let values = services.iter().flat_map(|one| [Some(&one.value), one.value.get(EXTENSION)]);
+        let values = services.iter().flat_map(|one| [Some(&one.value), one.value.get(HTTPS)]);
         values.flat_map(list_entries).any(|one| list_entries(Some(&anchor.value)).contains(one))
     };
     for entry in list_entries(Some(file)) {
-        if resembles_extension(&entry.key) && !is_used(entry) {
+        if find_extension(&entry.key).is_some() && !is_used(entry) {
             note_extension(entry, &entry.key, false, faults);
         }
     }
@@ -77,7 +81,7 @@ fn note_extensions_below(node: &Node, path: &str, is_service: bool, faults: &Fau
     }
     for entry in list_entries(Some(node)) {
         let path = format!("{path}.{}", entry.key);
-        if entry.key.starts_with("x-skep") || resembles_extension(&entry.key) {
+        if entry.key.starts_with("x-skep") || find_extension(&entry.key).is_some() {
             note_extension(entry, &path, is_service, faults);
         } else if !entry.key.starts_with("x-") {
             note_extensions_below(&entry.value, &path, false, faults);

@@ -2,6 +2,7 @@
 
 mod attached;
 mod https;
+pub(super) mod public;
 mod security;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,6 +107,7 @@ pub(super) fn parse_service(
         );
     }
     let route = fields.take("x-skep-https");
+    let public = fields.take("x-skep-public");
     pass_over(&mut fields, !image.is_empty(), context.options.rules);
     fields.end(service_key);
     if image.is_empty() {
@@ -128,6 +130,7 @@ pub(super) fn parse_service(
         container["Labels"][ENCRYPTED_LABEL] = "true".into();
     }
     route.inspect(|route| https::add_route(&name, route, &mut spec));
+    public.inspect(|cursor| public::add_label(cursor, &ports, &mut spec));
     report_refusals(cursor, &spec);
     Some(StackService { name, image, spec })
 }

@@ -18,7 +18,7 @@ pub enum FileError {
 }
 
 /// The keys of `ProductionKeys`.
-pub(super) const PRODUCTION_KEYS: [&str; 9] = [
+pub(super) const PRODUCTION_KEYS: [&str; 10] = [
     "project",
     "protect",
     "confirm-risks",
@@ -27,6 +27,7 @@ pub(super) const PRODUCTION_KEYS: [&str; 9] = [
     "known-hosts",
     "secret-recipients",
     "secret-commands",
+    "network",
     "proxy",
 ];
 
@@ -57,8 +58,9 @@ fn unknown_key(message: &str) -> Option<String> {
     let rest = message.strip_prefix("unknown field `")?;
     let (key, others) = rest.split_once('`')?;
     let known = others.split('`').skip(1).step_by(2);
-    // serde does not know these: see `versions` and `production`.
+    // serde does not know these: see `versions`, `network` and `production`.
     let known = known.chain(others.contains("`engine`").then_some("engine-version"));
+    let known = known.chain(others.contains("`role`").then_some("address"));
     let known = known.chain(PRODUCTION_KEYS.into_iter().filter(|_| others.contains("`driver`")));
     let alike = known.map(|other| (strsim::jaro_winkler(key, other), other));
     let nearest = alike.max_by(|(one, _), (other, _)| one.total_cmp(other));

@@ -6,8 +6,12 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use skep_access::store::network::PrivateAddresses;
 
-use super::FileError;
+use super::{
+    FileError,
+    network::{self, WrittenNetwork},
+};
 
 /// The keys at the top of a file that [`File`](super::File) does not have.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -37,6 +41,12 @@ pub(crate) struct ProductionKeys {
     /// Whether the `x-skep-command` of a secret may run on this host, also for a plan.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) secret_commands: Option<bool>,
+    /// The firewall and the encryption of existing hosts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) network: Option<WrittenNetwork>,
+    /// The values of `address` in the tables of the nodes.
+    #[serde(skip)]
+    pub(crate) addresses: PrivateAddresses,
     /// The proxy that serves the host names of `x-skep-https`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) proxy: Option<WrittenProxy>,
@@ -78,7 +88,8 @@ pub(crate) struct WrittenCertificate {
 
 impl ProductionKeys {
     pub(crate) fn parse(text: &str) -> Result<Self, FileError> {
-        toml::from_str(text).map_err(|error| FileError::of(text, &error))
+        let keys = toml::from_str(text).map_err(|error| FileError::of(text, &error))?;
+        Ok(Self { addresses: network::parse_addresses(text)?, ..keys })
     }
 
     pub(super) fn add_to_schema(mut schema: Value) -> Value {
@@ -88,6 +99,7 @@ impl ProductionKeys {
                 schema[part][name] = value.clone();
             }
         }
+        network::add_to_schema(&mut schema);
         schema
     }
 }

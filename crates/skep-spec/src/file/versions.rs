@@ -7,7 +7,7 @@ use skep_access::engine_versions::EngineVersions;
 use skep_model::EngineVersion;
 use toml::de::{DeTable, DeValue, Deserializer};
 
-use super::{File, FileError, error::PRODUCTION_KEYS, node::names_of};
+use super::{File, FileError, error::PRODUCTION_KEYS, network::ADDRESS, node::names_of};
 
 const KEY: &str = "engine-version";
 
@@ -43,6 +43,11 @@ pub(crate) fn parse_with_versions(text: &str) -> Result<(File, EngineVersions), 
                 versions.extend(take_version(table)?.map(|version| (None, version)));
             }
             ("node", DeValue::Array(entries)) => {
+                for entry in entries.iter_mut() {
+                    if let DeValue::Table(table) = entry.get_mut() {
+                        table.remove(ADDRESS);
+                    }
+                }
                 of_entries = entries
                     .iter_mut()
                     .map(|entry| take_version(entry.get_mut()))

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use skep_cluster::{
+    network::{firewall::FirewallUpdate, ports::ServicePorts},
     plan::{Cost, Operation, Plan, Preview, Step, UnhealthyService},
     rollout::StackChange,
 };
@@ -177,6 +178,15 @@ fn describe_wait(UnhealthyService { service, trouble, .. }: &UnhealthyService) -
     format!("wait for service {service}: {trouble}")
 }
 
+fn firewall_to_json(FirewallUpdate { plan, .. }: &FirewallUpdate) -> serde_json::Value {
+    let machines = plan.as_ref().map(|plan| &plan.hosts);
+    let Some(exposure) = plan.as_ref().and_then(|plan| plan.exposure.as_ref()) else {
+        return json!({ "step": "remove-firewall", "machines": machines });
+    };
+    let list = |ports: &ServicePorts| Vec::from_iter(ports.keys().map(ToString::to_string));
+    json!({ "step": "update-firewall", "machines": machines, "public": list(&exposure.public), "closed": list(&exposure.closed) })
+}
+
 /// A plan as JSON. Services to wait for are steps there.
 pub fn to_json(preview: &Preview) -> serde_json::Value {
     let Preview { plan, additional, unhealthy, risks, .. } = preview;
@@ -217,12 +227,22 @@ pub fn to_json(preview: &Preview) -> serde_json::Value {
             Operation::PinVolumes(pin) => {
                 json!({ "step": "pin-volumes", "volumes": pin.volumes, "machine": pin.node.as_ref().map(|node| node.called()) })
             }
+            Operation::ConfigureNetwork { .. } => json!({ "step": "configure-network" }),
+            Operation::ConfigureOverlay { .. } => json!({ "step": "configure-overlay" }),
+            Operation::SetEnginePort { machine, is_open, .. } => {
+                json!({ "step": "set-engine-port", "machine": machine, "open": is_open })
+            }
+            Operation::UpdateFirewall(update) => firewall_to_json(update),
             _ => json!({ "step": "other" }),
         };
-        let (line, consequence) = operation.steps().pop().unwrap_or_default();
+        // Indented lines are the details of a step.
+        let step = operation.steps().into_iter().rfind(|(line, _)| !line.starts_with(' '));
+        let (line, consequence) = step.unwrap_or_default();
         value["cost"] = json!(if matches!(
             operation,
-            Operation::Remount { .. } | Operation::ReconnectNode { .. }
+            Operation::Remount { .. }
+                | Operation::ReconnectNode { .. }
+                | Operation::SetEnginePort { .. }
         ) {
             Cost::Tasks
         } else {

@@ -249,6 +249,13 @@ pub async fn list_recommendations(
             file.path().display()
         ));
     }
+    let open_ports = skep_cluster::state::readings::describe_open_ports(cluster, session.cancel);
+    if let Ok(Some(ports)) = Box::pin(open_ports).await {
+        notes.push(format!(
+            "unless your provider filters them, everyone can reach {ports}; the manual explains how to close them \
+             (firewall.md#close-a-running-cluster)"
+        ));
+    }
     if asks_registry
         && readings.iter().any(|one| one.kind == ReadingKind::HttpsRoutes)
         && let Ok((manager, _)) = cluster.manager(session.cancel).await
@@ -278,6 +285,9 @@ fn describe_fix(Reading { kind, machine, volumes, .. }: &Reading, option: &str) 
         ReadingKind::HttpsRoutes => format!(
             "check that the service listens on 0.0.0.0 at the `port` of `x-skep-https`, and run `skep up{option}`"
         ),
+        ReadingKind::Encryption => {
+            "see the manual (encryption.md#encrypt-a-running-cluster)".into()
+        }
         ReadingKind::Disk => {
             format!("free space with `skep image prune{option} --all --machine {machine}`")
         }

@@ -3,7 +3,7 @@
 use std::env;
 
 use secrecy::ExposeSecret as _;
-use skep_cluster::Cluster;
+use skep_cluster::{Cluster, change::update_firewall};
 use skep_dashboard::deploy::{
     self, ACCESS_FILE, CONTAINER_PORT, DeployError, Deployment, ENGINE_SOCKET,
 };
@@ -44,6 +44,7 @@ pub(super) async fn deploy_dashboard(
          The certificate is signed by skep's own CA: `skep env` shows the path of its ca.pem.",
     );
     addresses?;
+    update_firewall(&cluster, operation).await?;
     let wait = Wait { detach: false, quiet: true, timeout: read_convergence_timeout() };
     until_converged(context, &services, &deployed.service, &wait).await?;
     Ok(deployed.remove_old_secrets(&services, &context.cancel).await?)
@@ -54,6 +55,9 @@ pub(super) async fn remove_dashboard(context: &Context) -> Result<(), Failure> {
     let services = Services::new(&context.manager().await?);
     if !deploy::remove(&services, &context.cancel).await? {
         context.say("No deployed dashboard found.");
+    }
+    if let Some(cluster) = context.own_cluster()? {
+        update_firewall(&cluster, context.operation()).await?;
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use skep_cluster::store::network::NetworkSettings;
 use skep_cluster::{Cluster, proxy::read_local_root};
 use skep_model::Reason;
 use skep_service::{
@@ -57,6 +58,15 @@ async fn open_probe<'s>(
     let cancel = &context.cancel;
     let service = services.service(&args.service, cancel).await?;
     let route = Route::of_service(&service).filter(|_| args.port.is_none());
+    if let Some(cluster) = context.own_cluster()?.filter(|_| route.is_none())
+        && let Ok(network) = NetworkSettings::load(cluster.home(), &cluster.record().name)
+        && let Some(port) =
+            service.ports().iter().find(|port| network.closes(&service, port.published_port))
+    {
+        context
+            .events
+            .warn("", format!("the firewall only lets nodes reach port {}", port.published_port));
+    }
     let probe = match &route {
         Some(_) => Probe::through_proxy(services, service, cancel).await,
         None => Probe::of(services, &args.service, args.port, cancel).await,

@@ -3,9 +3,9 @@
 use skep_cluster::{
     Cluster, ClusterError, MachineRecord,
     change::{self, Initialized},
+    network::pools::choose_pools,
     recovery::read_node_addresses,
 };
-use skep_machine::subnet::overlay_pools;
 use skep_model::Role;
 use skep_swarm::InitOptions;
 
@@ -65,9 +65,8 @@ async fn to_options(
         args.listen_addr.as_ref(),
     );
     options.data_path_port = args.data_path_port.filter(|port| *port > 0);
-    let host = &cluster.home().settings().host_root;
-    let (pools, _) = overlay_pools(host, &args.default_addr_pool);
-    options.pools = pools;
+    options.pools =
+        Box::pin(choose_pools(cluster, &args.default_addr_pool, &context.cancel)).await.0;
     options.subnet_size = args.default_addr_pool_mask_length;
     options.force_new_cluster = args.force_new_cluster;
     Ok(options)

@@ -1,0 +1,155 @@
+//! Keeps the hosts' firewall in step with every change of nodes and services, whichever command makes it.
+
+use skep_access::{
+    Cluster, ClusterError,
+    error::with_causes,
+    store::{
+        edit::update_record,
+        network::{NetworkSettings, PrivateAddresses, assign_addresses},
+    },
+    team,
+};
+use skep_deploy::{deployment::Deployment, overlay::configure_overlay, rollout::Rollout};
+use skep_lifecycle::network::{
+    encryption,
+    facts::Inspection,
+    firewall::FirewallUpdate,
+    ports::Publisher,
+    state::{NetworkState, Upcoming},
+};
+
+use super::Executor;
+use crate::operation::Operation;
+
+/// Returns whether an operation may add or remove a node or a published port.
+fn affects_firewall(operation: &Operation) -> bool {
+    match operation {
+        Operation::ChangeService(change) => change.may_change_ports(),
+        Operation::Assemble(_)
+        | Operation::CreateMachine(_)
+        | Operation::RemoveMachines { .. }
+        | Operation::JoinSwarm { .. }
+        | Operation::RemoveNode(_)
+        | Operation::RemoveStaleNodes { .. }
+        | Operation::FinishRecovery(_)
+        | Operation::DeployStack { .. }
+        | Operation::RemoveStack { .. }
+        | Operation::RemoveStacks { .. }
+        | Operation::RemoveService { .. } => true,
+        _ => false,
+    }
+}
+
+impl Executor<'_> {
+    pub(super) async fn configure_network(
+        &self,
+        settings: &NetworkSettings,
+        addresses: &PrivateAddresses,
+    ) -> Result<(), ClusterError> {
+        let (home, name) = self.place()?;
+        let mut record = self.open_cluster()?.record().clone();
+        assign_addresses(&mut record, addresses);
+        self.check_newcomers(&Cluster::new(home, record), settings, addresses).await?;
+        update_record(home, name, self.context, |record| assign_addresses(record, addresses))
+            .await?;
+        Ok(settings.save(home, name)?)
+    }
+
+    /// Repeats the plan's checks before hosts join. The plan may have had no login, or found no engine.
+    async fn check_newcomers(
+        &self,
+        cluster: &Cluster,
+        settings: &NetworkSettings,
+        addresses: &PrivateAddresses,
+    ) -> Result<(), ClusterError> {
+        let record = cluster.record();
+        let encrypts = settings.encrypts() && settings.is_untested;
+        if !encrypts && addresses.is_empty() {
+            return Ok(());
+        }
+        let inspection = Inspection::new(record, encrypts);
+        let hosts =
+            NetworkState::observe_hosts(cluster, &inspection, &[], self.context.cancel).await.hosts;
+        let mut checks = encryption::list_missing_addresses(addresses, &hosts);
+        if encrypts {
+            checks.extend(encryption::list_obstacles(record, &hosts));
+        }
+        let driver = record.driver.to_string();
+        if checks.is_empty() { Ok(()) } else { Err(ClusterError::Preflight { driver, checks }) }
+    }
+
+    pub(super) async fn configure_overlay(
+        &self,
+        replaces_ingress: bool,
+    ) -> Result<(), ClusterError> {
+        let (home, name) = self.place()?;
+        let settings = NetworkSettings::load(home, name)?;
+        configure_overlay(&self.reach_nodes().await?, &settings, replaces_ingress, self.context)
+            .await?;
+        Ok(NetworkSettings { is_untested: false, ..settings }.save(home, name)?)
+    }
+
+    /// Updates the rules of the hosts before a change, if the cluster has a firewall.
+    pub(super) async fn update_firewall(&self, upcoming: Upcoming) -> Result<(), ClusterError> {
+        self.run_update(FirewallUpdate { upcoming, ..FirewallUpdate::default() }).await
+    }
+
+    /// As [`update_firewall`](Self::update_firewall), for a rollback or a recovery, which one full disk must not prevent.
+    pub(super) async fn try_to_update_firewall(
+        &self,
+        upcoming: Upcoming,
+    ) -> Result<(), ClusterError> {
+        match self.update_firewall(upcoming).await {
+            Err(error) if !error.is_cancelled() => {
+                self.context.events.warn("", with_causes(&error));
+                Ok(())
+            }
+            updated => updated,
+        }
+    }
+
+    /// As [`update_firewall`](Self::update_firewall), after a change.
+    pub(crate) async fn finish_firewall(&self) -> Result<(), ClusterError> {
+        self.run_update(FirewallUpdate { is_last: true, ..FirewallUpdate::default() }).await
+    }
+
+    async fn run_update(&self, update: FirewallUpdate) -> Result<(), ClusterError> {
+        let Some((home, name)) = &self.place else { return Ok(()) };
+        if !NetworkSettings::load(home, name)?.has_firewall() {
+            return Ok(());
+        }
+        let _lock = team::lock_hosts(home, name, self.context).await?;
+        Box::pin(update.run(&Cluster::open(home, name)?, self.context)).await?;
+        team::publish_state(home, name).await
+    }
+
+    /// Closes or opens the ports of a stack before it publishes them. The plan of a cluster does so for all its stacks.
+    pub(super) async fn prepare_ports(
+        &self,
+        deployment: &Deployment,
+        rollout: &Rollout,
+    ) -> Result<(), ClusterError> {
+        let services = Publisher::list_of_project(&deployment.project);
+        if deployment.outlook.is_owned || services.is_empty() {
+            return Ok(());
+        }
+        let upcoming = Upcoming { services, data_port: None };
+        match rollout.restores() {
+            Some(_) => self.try_to_update_firewall(upcoming).await,
+            None => self.update_firewall(upcoming).await,
+        }
+    }
+
+    /// Lets the rules follow a change, also if that has `ended` with an error.
+    pub(crate) async fn settle_firewall(
+        &self,
+        operations: &[Operation],
+        ended: Result<(), ClusterError>,
+    ) -> Result<(), ClusterError> {
+        if self.context.cancel.is_cancelled() || !operations.iter().any(affects_firewall) {
+            return ended;
+        }
+        // The first error is the one to act on.
+        ended.and(Box::pin(self.finish_firewall()).await)
+    }
+}

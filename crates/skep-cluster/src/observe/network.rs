@@ -1,0 +1,351 @@
+//! Compares the network of existing hosts with the desired one: their firewall, their engines' port, and their overlay
+//! networks. A cluster without such settings is only asked when a host joins.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use skep_access::{
+    Cluster, ClusterError, ClusterRecord,
+    state::survey::{Part, Survey},
+    store::network::{NetworkSettings, closed_engine_port},
+};
+use skep_deploy::overlay::{contradicts_keys, is_ingress_outdated, list_overlays};
+use skep_lifecycle::network::{
+    encryption,
+    facts::{HostNetwork, Inspection},
+    firewall::{FirewallPlan, FirewallUpdate, REMOVAL_COMMAND},
+    other_firewalls::check_other_firewalls,
+    pools::check_pools,
+    ports::{Exposure, Publisher, describe_ports},
+    state::{NetworkState, SwarmNetwork, Upcoming},
+};
+use skep_model::{Check, MachineName, Verdict};
+use skep_service::{api::PublishedPort, routes::PROXY_STACK};
+use skep_spec::ClusterSpec;
+use tokio_util::sync::CancellationToken;
+
+use super::{down_hosts::list_skipped_hosts, is_omitted};
+use crate::operation::Operation;
+
+/// The operations for the network.
+#[derive(Debug, Default)]
+pub(crate) struct NetworkPlan {
+    /// The settings and the firewall, which must admit a node before it joins.
+    pub(crate) before_joins: Vec<Operation>,
+    pub(crate) engine_ports: Vec<Operation>,
+    pub(crate) overlay: Option<Operation>,
+    pub(super) warnings: Vec<Check>,
+}
+
+/// The desired network, and the observed one.
+pub(super) struct NetworkComparison<'a> {
+    cluster: Option<&'a Cluster>,
+    target: &'a ClusterRecord,
+    spec: &'a ClusterSpec,
+    current: NetworkSettings,
+    state: NetworkState,
+    overlays: Vec<Value>,
+    /// The hosts that are down, and that no operation waits for.
+    skipped: Vec<MachineName>,
+}
+
+impl<'a> NetworkComparison<'a> {
+    pub(super) fn new(
+        cluster: Option<&'a Cluster>,
+        target: &'a ClusterRecord,
+        spec: &'a ClusterSpec,
+    ) -> Result<Self, ClusterError> {
+        let current = cluster.map(|one| NetworkSettings::load(one.home(), &target.name));
+        let current = current.transpose()?.unwrap_or_default();
+        let state = NetworkState::default();
+        Ok(Self {
+            cluster,
+            target,
+            spec,
+            current,
+            state,
+            overlays: Vec::new(),
+            skipped: Vec::new(),
+        })
+    }
+
+    pub(super) fn inspection(&self) -> Inspection {
+        Inspection::new(self.target, self.spec.network.encrypt.unwrap_or(self.current.encrypts()))
+    }
+
+    /// Observes the cluster, and plans. `new_hosts` are those that the cluster does not have yet.
+    pub(super) async fn plan(
+        mut self,
+        survey: &Survey,
+        new_hosts: BTreeMap<MachineName, HostNetwork>,
+        cancel: &CancellationToken,
+    ) -> Result<NetworkPlan, ClusterError> {
+        let has_settings = self.current != NetworkSettings::default()
+            || self.spec.network != Default::default()
+            || !self.spec.private_addresses.is_empty();
+        if !has_settings && new_hosts.is_empty() {
+            return Ok(NetworkPlan::default());
+        }
+        self.observe(survey, cancel).await?;
+        self.state.hosts.extend(new_hosts);
+        let mut settings = self.choose_settings();
+        let upcoming = Upcoming {
+            services: self
+                .spec
+                .stacks
+                .iter()
+                .flatten()
+                .flat_map(Publisher::list_of_project)
+                .collect(),
+            data_port: self.spec.swarm.data_path_port,
+        };
+        let checks = self
+            .check_hosts(&settings, &upcoming)
+            .into_iter()
+            .chain(self.check_joined_addresses(survey));
+        let (checks, warnings): (Vec<_>, _) = checks.partition(|one| one.verdict == Verdict::Fail);
+        if !checks.is_empty() {
+            return Err(ClusterError::Preflight { driver: self.target.driver.to_string(), checks });
+        }
+        self.refuse_undeployed_labels(&settings, &upcoming)?;
+        let overlay = self.plan_overlay(&settings)?;
+        settings.is_untested |= overlay.is_some();
+        let before_joins = [self.plan_settings(&settings), self.plan_firewall(&settings, upcoming)];
+        Ok(NetworkPlan {
+            before_joins: before_joins.into_iter().flatten().collect(),
+            engine_ports: self.plan_engine_ports(&settings),
+            overlay,
+            warnings,
+        })
+    }
+
+    async fn observe(
+        &mut self,
+        survey: &Survey,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        let Some(cluster) = self.cluster else { return Ok(()) };
+        let names = cluster.record().machines.iter().map(|machine| machine.name.clone());
+        self.skipped =
+            names.filter(|name| matches!(survey.part(name), Some(Part::Off(_)))).collect();
+        self.skipped.extend(list_skipped_hosts(self.spec, self.target, survey));
+        let swarm = survey.swarm_of_cluster(cluster.record()).filter(|swarm| swarm.nodes.is_some());
+        let manager =
+            swarm.and_then(|swarm| swarm.managers.iter().find_map(|one| survey.engine(one)));
+        let swarm = async {
+            let Some(manager) = manager else { return Ok((None, Vec::new())) };
+            let swarm = SwarmNetwork::observe(manager, cancel).await?;
+            let overlays = if self.sets_overlays() {
+                list_overlays(manager, cancel).await?
+            } else {
+                Vec::new()
+            };
+            Ok::<_, ClusterError>((Some(swarm), overlays))
+        };
+        let inspection = self.inspection();
+        let hosts = NetworkState::observe_hosts(cluster, &inspection, &self.skipped, cancel);
+        let (state, swarm) = tokio::join!(hosts, swarm);
+        self.state = state;
+        // A host that is lost must not prevent its own removal.
+        let leaving = self.target.machines.iter().filter(|one| is_omitted(self.spec, one));
+        self.skipped.extend(
+            leaving.map(|one| one.name.clone()).filter(|name| self.state.silent.contains_key(name)),
+        );
+        (self.state.swarm, self.overlays) = swarm?;
+        Ok(())
+    }
+
+    fn sets_overlays(&self) -> bool {
+        self.spec.network.encrypt.is_some() || self.spec.network.mtu.is_some()
+    }
+
+    /// Returns whether a swarm exists, but has no leader. The cluster is planned again once it has one.
+    fn is_swarm_unknown(&self) -> bool {
+        self.state.swarm.is_none() && self.target.swarm.is_some() && !self.spec.replace_swarm
+    }
+
+    fn has_newcomers(&self) -> bool {
+        self.target.machines.iter().any(|machine| machine.role.is_some() && machine.node.is_none())
+    }
+
+    fn choose_settings(&self) -> NetworkSettings {
+        if self.is_swarm_unknown() {
+            return self.current.clone();
+        }
+        let proxy = BTreeSet::from([PROXY_STACK.to_owned()]);
+        let own = BTreeSet::from_iter(
+            self.spec
+                .stacks
+                .iter()
+                .flatten()
+                .filter(|one| !one.services.is_empty())
+                .map(|one| one.stack.clone()),
+        );
+        let all = BTreeSet::from_iter(self.state.services().iter().map(|one| one.stack.clone()));
+        self.current.with_file(self.spec.network, &(&own - &proxy), &(&(&all - &own) - &proxy))
+    }
+
+    fn check_hosts(&self, settings: &NetworkSettings, upcoming: &Upcoming) -> Vec<Check> {
+        let Self { target, spec, state, .. } = self;
+        let mut checks = encryption::list_missing_addresses(&spec.private_addresses, &state.hosts);
+        if settings.encrypts() {
+            // An obstacle that has appeared since must not prevent a deployment.
+            let is_new = self.has_newcomers() || !self.current.encrypts();
+            let verdict = if is_new { Verdict::Fail } else { Verdict::Warn };
+            let obstacles = encryption::list_obstacles(target, &state.hosts).into_iter();
+            checks.extend(obstacles.map(|check| Check { verdict, ..check }));
+        }
+        if self.has_newcomers() {
+            let pools = state.swarm.as_ref().map_or(&spec.swarm.address_pool, |swarm| &swarm.pools);
+            checks.extend(check_pools(pools, &state.hosts));
+        }
+        for machine in &target.machines {
+            let Some(host) = state.hosts.get(&machine.name) else { continue };
+            let port = state.data_port(upcoming);
+            checks.extend(check_other_firewalls(target, machine, host, port, settings.encrypts()));
+            if host.has_firewall && settings.keys.firewall.or(spec.network.firewall).is_none() {
+                let fix = format!(
+                    "set `firewall = true` in [network], or run `{REMOVAL_COMMAND}` on the host"
+                );
+                checks.push(Check::warn(
+                    machine.name.as_str(),
+                    "it has the firewall of an earlier cluster",
+                    fix,
+                ));
+            }
+        }
+        checks
+    }
+
+    fn check_joined_addresses(&self, survey: &Survey) -> Vec<Check> {
+        let checks = self.spec.private_addresses.iter().filter_map(|(name, address)| {
+            let recorded = self.cluster?.record().machine(name.as_str())?;
+            let own = match survey.local(name) {
+                Some(local) => local.address.parse().ok()?,
+                None => recorded.node.as_ref().and(recorded.address)?,
+            };
+            let found = format!(
+                "its node has joined with the address {own}, and cannot change to {address}"
+            );
+            let fix = "remove the node from the file, apply the file, and add the node again";
+            (*address != own).then(|| Check::fail(name.as_str(), found, fix))
+        });
+        checks.collect()
+    }
+
+    /// Refuses to close a running stack whose ports only become public with its next version. If that version failed, the
+    /// running one would lose its visitors.
+    fn refuse_undeployed_labels(
+        &self,
+        settings: &NetworkSettings,
+        upcoming: &Upcoming,
+    ) -> Result<(), ClusterError> {
+        let running = self.state.services();
+        let closed_now = Exposure::new(running, &[], &self.current).closed;
+        let public = Exposure::new(running, &upcoming.services, settings).public;
+        let mut ports = Exposure::new(running, &[], settings).closed;
+        ports.retain(|port, _| {
+            public.contains_key(port)
+                && !(self.current.has_firewall() && closed_now.contains_key(port))
+        });
+        if ports.is_empty() || !settings.has_firewall() {
+            return Ok(());
+        }
+        let ports = describe_ports(&ports);
+        Err(ClusterError::refusal(
+            format!(
+                "the firewall would close {ports} if this deployment failed, because the running version lacks `x-skep-public`"
+            ),
+            "deploy once without `firewall = true`, and then add that key",
+        ))
+    }
+
+    fn plan_settings(&self, settings: &NetworkSettings) -> Option<Operation> {
+        let recorded = |name: &MachineName| self.cluster?.record().machine(name.as_str())?.address;
+        let mut addresses = self.spec.private_addresses.clone();
+        addresses.retain(|name, address| recorded(name) != Some(*address));
+        (*settings != self.current || !addresses.is_empty())
+            .then(|| Operation::ConfigureNetwork { settings: settings.clone(), addresses })
+    }
+
+    fn plan_firewall(&self, settings: &NetworkSettings, upcoming: Upcoming) -> Option<Operation> {
+        let outdated = self.state.list_outdated(self.target, settings, &upcoming);
+        // The rules of a host that has not answered are unknown.
+        let is_unknown = |name: &MachineName| {
+            settings.has_firewall()
+                && !self.state.hosts.contains_key(name)
+                && !self.skipped.contains(name)
+        };
+        let names = self.target.machines.iter().map(|machine| machine.name.clone());
+        let hosts =
+            Vec::from_iter(names.filter(|name| outdated.contains(name) || is_unknown(name)));
+        hosts.first()?;
+        let exposure = Exposure::new(self.state.services(), &upcoming.services, settings);
+        let exposure = settings.has_firewall().then_some(exposure);
+        let plan = Some(FirewallPlan { hosts, skipped: self.skipped.clone(), exposure });
+        Some(Operation::UpdateFirewall(Box::new(FirewallUpdate { upcoming, plan, is_last: false })))
+    }
+
+    fn plan_engine_ports(&self, settings: &NetworkSettings) -> Vec<Operation> {
+        let Some((cluster, is_open)) = self.cluster.zip(settings.keys.engine_port) else {
+            return Vec::new();
+        };
+        let is_due = |name: &MachineName| {
+            self.state.hosts.get(name).is_some_and(|host| {
+                let is_marked = closed_engine_port(&cluster.files(name)).is_set();
+                is_marked == is_open || host.has_tls != is_open || host.is_restart_due
+            })
+        };
+        let names = cluster.record().machines.iter().map(|machine| machine.name.clone());
+        names.filter(is_due).map(|machine| Operation::SetEnginePort { machine, is_open }).collect()
+    }
+
+    fn plan_overlay(&self, settings: &NetworkSettings) -> Result<Option<Operation>, ClusterError> {
+        if self.is_swarm_unknown() {
+            return Ok(None);
+        }
+        let has_options = settings.encrypts() || settings.keys.mtu.is_some();
+        let replaces_ingress = match self.state.swarm {
+            Some(_) => {
+                self.sets_overlays() && is_ingress_outdated(&self.overlays, self.spec.network)
+            }
+            None => has_options,
+        };
+        self.refuse_used_networks(replaces_ingress)?;
+        let is_due =
+            replaces_ingress || has_options && self.has_newcomers() || settings.is_untested;
+        Ok(is_due.then_some(Operation::ConfigureOverlay { replaces_ingress }))
+    }
+
+    /// Refuses keys that the networks of running stacks contradict. To create a network again, its services must go.
+    fn refuse_used_networks(&self, replaces_ingress: bool) -> Result<(), ClusterError> {
+        let mut networks = BTreeSet::new();
+        let mut users = BTreeSet::new();
+        for project in self.spec.stacks.iter().flatten() {
+            for network in &project.networks {
+                let known = self.overlays.iter().find(|one| one["Name"] == *network.name);
+                let Some((known, create)) = known.zip(network.create.as_ref()) else { continue };
+                if contradicts_keys(known, &create["Options"], self.spec.network) {
+                    networks.insert(network.name.as_str());
+                    users.insert(project.stack.as_str());
+                }
+            }
+        }
+        for service in self.state.services() {
+            if replaces_ingress && service.ports.iter().any(PublishedPort::is_mesh) {
+                networks.insert("ingress");
+                users.insert(&service.stack);
+            }
+        }
+        if networks.is_empty() {
+            return Ok(());
+        }
+        let [networks, users] = [networks, users].map(|names| Vec::from_iter(names).join(", "));
+        Err(ClusterError::refusal(
+            format!("`encrypt` and `mtu` cannot change for networks that are in use: {networks}"),
+            format!(
+                "remove {users}, and apply the file again; the services are down meanwhile, and volumes stay"
+            ),
+        ))
+    }
+}

@@ -1,0 +1,190 @@
+//! Installs and removes the rules of hosts.
+
+use futures_util::future::join_all;
+use skep_access::{
+    Cluster, ClusterError,
+    connect::answers::{self, Answer},
+    store::network::NetworkSettings,
+};
+use skep_context::Context;
+use skep_guest::{Command, Guest};
+use skep_model::{Advice, Events, MachineName, Reason};
+use skep_swarm::NodeState;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    facts::Inspection,
+    ports::{Exposure, describe_ports},
+    rules::Rules,
+    state::{NetworkState, SwarmNetwork, Upcoming},
+};
+
+/// The command with which a user removes the rules of a host.
+pub const REMOVAL_COMMAND: &str = "sudo sh /etc/skep-firewall remove";
+
+/// Receives the script, which has `$1` bytes, and lets it install itself. The lock excludes a killed command's script.
+const INSTALL: &str = r#"
+exec 9>/run/skep-firewall.lock
+flock 9
+new=/etc/skep-firewall.new
+trap 'rm -f $new' EXIT
+umask 022
+cat >$new
+if [ "$(wc -c <$new)" -ne "$1" ]; then echo "only a part arrived" >&2; exit 1; fi
+sync $new
+sh $new install </dev/null
+"#;
+
+const REMOVE: &str = "[ ! -e /etc/skep-firewall ] || sh /etc/skep-firewall remove";
+
+/// An update of the hosts' rules. It observes the cluster again when it runs.
+#[derive(Debug, Clone, Default)]
+pub struct FirewallUpdate {
+    pub upcoming: Upcoming,
+    /// `None` for an update that is part of another change, and that reports new ports itself.
+    pub plan: Option<FirewallPlan>,
+    /// Whether the change has ended. Nodes that are down are then not waited for, and removed stacks are forgotten.
+    pub is_last: bool,
+}
+
+/// What a plan has found.
+#[derive(Debug, Clone)]
+pub struct FirewallPlan {
+    pub hosts: Vec<MachineName>,
+    /// The hosts that have not responded, and that the update does not wait for.
+    pub skipped: Vec<MachineName>,
+    /// `None` if the rules are removed.
+    pub exposure: Option<Exposure>,
+}
+
+impl FirewallUpdate {
+    /// Returns its lines in a plan.
+    pub fn list_steps(&self) -> Vec<(String, &'static str)> {
+        let Some(FirewallPlan { hosts, exposure, .. }) = &self.plan else { return Vec::new() };
+        let hosts = Vec::from_iter(hosts.iter().map(MachineName::as_str)).join(", ");
+        let Some(Exposure { public, closed }) = exposure else {
+            return vec![(format!("- remove the firewall of {hosts}"), "all ports become public")];
+        };
+        let closed =
+            if closed.is_empty() { String::new() } else { format!(", {}", describe_ports(closed)) };
+        vec![
+            (format!("~ update the firewall of {hosts}"), ""),
+            (format!("    public: {}", describe_ports(public)), ""),
+            (format!("    closed: the swarm's ports{closed}"), ""),
+        ]
+    }
+
+    /// Gives each host that responds its rules. Returns whether a host has changed.
+    ///
+    /// # Errors
+    /// [`ClusterError::Partly`] or [`ClusterError::Guest`] for hosts that refuse their rules; [`ClusterError::Guarded`] for a
+    /// planned host that does not respond; errors of the manager.
+    pub async fn run(&self, cluster: &Cluster, context: Context<'_>) -> Result<bool, ClusterError> {
+        let record = cluster.record();
+        let mut settings = NetworkSettings::load(cluster.home(), &record.name)?;
+        let state = self.observe(cluster, context.cancel).await?;
+        if self.is_last
+            && let Some(swarm) = &state.swarm
+        {
+            settings
+                .open_stacks
+                .retain(|stack| swarm.services.iter().any(|one| one.stack == *stack));
+            settings.save(cluster.home(), &record.name)?;
+        }
+        for (name, reason) in &state.silent {
+            if self.plan.as_ref().is_some_and(|plan| plan.hosts.contains(name)) {
+                let text = format!("cannot update the firewall of {name}: {reason}");
+                return Err(ClusterError::refusal(
+                    text,
+                    "run the command again once the host responds",
+                ));
+            }
+            let text = format!("its firewall may be out of date: {reason}");
+            context
+                .events
+                .warn(name, Reason::new(text, Advice::from("apply the cluster file again")));
+        }
+        let changes = state.plan_rules(record, &settings, &self.upcoming);
+        let each = changes.iter().map(|(name, rules)| async move {
+            let step = context.events.step(name, "updating the firewall");
+            let result =
+                step.end_with(replace_rules(cluster, name, rules.as_ref(), context.cancel).await);
+            Answer { machine: name.clone(), result }
+        });
+        answers::all(join_all(Vec::from_iter(each)).await)?;
+        if self.plan.is_none() && !changes.is_empty() {
+            let exposure = Exposure::new(state.services(), &self.upcoming.services, &settings);
+            report_new_ports(&state, exposure, context.events);
+        }
+        Ok(!changes.is_empty())
+    }
+
+    async fn observe(
+        &self,
+        cluster: &Cluster,
+        cancel: &CancellationToken,
+    ) -> Result<NetworkState, ClusterError> {
+        let swarm = match Box::pin(cluster.manager(cancel)).await {
+            Ok((manager, _)) => Some(SwarmNetwork::observe(&manager, cancel).await?),
+            // The managers may need the new rules to find each other.
+            Err(ClusterError::NoManager { .. }) => None,
+            Err(error) => return Err(error),
+        };
+        let mut skipped = self.plan.as_ref().map(|plan| plan.skipped.clone()).unwrap_or_default();
+        let nodes = swarm.iter().flat_map(|swarm| &swarm.nodes);
+        let down =
+            Vec::from_iter(nodes.filter(|node| self.is_last && node.state == NodeState::Down));
+        let machines = cluster
+            .record()
+            .machines
+            .iter()
+            .filter(|one| down.iter().any(|node| one.node.as_ref() == Some(&node.id)));
+        skipped.extend(machines.map(|machine| machine.name.clone()));
+        let inspection = Inspection::new(cluster.record(), false);
+        let mut state = NetworkState::observe_hosts(cluster, &inspection, &skipped, cancel).await;
+        state.swarm = swarm;
+        if cancel.is_cancelled() { Err(ClusterError::Cancelled) } else { Ok(state) }
+    }
+}
+
+/// Tells the user who reaches the ports that no host had in its rules.
+fn report_new_ports(before: &NetworkState, mut exposure: Exposure, events: &Events) {
+    for rules in before.hosts.values().filter_map(|host| host.rules.as_ref()) {
+        exposure.public.retain(|port, _| !rules.open.contains(port));
+        exposure.closed.retain(|port, _| !rules.closed.contains(port));
+    }
+    if !exposure.public.is_empty() {
+        events.warn("", format!("everyone can now reach {}", describe_ports(&exposure.public)));
+    }
+    if !exposure.closed.is_empty() {
+        let text =
+            format!("the firewall only lets nodes reach {}", describe_ports(&exposure.closed));
+        let fix = "for a public port, give its service `x-skep-public: true`, or the label `skep.public=true`";
+        events.warn("", Reason::new(text, Advice::from(fix)));
+    }
+}
+
+async fn replace_rules(
+    cluster: &Cluster,
+    name: &MachineName,
+    rules: Option<&Rules>,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let guest = Box::pin(cluster.guest(cluster.machine(name.as_str())?, cancel)).await?;
+    let Some(script) = rules.map(Rules::to_script) else {
+        return remove_rules(&guest, cancel).await;
+    };
+    let install = Command::script("installing the firewall", INSTALL).arg(script.len().to_string());
+    Ok(guest.run(&install.stdin(script).as_root(), cancel).await.map(drop)?)
+}
+
+/// Removes the rules of a host, if it has any.
+pub(crate) async fn remove_rules(
+    guest: &Guest,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    Ok(guest
+        .run(&Command::script("removing the firewall", REMOVE).as_root(), cancel)
+        .await
+        .map(drop)?)
+}

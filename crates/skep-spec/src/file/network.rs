@@ -1,0 +1,132 @@
+//! The table `[network]`, and the key `address` of a node.
+
+use std::net::Ipv4Addr;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use skep_access::store::network::{NetworkKeys, PrivateAddresses};
+
+use super::FileError;
+
+pub(super) const ADDRESS: &str = "address";
+
+/// From the least that IPv4 promises with the headers of an encrypted overlay network, to jumbo frames.
+const MTUS: std::ops::RangeInclusive<u16> = 652..=9216;
+
+/// How existing hosts face the internet and each other. Omitted settings stay unchanged.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[schemars(rename = "Network")]
+pub(crate) struct WrittenNetwork {
+    /// Whether only nodes reach the swarm's ports, and the published ports without `x-skep-public`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    firewall: Option<bool>,
+    /// Whether engines accept client certificates at port 2376. Otherwise the docker CLI connects over SSH.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    engine_port: Option<bool>,
+    /// Whether overlay networks are encrypted between the hosts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    encrypt: Option<bool>,
+    /// The MTU of the network between the hosts. The engines assume 1500.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mtu: Option<u16>,
+}
+
+impl From<WrittenNetwork> for NetworkKeys {
+    fn from(WrittenNetwork { firewall, engine_port, encrypt, mtu }: WrittenNetwork) -> Self {
+        Self { firewall, engine_port, encrypt, mtu }
+    }
+}
+
+#[derive(Deserialize)]
+struct NetworkFile {
+    driver: Option<String>,
+    network: Option<WrittenNetwork>,
+    #[serde(default)]
+    node: Vec<NodeAddress>,
+}
+
+#[derive(Deserialize)]
+struct NodeAddress {
+    name: String,
+    count: Option<usize>,
+    address: Option<Ipv4Addr>,
+}
+
+/// Checks the network settings in a file's text, and returns the addresses of its nodes.
+pub(crate) fn parse_addresses(text: &str) -> Result<PrivateAddresses, FileError> {
+    let file: NetworkFile = toml::from_str(text).map_err(|error| FileError::of(text, &error))?;
+    let wrong = |text: String| Err(FileError::Whole(text));
+    let mut addresses = PrivateAddresses::new();
+    for NodeAddress { name, count, address } in file.node {
+        let (Some(address), Ok(machine)) = (address, name.parse()) else { continue };
+        if count.is_some() || addresses.values().any(|other| *other == address) {
+            return wrong(format!("node {name}: only one node can have the address {address}"));
+        }
+        if address.is_loopback() || address.is_unspecified() {
+            return wrong(format!("node {name}: other nodes cannot reach the address {address}"));
+        }
+        addresses.insert(machine, address);
+    }
+    if (file.network.is_some() || !addresses.is_empty()) && file.driver.as_deref() != Some("ssh") {
+        return wrong("[network] and the `address` of a node need driver = \"ssh\"".into());
+    }
+    match file.network.and_then(|network| network.mtu) {
+        Some(mtu) if !MTUS.contains(&mtu) => {
+            wrong(format!("network: invalid mtu {mtu}: use {} to {}", MTUS.start(), MTUS.end()))
+        }
+        _ => Ok(addresses),
+    }
+}
+
+/// Adds the addresses to the nodes of a file, which must be listed individually.
+pub(super) fn add_to_nodes(file: &mut toml::Table, addresses: &PrivateAddresses) {
+    let nodes = file.get_mut("node").and_then(toml::Value::as_array_mut).into_iter().flatten();
+    for node in nodes.filter_map(toml::Value::as_table_mut) {
+        let name = node.get("name").and_then(toml::Value::as_str);
+        let address = addresses.iter().find(|(machine, _)| Some(machine.as_str()) == name);
+        node.extend(address.map(|(_, address)| (ADDRESS.to_owned(), address.to_string().into())));
+    }
+}
+
+pub(super) fn add_to_schema(schema: &mut Value) {
+    let description =
+        "The host's IPv4 address in a private network, at which the other nodes reach it.";
+    schema["$defs"]["Nodes"]["properties"][ADDRESS] =
+        json!({"description": description, "type": "string"});
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{ClusterFile, file::File};
+
+    const HOST: &str = "driver = 'ssh'\n[[node]]\nname = 'a'\nhost = 'a'\nrole = 'manager'\n";
+
+    #[test]
+    fn invalid_settings_are_refused() {
+        let second = "[[node]]\nname = 'b'\nhost = 'b'\naddress = '10.0.0.2'";
+        for (text, words) in [
+            ("[network]\nfirewall = true".to_owned(), "need driver"),
+            (format!("{HOST}[network]\nfirewal = true"), "did you mean `firewall`"),
+            (format!("{HOST}[network]\nmtu = 100"), "invalid mtu"),
+            (format!("{HOST}address = 'web1'"), "line 6"),
+            (format!("{HOST}address2 = '10.0.0.2'"), "did you mean `address`"),
+            (format!("{HOST}address = '127.0.0.1'"), "cannot reach"),
+            (format!("{HOST}address = '10.0.0.2'\n{second}"), "only one node"),
+        ] {
+            let error = File::parse(&text).unwrap_err().to_string();
+            assert!(error.contains(words), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn an_expanded_file_keeps_the_settings() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("skep.toml");
+        std::fs::write(&path, format!("{HOST}address = '10.0.0.2'\n[network]\nmtu = 1400"))
+            .unwrap();
+        let text = ClusterFile::read(path).unwrap().to_expanded_text(None).unwrap();
+        assert!(text.contains("address = \"10.0.0.2\"") && text.contains("mtu = 1400"), "{text}");
+    }
+}
