@@ -4,6 +4,7 @@ use std::{ffi::OsString, io::IsTerminal as _};
 
 use skep_docker_machine::verbs::{ClusterMachine, machine_access};
 use skep_guest::{Command, command::quote};
+use skep_machine::System;
 use skep_service::Services;
 use skep_terminal::session::Console as _;
 
@@ -22,6 +23,9 @@ const SAVE_VARIABLES: &str = r#"file=$(mktemp); cat >"$file"; echo "$file""#;
 
 /// Runs its arguments with the file `$0` as descriptor 3, and removes the file.
 const PASS_VARIABLES: &str = r#"exec 3<"$0"; rm "$0"; exec "$@""#;
+
+/// Runs its arguments with access to the engine. A colleague only joins the engine's group with their first change.
+const REACH_ENGINE: &str = r#"[ -w /var/run/docker.sock ] || set -- sudo -n "$@"; exec "$@""#;
 
 pub(super) fn not_running(task: &str) -> Failure {
     Failure::new(Exit::NotConverged, format!("{task} has no running task"))
@@ -89,6 +93,9 @@ async fn begin_exec(
             .await?;
         words.splice(..0, ["sh".into(), "-c".into(), PASS_VARIABLES.into(), saved.text()]);
         words.push("--env-file=/dev/fd/3".into());
+    }
+    if found.machine.system() == System::Found {
+        words.splice(..0, ["sh", "-c", REACH_ENGINE, "sh"].map(String::from));
     }
     Ok(words)
 }
