@@ -121,9 +121,10 @@ impl StackInput {
     }
 }
 
-fn can_hide_files(Fault { path, .. }: &Fault) -> bool {
+fn can_hide_files(Fault { path, problem, .. }: &Fault) -> bool {
     path.is_empty()
         || path.starts_with("include")
         || path.starts_with("secrets")
         || path.contains(".extends")
+        || path.contains(".env_file") && problem.contains("variable")
 }

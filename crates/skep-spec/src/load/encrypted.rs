@@ -45,25 +45,29 @@ impl ClusterFile {
     }
 
     /// Returns each list of recipients that this file or a cluster file beside it names, with its encrypted files. All paths
-    /// are resolved. A cluster whose Compose files cannot be read has no encrypted files here.
+    /// are resolved.
+    ///
+    /// # Errors
+    /// If one of the clusters cannot be read, because its files would get the wrong recipients.
     #[doc(hidden)]
     pub fn group_encrypted_files(
         &self,
         variables: &BTreeMap<String, String>,
-    ) -> BTreeMap<PathBuf, BTreeSet<PathBuf>> {
+    ) -> Result<BTreeMap<PathBuf, BTreeSet<PathBuf>>, ClusterError> {
         let entries = self.directory().read_dir().into_iter().flatten().flatten();
         let is_cluster_file = |name: &str| name.starts_with("skep.") && name.ends_with(".toml");
         let beside = entries
             .filter(|entry| entry.file_name().to_str().is_some_and(is_cluster_file))
-            .filter_map(|entry| Self::read(entry.path()).ok());
+            .map(|entry| Self::read(entry.path()));
         let mut groups = BTreeMap::<_, BTreeSet<_>>::new();
-        for file in beside.chain([self.clone()]) {
+        for file in beside.chain([Ok(self.clone())]) {
+            let file = file?;
             if let Some(list) = file.secret_recipients() {
-                let files = file.list_encrypted_files(variables).unwrap_or_default();
+                let files = file.list_encrypted_files(variables)?;
                 groups.entry(resolve_path(&list)).or_default().extend(files);
             }
         }
-        groups
+        Ok(groups)
     }
 
     pub(super) fn secret_access(&self, user: UserEnvironment<'_>) -> SecretAccess {

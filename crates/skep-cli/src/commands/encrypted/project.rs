@@ -41,7 +41,7 @@ impl Project {
         };
         Ok(Self {
             recipients: Recipients::read(&resolve_path(&list))?,
-            groups: file.group_encrypted_files(context.selection.user().variables),
+            groups: file.group_encrypted_files(context.selection.user().variables)?,
             is_named: which.file.is_some() || context.global.name.is_some(),
             file,
         })
