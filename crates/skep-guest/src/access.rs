@@ -32,7 +32,7 @@ pub(crate) const UNATTENDED: [&str; 11] = [
     "-oPermitLocalCommand=no",
     "-oRemoteCommand=none",
     "-oRequestTTY=auto",
-    "-oSessionType=default",
+    COMMAND_SESSION,
     "-oStdinNull=no",
     "-oForkAfterAuthentication=no",
     "-oForwardAgent=no",
@@ -40,6 +40,9 @@ pub(crate) const UNATTENDED: [&str; 11] = [
     "-oTunnel=no",
     "-oLogLevel=info",
 ];
+
+/// `ssh` refuses `-N` and `-s` after this option.
+pub(crate) const COMMAND_SESSION: &str = "-oSessionType=default";
 
 /// Disables the other ways in which a user's configuration can trust a host key.
 const ONLY_THE_PIN: [&str; 3] =
@@ -139,7 +142,7 @@ impl Access {
         let has_options =
             command.first().is_some_and(|word| word.as_encoded_bytes().starts_with(b"-"));
         if has_options {
-            argv.retain(|word| word != NO_FORWARDINGS);
+            argv.retain(|word| word != NO_FORWARDINGS && word != COMMAND_SESSION);
         }
         if terminal && !has_options {
             argv.retain(|word| word != "-oLogLevel=info");
@@ -161,8 +164,7 @@ impl Access {
     /// The arguments for a master that moves to the background after the login.
     pub(crate) fn master_args(&self, persist_seconds: u64) -> Result<Vec<OsString>, GuestError> {
         let mut args = self.options()?;
-        // `ssh` refuses `-N` after another type of session.
-        args.retain(|word| word != "-oSessionType=default");
+        args.retain(|word| word != COMMAND_SESSION);
         // With `-f`, `ssh` leaves its session, its process group and our pipes only after the
         // login. Until then it is a normal child process, whose error can be read.
         args.extend(["-f", "-N", "-T"].map(OsString::from));

@@ -72,6 +72,12 @@ impl KnownHosts {
         pin.lines().map(mark).collect()
     }
 
+    /// Returns whether a revoked key is listed for one of `names`.
+    pub fn has_revoked_key(&self, names: &[String]) -> bool {
+        self.entries()
+            .any(|entry| self.revokes(entry.key) && names.iter().any(|name| entry.matches(name)))
+    }
+
     /// Returns whether a certificate authority is listed for one of `names`.
     pub fn has_authority(&self, names: &[String]) -> bool {
         self.entries().any(|entry| {

@@ -83,6 +83,7 @@ impl SshConfig {
         let jump = self.value("proxyjump").filter(|jump| check_jump(jump).is_ok());
         let proxy =
             self.value("proxycommand").or(self.value("proxyjump")).filter(|_| jump.is_none());
+        let proxy = proxy.map(|command| command.replace("%n", &self.alias));
         // A command can contain a token, so only its digest is stored.
         let proxy =
             proxy.map(|command| digest(&SHA256, format!("{hostname} {command}").as_bytes()));

@@ -7,7 +7,7 @@ use std::ffi::{OsStr, OsString};
 
 use crate::{
     Access, GuestError,
-    access::{check_user, plain_path},
+    access::{COMMAND_SESSION, check_user, plain_path},
 };
 
 /// The source or destination of a copy.
@@ -41,6 +41,8 @@ pub fn scp(from: End<'_>, to: End<'_>, how: Copying) -> Result<Vec<OsString>, Gu
     from.check()?;
     to.check()?;
     let ends = [from, to].map(End::access);
+    // Two machines share their options, so only their addresses tell them apart.
+    let by_address = ends.iter().all(Option::is_some);
     match ends {
         [Some(one), None] | [None, Some(one)] => argv.extend(scp_options(one.options()?)),
         [Some(one), Some(other)] => {
@@ -52,8 +54,8 @@ pub fn scp(from: End<'_>, to: End<'_>, how: Copying) -> Result<Vec<OsString>, Gu
     argv.extend(how.recursive.then(|| "-r".into()));
     argv.extend(how.quiet.then(|| "-q".into()));
     argv.push("--".into());
-    argv.push(from.of_scp());
-    argv.push(to.of_scp());
+    argv.push(from.of_scp(by_address));
+    argv.push(to.of_scp(by_address));
     Ok(argv)
 }
 
@@ -140,7 +142,7 @@ pub fn sshfs(
 ) -> Result<Vec<OsString>, GuestError> {
     End::There { access, user, path }.check()?;
     let mut command = OsString::from("ssh_command=ssh");
-    for word in access.options()? {
+    for word in access.options()?.into_iter().filter(|word| word != COMMAND_SESSION) {
         let text = word.to_string_lossy();
         if text.contains([' ', ',', '\'']) {
             return Err(GuestError::BadPath {
@@ -179,18 +181,16 @@ impl<'a> End<'a> {
     }
 
     /// As a URI, which can contain a port.
-    fn of_scp(self) -> OsString {
+    fn of_scp(self, by_address: bool) -> OsString {
         match self {
             End::Here(path) => local_path(path),
             End::There { access, user, path } => {
                 let user = user.unwrap_or(&access.user);
-                format!(
-                    "scp://{user}@{}:{}/{}",
-                    access.url_host(),
-                    access.port,
-                    percent_encode(path)
-                )
-                .into()
+                let place = match by_address {
+                    true => access.address().to_string(),
+                    false => format!("{}:{}", access.url_host(), access.port),
+                };
+                format!("scp://{user}@{place}/{}", percent_encode(path)).into()
             }
         }
     }
@@ -268,6 +268,7 @@ fn scp_options(options: Vec<OsString>) -> Vec<OsString> {
     while let Some(word) = words.next() {
         match word.to_str() {
             Some("-p" | "-l") => drop(words.next()),
+            Some(COMMAND_SESSION) => {}
             Some("-S") => {
                 let mut option = OsString::from("-oControlPath=\"");
                 option.push(words.next().unwrap_or_default());
@@ -285,6 +286,10 @@ fn two_host_options(one: &Access, other: &Access) -> Result<Vec<OsString>, Guest
     let mut argv = Vec::new();
     for word in scp_options(one.options()?) {
         let text = word.to_string_lossy().into_owned();
+        // These would also lead the second connection to the first machine.
+        if text.starts_with("-oHostName=") || text.starts_with("-oHostKeyAlias=") {
+            continue;
+        }
         if text.starts_with("-oControlPath=") {
             argv.push("-oControlPath=none".into());
         } else if let Some(file) = text.strip_prefix("-oUserKnownHostsFile=") {
@@ -312,6 +317,27 @@ mod tests {
     }
 
     const QUIET: Copying = Copying { recursive: true, quiet: true };
+
+    #[test]
+    fn hosts_with_aliases_get_no_option_that_breaks_or_misleads_a_copy() {
+        let host = |name: &str, last: u8| Access {
+            host: [192, 0, 2, last].into(),
+            jump: Some(format!("Host={name} HostName=192.0.2.{last}")),
+            ..crate::access::tests::access("/k")
+        };
+        let hosts = [host("web1", 1), host("web2", 2)];
+        let [from, to] =
+            hosts.each_ref().map(|access| End::There { access, user: None, path: "a" });
+        let between = format!("{:?}", scp(from, to, Copying::default()).unwrap());
+        assert!(between.contains("@192.0.2.2:22/a") && !between.contains("-oHost"), "{between}");
+        for argv in [
+            scp(from, End::Here("a".as_ref()), Copying::default()),
+            sshfs(&hosts[0], None, "a", "b".as_ref()),
+            hosts[0].interactive(false, &["-N".into()]),
+        ] {
+            assert!(!format!("{:?}", argv.unwrap()).contains("SessionType"));
+        }
+    }
 
     #[test]
     fn scp_is_told_the_way_in_the_uri_and_everything_else_in_options() {

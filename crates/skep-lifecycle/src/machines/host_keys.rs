@@ -92,7 +92,7 @@ fn refuse_authority(known: &KnownHosts, file: &Path, access: &Access) -> Result<
 /// Returns a host's lines in the file of [`Home::known_hosts`], if there is one.
 ///
 /// # Errors
-/// [`ClusterError::Preflight`] if the file lacks the host.
+/// [`ClusterError::Preflight`] if the file lacks the host; [`ClusterError::Guarded`] if it revokes its keys.
 pub(super) async fn require_keys(
     home: &Home,
     access: &Access,
@@ -103,6 +103,10 @@ pub(super) async fn require_keys(
     let lines = look_up(&known, access, cancel).await;
     if lines.is_empty() {
         refuse_authority(&known, file, access)?;
+        if known.has_revoked_key(&list_names(access)) {
+            let text = format!("{} has only revoked keys for {}", file.display(), access.machine);
+            return Err(ClusterError::refusal(text, "give the host new keys, and pin them"));
+        }
         let found = format!("{} has no key of {}", file.display(), access.host);
         return Err(refuse_key(
             "host key",

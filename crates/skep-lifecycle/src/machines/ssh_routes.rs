@@ -66,8 +66,10 @@ fn list_changes(record: &ClusterRecord, hosts: &[NewMachine]) -> Vec<(usize, Hos
         };
         let new = Host { ssh_port: wanted.ssh_port, jump: wanted.jump.clone(), ..old.clone() };
         // An address in the file says nothing against a stored route.
-        let is_better =
-            wanted.route().hostname.is_some() || old.jump.is_none() && old.ssh_port == new.ssh_port;
+        let stored = old.route();
+        let is_better = wanted.route().hostname.is_some()
+            || stored.alias.is_some() && stored.hostname.is_none() && stored.jump.is_none()
+            || old.jump.is_none() && old.ssh_port == new.ssh_port;
         (is_better && wanted.address == old.address && new != *old).then_some((index, new))
     });
     changes.collect()
