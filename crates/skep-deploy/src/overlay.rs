@@ -71,7 +71,7 @@ pub async fn check_overlay(
     let timeout = scaled(if is_required { REQUIRED_TIMEOUT } else { OPTIONAL_TIMEOUT });
     match find_fault(access, &nodes, timeout, context).await {
         Ok(None) | Err(ClusterError::NoLogin { .. }) => {}
-        Ok(Some(reason)) if is_required => return Err(refuse(reason)),
+        Ok(Some(reason)) if is_required => return Err(refuse_fault(reason)),
         Ok(Some(reason)) => context.events.warn("", reason),
         Err(error) if error.is_cancelled() => return Err(error),
         Err(error) => context.events.warn("", format!("cannot check the overlay network: {error}")),
@@ -108,7 +108,7 @@ pub async fn configure_overlay(
     if nodes.len() > 1
         && let Some(reason) = find_fault(access, &nodes, scaled(REQUIRED_TIMEOUT), context).await?
     {
-        return Err(refuse(reason));
+        return Err(refuse_fault(reason));
     }
     Ok(())
 }
@@ -121,7 +121,7 @@ fn list_active(access: &SwarmAccess) -> Vec<&NodeEngine> {
     access.reached.iter().filter(is_active).collect()
 }
 
-fn refuse(reason: Reason) -> ClusterError {
+fn refuse_fault(reason: Reason) -> ClusterError {
     let fix = reason.advice().unwrap_or_else(|| "".into());
     ClusterError::refusal(reason.text, fix)
 }

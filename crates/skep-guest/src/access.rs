@@ -25,7 +25,7 @@ pub const GUEST_ENGINE_SOCKET: &str = "/run/docker.sock";
 /// 17 bytes longer.
 pub const MAX_SOCKET_PATH: usize = 86;
 
-/// Overrides the settings of a user's configuration that are meant for interactive logins.
+/// Overrides the settings of a user's configuration that only suit interactive logins.
 pub(crate) const UNATTENDED: [&str; 11] = [
     // Older releases lack some of skep's options. A list of them would replace the user's own list.
     "-oIgnoreUnknown=*",

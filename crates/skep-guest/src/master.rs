@@ -50,13 +50,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A login that an existing host has rejected is not repeated for this time. A command needs each host several times,
 /// and both sshd's `PerSourcePenalties` and fail2ban block a client after a few failures.
-const REJECTION_MEMORY: Duration = Duration::from_secs(30);
+const REJECTION_COOLDOWN: Duration = Duration::from_secs(30);
 
 /// Returns the recent rejections of this process.
 fn list_rejections() -> MutexGuard<'static, Vec<(PathBuf, Instant, Obstacle)>> {
     static REJECTIONS: Mutex<Vec<(PathBuf, Instant, Obstacle)>> = Mutex::new(Vec::new());
     let mut rejections = REJECTIONS.lock().unwrap_or_else(PoisonError::into_inner);
-    rejections.retain(|(_, time, _)| time.elapsed() < REJECTION_MEMORY);
+    rejections.retain(|(_, time, _)| time.elapsed() < REJECTION_COOLDOWN);
     rejections
 }
 

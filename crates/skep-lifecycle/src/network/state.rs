@@ -76,7 +76,7 @@ impl SwarmNetwork {
     }
 }
 
-/// What the rules of a cluster are meant for, beyond its observed state.
+/// The planned changes that the rules must cover, in addition to the observed state.
 #[derive(Debug, Clone, Default)]
 pub struct Upcoming {
     /// The services that a deployment is about to apply.

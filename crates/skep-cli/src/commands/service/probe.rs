@@ -2,8 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use skep_cluster::store::network::NetworkSettings;
-use skep_cluster::{Cluster, proxy::read_local_root};
+use skep_cluster::{Cluster, proxy::read_local_root, store::network::NetworkSettings};
 use skep_model::Reason;
 use skep_service::{
     Services,
