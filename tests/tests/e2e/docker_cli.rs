@@ -51,7 +51,11 @@ pub(crate) fn the_real_cli_speaks_to_a_machine() {
     ));
     let ran = ran.ends();
     assert_ne!(ran.code, Some(0), "a client without a certificate was let in: {ran}");
-    assert!(ran.stderr.contains("certificate"), "{ran}");
+    // In TLS 1.3, docker's request races with the engine's alert. A client that sends no request always reads the alert.
+    let listen = "timeout 60 openssl s_client -quiet -connect \"${DOCKER_HOST#tcp://}\" </dev/null";
+    let ran = bash(&format!("{eval} {listen}")).ends();
+    let alerts = ["alert certificate required", "alert bad certificate"];
+    assert!(alerts.iter().any(|alert| ran.stderr.contains(alert)), "{ran}");
     let plain = bash(&format!(
         "{eval} host=$DOCKER_HOST; unset DOCKER_TLS_VERIFY DOCKER_CERT_PATH; \
         docker -H \"$host\" version"
