@@ -83,6 +83,8 @@ fn a_change_of_recipients_reaches_every_kind_of_file_or_none() {
         .says("not a recipient anymore");
     team.0.file("more.yaml", "services: [");
     team.ann("secret recipients --reencrypt").exits(2).says("more.yaml");
+    team.0.file("more.yaml", "services: {job: {image: a, env_file: '${UNSET_NAME}.age'}}");
+    team.run_as("bob", "secret recipients --reencrypt").exits(2).says("UNSET_NAME");
 }
 
 #[test]
@@ -103,6 +105,9 @@ fn a_file_gets_the_recipients_of_the_cluster_that_uses_it() {
             [None, Some("real".into())]
         );
     }
+    team.0.file("prod.yaml", "services: [");
+    team.ann("secret encrypt prod.age").stdin("leaked").exits(2).says("prod.yaml");
+    assert_eq!(team.decrypt("ann", "prod.age"), None);
 }
 
 #[test]

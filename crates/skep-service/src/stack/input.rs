@@ -108,7 +108,8 @@ impl StackInput {
         let faults = Faults::default();
         let context =
             LoadContext::new(&self.directory, &variables, &faults, self.options, &secrets);
-        let mut whole = Loader::default().merge_files(stack, &self.files, &context);
+        let mut loader = Loader::default();
+        let mut whole = loader.merge_files(stack, &self.files, &context);
         let mut found = found.take();
         let declared = whole.iter_mut().flat_map(|whole| whole.members_mut("secrets"));
         for secret in declared.filter(|secret| secret.value.get(COMMAND_KEY).is_none()) {
@@ -116,15 +117,16 @@ impl StackInput {
             let file = file.filter(|file| has_encrypted_name(Path::new(file)));
             found.extend(file.map(|file| PathBuf::from(context.absolute(file))));
         }
-        let faults = Vec::from_iter(faults.take_after(0).into_iter().filter(can_hide_files));
-        if faults.is_empty() { Ok(found) } else { Err(StackError::Files { faults }) }
+        let mut faults = faults.take_after(0);
+        faults.retain(|fault| can_hide_files(fault, loader.lacks_variable(fault)));
+        if faults.is_empty() { Ok(found) } else { Err(loader.into_error(faults, &self.files)) }
     }
 }
 
-fn can_hide_files(Fault { path, problem, .. }: &Fault) -> bool {
+fn can_hide_files(Fault { path, problem, .. }: &Fault, lacks_variable: bool) -> bool {
     path.is_empty()
         || path.starts_with("include")
         || path.starts_with("secrets")
         || path.contains(".extends")
-        || path.contains(".env_file") && problem.contains("variable")
+        || path.contains(".env_file") && (lacks_variable || problem.contains("variable"))
 }

@@ -128,6 +128,11 @@ impl Loader {
         rules == Rules::Stack || self.unknown_keys.is_empty()
     }
 
+    /// Returns whether the line of an error refers to a variable that is not set.
+    pub(super) fn lacks_variable(&self, fault: &Fault) -> bool {
+        self.unset.iter().any(|(_, place)| *place == fault.place)
+    }
+
     /// Sorts errors by line. Keeps only the first one of each value, because others are consequences.
     pub(super) fn into_error(self, faults: Vec<Fault>, sources: &[ComposeFile]) -> StackError {
         let mut faults = [self.unknown_keys, faults].concat();
