@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use skep_access::{ClusterRecord, EngineOptions, MachineRecord, error::conflict::Conflict};
-use skep_machine::{DriverOptions, subnet::MAX_MACHINES};
+use skep_machine::{DriverKind, DriverOptions, subnet::MAX_MACHINES};
 use skep_model::{MachineName, Role};
 
 use crate::file::{Address, DEFAULT_MANAGERS, DEFAULT_WORKERS, Node};
@@ -50,6 +50,9 @@ pub(super) fn include(
     record.machines.retain(|machine| is_meant(&machine.name) || made.contains(&machine.name));
     let machines = &record.machines;
     record.registry.take_if(|own| machines.iter().all(|machine| machine.name != own.machine));
+    if record.driver == DriverKind::Ssh {
+        sort_new_hosts(&mut record.machines, nodes);
+    }
     for node in nodes {
         match record.machines.iter_mut().find(|machine| machine.name == node.name) {
             Some(there) if made.contains(&node.name) => {
@@ -69,6 +72,18 @@ pub(super) fn include(
         return Err(Conflict::Full { cluster: record.name.clone() });
     }
     Ok(())
+}
+
+/// Puts the hosts that have no role yet in the order of `nodes`. Hosts are adopted in parallel, so they are recorded in the
+/// order of their responses, which must not decide about the first manager.
+fn sort_new_hosts(hosts: &mut [MachineRecord], nodes: &[Node]) {
+    let position = |host: &MachineRecord| nodes.iter().position(|node| node.name == host.name);
+    let is_new = |host: &MachineRecord| host.role.is_none() && position(host).is_some();
+    let mut sorted = Vec::from_iter(hosts.iter().filter(|host| is_new(host)).cloned());
+    sorted.sort_by_key(position);
+    for (slot, host) in hosts.iter_mut().filter(|host| is_new(host)).zip(sorted) {
+        *slot = MachineRecord { place: slot.place, ..host };
+    }
 }
 
 /// Returns the number of machines with a role, or without one.
@@ -117,6 +132,33 @@ impl Node {
         if let Some(Address::At(host)) = &self.host {
             machine.address = Some(host.address);
             machine.options = DriverOptions::Ssh(Some(host.clone()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_hosts_get_the_order_of_the_file_whichever_responds_first() {
+        let nodes =
+            ["c", "a", "old", "b"].map(|name| Node::new(name.parse().unwrap(), Role::Manager));
+        let made = nodes.iter().map(|node| node.name.clone()).collect();
+        for responses in [["old", "a", "b", "c"], ["old", "b", "c", "a"]] {
+            let mut record = ClusterRecord::new("prod".parse().unwrap(), DriverKind::Ssh);
+            for (place, name) in responses.into_iter().enumerate() {
+                let role = (name == "old").then_some(Role::Manager);
+                record.machines.push(MachineRecord::new(
+                    name.parse().unwrap(),
+                    role,
+                    place,
+                    DriverKind::Ssh,
+                ));
+            }
+            include(&mut record, &nodes, &made).unwrap();
+            let order = record.machines.iter().map(|host| (host.place, host.name.as_str()));
+            assert_eq!(Vec::from_iter(order), [(0, "old"), (1, "c"), (2, "a"), (3, "b")]);
         }
     }
 }
