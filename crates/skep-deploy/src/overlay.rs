@@ -223,7 +223,7 @@ fn explain_results(endpoints: &[Endpoint], results: &[String], port: u64) -> Opt
             format!("containers on {} cannot reach those on {}: {cause}", from.name, to.name);
         let esp = if from.is_encrypted { "ESP (IP protocol 50), " } else { "" };
         let fix = format!(
-            "allow {esp}UDP port {port}, and TCP and UDP port 7946, between all hosts, also in the firewall of their provider"
+            "allow {esp}UDP port {port}, and TCP and UDP port 7946, between all hosts, also in the firewall of their provider; a host with several addresses must send from that of its node"
         );
         return Some(Reason::new(text, Advice::from(fix)));
     }

@@ -11,9 +11,12 @@ use skep_access::{
 };
 use skep_context::{Context, Polled, break_if, poll_for};
 use skep_engine::Engine;
+use skep_swarm::{NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+const ATTACH_LABEL: &str = "skep.joining-ingress";
 
 /// Returns the overlay networks that an engine knows.
 ///
@@ -109,8 +112,9 @@ async fn inspect_ingress(
     }
 }
 
-/// Returns whether a node is in the ingress network. Otherwise it updates the node without a change, because the managers
-/// only attach a node when it is updated or gets a task.
+/// Returns whether a node is in the ingress network. Otherwise it sets and removes a label of the node, for two reasons.
+/// The managers only attach a node when it is updated or gets a task. And an engine can create the network before it has
+/// stored its address there, which fails; it only tries again when its node differs (moby, `executor.Configure`).
 async fn attach_node(
     manager: &Engine,
     node: &NodeEngine,
@@ -122,17 +126,38 @@ async fn attach_node(
     {
         return Ok(true);
     }
-    let path = format!("/nodes/{}", node.id);
-    let object: Value = manager.get_json(&path, &[], cancel).await?;
-    let version = object["Version"]["Index"].to_string();
-    match manager
-        .post_json(&format!("{path}/update"), &[("version", &version)], &object["Spec"], cancel)
-        .await
-    {
-        // Another update has the same effect.
-        Err(error) if error.api().is_some_and(|(_, text)| text.contains("out of sequence")) => {
-            Ok(false)
-        }
-        updated => Ok(updated.map(|_| false)?),
+    let swarm = Swarm::new(manager);
+    let add = NodeUpdate {
+        label_add: [(ATTACH_LABEL.into(), String::new())].into(),
+        ..NodeUpdate::default()
+    };
+    let remove = NodeUpdate { label_rm: [ATTACH_LABEL.into()].into(), ..NodeUpdate::default() };
+    swarm.update(&node.id, &add, cancel).await?;
+    swarm.update(&node.id, &remove, cancel).await?;
+    Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_engine::fake::FakeEngine;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_node_outside_of_the_network_is_changed_and_restored() {
+        let own = json!({"zone": "a"});
+        let marked = json!({"zone": "a", ATTACH_LABEL: ""});
+        let node =
+            |labels| (200, json!({"ID": "n", "Version": {"Index": 1}, "Spec": {"Labels": labels}}));
+        let fake = FakeEngine::start([
+            ("GET /nodes/n", vec![node(&own), node(&marked)]),
+            ("POST /nodes/n/update", vec![(200, Value::Null)]),
+        ])
+        .await;
+        let id = serde_json::from_value(json!("n")).unwrap();
+        let node = NodeEngine { id, name: "web1".into(), engine: fake.engine.clone() };
+        assert!(!attach_node(&fake.engine, &node, &CancellationToken::new()).await.unwrap());
+        let sent = fake.asked().into_iter().filter_map(|one| one.body.get("Labels").cloned());
+        assert_eq!(Vec::from_iter(sent), [marked, own]);
     }
 }
