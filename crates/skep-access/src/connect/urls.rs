@@ -165,8 +165,12 @@ pub fn find_port_on(
     let node = machine.node.as_ref()?;
     let own = tasks.iter().filter(|task| task.service_id == service.id && task.node_id == *node);
     let mut of_tasks = own.flat_map(|task| &task.status.port_status.ports);
-    let is_meant =
-        |one: &&PublishedPort| one.target_port == port.target_port && one.protocol == port.protocol;
+    // Several ports can have the same target. The number 0 leaves the choice to the engine.
+    let is_meant = |one: &&PublishedPort| {
+        one.target_port == port.target_port
+            && one.protocol == port.protocol
+            && [0, one.published_port].contains(&port.published_port)
+    };
     Some(if port.is_mesh() { port } else { of_tasks.find(is_meant)? }.published_port)
 }
 
@@ -228,6 +232,25 @@ mod tests {
             }
         });
         address
+    }
+
+    #[test]
+    fn a_host_port_is_not_confused_with_another_of_the_same_target() {
+        let port = |number: u16| -> PublishedPort {
+            let port = serde_json::json!({"PublishedPort": number, "TargetPort": 80, "PublishMode": "host"});
+            serde_json::from_value(port).unwrap()
+        };
+        let mut tasks = [Task::default()];
+        tasks[0].status.port_status.ports = vec![port(82)];
+        let mut machine = crate::MachineRecord::new(
+            "web1".parse().unwrap(),
+            None,
+            0,
+            skep_machine::DriverKind::Ssh,
+        );
+        machine.node = Some(tasks[0].node_id.clone());
+        let find = |number| find_port_on(&machine, &Service::default(), &port(number), &tasks);
+        assert_eq!([0, 81, 82].map(find), [Some(82), None, Some(82)]);
     }
 
     #[tokio::test]

@@ -108,7 +108,14 @@ async fn list_targets(
     let mut all = BTreeMap::new();
     for service in services {
         let tcp = service.ports().into_iter().filter(|port| port.protocol == PortProtocol::Tcp);
-        let Some(port) = tcp.min_by_key(|port| port.target_port) else { continue };
+        // Docker binds only one of several host ports with the same target.
+        let lowest = tcp.min_by_key(|port| {
+            let mut machines = cluster.record().machines.iter();
+            let is_unbound =
+                machines.all(|one| find_port_on(one, &service, port, &tasks).is_none());
+            (port.target_port, is_unbound)
+        });
+        let Some(port) = lowest else { continue };
         let locate = |machine: &MachineRecord| {
             let address = cluster
                 .published_address(machine, find_port_on(machine, &service, &port, &tasks)?)
