@@ -11,3 +11,5 @@ pub mod marks;
 pub mod network;
 pub mod owners;
 pub mod record;
+#[doc(hidden)]
+pub mod user_ssh;

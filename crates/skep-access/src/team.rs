@@ -72,9 +72,8 @@ async fn read_hosts(cluster: &Cluster, context: Context<'_>) -> Vec<SharedFacts>
     let mut pending = FuturesUnordered::from_iter(machines.map(|machine| async move {
         let guest = cluster.guest(machine, cancel).await.inspect_err(|error| {
             // The command would only report the host of a broken proxy as stopped.
-            if cluster.access(machine).is_ok_and(|access| access.route().proxy.is_some())
-                && !error.is_cancelled()
-            {
+            let route = cluster.ssh_route(machine);
+            if route.is_some_and(|route| route.proxy.is_some()) && !error.is_cancelled() {
                 context.events.warn("", error.to_string());
             }
         })?;

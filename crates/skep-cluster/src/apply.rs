@@ -126,9 +126,7 @@ pub(crate) async fn execute_plan(
     let name = executor.place()?.1;
     let context = executor.context();
     let Locked { spec, observed, lock, shared: _shared } = locked;
-    let mut home = home.clone().with_known_hosts(spec.known_hosts.clone());
-    home.engine_port = spec.network.engine_port;
-    let home = &home;
+    let home = &spec.configure_home(home);
     let spec = &spec;
     let observed = &observed;
     if spec.replace_swarm {

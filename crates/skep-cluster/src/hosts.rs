@@ -8,14 +8,18 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
-use skep_access::{Cluster, ClusterError, ClusterRecord, Home, team};
+use skep_access::{Cluster, ClusterError, ClusterRecord, Home, store::user_ssh::UserSsh, team};
 use skep_context::Context;
 pub use skep_lifecycle::machines::{
     attach::{ExistingCluster, list_foreign_logins},
     host_keys::{HostKeys, update_pins},
 };
 use skep_lifecycle::{
-    machines::{attach, host_keys, ssh_routes::update_routes},
+    machines::{
+        attach,
+        host_keys::{self, refresh_pins},
+        ssh_routes::update_routes,
+    },
     network::{encryption::list_obstacles, facts::Inspection},
 };
 use skep_machine::DriverKind;
@@ -48,25 +52,28 @@ pub async fn attach(
         None => None,
     };
     if let Some(Ok(spec)) = &hosts
-        && let Ok(cluster) = Cluster::open(home, name)
+        && let Ok(cluster) = Cluster::open(&spec.configure_home(home), name)
     {
         Box::pin(update_routes(&cluster, &list_hosts(name, spec), context)).await?;
     }
     if let Ok(cluster) = Cluster::open(home, name) {
         let team_file = file.and_then(ClusterFile::known_hosts);
+        let team_file = team_file.as_deref();
         let own_file = find_own_keys(user);
-        let pins = host_keys::refresh_pins(
-            &cluster,
-            team_file.as_deref(),
-            own_file.as_deref(),
-            context.cancel,
-        );
-        for machine in Box::pin(pins).await? {
-            context
-                .events
-                .warn(&machine, "the host key is revoked: give the host new keys, and pin them");
-        }
+        let own_file = own_file.as_deref();
+        let mut revoked =
+            Box::pin(refresh_pins(&cluster, team_file, own_file, context.cancel)).await?;
         Box::pin(team::refresh_store(home, name, context)).await?;
+        // The hosts that colleagues have added come with their pins.
+        if let Ok(cluster) = Cluster::open(home, name)
+            && !list_foreign_logins(&cluster).is_empty()
+        {
+            revoked = Box::pin(refresh_pins(&cluster, team_file, own_file, context.cancel)).await?;
+        }
+        for machine in &revoked {
+            let text = "the host key is revoked: give the host new keys, and pin them";
+            context.events.warn(machine, text);
+        }
     }
     let Some(hosts) = hosts else { return Ok(None) };
     // The refresh may have added hosts, or deleted the cluster.
@@ -121,8 +128,7 @@ pub async fn list_encryption_obstacles(
     context: Context<'_>,
 ) -> Result<Vec<String>, ClusterError> {
     let spec = file.to_hosts(user, context).await?;
-    let home =
-        select_store(home, name, file, user, context).await?.with_known_hosts(file.known_hosts());
+    let home = spec.configure_home(&select_store(home, name, file, user, context).await?);
     let in_use = || vec!["the hosts have a swarm already, which keeps its setting".to_owned()];
     if home.has_cluster(name) {
         return Ok(in_use());
@@ -158,7 +164,7 @@ fn has_hosts_of(file: &ClusterFile, name: &ClusterName) -> bool {
 
 /// Returns the path of the user's `~/.ssh/known_hosts`.
 fn find_own_keys(user: UserEnvironment<'_>) -> Option<PathBuf> {
-    Some(user.home_directory?.join(".ssh/known_hosts"))
+    UserSsh::new(user.home_directory).known_hosts
 }
 
 /// As [`attach`], for a store that lacks the cluster.
@@ -203,7 +209,7 @@ pub async fn find_cluster(
     own_file: Option<&Path>,
     context: Context<'_>,
 ) -> Result<Option<ExistingCluster>, ClusterError> {
-    let home = home.clone().with_known_hosts(spec.known_hosts.clone());
+    let home = spec.configure_home(home);
     Box::pin(ExistingCluster::find(&home, name, &list_hosts(name, spec), own_file, context)).await
 }
 
@@ -216,6 +222,7 @@ pub async fn replace_logins(
     spec: &ClusterSpec,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
+    let cluster = &Cluster::new(&spec.configure_home(cluster.home()), cluster.record().clone());
     Box::pin(attach::replace_logins(cluster, &list_hosts(&cluster.record().name, spec), context))
         .await
 }
@@ -232,5 +239,6 @@ pub async fn list_missing_keys(
     own_file: Option<&Path>,
     context: Context<'_>,
 ) -> Result<Vec<HostKeys>, ClusterError> {
+    let home = &spec.configure_home(home);
     host_keys::list_missing_keys(home, name, &list_hosts(name, spec), file, own_file, context).await
 }

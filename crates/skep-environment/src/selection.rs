@@ -16,7 +16,11 @@ use std::{
     sync::{Once, OnceLock},
 };
 
-use skep_cluster::{Home, change::Consent, file::UserEnvironment};
+use skep_cluster::{
+    Home,
+    change::Consent,
+    file::{HostCache, UserEnvironment},
+};
 use skep_model::{ClusterName, Events};
 
 pub use self::{
@@ -61,6 +65,7 @@ pub struct Selection {
     selected: OnceLock<(ClusterName, Option<PathBuf>)>,
     /// The variables and the home directory, for the files that a cluster file names.
     user: OnceLock<(BTreeMap<String, String>, Option<PathBuf>)>,
+    hosts: HostCache,
 }
 
 impl Selection {
@@ -79,6 +84,7 @@ impl Selection {
             shown: Once::new(),
             selected: OnceLock::new(),
             user: OnceLock::new(),
+            hosts: HostCache::default(),
         }
     }
 

@@ -87,8 +87,7 @@ pub struct Access {
     /// The local end of the machine's engine socket; at most [`MAX_SOCKET_PATH`] bytes.
     pub engine: PathBuf,
     /// Jump hosts in the format of `ssh -J`, if this host cannot reach the machine directly. The
-    /// login to them uses the user's own SSH configuration. For a host of a cluster file, the text also has the
-    /// host's name in that configuration.
+    /// login to them uses the user's own SSH configuration.
     pub jump: Option<String>,
 }
 
@@ -108,16 +107,23 @@ impl Access {
 
     /// Returns the alias, or else the address. An IPv6 address is in brackets.
     pub(crate) fn url_host(&self) -> String {
-        self.route().alias.unwrap_or_else(|| match self.host {
-            IpAddr::V4(host) => host.to_string(),
-            IpAddr::V6(host) => format!("[{host}]"),
-        })
+        match (self.route(), self.host) {
+            (Some(route), _) => route.alias,
+            (None, IpAddr::V4(host)) => host.to_string(),
+            (None, IpAddr::V6(host)) => format!("[{host}]"),
+        }
     }
 
-    /// Returns how `ssh` reaches the machine.
+    /// Returns the host's entry in the user's SSH configuration, if its logins use one.
     #[doc(hidden)]
-    pub fn route(&self) -> Route {
-        Route::parse(self.jump.as_deref())
+    pub fn route(&self) -> Option<Route> {
+        Route::read(&self.route_file())
+    }
+
+    /// Returns the file of the [route](Self::route), which is beside the pinned key.
+    #[doc(hidden)]
+    pub fn route_file(&self) -> PathBuf {
+        self.known_hosts.with_extension("route")
     }
 
     /// The `ssh` command line of an interactive login, or of a command. The caller replaces itself
@@ -173,7 +179,7 @@ impl Access {
         args.push("-oExitOnForwardFailure=yes".into());
         args.push("-oStreamLocalBindUnlink=yes".into());
         args.push("-oStreamLocalBindMask=0177".into());
-        if self.route().alias.is_none() {
+        if self.route().is_none() {
             args.push(format!("-oKexAlgorithms=^{FAST_KEY_EXCHANGE}").into());
             args.push(format!("-oCiphers=^{FAST_CIPHER}").into());
         }
@@ -202,7 +208,7 @@ impl Access {
 
     /// Returns whether the user's own keys are an alternative to [`Access::key`].
     pub(crate) fn has_two_identities(&self) -> bool {
-        !self.key.as_os_str().is_empty() && self.route().alias.is_some()
+        !self.key.as_os_str().is_empty() && self.route().is_some()
     }
 
     /// Returns the file that exists if the host has rejected [`Access::key`].
@@ -232,12 +238,19 @@ impl Access {
         }
     }
 
+    /// Gives this host's route to a login whose pin is in another place.
+    pub(crate) fn copy_route(&self, other: &Self) -> Result<(), GuestError> {
+        let path = other.route_file();
+        let text = self.route().map(|route| route.to_json()).unwrap_or_default();
+        fs_err::write(&path, text).map_err(GuestError::local("write", &path))
+    }
+
     pub(crate) fn forwards_engine(&self) -> bool {
         !self.engine.as_os_str().is_empty()
     }
 
     pub(crate) fn reads_configuration(&self) -> bool {
-        self.key.as_os_str().is_empty() || self.route().alias.is_some()
+        self.key.as_os_str().is_empty() || self.route().is_some()
     }
 
     /// The path of the pinned host key, escaped for `ssh`.
@@ -258,9 +271,8 @@ impl Access {
     /// As [`Access::options`], with an escaped path of a control socket, or `none`.
     pub(crate) fn options_with_control(&self, control: &str) -> Result<Vec<OsString>, GuestError> {
         check_user(&self.user)?;
-        let route = self.route();
         let mut options: Vec<OsString> = Vec::new();
-        if let Some(jump) = &route.jump {
+        if let Some(jump) = &self.jump {
             // Not `-J`, with which `ssh` would pass `-F none` to the jump hosts, and would not pass `BatchMode`.
             check_jump(jump)?;
             let words = jump_arguments(jump, "[%h]:%p");
@@ -268,7 +280,7 @@ impl Access {
             options.push(format!("-oProxyCommand=ssh {}", words.join(" ")).into());
         }
         if self.reads_configuration() {
-            options.extend(self.override_configuration(&route)?.into_iter().map(OsString::from));
+            options.extend(self.override_configuration()?.into_iter().map(OsString::from));
         } else {
             options.extend(["-F".into(), "none".into()]);
         }
@@ -301,10 +313,11 @@ impl Access {
     }
 
     /// Returns the options that take priority over the user's configuration.
-    fn override_configuration(&self, route: &Route) -> Result<Vec<String>, GuestError> {
+    fn override_configuration(&self) -> Result<Vec<String>, GuestError> {
+        let hostname = self.route().and_then(|route| route.hostname);
         // A `ProxyCommand` passes these names to a shell, as it does the user's name.
         if let Some(name) =
-            route.alias.iter().chain(&route.hostname).find(|name| check_user(name).is_err())
+            hostname.iter().chain([&self.ssh_host()]).find(|name| check_user(name).is_err())
         {
             let host = name.escape_debug().to_string();
             return Err(GuestError::BadHost { host, reason: "invalid host name".into() });
@@ -316,14 +329,13 @@ impl Access {
             22 => format!("-oHostKeyAlias={}", self.host),
             port => format!("-oHostKeyAlias=[{}]:{port}", self.host),
         });
-        options.extend(
-            route.hostname.iter().map(|name| format!("-oHostName={}", name.replace('%', "%%"))),
-        );
+        options
+            .extend(hostname.iter().map(|name| format!("-oHostName={}", name.replace('%', "%%"))));
         Ok(options)
     }
 
     fn ssh_host(&self) -> String {
-        self.route().alias.unwrap_or_else(|| self.host.to_string())
+        self.route().map_or_else(|| self.host.to_string(), |route| route.alias)
     }
 
     pub(crate) fn destination(&self) -> [OsString; 2] {

@@ -194,6 +194,7 @@ impl Guest {
             master::stop(&visit, cancel).await?;
             master::remove_files(&visit)?;
             master::remove_if_present(&visit.known_hosts)?;
+            master::remove_if_present(&visit.route_file())?;
         }
         master::remove_files(access)
     }

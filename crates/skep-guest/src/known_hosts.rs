@@ -72,9 +72,10 @@ impl KnownHosts {
         pin.lines().map(mark).collect()
     }
 
-    /// Returns whether a revoked key is listed for one of `names`.
+    /// Returns whether a revoked key is listed for one of `names`. A revocation with a wildcard does not say whose key it is.
     pub fn has_revoked_key(&self, names: &[String]) -> bool {
         self.entries()
+            .filter(|entry| entry.marker.is_empty() || !entry.patterns.contains(['*', '?']))
             .any(|entry| self.revokes(entry.key) && names.iter().any(|name| entry.matches(name)))
     }
 
@@ -213,7 +214,9 @@ mod tests {
     #[test]
     fn neither_a_revoked_key_nor_an_authority_is_pinned() {
         let key = KeyPair::generate("").unwrap().public;
-        assert!(!has_key(&KnownHosts::parse(format!("web1 {key}\n@revoked * {key}")), "web1"));
+        let file = KnownHosts::parse(format!("web1 {key}\n@revoked * {key}"));
+        assert!(!has_key(&file, "web1") && file.has_revoked_key(&["web1".into()]));
+        assert!(!file.has_revoked_key(&["web2".into()]));
         let file = KnownHosts::parse(format!("@cert-authority web* {key}"));
         assert!(!has_key(&file, "web1") && file.has_authority(&["web1".into()]));
     }

@@ -127,7 +127,7 @@ async fn lock_and_start(
         // A master discards the error output of its proxy, which a plain `ssh` shows.
         Box::pin(read_host_key(access, cancel)).await?;
     }
-    if access.route().alias.is_some() && obstacle.is_about_login_key() {
+    if access.route().is_some() && obstacle.is_about_login_key() {
         list_rejections().push((access.control.clone(), Instant::now(), obstacle.clone()));
     }
     Err(unreachable(obstacle))
@@ -138,8 +138,8 @@ async fn adapt_to_configuration(access: &Access, cancel: &CancellationToken) -> 
     let config = SshConfig::of_host(access, cancel).await;
     let mut options = Vec::from_iter(config.prefer_algorithm("kexalgorithms", FAST_KEY_EXCHANGE));
     options.extend(config.prefer_algorithm("ciphers", FAST_CIPHER));
-    let route = access.route();
-    if let Some(name) = route.hostname.filter(|_| route.jump.is_none() && !config.is_indirect()) {
+    let hostname = access.route().and_then(|route| route.hostname);
+    if let Some(name) = hostname.filter(|_| access.jump.is_none() && !config.is_indirect()) {
         let found = timeout(scaled(LOCAL_TIMEOUT), lookup_host((name, 0))).await;
         let found = Vec::from_iter(found.into_iter().flatten().flatten());
         // A host stays reachable after its DNS name has moved to its successor.

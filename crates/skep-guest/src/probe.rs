@@ -36,6 +36,7 @@ pub(crate) async fn read_host_key(
     // A machine may have no key yet, and an empty path would enable the user's configuration.
     let key = if access.reads_configuration() { PathBuf::new() } else { "/dev/null".into() };
     let stranger = Access { key, known_hosts, ..access.clone() };
+    access.copy_route(&stranger)?;
     // `ssh` uses the first value of a setting.
     let ssh = Program::new("ssh")
         .args(["-oStrictHostKeyChecking=accept-new", "-oPreferredAuthentications=none"])
@@ -67,7 +68,7 @@ pub(crate) async fn read_host_key(
 pub async fn probe_configured(access: &Access) -> Option<Result<(), Obstacle>> {
     // The caller cancels by dropping this.
     let cancel = CancellationToken::new();
-    let has_name = access.route().hostname.is_some_and(|name| name != access.host.to_string());
+    let has_name = access.route()?.hostname.is_some_and(|name| name != access.host.to_string());
     if !has_name && !SshConfig::of_host(access, &cancel).await.is_indirect() {
         return None;
     }
@@ -85,7 +86,7 @@ pub(crate) async fn probe_way(access: &Access, patience: Duration) -> Result<(),
     if let Some(result) = configured.await {
         return result;
     }
-    match &access.route().jump {
+    match &access.jump {
         None => probe_sshd(access.address(), patience).await,
         Some(jump) => probe_through(jump, access.address(), patience).await.map(drop),
     }

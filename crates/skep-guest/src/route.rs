@@ -1,55 +1,62 @@
-//! How `ssh` reaches a host.
+//! A host's entry in the user's SSH configuration: the file `known_hosts.route`, schema 1.
+//!
+//! [`Access`](crate::Access) cannot get new fields, so a login finds its route in a file beside its pinned key. Records
+//! do not have it, because they are shared with colleagues, whose configurations differ.
+
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-/// The jump hosts of a host, and its name in the user's SSH configuration.
-///
-/// [`Access`](crate::Access) and the driver's `Host` cannot get new fields, so their field `jump` holds a whole route as
-/// text: `bastion Host=web1 HostName=192.0.2.1`. Jump hosts alone are a route, too. Records store the separate fields.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+const SCHEMA: u64 = 1;
+
+/// How the user's own `ssh` finds a host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Route {
-    /// Jump hosts in the format of `ssh -J`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub jump: Option<String>,
     /// The name or address for which `ssh` reads the user's configuration.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub alias: Option<String>,
+    pub alias: String,
     /// The `HostName` of the alias, which keeps a host reachable after its entry is deleted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hostname: Option<String>,
     /// A digest of the `ProxyCommand`, because private addresses repeat behind different proxies.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
 }
 
 impl Route {
-    /// Parses the value of a field `jump`.
-    pub fn parse(text: Option<&str>) -> Self {
-        let mut route = Self::default();
-        let mut others = Vec::new();
-        for word in text.iter().flat_map(|text| text.split(' ')) {
-            match word.split_once('=') {
-                Some(("Host", name)) => route.alias = Some(name.into()),
-                Some(("HostName", name)) => route.hostname = Some(name.into()),
-                Some(("Proxy", digest)) => route.proxy = Some(digest.into()),
-                _ => others.push(word),
-            }
-        }
-        route.jump = (!others.is_empty()).then(|| others.join(" "));
-        route
+    /// Returns a route that leaves everything to the configuration of `alias`.
+    pub fn new(alias: impl Into<String>) -> Self {
+        Self { alias: alias.into(), hostname: None, proxy: None }
     }
 
-    /// Returns the value for a field `jump`.
-    pub fn to_text(&self) -> Option<String> {
-        let parts = [
-            ("", &self.jump),
-            ("Host=", &self.alias),
-            ("HostName=", &self.hostname),
-            ("Proxy=", &self.proxy),
-        ];
-        let words =
-            parts.iter().filter_map(|(key, value)| Some(format!("{key}{}", value.as_ref()?)));
-        words.reduce(|text, word| format!("{text} {word}"))
+    /// Returns the content of its file.
+    pub fn to_json(&self) -> String {
+        let mut value = json!(self);
+        value["schema"] = SCHEMA.into();
+        format!("{value}\n")
+    }
+
+    /// A damaged file counts as none: the pin still protects the login, and the cluster file restores the route.
+    pub(crate) fn read(path: &Path) -> Option<Self> {
+        let value: Value = skep_read::text(path, skep_read::limit::KEY).ok()?.parse().ok()?;
+        Self::deserialize(&value).ok().filter(|_| value["schema"] == SCHEMA)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn schema_1_opens_and_other_content_is_ignored() {
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        let read = |text: &str| {
+            std::fs::write(&path, text).unwrap();
+            Route::read(&path)
+        };
+        let text = r#"{"schema":1,"alias":"web","hostname":"a.example","proxy":null}"#;
+        let route = Route { hostname: Some("a.example".into()), ..Route::new("web") };
+        assert_eq!(read(text).unwrap(), route);
+        assert_eq!(read(&route.to_json()).unwrap(), route);
+        assert_eq!([read(&text.replace('1', "2")), read(&text[..20])], [None, None]);
     }
 }

@@ -53,7 +53,7 @@ impl SshConfig {
 
     /// Returns the settings for a host with an alias, and none for other machines.
     pub async fn of_host(access: &Access, cancel: &CancellationToken) -> Self {
-        let Some(alias) = access.route().alias else { return Self::default() };
+        let Some(Route { alias, .. }) = access.route() else { return Self::default() };
         let name = format!("{}@{alias}:{}", access.user, access.port);
         // The login reports an invalid configuration.
         Box::pin(Self::read(&name, cancel)).await.unwrap_or_default()
@@ -77,19 +77,24 @@ impl SshConfig {
         names.iter().any(|name| self.value(name).is_some())
     }
 
+    /// Returns the jump hosts, if [`Access::jump`] can hold them. Others count as a proxy.
+    pub fn jump(&self) -> Option<&str> {
+        self.value("proxyjump").filter(|jump| check_jump(jump).is_ok())
+    }
+
     /// Returns the route to the host.
     pub fn to_route(&self) -> Route {
         let hostname = self.value("hostname").unwrap_or(&self.alias);
-        let jump = self.value("proxyjump").filter(|jump| check_jump(jump).is_ok());
-        let proxy =
-            self.value("proxycommand").or(self.value("proxyjump")).filter(|_| jump.is_none());
+        let proxy = self
+            .value("proxycommand")
+            .or(self.value("proxyjump"))
+            .filter(|_| self.jump().is_none());
         let proxy = proxy.map(|command| command.replace("%n", &self.alias));
         // A command can contain a token, so only its digest is stored.
         let proxy =
             proxy.map(|command| digest(&SHA256, format!("{hostname} {command}").as_bytes()));
         Route {
-            jump: jump.map(str::to_owned),
-            alias: Some(self.alias.clone()),
+            alias: self.alias.clone(),
             hostname: Some(hostname.to_owned()).filter(|name| !name.contains(' ')),
             proxy: proxy.map(|digest| URL_SAFE_NO_PAD.encode(&digest.as_ref()[..9])),
         }
@@ -148,8 +153,10 @@ mod tests {
     fn a_route_tells_proxies_apart_without_their_commands() {
         let route = config("hostname 10.0.0.5\nproxycommand tunnel --token secret\n").to_route();
         assert_ne!(route, config("hostname 10.0.0.5\nproxycommand other\n").to_route());
-        let text = route.to_text().unwrap();
+        let text = route.to_json();
         assert!(!text.contains("secret"), "{text}");
-        assert_eq!(Route::parse(Some(&text)), route);
+        let first = config("hostname localhost\nproxycommand tunnel %n\n");
+        let second = SshConfig { alias: "web2".into(), ..first.clone() };
+        assert_ne!(first.to_route().proxy, second.to_route().proxy);
     }
 }

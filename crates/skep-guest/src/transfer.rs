@@ -320,10 +320,14 @@ mod tests {
 
     #[test]
     fn hosts_with_aliases_get_no_option_that_breaks_or_misleads_a_copy() {
-        let host = |name: &str, last: u8| Access {
-            host: [192, 0, 2, last].into(),
-            jump: Some(format!("Host={name} HostName=192.0.2.{last}")),
-            ..crate::access::tests::access("/k")
+        let directory = tempfile::tempdir().unwrap();
+        let host = |name: &str, last: u8| {
+            let known_hosts = directory.path().join(name);
+            let access = Access { host: [192, 0, 2, last].into(), known_hosts, ..access("/k") };
+            let hostname = Some(access.host.to_string());
+            let route = crate::Route { hostname, ..crate::Route::new(name) };
+            std::fs::write(access.route_file(), route.to_json()).unwrap();
+            access
         };
         let hosts = [host("web1", 1), host("web2", 2)];
         let [from, to] =

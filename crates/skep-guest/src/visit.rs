@@ -16,7 +16,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the first line of a visit's pin, a comment that identifies the login.
 fn describe_login(access: &Access) -> String {
-    format!("# {}@{} {:?}\n", access.user, access.address(), access.jump)
+    format!("# {}@{} {:?} {:?}\n", access.user, access.address(), access.jump, access.route())
 }
 
 fn read_pin(access: &Access) -> Option<String> {
@@ -42,6 +42,7 @@ impl Guest {
             if access.control.is_symlink() {
                 master::remove_if_present(&access.control)?;
             }
+            access.copy_route(&visit)?;
             fs_err::write(&visit.known_hosts, describe_login(access) + pin)
                 .map_err(GuestError::local("write", &visit.known_hosts))?;
         }

@@ -63,7 +63,7 @@ pub async fn pin(
 /// As [`connect`].
 pub async fn log_in(access: &Access, context: Context<'_>) -> Result<Guest, MachineError> {
     // A wait probes the port first, which a firewall may count. A local port may accept connections while its machine boots.
-    if !access.host.is_loopback() && access.route().alias.is_none() {
+    if !access.host.is_loopback() && access.route().is_none() {
         // The wait resumes this login, or reports why it fails.
         let _ =
             tokio::time::timeout(context.timeout, Box::pin(Guest::connect(access, context.cancel)))

@@ -75,7 +75,8 @@ impl SshDriver {
                 return true;
             }
         }
-        matches!(probe_host(host, patience).await, ProbeResult::Banner(_))
+        let pin = self.storage.layout.cluster(&id.cluster).machine(&id.machine).known_hosts();
+        matches!(probe_host(host, pin, patience).await, ProbeResult::Banner(_))
     }
 
     /// Records which host a machine is that another store has added.
@@ -141,8 +142,8 @@ impl Lifecycle for SshDriver {
                 fix,
             )];
         }
-        let answer =
-            context.cancel.run_until_cancelled(probe_host(host, scaled(CONNECT_TIMEOUT))).await;
+        let probe = probe_host(host, PathBuf::new(), scaled(CONNECT_TIMEOUT));
+        let answer = context.cancel.run_until_cancelled(probe).await;
         answer.map(|answer| check_sshd(host, answer)).into_iter().collect()
     }
 

@@ -11,11 +11,14 @@ use std::{
 
 use ipnet::Ipv4Net;
 use skep_access::{
-    ClusterRecord, MachineRecord,
+    ClusterRecord, Home, MachineRecord,
     certificates::trust::MachineSelection,
     engine_versions::EngineVersions,
     error::conflict::Conflict,
-    store::network::{NetworkKeys, PrivateAddresses, assign_addresses},
+    store::{
+        network::{NetworkKeys, PrivateAddresses, assign_addresses},
+        user_ssh::UserSsh,
+    },
 };
 use skep_deploy::{deployment::Deployment, ownership::Checkout};
 use skep_machine::{DriverKind, DriverOptions, qemu};
@@ -80,6 +83,8 @@ pub struct ClusterSpec {
     pub network: NetworkKeys,
     #[doc(hidden)]
     pub private_addresses: PrivateAddresses,
+    #[doc(hidden)]
+    pub user_ssh: Arc<UserSsh>,
     /// The cluster file that it is from.
     #[doc(hidden)]
     pub checkout: Option<Arc<Checkout>>,
@@ -136,6 +141,15 @@ impl From<&ClusterSpec> for ClusterSpec {
 }
 
 impl ClusterSpec {
+    /// Returns `home` with the settings for this spec's existing hosts.
+    #[doc(hidden)]
+    pub fn configure_home(&self, home: &Home) -> Home {
+        let mut home = home.clone().with_known_hosts(self.known_hosts.clone());
+        home.engine_port = self.network.engine_port;
+        home.user_ssh = self.user_ssh.clone();
+        home
+    }
+
     /// Returns a spec with these numbers of managers and workers.
     pub fn with_nodes(managers: usize, workers: usize) -> Self {
         let nodes = Nodes::Count { managers: Some(managers), workers: Some(workers) };

@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, Port};
 
+pub(crate) use self::host::ResolvedHost;
 pub use self::{
     engine::Engine,
     error::FileError,
@@ -241,8 +242,19 @@ impl File {
             *section = toml::Value::try_from(stacks).map_err(whole)?;
         }
         file.extend(toml::Table::try_from(production).map_err(whole)?);
-        versions::add_to_nodes(&mut file, engines);
-        network::add_to_nodes(&mut file, &production.addresses);
+        let nodes = file.get_mut("node").and_then(toml::Value::as_array_mut).into_iter().flatten();
+        for node in nodes.filter_map(toml::Value::as_table_mut) {
+            // Only nodes that are listed individually get these keys.
+            let Some(name) = node.get("name").and_then(|name| name.as_str()?.parse().ok()) else {
+                continue;
+            };
+            if let Some(version) = engines.of(&name) {
+                node.insert(versions::KEY.into(), version.to_string().into());
+            }
+            if let Some(address) = production.addresses.get(&name) {
+                node.insert(network::ADDRESS.into(), address.to_string().into());
+            }
+        }
         toml::to_string_pretty(&file).map_err(whole)
     }
 

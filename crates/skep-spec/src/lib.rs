@@ -39,6 +39,9 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use self::{
-    environment::is_from_own_file, load::encrypted::resolve_path, origin::find_origin,
-    project::add_project_keys, protection::set_protection,
+    environment::is_from_own_file,
+    load::{encrypted::resolve_path, hosts::HostCache},
+    origin::find_origin,
+    project::add_project_keys,
+    protection::set_protection,
 };

@@ -3,7 +3,7 @@
 mod checkout;
 mod credentials;
 pub(crate) mod encrypted;
-mod hosts;
+pub(crate) mod hosts;
 mod proxy;
 
 use std::{
@@ -48,6 +48,7 @@ pub struct ClusterFile {
     production: ProductionKeys,
     options: LoadOptions,
     keyring: Option<Keyring>,
+    host_cache: Option<hosts::HostCache>,
 }
 
 impl ClusterFile {
@@ -72,6 +73,7 @@ impl ClusterFile {
             production,
             options: LoadOptions::default(),
             keyring: None,
+            host_cache: None,
         })
     }
 
@@ -140,12 +142,12 @@ impl ClusterFile {
         for node in &mut nodes {
             node.key = node.key.as_ref().map(|path| self.directory().join(path));
         }
-        hosts::resolve_hosts(&mut nodes, self.known_hosts(), environment.home_directory, context)
-            .await?;
+        let user_ssh = self.resolve_hosts(&mut nodes, environment.home_directory, context).await?;
         Ok(ClusterSpec {
             driver: self.content.driver,
             nodes: cluster::Nodes::Exactly(nodes),
             known_hosts: self.known_hosts(),
+            user_ssh,
             ..ClusterSpec::default()
         })
     }
@@ -244,8 +246,7 @@ impl ClusterFile {
             }
             resolve_mounts(self.directory(), node.mounts.iter_mut().flatten())?;
         }
-        hosts::resolve_hosts(&mut nodes, self.known_hosts(), environment.home_directory, context)
-            .await?;
+        let user_ssh = self.resolve_hosts(&mut nodes, environment.home_directory, context).await?;
         checkout.source.machines = nodes.iter().map(|node| node.name.clone()).collect();
         let checkout = Arc::new(checkout);
         for Deployment { options, .. } in &mut deployments {
@@ -276,6 +277,7 @@ impl ClusterFile {
             of_file: file.name.clone().filter(|of_file| of_file != name),
             remove_failed: true,
             known_hosts: self.known_hosts(),
+            user_ssh,
             ..ClusterSpec::default()
         })
     }

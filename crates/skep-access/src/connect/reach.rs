@@ -14,7 +14,7 @@ use std::{
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use skep_context::{Polled, poll_for};
 use skep_engine::{Engine, EngineError};
-use skep_guest::{Access, Guest};
+use skep_guest::{Access, Guest, Route};
 use skep_machine::{DriverOptions, Login, MachineError, MachineId, Reach, System, first_sight};
 use skep_model::{ClusterName, MachineName, Role};
 use skep_store::layout::MachineLayout;
@@ -128,6 +128,12 @@ impl Cluster {
     /// Returns the login of a machine.
     pub fn login(&self, machine: &MachineRecord) -> Login {
         self.home.login(&self.id(machine))
+    }
+
+    /// Returns a machine's entry in the user's SSH configuration, if its logins use one.
+    #[doc(hidden)]
+    pub fn ssh_route(&self, machine: &MachineRecord) -> Option<Route> {
+        self.login(machine).access(None).route()
     }
 
     /// Returns a machine's address among the nodes.

@@ -24,6 +24,7 @@ use skep_pki::{
 };
 use skep_store::{Damage, Layout, Lock, StoreError, file::create_own_dir};
 
+use super::user_ssh::UserSsh;
 use crate::ClusterError;
 
 /// The end of a lock holder's description, for commands that only open ports.
@@ -69,6 +70,9 @@ pub struct Home {
     /// Whether the engines of new hosts get a TLS port, instead of what their cluster says.
     #[doc(hidden)]
     pub engine_port: Option<bool>,
+    /// The user's SSH settings for the hosts that the store gets.
+    #[doc(hidden)]
+    pub user_ssh: Arc<UserSsh>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -131,6 +135,7 @@ impl Home {
             user: "another user".into(),
             known_hosts: None,
             engine_port: None,
+            user_ssh: Arc::default(),
         })
     }
 

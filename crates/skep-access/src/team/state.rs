@@ -120,6 +120,12 @@ impl SharedState {
         &self.id
     }
 
+    /// Returns the lines that pin a host's keys for the user who has published the state.
+    #[doc(hidden)]
+    pub fn find_pin(&self, machine: &MachineRecord) -> Option<&str> {
+        self.files.get(&format!("machines/{}/{PIN}", machine.name)).map(String::as_str)
+    }
+
     /// Reads the state of a store. Returns `None` if it has not changed since it was last read or written.
     pub(super) fn of_changed(cluster: &Cluster) -> Result<Option<Self>, ClusterError> {
         let home = cluster.home();
@@ -160,12 +166,6 @@ fn read_store(
     let mut record =
         ClusterRecord { contexts: Vec::new(), of_file: None, ..cluster.record().clone() };
     record.machines.retain(|machine| !marks::creation(home, name, &machine.name).is_set());
-    for machine in &mut record.machines {
-        if let DriverOptions::Ssh(Some(host)) = &mut machine.options {
-            // The rest of a route refers to this user's SSH configuration.
-            host.jump = host.route().jump;
-        }
-    }
     let layout = home.layout().cluster(name);
     let of_stacks =
         file::names(layout.directory())?.into_iter().filter(|one| is_mark_of_stack(one));

@@ -2,7 +2,7 @@
 //!
 //! A store has one cluster of each name, so each further one is in a store of its own inside it.
 
-use skep_access::{Cluster, ClusterError, Home, team};
+use skep_access::{Cluster, ClusterError, Home, store::user_ssh::UserSsh, team};
 use skep_context::Context;
 use skep_lifecycle::machines::NewMachine;
 use skep_machine::{DriverKind, DriverOptions, ssh::Host};
@@ -105,8 +105,9 @@ async fn select_by_hosts(
         (Err(error), _) => return Err(error),
     };
     let hosts = list_hosts(name, &spec);
-    if let Some(cluster) =
-        clusters.iter().find(|cluster| hosts.iter().any(|host| has_host(cluster, host)))
+    if let Some(cluster) = clusters
+        .iter()
+        .find(|cluster| hosts.iter().any(|host| has_host(cluster, host, &spec.user_ssh)))
     {
         return Ok(cluster.home().clone());
     }
@@ -136,11 +137,13 @@ async fn select_by_hosts(
 }
 
 /// Private addresses repeat behind different jump hosts, proxies and ports.
-fn has_host(cluster: &Cluster, host: &NewMachine) -> bool {
+fn has_host(cluster: &Cluster, host: &NewMachine, ssh: &UserSsh) -> bool {
     let Some(DriverOptions::Ssh(Some(own))) = &host.driver else { return false };
-    let locate = |host: &Host| (host.address, host.ssh_port, host.route().jump, host.route().proxy);
+    let proxy = ssh.find_route(&host.name, own.address).and_then(|route| route.proxy.clone());
+    let locate = |host: &Host| (host.address, host.ssh_port, host.jump.clone());
     cluster.record().machines.iter().any(|machine| {
         matches!(&machine.options, DriverOptions::Ssh(Some(known)) if locate(known) == locate(own))
+            && cluster.ssh_route(machine).and_then(|route| route.proxy) == proxy
     })
 }
 
@@ -210,6 +213,35 @@ mod tests {
         format!(
             "name = 'prod'\ndriver = 'ssh'\nnode = [{{name = 'web1', role = 'manager', host = '{host}'}}]"
         )
+    }
+
+    #[tokio::test]
+    async fn a_host_follows_its_file_to_another_port_and_its_record_has_no_route() {
+        let directory = tempfile::tempdir().unwrap();
+        let home = Home::open(Settings::of_test(directory.path())).unwrap();
+        let path = directory.path().join("skep.toml");
+        let name = "prod".parse().unwrap();
+        add_cluster(&home, FIRST, &path);
+        let mut record = ClusterRecord::load(&home, &name).unwrap().unwrap();
+        record.machines[0].address = Some([127, 81, 0, 1].into());
+        record.save(&home).unwrap();
+        let user = UserEnvironment { variables: &BTreeMap::new(), home_directory: None };
+        let events = Events::none();
+        let cancel = CancellationToken::new();
+        let context = Context::new(&events, &cancel);
+        for address in [FIRST, "127.81.0.1:2"] {
+            fs::write(&path, describe_host(address)).unwrap();
+            let file = ClusterFile::read(&path).unwrap();
+            let spec = file.to_hosts(user, context).await.unwrap();
+            assert_eq!(spec.named()[0].host, address.parse().ok());
+            let consent = Default::default();
+            crate::hosts::attach(&home, &name, Some(&file), user, &consent, context).await.unwrap();
+            let cluster = Cluster::open(&home, &name).unwrap();
+            let access = cluster.access(&cluster.record().machines[0]).unwrap();
+            assert_eq!(access.address().to_string(), address);
+            assert_eq!(access.route().unwrap().alias, "127.81.0.1");
+            assert_eq!(access.jump, None);
+        }
     }
 
     async fn select(home: &Home, path: &Path, text: &str) -> Result<Home, ClusterError> {

@@ -38,7 +38,7 @@ pub(super) async fn inspect_hosts(
     if spec.driver != Some(DriverKind::Ssh) {
         return Ok(networks);
     }
-    let home = &home.clone().with_known_hosts(spec.known_hosts.clone());
+    let home = &spec.configure_home(home);
     let new = new_hosts(home, name, spec)?;
     let looked = join_all(new.iter().map(|machine| async move {
         can_take(home, machine, context).await?;

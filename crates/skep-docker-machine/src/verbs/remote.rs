@@ -30,7 +30,7 @@ pub async fn ssh(session: Session<'_>, args: &Ssh) -> Result<(), Failure> {
     let logged_in = access.as_ref().is_ok_and(|access| access.control.exists());
     // A failed login to an existing host says more than its state.
     let has_cause = access.is_err()
-        && found.cluster.access(&found.machine).is_ok_and(|own| own.route().alias.is_some());
+        && found.cluster.access(&found.machine).is_ok_and(|own| own.route().is_some());
     if !logged_in && !has_cause && !is_url(&found) {
         let state = found.state().await?;
         if state != MachineState::Running {
@@ -65,7 +65,7 @@ pub async fn machine_access(
     }
     let access = found.cluster.access(&found.machine)?;
     // The login also finds out which of the user's keys the host accepts.
-    let needs_login = access.route().alias.is_some() && !access.control.exists();
+    let needs_login = access.route().is_some() && !access.control.exists();
     if (needs_login || !access.known_hosts.exists()) && found.machine.system() != System::Skep {
         found.cluster.guest(&found.machine, session.cancel).await?;
     }
@@ -113,7 +113,10 @@ async fn prepare_scp(
     ends: [End<'_>; 2],
     how: Copying,
 ) -> Result<Vec<OsString>, Failure> {
-    let is_host = |end: &End<'_>| matches!(end, End::There { access, .. } if access.jump.is_some() || access.user != skep_machine::USER);
+    let is_host = |end: &End<'_>| {
+        let End::There { access, .. } = end else { return false };
+        access.jump.is_some() || access.route().is_some() || access.user != skep_machine::USER
+    };
     let has_other_user = |end: &End<'_>| matches!(end, End::There { access, user: Some(user), .. } if *user != access.user);
     if !ends.iter().any(is_host) || ends.iter().any(has_other_user) {
         return Ok(scp_to(ends[0], ends[1], how)?);

@@ -37,7 +37,7 @@ impl Selection {
         typed: Option<&Path>,
     ) -> Result<Option<SelectedFile<'_>>, SelectionError> {
         let Some(path) = typed.map(Path::to_owned).or_else(find_file) else { return Ok(None) };
-        let file = ClusterFile::read(path)?;
+        let file = ClusterFile::read(path)?.with_host_cache(&self.hosts);
         Ok(Some(SelectedFile { file, is_typed: typed.is_some(), selection: self }))
     }
 

@@ -66,7 +66,9 @@ impl Selection {
         context: Context<'_>,
     ) -> Result<Option<Attachment>, SelectionError> {
         // The command reports an invalid file.
-        let read = |path: Option<PathBuf>| ClusterFile::read(path?).ok();
+        let read = |path: Option<PathBuf>| {
+            Some(ClusterFile::read(path?).ok()?.with_host_cache(&self.hosts))
+        };
         let typed = typed.map(Path::to_owned);
         let of_typed = read(typed.clone()).and_then(|file| file.content().name.clone());
         let name = self.typed_name().cloned().or(of_typed).or_else(|| self.peek_cluster_name());

@@ -265,7 +265,7 @@ pub(crate) async fn authorize_key(
     let step = context.events.step(&machine.name, "authorizing skep's key through your SSH agent");
     let given = adopt::introduce::authorize_key(&access, key, &public, context.cancel).await;
     // A host may keep its `authorized_keys` read-only. Logins with an alias then continue with the user's own keys.
-    let given = given.or_else(|error| access.route().alias.map(drop).ok_or(error));
+    let given = given.or_else(|error| access.route().map(drop).ok_or(error));
     Ok(step.end_with(given)?)
 }
 

@@ -6,12 +6,13 @@ use std::path::Path;
 use futures_util::future::join_all;
 use skep_access::{
     Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
+    error::with_causes,
     store::{edit::update_record, marks},
     team::{self, SharedState},
 };
 use skep_context::Context;
 use skep_guest::{
-    Guest,
+    Guest, KnownHosts,
     adopt::{
         AdoptError, check_installable, collect_facts,
         team::{SharedFacts, read_state},
@@ -19,14 +20,15 @@ use skep_guest::{
 };
 use skep_machine::{DriverOptions, Work, ssh::SshDriver};
 use skep_model::ClusterName;
-use skep_store::{Journal, file, layout::ClusterLayout};
+use skep_store::{Journal, file, kept, layout::ClusterLayout};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     NewMachine,
-    host_keys::{HostKeys, describe_access},
-    visit::{copy_key, stage_directory, visit_host},
+    host_keys::HostKeys,
+    ssh_routes::{prepare_access, stage_directory},
+    visit::{copy_key, explain_other_key, visit_host},
 };
 use crate::network::facts::{HostNetwork, Inspection};
 
@@ -77,7 +79,7 @@ impl ExistingCluster {
             .map_err(|error| explain_other_key(error, home.known_hosts().or(own_file)));
         let record = found.as_ref().ok().and_then(Option::as_ref).map(|(_, record)| record);
         for host in hosts {
-            let access = describe_access(home, name, host)?;
+            let access = prepare_access(home, name, host, staged.path())?;
             let files = layout.machine(&host.name);
             if !record.is_some_and(|record| has_host(record, host)) {
                 file::remove_dir(files.directory())?;
@@ -89,12 +91,21 @@ impl ExistingCluster {
                 Guest::forget(&access, &CancellationToken::new()).await?;
             }
         }
-        for machine in record.iter().flat_map(|record| &record.machines) {
+        let Some((state, record)) = found? else { return Ok(None) };
+        // An unreadable file of the team has already failed the logins.
+        let paths = home.known_hosts().into_iter().chain(own_file);
+        let known = KnownHosts::from_iter(paths.filter_map(|path| KnownHosts::read(path).ok()));
+        for machine in &record.machines {
+            let files = layout.machine(&machine.name);
             if !hosts.iter().any(|host| is_machine(host, machine)) {
-                marks::foreign_login(&layout.machine(&machine.name)).set(marks::Nothing {})?;
+                marks::foreign_login(&files).set(marks::Nothing {})?;
+            }
+            // Without a pin, the next login would trust the host at first sight.
+            if let Some(pin) = state.find_pin(machine).filter(|_| !files.known_hosts().exists()) {
+                kept::write(&files.known_hosts(), known.mark_revoked(pin).as_bytes())?;
             }
         }
-        Ok(found?.map(|(id, record)| Self { home: home.clone(), id, record, staged, unverified }))
+        Ok(Some(Self { home: home.clone(), id: state.id().into(), record, staged, unverified }))
     }
 
     /// Returns the identity of the cluster.
@@ -157,11 +168,11 @@ async fn ask_host(
     Ok((keys, read_state(&guest, context.cancel).await?))
 }
 
-/// Returns the network of a new host, or why it cannot get an engine; `None` without a login. Only a host with a
-/// pinned key is asked.
+/// Returns the network of a new host, or why it cannot get an engine; `None`, with a warning, if the login or a query
+/// fails. Only a host with a pinned key is asked.
 ///
 /// # Errors
-/// [`ClusterError::Local`] if the login cannot be prepared.
+/// [`ClusterError::Local`] if the login cannot be prepared; [`ClusterError::Cancelled`].
 #[doc(hidden)]
 pub async fn inspect_new_host(
     home: &Home,
@@ -175,14 +186,24 @@ pub async fn inspect_new_host(
     }
     let staged = stage_directory(home)?;
     let found = async {
-        // The adoption has more ways to log in, and repeats this check before it changes the host.
-        let (_, guest) = visit_host(home, name, host, staged.path(), None, context).await.ok()?;
-        let installable =
-            check_installable(&guest, &collect_facts(&guest, context.cancel).await.ok()?);
-        let network = inspection.run(&guest, context.cancel).await.ok()?;
-        Some(installable.map(|()| network))
+        let (_, guest) = visit_host(home, name, host, staged.path(), None, context).await?;
+        let facts = collect_facts(&guest, context.cancel).await?;
+        Ok::<_, ClusterError>(match check_installable(&guest, &facts) {
+            Ok(()) => Ok(inspection.run(&guest, context.cancel).await?),
+            Err(obstacle) => Err(obstacle),
+        })
     };
-    Ok(found.await)
+    match found.await {
+        // The adoption has more ways to log in, so it may still succeed.
+        Err(error) if !error.is_cancelled() => {
+            let cause = with_causes(&error);
+            context
+                .events
+                .warn(&host.name, format!("cannot check its routes and firewalls: {cause}"));
+            Ok(None)
+        }
+        found => found.map(Some),
+    }
 }
 
 /// Returns the hosts that still have the login of the colleague who has added them.
@@ -207,6 +228,7 @@ pub async fn replace_logins(
         let Some(host) = hosts.iter().find(|host| is_machine(host, machine)) else { continue };
         let files = cluster.files(&machine.name);
         copy_key(host, &files)?;
+        prepare_access(home, name, host, home.layout().cluster(name).directory())?;
         if let Some(DriverOptions::Ssh(Some(login))) = &host.driver {
             // The driver probes the host through the port and the jump hosts of its own record.
             let journal = Journal::open(&home.layout().cluster(name).journal())?;
@@ -220,23 +242,6 @@ pub async fn replace_logins(
     }
     // These hosts may only respond now.
     if has_changed { team::refresh_store(home, name, context).await } else { Ok(()) }
-}
-
-/// The key is from one of the user's files, which has those of other hosts, too.
-fn explain_other_key(error: ClusterError, file: Option<&Path>) -> ClusterError {
-    let (
-        ClusterError::Host(AdoptError::HostKeyChanged { machine, address, pinned, shown, .. }),
-        Some(file),
-    ) = (&error, file)
-    else {
-        return error;
-    };
-    let text = format!(
-        "{machine} at {address} has the host key {shown}, but {} has {pinned}",
-        file.display()
-    );
-    let fix = "if the host was reinstalled, replace its lines in that file; otherwise another machine uses this address";
-    ClusterError::refusal(text, fix)
 }
 
 fn is_machine(host: &NewMachine, machine: &MachineRecord) -> bool {
@@ -256,13 +261,13 @@ fn take_login(record: &mut ClusterRecord, host: &NewMachine) {
     }
 }
 
-/// Returns the identity and the record that the hosts have, with the user's own logins.
+/// Returns the state that the hosts have, and its record with the user's own logins.
 fn choose_record(
     name: &ClusterName,
     hosts: &[NewMachine],
     facts: &[SharedFacts],
     errors: Vec<ClusterError>,
-) -> Result<Option<(String, ClusterRecord)>, ClusterError> {
+) -> Result<Option<(SharedState, ClusterRecord)>, ClusterError> {
     let Some(state) = SharedState::find_newest(name, facts)? else {
         let mut owners = facts.iter().filter_map(|facts| facts.owner.as_ref());
         if owners.any(|owner| owner.cluster == name.as_str()) {
@@ -286,7 +291,7 @@ fn choose_record(
     }
     let mut record = state.record().clone();
     hosts.iter().for_each(|host| take_login(&mut record, host));
-    Ok(Some((state.id().into(), record)))
+    Ok(Some((state, record)))
 }
 
 #[cfg(test)]

@@ -25,15 +25,15 @@ use skep_pki::Anchor;
 use skep_store::{Journal, Lock};
 use tokio_util::sync::CancellationToken;
 
-use self::first_login::{FirstLogin, check_login, first_login};
+use self::first_login::{CheckedLogin, FirstLogin, check_login, first_login};
 use super::{
     adopt::{self, Allowed},
-    host_keys::{describe_access, require_keys},
     incomplete::{Incomplete, check_name},
     placement::{place_for, record_for},
     provision::MachineProvisioner,
     remove,
     request::{NewMachine, Stage},
+    ssh_routes::prepare_access,
 };
 use crate::machines::unfinished;
 
@@ -56,11 +56,10 @@ pub async fn create(
 ) -> Result<Cluster, ClusterError> {
     let Context { events, cancel, .. } = context;
     let replaced = validate_request(home, &machine, cancel).await?;
-    let visited = Box::pin(check_login(home, &machine, context)).await?;
-    let is_logged_in = visited.is_some();
+    let CheckedLogin { is_logged_in, host_keys } =
+        Box::pin(check_login(home, &machine, context)).await?;
     // Read once, before anything changes: the key that was checked is the key that is stored.
     let entry = first_login(&machine, is_logged_in, cancel).await?;
-    let host_keys = visited.or(find_required_keys(home, &machine, cancel).await?);
     on_stage(Stage::Looking);
     let (name, asked) =
         Box::pin(choose_driver_and_cluster(home, &machine, is_logged_in, context)).await?;
@@ -83,12 +82,10 @@ pub async fn create(
             cluster.login(&own).store_key(key, None)?;
         }
         if let Some(lines) = &host_keys {
+            let files = home.layout().cluster(&id.cluster);
+            let access = prepare_access(home, &id.cluster, &machine, files.directory())?;
             // This also closes the connection that an earlier machine of this name may have left.
-            skep_guest::Guest::take_over_visit(
-                &describe_access(home, &id.cluster, &machine)?,
-                cancel,
-            )
-            .await?;
+            skep_guest::Guest::take_over_visit(&access, cancel).await?;
             skep_store::kept::write(&cluster.files(&own.name).known_hosts(), lines.as_bytes())?;
         }
         let authority = home.authority()?;
@@ -197,25 +194,11 @@ pub async fn can_take(
     context: Context<'_>,
 ) -> Result<(ClusterName, DriverKind), ClusterError> {
     validate_request(home, machine, context.cancel).await?;
-    let is_logged_in = Box::pin(check_login(home, machine, context)).await?.is_some();
+    let is_logged_in = Box::pin(check_login(home, machine, context)).await?.is_logged_in;
     first_login(machine, is_logged_in, context.cancel).await?;
-    find_required_keys(home, machine, context.cancel).await?;
     let (cluster, options) =
         Box::pin(choose_driver_and_cluster(home, machine, is_logged_in, context)).await?;
     Ok((cluster, options.kind()))
-}
-
-/// Returns the lines that pin a host's keys, if none may be trusted at first sight.
-async fn find_required_keys(
-    home: &Home,
-    machine: &NewMachine,
-    cancel: &CancellationToken,
-) -> Result<Option<String>, ClusterError> {
-    match describe_access(home, &machine.default_cluster, machine) {
-        Ok(access) => require_keys(home, &access, cancel).await,
-        // Other machines get their keys from skep.
-        Err(_) => Ok(None),
-    }
 }
 
 /// Checks a machine's name and engine options. Returns the machines that it replaces.

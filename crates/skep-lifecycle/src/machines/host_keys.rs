@@ -5,12 +5,15 @@ use std::{path::Path, time::Duration};
 use futures_util::future::try_join_all;
 use skep_access::{Cluster, ClusterError, Home};
 use skep_context::Context;
-use skep_guest::{Access, Guest, KnownHosts, SshConfig, adopt};
-use skep_machine::{DriverKind, DriverOptions, MachineId};
+use skep_guest::{Access, Guest, KnownHosts, Route, SshConfig, adopt};
+use skep_machine::DriverKind;
 use skep_model::{Check, ClusterName, MachineName};
 use tokio_util::sync::CancellationToken;
 
-use super::NewMachine;
+use super::{
+    NewMachine,
+    ssh_routes::{prepare_access, stage_directory},
+};
 
 /// The keys of a host.
 #[derive(Debug, Clone)]
@@ -30,31 +33,14 @@ impl HostKeys {
     }
 }
 
-/// Returns how the user's own `ssh` reaches a host as a machine of the cluster `name`.
-pub(super) fn describe_access(
-    home: &Home,
-    name: &ClusterName,
-    machine: &NewMachine,
-) -> Result<Access, ClusterError> {
-    let Some(DriverOptions::Ssh(Some(host))) = &machine.driver else {
-        return Err(ClusterError::request(format!("{} is not an existing host", machine.name)));
-    };
-    let id = MachineId { cluster: name.clone(), machine: machine.name.clone() };
-    Ok(Access {
-        host: host.address.into(),
-        port: host.ssh_port,
-        user: host.user.clone(),
-        jump: host.jump.clone(),
-        key: Default::default(),
-        ..home.login(&id).access(None)
-    })
-}
-
 /// Returns the names under which a file can list a host: its address, its `HostName` and its alias.
 fn list_names(access: &Access) -> Vec<String> {
-    let route = access.route();
-    let names = [access.host.to_string()].into_iter().chain(route.hostname).chain(route.alias);
-    names.map(|name| KnownHosts::name_host(&name, access.port)).collect()
+    let mut names = vec![access.host.to_string()];
+    if let Some(route) = access.route() {
+        names.extend(route.hostname);
+        names.push(route.alias);
+    }
+    names.iter().map(|name| KnownHosts::name_host(name, access.port)).collect()
 }
 
 /// Returns a host's lines in a team's file.
@@ -92,7 +78,7 @@ fn refuse_authority(known: &KnownHosts, file: &Path, access: &Access) -> Result<
 /// Returns a host's lines in the file of [`Home::known_hosts`], if there is one.
 ///
 /// # Errors
-/// [`ClusterError::Preflight`] if the file lacks the host; [`ClusterError::Guarded`] if it revokes its keys.
+/// [`ClusterError::Preflight`] if the file lacks the host; [`ClusterError::Guarded`] if its keys are revoked.
 pub(super) async fn require_keys(
     home: &Home,
     access: &Access,
@@ -114,14 +100,20 @@ pub(super) async fn require_keys(
             "add its keys to that file; revoked keys do not count",
         ));
     }
+    let lines = home.user_ssh.read_known_hosts().mark_revoked(&lines);
+    if KnownHosts::parse(&lines).list_keys().is_empty() {
+        let text = format!("~/.ssh/known_hosts revokes the keys of {}", access.machine);
+        return Err(ClusterError::refusal(text, "give the host new keys, and pin them"));
+    }
     Ok(Some(lines))
 }
 
-/// Returns the keys that this store or the user's own `known_hosts` files have of a host, or else the key that it shows
+/// Returns the keys that the `stored` pin or the user's own `known_hosts` files have of a host, or else the key that it shows
 /// now. Keys that these files or `team` revoke do not count.
 pub(super) async fn find_keys(
     machine: &MachineName,
     access: &Access,
+    stored: &KnownHosts,
     own_file: Option<&Path>,
     team: &KnownHosts,
     context: Context<'_>,
@@ -138,12 +130,12 @@ pub(super) async fn find_keys(
     let drop_revoked = |lines: &str| {
         KnownHosts::parse(team.mark_revoked(&own.mark_revoked(lines))).pin_keys(&address, access)
     };
-    let hostname = access.route().hostname.map(|name| KnownHosts::name_host(&name, access.port));
+    let hostname = access.route().and_then(|route| route.hostname);
+    let hostname = hostname.map(|name| KnownHosts::name_host(&name, access.port));
     let own_names = match config.value("hostkeyalias") {
         Some(name) => vec![name.to_owned()],
         None => hostname.into_iter().chain(address.clone()).collect(),
     };
-    let stored = KnownHosts::read(&access.known_hosts).unwrap_or_default();
     for lines in [stored.pin_keys(&address, access), own.pin_keys(&own_names, access)] {
         let lines = drop_revoked(&lines);
         if !lines.is_empty() {
@@ -165,9 +157,10 @@ pub(super) async fn find_keys(
 /// Adds the alias to the lines of a host whose `HostName` is not its address, so that later commands find the address
 /// without a login.
 fn add_alias(lines: String, access: &Access) -> String {
-    let route = access.route();
-    let has_name = route.hostname.is_some_and(|name| name != access.host.to_string());
-    let Some(alias) = route.alias.filter(|_| has_name) else { return lines };
+    let Some(Route { alias, hostname: Some(name), .. }) = access.route() else { return lines };
+    if name == access.host.to_string() {
+        return lines;
+    }
     let addition = format!(",{} ", KnownHosts::name_host(&alias, access.port));
     lines.split_inclusive('\n').map(|line| line.replacen(' ', &addition, 1)).collect()
 }
@@ -186,11 +179,14 @@ pub async fn list_missing_keys(
 ) -> Result<Vec<HostKeys>, ClusterError> {
     let known = &KnownHosts::read(file)?;
     let each = hosts.iter().map(|machine| async move {
-        let access = describe_access(home, name, machine)?;
+        let staged = stage_directory(home)?;
+        let access = prepare_access(home, name, machine, staged.path())?;
         if !look_up(known, &access, context.cancel).await.is_empty() {
             return Ok(None);
         }
-        let keys = find_keys(&machine.name, &access, own_file, known, context).await?;
+        let pin = home.layout().cluster(name).machine(&machine.name).known_hosts();
+        let stored = KnownHosts::read(&pin).unwrap_or_default();
+        let keys = find_keys(&machine.name, &access, &stored, own_file, known, context).await?;
         if keys.is_first_sight {
             refuse_authority(known, file, &access)?;
         }

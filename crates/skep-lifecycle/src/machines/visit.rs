@@ -4,24 +4,21 @@ use std::path::Path;
 
 use skep_access::{ClusterError, Home};
 use skep_context::Context;
-use skep_guest::{Access, Guest, KnownHosts, adopt};
+use skep_guest::{
+    Guest, KnownHosts,
+    adopt::{self, AdoptError},
+};
 use skep_model::{ClusterName, Events};
 use skep_store::{
     kept,
     layout::{ClusterLayout, MachineLayout},
 };
-use tempfile::TempDir;
 
 use super::{
     NewMachine,
-    host_keys::{HostKeys, describe_access, find_keys, require_keys},
+    host_keys::{HostKeys, find_keys, require_keys},
+    ssh_routes::prepare_access,
 };
-
-/// Creates a temporary directory for the login files of hosts.
-pub(super) fn stage_directory(home: &Home) -> Result<TempDir, ClusterError> {
-    let root = home.layout().root();
-    TempDir::with_prefix_in(".attach-", root).map_err(ClusterError::of_file("write to", root))
-}
 
 /// Logs in to a host as a machine of the cluster `name`, and writes its login files to `staged`. The connection stays open
 /// for the next visit.
@@ -37,19 +34,18 @@ pub(super) async fn visit_host(
     let silent = Events::none();
     let quiet = Context { events: &silent, ..context };
     let files = ClusterLayout::at(staged).machine(&host.name);
-    let mut access =
-        Access { known_hosts: files.known_hosts(), ..describe_access(home, name, host)? };
+    let mut access = prepare_access(home, name, host, staged)?;
     if copy_key(host, &files)? {
         access.key = files.ssh_key();
-    } else if let Some(key) = host.key.as_ref().filter(|_| access.route().alias.is_some()) {
+    } else if let Some(key) = host.key.as_ref().filter(|_| access.route().is_some()) {
         // A public or encrypted key selects one of the agent's keys.
         access.key = key.canonicalize().unwrap_or_default();
     }
     let mut keys = match require_keys(home, &access, cancel).await? {
         Some(lines) => HostKeys { machine: host.name.clone(), lines, is_first_sight: false },
         None => {
-            Box::pin(find_keys(&host.name, &access, own_file, &KnownHosts::default(), quiet))
-                .await?
+            let empty = &KnownHosts::default();
+            Box::pin(find_keys(&host.name, &access, empty, own_file, empty, quiet)).await?
         }
     };
     if let Some(own) = own_file.and_then(|file| KnownHosts::read(file).ok()) {
@@ -70,4 +66,21 @@ pub(super) fn copy_key(host: &NewMachine, files: &MachineLayout) -> Result<bool,
     };
     kept::write(&files.ssh_key(), key.as_bytes())?;
     Ok(true)
+}
+
+/// Names the user's `file` in the error about a changed host key, instead of the staged pin.
+pub(super) fn explain_other_key(error: ClusterError, file: Option<&Path>) -> ClusterError {
+    let (
+        ClusterError::Host(AdoptError::HostKeyChanged { machine, address, pinned, shown, .. }),
+        Some(file),
+    ) = (&error, file)
+    else {
+        return error;
+    };
+    let text = format!(
+        "{machine} at {address} has the host key {shown}, but {} has {pinned}",
+        file.display()
+    );
+    let fix = "if the host was reinstalled, replace its lines in that file; otherwise another machine uses this address";
+    ClusterError::refusal(text, fix)
 }

@@ -28,8 +28,12 @@ pub(super) enum ProbeResult {
     Closed(String),
 }
 
-/// Checks a host's sshd on the same route as a login.
-pub(super) async fn probe_host(host: &Host, patience: Duration) -> ProbeResult {
+/// Checks a host's sshd on the same route as a login. `known_hosts` is the machine's pin, or empty for a new host.
+pub(super) async fn probe_host(
+    host: &Host,
+    known_hosts: PathBuf,
+    patience: Duration,
+) -> ProbeResult {
     let access = Access {
         machine: host.address.to_string(),
         host: host.address.into(),
@@ -37,7 +41,7 @@ pub(super) async fn probe_host(host: &Host, patience: Duration) -> ProbeResult {
         user: host.user.clone(),
         jump: host.jump.clone(),
         key: PathBuf::new(),
-        known_hosts: PathBuf::new(),
+        known_hosts,
         control: PathBuf::new(),
         engine: PathBuf::new(),
     };
@@ -46,7 +50,7 @@ pub(super) async fn probe_host(host: &Host, patience: Duration) -> ProbeResult {
         Some(Err(obstacle)) => return ProbeResult::Closed(obstacle.to_string()),
         None => {}
     }
-    match &host.route().jump {
+    match &host.jump {
         None => read_banner(host.sshd(), patience).await,
         Some(jump) => match probe_through(jump, host.sshd(), patience).await {
             Ok(banner) => ProbeResult::Banner(banner),

@@ -1,14 +1,16 @@
 //! Converts an existing cluster to a cluster file.
 
-use skep_access::{Cluster, ClusterError, MachineRecord, state::status::status};
+use skep_access::{
+    Cluster, ClusterError, MachineRecord, state::status::status, store::network::NetworkSettings,
+};
 use skep_machine::DriverOptions;
 use skep_model::Role;
 use tokio_util::sync::CancellationToken;
 
-use super::{Address, Availability, Engine, File, Node, Nodes};
+use super::{Address, Availability, Engine, File, Node, Nodes, ProductionKeys};
 
 impl File {
-    /// As [`File::describe`], as text, with the engines that were chosen for its machines.
+    /// As [`File::describe`], as text, with its network and the engines that were chosen for its machines.
     ///
     /// # Errors
     /// As [`File::describe`] and [`File::to_text`].
@@ -23,13 +25,10 @@ impl File {
                 cluster.read_chosen_engine(name)?.map(|version| (Some(name.clone()), version)),
             );
         }
-        let text = match chosen.is_empty() {
+        let keys = describe_network(cluster)?;
+        let text = match chosen.is_empty() && keys.network.is_none() && keys.addresses.is_empty() {
             true => file.to_text(),
-            false => file.to_text_with(
-                &Default::default(),
-                &chosen.into_iter().collect(),
-                &Default::default(),
-            ),
+            false => file.to_text_with(&Default::default(), &chosen.into_iter().collect(), &keys),
         };
         text.map_err(|error| ClusterError::request(error.to_string()))
     }
@@ -58,7 +57,16 @@ impl File {
             Nodes::from(Node {
                 name: machine.name.clone(),
                 host: match &machine.options {
-                    DriverOptions::Ssh(Some(host)) => Some(Address::At(host.clone())),
+                    DriverOptions::Ssh(Some(host)) => {
+                        match cluster.ssh_route(machine) {
+                            // The address alone does not lead through a proxy.
+                            Some(route) if route.proxy.is_some() => Some(Address::Named(format!(
+                                "{}@{}:{}",
+                                host.user, route.alias, host.ssh_port
+                            ))),
+                            _ => Some(Address::At(host.clone())),
+                        }
+                    }
                     _ => None,
                 },
                 key: None,
@@ -80,4 +88,18 @@ impl File {
             ..Self::default()
         })
     }
+}
+
+/// Returns the table `[network]` and the private addresses of a cluster.
+fn describe_network(cluster: &Cluster) -> Result<ProductionKeys, ClusterError> {
+    let keys = NetworkSettings::load(cluster.home(), &cluster.record().name)?.keys;
+    let addresses = cluster.record().machines.iter().filter_map(|machine| {
+        let DriverOptions::Ssh(Some(host)) = &machine.options else { return None };
+        Some((machine.name.clone(), machine.address.filter(|address| *address != host.address)?))
+    });
+    Ok(ProductionKeys {
+        network: (keys != Default::default()).then(|| keys.into()),
+        addresses: addresses.collect(),
+        ..ProductionKeys::default()
+    })
 }

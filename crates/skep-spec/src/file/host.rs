@@ -9,7 +9,7 @@ use std::{
 
 use skep_access::ClusterError;
 use skep_guest::{
-    KnownHosts, SshConfig,
+    KnownHosts, Route, SshConfig,
     adopt::{self, NoAddress},
 };
 use skep_machine::ssh;
@@ -27,32 +27,42 @@ pub enum Address {
     Named(String),
 }
 
+/// A host as the user's SSH configuration describes it.
+#[derive(Debug, Clone)]
+pub(crate) struct ResolvedHost {
+    pub(crate) host: ssh::Host,
+    pub(crate) route: Option<Route>,
+    pub(crate) keys: Vec<PathBuf>,
+}
+
 impl Address {
     /// Returns the host, and the private keys that `ssh` would try first: those of `~/.ssh/config`, unchanged, so they
     /// may begin with `~`. Names are resolved with the settings of `ssh` and this host's resolver.
     ///
     /// # Errors
-    /// [`ClusterError::Request`] if the name has no address that a node can use.
+    /// [`ClusterError::Request`] if the name has no address that a node can use, or needs a `ProxyCommand`.
     pub async fn resolve(
         &self,
         cancel: &CancellationToken,
     ) -> Result<(ssh::Host, Vec<PathBuf>), ClusterError> {
-        let (host, keys) = self.resolve_route(None, cancel).await?;
-        // Callers may pass `jump` to `ssh -J`, unless only the user's configuration leads to the host.
-        let route = host.route();
-        let jump = if route.proxy.is_some() { host.jump } else { route.jump };
-        Ok((ssh::Host { jump, ..host }, keys))
+        let ResolvedHost { host, route, keys } = self.resolve_route(None, cancel).await?;
+        if route.is_some_and(|route| route.proxy.is_some()) {
+            let text = format!("{self}: ssh uses a ProxyCommand: use ProxyJump, or a cluster file");
+            return Err(ClusterError::request(text));
+        }
+        Ok((host, keys))
     }
 
-    /// As [`Address::resolve`], and logins to the host read the user's configuration. `known_hosts` is the file of the
-    /// pinned keys.
+    /// As [`Address::resolve`], and returns the route of a name. `known_hosts` is the file of the pinned keys.
     pub(crate) async fn resolve_route(
         &self,
         known_hosts: Option<&Path>,
         cancel: &CancellationToken,
-    ) -> Result<(ssh::Host, Vec<PathBuf>), ClusterError> {
+    ) -> Result<ResolvedHost, ClusterError> {
         let name = match self {
-            Self::At(host) => return Ok((host.clone(), Vec::new())),
+            Self::At(host) => {
+                return Ok(ResolvedHost { host: host.clone(), route: None, keys: Vec::new() });
+            }
             Self::Named(name) => name,
         };
         let refuse =
@@ -64,9 +74,10 @@ impl Address {
             ssh_port: read_port(&config),
             engine_port: ENGINE,
             user: config.value("user").unwrap_or_default().into(),
-            jump: config.to_route().to_text(),
+            jump: config.jump().map(str::to_owned),
         };
-        Ok((host, config.values("identityfile").map(PathBuf::from).collect()))
+        let keys = config.values("identityfile").map(PathBuf::from).collect();
+        Ok(ResolvedHost { host, route: Some(config.to_route()), keys })
     }
 }
 
@@ -83,7 +94,7 @@ async fn find_address(
 ) -> Result<Ipv4Addr, String> {
     let route = config.to_route();
     let hostname = route.hostname.unwrap_or_default();
-    let alias = route.alias.unwrap_or_default();
+    let alias = route.alias;
     let missing = format!("no IPv4 address found for {hostname}");
     let fix = "set HostName to its address in ~/.ssh/config";
     match adopt::resolve(&hostname).await {

@@ -39,6 +39,12 @@ impl From<WrittenNetwork> for NetworkKeys {
     }
 }
 
+impl From<NetworkKeys> for WrittenNetwork {
+    fn from(NetworkKeys { firewall, engine_port, encrypt, mtu }: NetworkKeys) -> Self {
+        Self { firewall, engine_port, encrypt, mtu }
+    }
+}
+
 #[derive(Deserialize)]
 struct NetworkFile {
     driver: Option<String>,
@@ -77,16 +83,6 @@ pub(crate) fn parse_addresses(text: &str) -> Result<PrivateAddresses, FileError>
             wrong(format!("network: invalid mtu {mtu}: use {} to {}", MTUS.start(), MTUS.end()))
         }
         _ => Ok(addresses),
-    }
-}
-
-/// Adds the addresses to the nodes of a file, which must be listed individually.
-pub(super) fn add_to_nodes(file: &mut toml::Table, addresses: &PrivateAddresses) {
-    let nodes = file.get_mut("node").and_then(toml::Value::as_array_mut).into_iter().flatten();
-    for node in nodes.filter_map(toml::Value::as_table_mut) {
-        let name = node.get("name").and_then(toml::Value::as_str);
-        let address = addresses.iter().find(|(machine, _)| Some(machine.as_str()) == name);
-        node.extend(address.map(|(_, address)| (ADDRESS.to_owned(), address.to_string().into())));
     }
 }
 

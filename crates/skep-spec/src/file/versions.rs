@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue, Deserializer};
 
 use super::{File, FileError, error::PRODUCTION_KEYS, network::ADDRESS, node::names_of};
 
-const KEY: &str = "engine-version";
+pub(super) const KEY: &str = "engine-version";
 
 /// Parses a file, and its versions.
 pub(crate) fn parse_with_versions(text: &str) -> Result<(File, EngineVersions), FileError> {
@@ -62,16 +62,6 @@ pub(crate) fn parse_with_versions(text: &str) -> Result<(File, EngineVersions), 
             .extend(names_of(entry)?.into_iter().filter_map(|name| Some((Some(name), version?))));
     }
     Ok((file, EngineVersions::from_iter(versions)))
-}
-
-/// Adds the key to the nodes of a file, which must be listed individually.
-pub(crate) fn add_to_nodes(file: &mut toml::Table, versions: &EngineVersions) {
-    let nodes = file.get_mut("node").and_then(toml::Value::as_array_mut).into_iter().flatten();
-    for node in nodes.filter_map(toml::Value::as_table_mut) {
-        let version =
-            node.get("name").and_then(|name| versions.of(&name.as_str()?.parse().ok()?));
-        node.extend(version.map(|version| (KEY.to_owned(), version.to_string().into())));
-    }
 }
 
 pub(crate) fn add_to_schema(mut schema: serde_json::Value) -> serde_json::Value {

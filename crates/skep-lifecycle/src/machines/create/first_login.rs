@@ -12,8 +12,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::machines::{
     NewMachine,
-    host_keys::describe_access,
-    visit::{stage_directory, visit_host},
+    host_keys::require_keys,
+    ssh_routes::{prepare_access, stage_directory},
+    visit::{explain_other_key, visit_host},
 };
 
 /// The first login to a machine, which does not have skep's key yet.
@@ -26,24 +27,37 @@ pub(super) enum FirstLogin {
     Agent(Option<PathBuf>),
 }
 
-/// Logs in to a host of a cluster file, which replaces the checks that each need a connection. Returns the lines that pin
-/// its keys, or `None` if those checks are still due.
+/// The result of [`check_login`].
+#[derive(Default)]
+pub(super) struct CheckedLogin {
+    /// Whether the host has accepted a login, which replaces the checks that each need a connection.
+    pub(super) is_logged_in: bool,
+    /// The lines that pin its keys, unless they are trusted at first sight or come from skep.
+    pub(super) host_keys: Option<String>,
+}
+
+/// Finds the keys of an existing host, and logs in to a host of a cluster file.
 pub(super) async fn check_login(
     home: &Home,
     machine: &NewMachine,
     context: Context<'_>,
-) -> Result<Option<String>, ClusterError> {
-    let Some(name) = &machine.cluster else { return Ok(None) };
-    let Ok(access) = describe_access(home, name, machine) else { return Ok(None) };
-    let has_alias = access.route().alias.is_some();
-    let is_known =
-        has_alias || home.known_hosts().is_some() || Guest::find_visit(&access).await.is_some();
-    if !is_known || machine.key.as_ref().is_some_and(|key| !key.exists()) {
-        return Ok(None);
+) -> Result<CheckedLogin, ClusterError> {
+    if !matches!(machine.driver, Some(DriverOptions::Ssh(Some(_)))) {
+        return Ok(CheckedLogin::default());
     }
+    let name = machine.cluster.as_ref().unwrap_or(&machine.default_cluster);
     let staged = stage_directory(home)?;
+    let access = prepare_access(home, name, machine, staged.path())?;
+    let host_keys = require_keys(home, &access, context.cancel).await?;
+    let has_alias = access.route().is_some();
+    let is_known = has_alias || host_keys.is_some() || Guest::find_visit(&access).await.is_some();
+    let unchecked = CheckedLogin { is_logged_in: false, host_keys };
+    let lacks_key = machine.key.as_ref().is_some_and(|key| !key.exists());
+    if machine.cluster.is_none() || !is_known || lacks_key {
+        return Ok(unchecked);
+    }
     match visit_host(home, name, machine, staged.path(), None, context).await {
-        Ok((keys, _)) => Ok(Some(keys.lines)),
+        Ok((keys, _)) => Ok(CheckedLogin { is_logged_in: true, host_keys: Some(keys.lines) }),
         Err(ClusterError::Guest(GuestError::Unreachable { obstacle, .. })) if has_alias => {
             let fix = format!(
                 "{}; `ssh -o BatchMode=yes {} true` must succeed",
@@ -58,11 +72,13 @@ pub(super) async fn check_login(
             Err(ClusterError::Preflight { driver: DriverKind::Ssh.to_string(), checks })
         }
         Err(error @ (ClusterError::Preflight { .. } | ClusterError::Cancelled)) => Err(error),
-        Err(_) => Ok(None),
+        // The other checks do not take the host's route.
+        Err(error) if has_alias => Err(explain_other_key(error, home.known_hosts())),
+        Err(_) => Ok(unchecked),
     }
 }
 
-/// Determines how the first login works, before anything changes. `is_logged_in` is the result of [`check_login`].
+/// Determines how the first login works, before anything changes.
 pub(super) async fn first_login(
     machine: &NewMachine,
     is_logged_in: bool,
