@@ -10,7 +10,7 @@ use futures_util::future::{join_all, maybe_done};
 use skep_access::{Cluster, ClusterError, MachineRecord, connect::engines::swarm_part};
 use skep_context::{Context, scaled};
 use skep_guest::Command;
-use skep_model::Role;
+use skep_model::{MachineName, Role};
 use skep_swarm::LocalNodeState;
 
 /// The rules end after this time in any case, also if the connection hangs.
@@ -65,6 +65,14 @@ pub async fn with_redirected_workers<T, E>(
         context.events.warn("", text);
     }
     Ok(restarted)
+}
+
+/// Warns that a manager which has restarted the swarm in place does not announce its address in `ingress` again. skep
+/// leaves the remedy to the user, because it stops the machine's other containers, and can lock the swarm.
+#[doc(hidden)]
+pub fn warn_of_routing_mesh(manager: &MachineName, context: Context<'_>) {
+    let text = "restart its engine or the machine soon: until then, its routing mesh does not reach other nodes";
+    context.events.warn(manager, text);
 }
 
 async fn redirect_worker(

@@ -39,7 +39,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     addresses,
     pins::{Corrections, Successors, compare_pins, read_disks},
-    redirect::with_redirected_workers,
+    redirect::{warn_of_routing_mesh, with_redirected_workers},
 };
 use crate::backup::Backup;
 
@@ -95,7 +95,7 @@ pub enum Source {
     Running,
     /// An interrupted run has restarted it.
     Restarted,
-    /// Its node restarts with its own files, and keeps its tasks.
+    /// Its node restarts with its own files. The engine replaces its tasks.
     InPlace(Arc<ManagerState>),
     Copy(Arc<ManagerState>),
     /// With the machines for the backup's nodes, if its volumes are restored.
@@ -142,6 +142,12 @@ impl Recovery {
             replaced: None,
             replaced_state: None,
         }
+    }
+
+    /// Returns the machines whose tasks are replaced.
+    pub(super) fn list_interrupted(&self) -> Vec<MachineName> {
+        let stays = matches!(self.source, Source::InPlace(_)).then_some(&self.manager);
+        self.leaving.iter().chain(stays).cloned().collect()
     }
 
     /// Takes over what an interrupted run with the same state had left to do.
@@ -356,6 +362,9 @@ impl Recovery {
                 let volumes = [volume.clone()].into();
                 label_node(swarm.engine(), node, &volumes, Some(HERE), cancel).await?;
             }
+        }
+        if matches!(self.source, Source::InPlace(_)) {
+            warn_of_routing_mesh(&self.manager, context);
         }
         found.save_in(cluster.home(), &cluster.record().name, |_| {})?;
         clear_marks(cluster, cancel).await

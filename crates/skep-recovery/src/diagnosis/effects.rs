@@ -95,7 +95,11 @@ impl Examination<'_> {
                 None => source == name,
             });
             let is_placed = pins.contains_key(name) || restored.contains(name);
-            if is_mounted && !is_placed && disks.len() > 1 && recovery.leaving.contains(machine) {
+            if is_mounted
+                && !is_placed
+                && disks.len() > 1
+                && recovery.list_interrupted().contains(machine)
+            {
                 let text = format!("volume {machine}:{name} is not pinned");
                 recovery.findings.push((text, MAY_START_ELSEWHERE));
             }
@@ -117,12 +121,12 @@ impl Examination<'_> {
         successors
     }
 
-    /// Names the anonymous volumes that tasks lose when their nodes leave. Refuses to restore a volume that another
+    /// Names the anonymous volumes that tasks lose when they are replaced. Refuses to restore a volume that another
     /// container keeps in use.
     async fn check_containers(&self, recovery: &mut Recovery) -> Result<(), ClusterError> {
         let restored = recovery.source.list_restored_volumes();
         let mut findings = BTreeSet::new();
-        for machine in &recovery.leaving {
+        for machine in &recovery.list_interrupted() {
             let Some(engine) = self.survey.engine(machine) else { continue };
             let running: Vec<Container> =
                 match engine.get_json("/containers/json", &[], self.cancel).await {
