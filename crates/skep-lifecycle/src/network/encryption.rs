@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_access::{ClusterRecord, store::network::PrivateAddresses};
-use skep_model::{Check, MachineName};
+use skep_model::{Check, EngineVersion, MachineName};
 
 use super::facts::HostNetwork;
 
@@ -11,6 +11,11 @@ use super::facts::HostNetwork;
 fn has_other_associations(release: &str) -> bool {
     let numbers = release.split(|c: char| !c.is_ascii_digit()).map_while(|one| one.parse().ok());
     matches!(Vec::<u32>::from_iter(numbers)[..], [28, 2, 2, ..] | [29, 0 | 1, ..] | [29, 2, 0, ..])
+}
+
+/// Returns whether engines of these versions exchange encrypted traffic.
+pub(crate) fn are_compatible(one: EngineVersion, other: EngineVersion) -> bool {
+    has_other_associations(&one.to_string()) == has_other_associations(&other.to_string())
 }
 
 /// Returns a failed check for each host that lacks its private address.

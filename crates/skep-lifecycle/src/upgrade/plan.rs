@@ -7,7 +7,10 @@ use skep_access::{
     engine_versions::EngineVersions,
     error::UpgradeError,
     state::survey::Survey,
-    store::marks::{self, BeforeUpgrade},
+    store::{
+        marks::{self, BeforeUpgrade},
+        network::NetworkSettings,
+    },
 };
 use skep_context::Context;
 use skep_data::volumes::read_machine;
@@ -23,6 +26,7 @@ use super::{
     packages::HostPackages,
     systems::{SystemVersion, find_guest_system, read_guest_system},
 };
+use crate::network::encryption::are_compatible;
 
 /// The complete version for each requested one. A command reads the sources once, and installs what it has shown.
 pub type NewestVersions = tokio::sync::Mutex<BTreeMap<EngineVersion, EngineVersion>>;
@@ -68,7 +72,39 @@ pub async fn plan_upgrades(
         }
         upgrades.extend(Box::pin(planner.plan_machine(machine, wanted.of(&machine.name))).await?);
     }
+    if NetworkSettings::load(cluster.home(), &cluster.record().name)?.encrypts() {
+        let names = cluster.record().machines.iter().map(|machine| &machine.name);
+        let engines = names.map(|name| (name.clone(), read_version(survey, name).ok()));
+        note_encryption_gaps(&mut upgrades, engines.collect());
+    }
     Ok(upgrades)
+}
+
+/// Notes each upgrade after which its engine cannot exchange encrypted traffic with some of the other `engines`.
+/// `None` is an unknown version.
+fn note_encryption_gaps(
+    upgrades: &mut [NodeUpgrade],
+    mut engines: BTreeMap<MachineName, Option<EngineVersion>>,
+) {
+    for NodeUpgrade { machine, to, notes, .. } in upgrades {
+        let Some(new) = to.engine else { continue };
+        engines.insert(machine.clone(), Some(new));
+        for (is_compatible, effect, note) in [
+            (Some(false), "stops", "until they have the same engine"),
+            (None, "may stop", "an engine's version is unknown"),
+        ] {
+            let others = engines.iter().filter(|(_, other)| {
+                other.map(|other| are_compatible(new, other)) == is_compatible
+            });
+            let others = Vec::from_iter(others.map(|(name, _)| name.as_str())).join(", ");
+            if !others.is_empty() {
+                notes.push((
+                    format!("! encrypted traffic between {machine} and {others} {effect}"),
+                    note,
+                ));
+            }
+        }
+    }
 }
 
 fn is_manager(survey: &Survey, machine: &MachineRecord) -> bool {
@@ -188,5 +224,35 @@ impl Planner<'_> {
         };
         known.insert(wanted, newest);
         find_guest_system(self.cluster, Some(newest))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_upgrade_names_the_nodes_that_it_cuts_off() {
+        let list_notes = |from: &str| {
+            let version = from.parse().ok();
+            let mut upgrades = ["a", "b"].map(|name| NodeUpgrade {
+                machine: name.parse().unwrap(),
+                before: BeforeUpgrade {
+                    system: String::new(),
+                    version: "28.5.2".parse().unwrap(),
+                    is_node: true,
+                    tasks: Vec::new(),
+                    services: BTreeMap::new(),
+                },
+                to: SystemVersion { system: String::new(), engine: "29.2.1".parse().ok() },
+                notes: Vec::new(),
+            });
+            let engines = upgrades.iter().map(|one| (one.machine.clone(), version)).collect();
+            note_encryption_gaps(&mut upgrades, engines);
+            Vec::from_iter(upgrades.into_iter().flat_map(|one| one.notes).map(|(text, _)| text))
+        };
+        assert_eq!(list_notes("29.1.3"), ["! encrypted traffic between a and b stops"]);
+        assert_eq!(list_notes("unknown"), ["! encrypted traffic between a and b may stop"]);
+        assert!(list_notes("28.5.2").is_empty());
     }
 }
