@@ -157,6 +157,8 @@ pub enum Operation {
     ConfigureNetwork {
         settings: NetworkSettings,
         addresses: PrivateAddresses,
+        /// The hosts that are about to join.
+        newcomers: Vec<MachineName>,
     },
     UpdateFirewall(Box<FirewallUpdate>),
     /// Gives the engine of an existing host its TLS port, or removes it.

@@ -13,6 +13,7 @@ use std::{
 use secrecy::{ExposeSecret as _, SecretString};
 use skep_cluster::{
     Cluster, ClusterError, MachineRecord,
+    change::update_firewall,
     connect::answers::{Answer, Scope},
     images,
 };
@@ -24,6 +25,7 @@ use skep_service::{
     make::Resolve,
     objects::{NewObject, Object, ObjectKind::Secret},
     spec::{FileReference, Label, Mount, NewMode, Options, ServiceCreate, ValueError},
+    stack::PUBLIC_LABEL,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -152,6 +154,9 @@ pub async fn deploy(
     if let Ok(cluster) = reopen_cluster(cluster) {
         cluster.publish_services(services, [&created.id], context).await;
     }
+    if let Err(error) = update_firewall(cluster, context).await {
+        context.events.warn("", format!("the firewall may still close the dashboard: {error}"));
+    }
     Ok(Deployed { service: created.id, password, old_secrets })
 }
 
@@ -190,7 +195,7 @@ fn build_service(
         ..Mount::default()
     };
     let options = Options {
-        labels: vec![Label(LABEL.into())],
+        labels: vec![Label(LABEL.into()), Label(format!("{PUBLIC_LABEL}=true").as_str().into())],
         constraints: vec!["node.role==manager".into()],
         publish: vec![format!("mode={publish},published={port},target={CONTAINER_PORT}").parse()?],
         secrets: vec![FileReference::new(secret, SECRET_TARGET)],

@@ -82,6 +82,11 @@ impl NetworkSettings {
         self.keys.encrypt == Some(true)
     }
 
+    /// Returns whether overlay networks differ from Docker's default, so that their traffic needs a test.
+    pub fn has_overlay_options(&self) -> bool {
+        self.encrypts() || self.keys.mtu.is_some()
+    }
+
     /// Returns whether a published port is public. `label` is the value of its service's [`PUBLIC_LABEL`].
     pub fn is_public(&self, stack: &str, label: &str, port: u16) -> bool {
         stack == PROXY_STACK

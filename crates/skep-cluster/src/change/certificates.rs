@@ -65,7 +65,12 @@ pub fn revoke_client_certificates<'a>(
         let names = record.machines.iter().map(|machine| machine.name.clone());
         let ports = names.map(|machine| Operation::SetEnginePort { machine, is_open: false });
         Ok(vec![
-            Operation::ConfigureNetwork { settings, addresses: Default::default() }.into(),
+            Operation::ConfigureNetwork {
+                settings,
+                addresses: Default::default(),
+                newcomers: Vec::new(),
+            }
+            .into(),
             Phase::new(Order::Rolling(RestartOptions::default()), ports),
         ])
     })

@@ -1,7 +1,9 @@
 //! Changes of a swarm's members and settings. Those that take a [`Swarm`] also work with other machines than skep's.
 
+use std::future::ready;
+
 use secrecy::SecretString;
-use skep_access::Cluster;
+use skep_access::{Cluster, ClusterError, store::network::NetworkSettings};
 use skep_context::Context;
 use skep_deploy::images::plan_copies_for_services;
 use skep_model::{MachineName, Reason, Role};
@@ -25,7 +27,25 @@ pub fn init_swarm<'a>(
 ) -> Change<'a, Initialized> {
     let operation =
         Operation::InitSwarm { machine: machine.clone(), options: Box::new(options.clone()) };
-    Change::of_phase(Executor::of_cluster(cluster, context).with_force(force), operation)
+    let executor = Executor::of_cluster(cluster, context).with_force(force);
+    if options.force_new_cluster {
+        return Change::of_phase(executor, operation);
+    }
+    let cluster = cluster.clone();
+    Change::new(executor, move || ready(add_overlay(&cluster, operation.clone().into(), true)))
+}
+
+/// Returns `joins`, followed by the configuration and the test of the overlay networks if the cluster has settings for them.
+fn add_overlay(
+    cluster: &Cluster,
+    joins: Phase,
+    replaces_ingress: bool,
+) -> Result<Vec<Phase>, ClusterError> {
+    let mut phases = vec![joins];
+    if NetworkSettings::load(cluster.home(), &cluster.record().name)?.has_overlay_options() {
+        phases.push(Operation::ConfigureOverlay { replaces_ingress }.into());
+    }
+    Ok(phases)
 }
 
 /// Joins machines to the cluster's swarm, one after the other. They first get the images that services use and no
@@ -51,7 +71,7 @@ pub fn join_swarm<'a>(
         let joins = names
             .into_iter()
             .map(|machine| Operation::JoinSwarm { machine, request: request.clone() });
-        Ok(vec![Phase::new(Order::Sequence, copies.chain(joins))])
+        add_overlay(cluster, Phase::new(Order::Sequence, copies.chain(joins)), false)
     })
     .claiming(Claim {
         locks: request.locks(),

@@ -65,7 +65,12 @@ impl Run<'_> {
         let force = executor.force;
         let open = move || executor.open_cluster();
         Ok(match operation {
-            Operation::CreateMachine(new) => boxed(self.create_machine(new)),
+            Operation::CreateMachine(new) => boxed(async move {
+                // The machine's cluster is only known now.
+                let cluster = self.create_machine(new).await?;
+                super::Executor::of_cluster(&cluster, context).finish_firewall().await?;
+                Ok(cluster)
+            }),
             Operation::AdoptHost(new) => boxed(async move {
                 let home = executor.place()?.0;
                 create(home, (**new).clone(), |_| {}, context)
@@ -158,8 +163,8 @@ impl Run<'_> {
                 .await
             }),
 
-            Operation::ConfigureNetwork { settings, addresses } => {
-                boxed(executor.configure_network(settings, addresses))
+            Operation::ConfigureNetwork { settings, addresses, newcomers } => {
+                boxed(executor.configure_network(settings, addresses, newcomers))
             }
             Operation::UpdateFirewall(update) => {
                 boxed(async move { update.run(&open()?, context).await })
@@ -347,7 +352,10 @@ impl Run<'_> {
                 boxed(async move { services::remove_stack(&open()?, stack, context).await })
             }
             Operation::RemoveStacks { stacks, wait } => boxed(self.remove_stacks(stacks, *wait)),
-            Operation::ChangeService(change) => boxed(change.run(context)),
+            Operation::ChangeService(change) => boxed(async move {
+                executor.prepare_service_ports(change).await?;
+                change.run(context).await
+            }),
             Operation::AwaitRollback { services, is_quiet } => {
                 boxed(self.await_rollback(services, *is_quiet))
             }

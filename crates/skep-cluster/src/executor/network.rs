@@ -17,16 +17,16 @@ use skep_lifecycle::network::{
     ports::Publisher,
     state::{NetworkState, Upcoming},
 };
+use skep_model::{Check, MachineName};
 
 use super::Executor;
-use crate::operation::Operation;
+use crate::operation::{Operation, ServiceAction, ServiceChange};
 
 /// Returns whether an operation may add or remove a node or a published port.
 fn affects_firewall(operation: &Operation) -> bool {
     match operation {
         Operation::ChangeService(change) => change.may_change_ports(),
         Operation::Assemble(_)
-        | Operation::CreateMachine(_)
         | Operation::RemoveMachines { .. }
         | Operation::JoinSwarm { .. }
         | Operation::RemoveNode(_)
@@ -45,11 +45,10 @@ impl Executor<'_> {
         &self,
         settings: &NetworkSettings,
         addresses: &PrivateAddresses,
+        newcomers: &[MachineName],
     ) -> Result<(), ClusterError> {
         let (home, name) = self.place()?;
-        let mut record = self.open_cluster()?.record().clone();
-        assign_addresses(&mut record, addresses);
-        self.check_newcomers(&Cluster::new(home, record), settings, addresses).await?;
+        self.check_newcomers(settings, addresses, newcomers).await?;
         update_record(home, name, self.context, |record| assign_addresses(record, addresses))
             .await?;
         Ok(settings.save(home, name)?)
@@ -58,24 +57,49 @@ impl Executor<'_> {
     /// Repeats the plan's checks before hosts join. The plan may have had no login, or found no engine.
     async fn check_newcomers(
         &self,
-        cluster: &Cluster,
         settings: &NetworkSettings,
         addresses: &PrivateAddresses,
+        newcomers: &[MachineName],
     ) -> Result<(), ClusterError> {
-        let record = cluster.record();
         let encrypts = settings.encrypts() && settings.is_untested;
         if !encrypts && addresses.is_empty() {
             return Ok(());
         }
+        let mut record = self.open_cluster()?.record().clone();
+        record.machines.retain(|one| one.node.is_some() || newcomers.contains(&one.name));
+        assign_addresses(&mut record, addresses);
+        let cluster = &Cluster::new(self.place()?.0, record);
+        let record = cluster.record();
         let inspection = Inspection::new(record, encrypts);
-        let hosts =
-            NetworkState::observe_hosts(cluster, &inspection, &[], self.context.cancel).await.hosts;
+        let NetworkState { hosts, silent, .. } =
+            NetworkState::observe_hosts(cluster, &inspection, &[], self.context.cancel).await;
         let mut checks = encryption::list_missing_addresses(addresses, &hosts);
+        for (name, reason) in silent {
+            // A node that is down must not keep its replacement out.
+            if newcomers.contains(&name) {
+                let found = format!("cannot inspect its network: {reason}");
+                let fix = "run the command again once the host responds";
+                checks.push(Check::fail(name.as_str(), found, fix));
+            }
+        }
         if encrypts {
             checks.extend(encryption::list_obstacles(record, &hosts));
         }
         let driver = record.driver.to_string();
         if checks.is_empty() { Ok(()) } else { Err(ClusterError::Preflight { driver, checks }) }
+    }
+
+    /// Checks a single host before it becomes a node. Until [`configure_overlay`](Self::configure_overlay) has followed,
+    /// each plan has that step.
+    pub(super) async fn prepare_overlay(&self, machine: &MachineName) -> Result<(), ClusterError> {
+        let (home, name) = self.place()?;
+        let settings = NetworkSettings { is_untested: true, ..NetworkSettings::load(home, name)? };
+        if settings.has_overlay_options() {
+            let newcomers = std::slice::from_ref(machine);
+            Box::pin(self.check_newcomers(&settings, &PrivateAddresses::new(), newcomers)).await?;
+            settings.save(home, name)?;
+        }
+        Ok(())
     }
 
     pub(super) async fn configure_overlay(
@@ -137,6 +161,25 @@ impl Executor<'_> {
         match rollout.restores() {
             Some(_) => self.try_to_update_firewall(upcoming).await,
             None => self.update_firewall(upcoming).await,
+        }
+    }
+
+    /// Closes the ports of a single service before it publishes them. Its public ones open once the swarm has accepted them.
+    pub(super) async fn prepare_service_ports(
+        &self,
+        change: &ServiceChange,
+    ) -> Result<(), ClusterError> {
+        let Some(after) = change.after.as_ref().filter(|_| change.may_change_ports()) else {
+            return Ok(());
+        };
+        let Some((home, name)) = &self.place else { return Ok(()) };
+        let settings = NetworkSettings::load(home, name)?;
+        let mut service = Publisher::of_service(after);
+        service.ports.retain(|port| settings.closes(after, port.published_port));
+        let upcoming = Upcoming { services: vec![service], data_port: None };
+        match change.action {
+            ServiceAction::RollBack(_) => self.try_to_update_firewall(upcoming).await,
+            _ => self.update_firewall(upcoming).await,
         }
     }
 

@@ -12,7 +12,7 @@ use skep_context::scaled;
 use skep_deploy::health_program::equip_machines;
 use skep_lifecycle::{guard::enforce, machines::gone, network::state::Upcoming};
 use skep_model::{Advice, MachineName, Reason, Role};
-use skep_recovery::redirect::with_redirected_workers;
+use skep_recovery::redirect::{warn_of_routing_mesh, with_redirected_workers};
 use skep_swarm::{
     Change, InitOptions, JoinOptions, Node, NodeId, NodeRole, NodeUpdate, Swarm, SwarmError,
     SwarmUpdate, Unlocked, lock::UNLOCK_TIMEOUT, options::MANAGER_PORT, quorum::judge,
@@ -54,7 +54,12 @@ impl Run<'_> {
         let cancel = self.executor.context.cancel;
         let swarm = self.connect(&cluster, machine).await?;
         let upcoming = Upcoming { data_port: options.data_path_port, ..Upcoming::default() };
-        self.executor.update_firewall(upcoming).await?;
+        if options.force_new_cluster {
+            self.executor.try_to_update_firewall(upcoming).await?;
+        } else {
+            self.executor.update_firewall(upcoming).await?;
+            self.executor.prepare_overlay(machine).await?;
+        }
         let init = swarm.init(options, cancel);
         let joined = match options.force_new_cluster {
             true => {
@@ -69,6 +74,9 @@ impl Run<'_> {
             false => init.await?,
         };
         if options.force_new_cluster {
+            if self.cleared.survey.local(machine).is_some_and(|local| local.is_manager) {
+                warn_of_routing_mesh(machine, self.executor.context);
+            }
             gone::mark_missing(&cluster, &self.cleared.survey)?;
         }
         remember(&cluster, cancel).await?;
@@ -105,6 +113,7 @@ impl Run<'_> {
         options.availability = request.availability.clone();
         options.members =
             Some(swarm.nodes(context.cancel).await?.into_iter().map(|node| node.id).collect());
+        self.executor.prepare_overlay(machine).await?;
         self.executor.update_firewall(Upcoming::default()).await?;
         Box::pin(equip_machines(&cluster, std::slice::from_ref(machine), context)).await;
         let joined = self.connect(&cluster, machine).await?.join(&options, context.cancel).await?;

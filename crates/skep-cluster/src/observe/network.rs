@@ -70,7 +70,14 @@ impl<'a> NetworkComparison<'a> {
     }
 
     pub(super) fn inspection(&self) -> Inspection {
-        Inspection::new(self.target, self.spec.network.encrypt.unwrap_or(self.current.encrypts()))
+        Inspection::new(self.target, self.begins_encryption())
+    }
+
+    /// Returns whether a host is about to encrypt for the first time. The cluster's readings report later obstacles, which
+    /// must neither prevent nor delay a deployment.
+    fn begins_encryption(&self) -> bool {
+        self.spec.network.encrypt.unwrap_or(self.current.encrypts())
+            && (self.has_newcomers() || !self.current.encrypts())
     }
 
     /// Observes the cluster, and plans. `new_hosts` are those that the cluster does not have yet.
@@ -165,7 +172,13 @@ impl<'a> NetworkComparison<'a> {
     }
 
     fn has_newcomers(&self) -> bool {
-        self.target.machines.iter().any(|machine| machine.role.is_some() && machine.node.is_none())
+        !self.list_newcomers().is_empty()
+    }
+
+    fn list_newcomers(&self) -> Vec<MachineName> {
+        let new =
+            self.target.machines.iter().filter(|one| one.role.is_some() && one.node.is_none());
+        new.map(|machine| machine.name.clone()).collect()
     }
 
     fn choose_settings(&self) -> NetworkSettings {
@@ -182,18 +195,19 @@ impl<'a> NetworkComparison<'a> {
                 .map(|one| one.stack.clone()),
         );
         let all = BTreeSet::from_iter(self.state.services().iter().map(|one| one.stack.clone()));
-        self.current.with_file(self.spec.network, &(&own - &proxy), &(&(&all - &own) - &proxy))
+        let mut others = &(&all - &own) - &proxy;
+        // The rules of a removed cluster outlive its settings, and what they close must not become public.
+        if !self.current.has_firewall() {
+            others = &others - &self.state.list_closed_stacks();
+        }
+        self.current.with_file(self.spec.network, &(&own - &proxy), &others)
     }
 
     fn check_hosts(&self, settings: &NetworkSettings, upcoming: &Upcoming) -> Vec<Check> {
         let Self { target, spec, state, .. } = self;
         let mut checks = encryption::list_missing_addresses(&spec.private_addresses, &state.hosts);
-        if settings.encrypts() {
-            // An obstacle that has appeared since must not prevent a deployment.
-            let is_new = self.has_newcomers() || !self.current.encrypts();
-            let verdict = if is_new { Verdict::Fail } else { Verdict::Warn };
-            let obstacles = encryption::list_obstacles(target, &state.hosts).into_iter();
-            checks.extend(obstacles.map(|check| Check { verdict, ..check }));
+        if self.begins_encryption() {
+            checks.extend(encryption::list_obstacles(target, &state.hosts));
         }
         if self.has_newcomers() {
             let pools = state.swarm.as_ref().map_or(&spec.swarm.address_pool, |swarm| &swarm.pools);
@@ -242,7 +256,7 @@ impl<'a> NetworkComparison<'a> {
     ) -> Result<(), ClusterError> {
         let running = self.state.services();
         let closed_now = Exposure::new(running, &[], &self.current).closed;
-        let public = Exposure::new(running, &upcoming.services, settings).public;
+        let public = Exposure::during_deployment(running, &upcoming.services, settings).public;
         let mut ports = Exposure::new(running, &[], settings).closed;
         ports.retain(|port, _| {
             public.contains_key(port)
@@ -264,23 +278,29 @@ impl<'a> NetworkComparison<'a> {
         let recorded = |name: &MachineName| self.cluster?.record().machine(name.as_str())?.address;
         let mut addresses = self.spec.private_addresses.clone();
         addresses.retain(|name, address| recorded(name) != Some(*address));
-        (*settings != self.current || !addresses.is_empty())
-            .then(|| Operation::ConfigureNetwork { settings: settings.clone(), addresses })
+        (*settings != self.current || !addresses.is_empty()).then(|| Operation::ConfigureNetwork {
+            settings: settings.clone(),
+            addresses,
+            newcomers: self.list_newcomers(),
+        })
     }
 
     fn plan_firewall(&self, settings: &NetworkSettings, upcoming: Upcoming) -> Option<Operation> {
         let outdated = self.state.list_outdated(self.target, settings, &upcoming);
+        let running = self.state.services();
+        let exposure = Exposure::new(running, &upcoming.services, settings);
+        let opens_later = exposure.public
+            != Exposure::during_deployment(running, &upcoming.services, settings).public;
         // The rules of a host that has not answered are unknown.
-        let is_unknown = |name: &MachineName| {
+        let may_change = |name: &MachineName| {
             settings.has_firewall()
-                && !self.state.hosts.contains_key(name)
+                && (opens_later || !self.state.hosts.contains_key(name))
                 && !self.skipped.contains(name)
         };
         let names = self.target.machines.iter().map(|machine| machine.name.clone());
         let hosts =
-            Vec::from_iter(names.filter(|name| outdated.contains(name) || is_unknown(name)));
+            Vec::from_iter(names.filter(|name| outdated.contains(name) || may_change(name)));
         hosts.first()?;
-        let exposure = Exposure::new(self.state.services(), &upcoming.services, settings);
         let exposure = settings.has_firewall().then_some(exposure);
         let plan = Some(FirewallPlan { hosts, skipped: self.skipped.clone(), exposure });
         Some(Operation::UpdateFirewall(Box::new(FirewallUpdate { upcoming, plan, is_last: false })))
@@ -304,7 +324,7 @@ impl<'a> NetworkComparison<'a> {
         if self.is_swarm_unknown() {
             return Ok(None);
         }
-        let has_options = settings.encrypts() || settings.keys.mtu.is_some();
+        let has_options = settings.has_overlay_options();
         let replaces_ingress = match self.state.swarm {
             Some(_) => {
                 self.sets_overlays() && is_ingress_outdated(&self.overlays, self.spec.network)

@@ -151,7 +151,7 @@ impl Operation {
             Self::Provision { machine } => {
                 step(format!("~ provision {machine}"), MAY_RESTART).restarting(machine)
             }
-            Self::ConfigureNetwork { settings, addresses } => {
+            Self::ConfigureNetwork { settings, addresses, .. } => {
                 step(network::describe_settings(settings, addresses), "")
             }
             Self::UpdateFirewall(update) => Description::of_steps(update.list_steps()),

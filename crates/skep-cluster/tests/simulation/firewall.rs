@@ -3,13 +3,19 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skep_cluster::{ClusterError, ClusterSpec, plan::preview};
+use skep_cluster::{
+    ClusterError, ClusterSpec,
+    change::SwarmServices,
+    machines::power::Power,
+    plan::{Operation, preview},
+};
 use skep_model::Role;
+use skep_service::{Services, make::Resolve, spec::ServiceCreate};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     commands::load_named_stack,
-    history::Command,
+    history::{Change, Command},
     images::IMAGE,
     planned::Runner,
     player::{Player, kill_after},
@@ -126,4 +132,62 @@ async fn without_a_manager_the_ports_and_the_nodes_stay() {
     site.run(Command::Create).await.unwrap();
     assert_eq!(site.read_rules("worker1")["nodes"].as_object().unwrap().len(), 3);
     assert!(site.is_closed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_swarm_without_a_quorum_gets_its_rules_and_is_restarted() {
+    let site = Site::launch().await;
+    site.apply().await.unwrap();
+    site.run(Command::Node { machine: 1, change: Change::Promote }).await.unwrap();
+    site.run(Command::Power { machine: 1, power: Power::Cut, force: true }).await.unwrap();
+    site.run(Command::Create).await.unwrap();
+    assert_eq!(site.read_rules("manager1")["nodes"].as_object().unwrap().len(), 3);
+    site.run(Command::Init { machine: 1, force_new_cluster: true }).await.unwrap();
+    assert!(site.is_closed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_service_publishes_its_port_only_after_the_rules() {
+    let mut site = Site::launch().await;
+    site.spec.stacks = None;
+    site.apply().await.unwrap();
+    let cluster = site.player.open_cluster().unwrap();
+    let client = Services::new(&cluster.manager(&site.cancel).await.unwrap().0);
+    let services = SwarmServices::new(client, Some(cluster));
+    let mut new =
+        ServiceCreate { name: Some("db".into()), image: IMAGE.into(), ..Default::default() };
+    new.options.publish.push("5432:5432".parse().unwrap());
+    for is_full in [true, false] {
+        site.player
+            .bench
+            .world
+            .damage(&"worker1".parse().unwrap(), |guest| guest.has_full_disk = is_full);
+        let create = services.create(&new, Resolve::Never, site.player.context(&site.cancel));
+        let is_created = Box::pin(create.execute()).await.is_ok();
+        assert_eq!([is_created, site.is_published(), site.is_closed()], [!is_full; 3]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plan_lists_a_port_that_another_stack_has_closed_as_public() {
+    let mut site = Site::launch().await;
+    let load = |name, is_public: bool| {
+        let service = json!({
+            "image": IMAGE,
+            "x-skep-public": is_public,
+            "ports": [{"published": 5432, "target": 5432, "mode": "host"}],
+        });
+        load_named_stack(name, json!({"services": {"db": service}}).to_string())
+    };
+    site.spec.stacks = Some(vec![load("shop", false)]);
+    site.apply().await.unwrap();
+    // The rules only change after the deployment, so no host is outdated yet.
+    site.spec.stacks = Some(vec![load("blog", true)]);
+    let Player { bench, name, .. } = &site.player;
+    let context = site.player.context(&site.cancel);
+    let plan = Box::pin(preview(&bench.home, name, &site.spec, context)).await.unwrap();
+    let Some(Operation::UpdateFirewall(update)) = plan.additional.last() else {
+        panic!("{:?}", plan.additional)
+    };
+    assert_eq!(update.list_steps()[1].0.trim(), "public: 5432/tcp (blog_db)");
 }

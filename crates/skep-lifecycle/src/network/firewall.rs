@@ -4,6 +4,7 @@ use futures_util::future::join_all;
 use skep_access::{
     Cluster, ClusterError,
     connect::answers::{self, Answer},
+    state::survey::survey,
     store::network::NetworkSettings,
 };
 use skep_context::Context;
@@ -78,11 +79,11 @@ impl FirewallUpdate {
     ///
     /// # Errors
     /// [`ClusterError::Partly`] or [`ClusterError::Guest`] for hosts that refuse their rules; [`ClusterError::Guarded`] for a
-    /// planned host that does not respond; errors of the manager.
+    /// planned host that does not respond; errors of a swarm that has a leader.
     pub async fn run(&self, cluster: &Cluster, context: Context<'_>) -> Result<bool, ClusterError> {
         let record = cluster.record();
         let mut settings = NetworkSettings::load(cluster.home(), &record.name)?;
-        let state = self.observe(cluster, context.cancel).await?;
+        let state = self.observe(cluster, context).await?;
         if self.is_last
             && let Some(swarm) = &state.swarm
         {
@@ -113,7 +114,8 @@ impl FirewallUpdate {
         });
         answers::all(join_all(Vec::from_iter(each)).await)?;
         if self.plan.is_none() && !changes.is_empty() {
-            let exposure = Exposure::new(state.services(), &self.upcoming.services, &settings);
+            let exposure =
+                Exposure::during_deployment(state.services(), &self.upcoming.services, &settings);
             report_new_ports(&state, exposure, context.events);
         }
         Ok(!changes.is_empty())
@@ -122,13 +124,24 @@ impl FirewallUpdate {
     async fn observe(
         &self,
         cluster: &Cluster,
-        cancel: &CancellationToken,
+        Context { events, cancel, .. }: Context<'_>,
     ) -> Result<NetworkState, ClusterError> {
-        let swarm = match Box::pin(cluster.manager(cancel)).await {
-            Ok((manager, _)) => Some(SwarmNetwork::observe(&manager, cancel).await?),
-            // The managers may need the new rules to find each other.
-            Err(ClusterError::NoManager { .. }) => None,
-            Err(error) => return Err(error),
+        let swarm =
+            async { SwarmNetwork::observe(&cluster.manager(cancel).await?.0, cancel).await };
+        let swarm = match Box::pin(swarm).await {
+            Ok(swarm) => Some(swarm),
+            Err(error) => {
+                // Managers without a leader may need the new rules to find each other.
+                if !matches!(error, ClusterError::NoManager { .. })
+                    && Box::pin(survey(cluster, cancel)).await?.has_leader()
+                {
+                    return Err(error);
+                }
+                if self.is_last && cluster.record().swarm.is_some() {
+                    events.warn("", format!("the firewall keeps its earlier ports: {error}"));
+                }
+                None
+            }
         };
         let mut skipped = self.plan.as_ref().map(|plan| plan.skipped.clone()).unwrap_or_default();
         let nodes = swarm.iter().flat_map(|swarm| &swarm.nodes);

@@ -69,7 +69,8 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    pub(super) fn of_service(Service { spec, endpoint, .. }: &Service) -> Self {
+    /// Returns the ports of a running or planned service.
+    pub fn of_service(Service { spec, endpoint, .. }: &Service) -> Self {
         // The endpoint has the numbers that the swarm has chosen, but follows the specification with a delay.
         let ports = spec.endpoint_spec.iter().flat_map(|one| &one.ports).flat_map(|port| {
             let is_chosen = move |one: &&PublishedPort| {
@@ -98,6 +99,13 @@ impl Publisher {
         each.collect()
     }
 
+    pub(super) fn list_ports(&self) -> BTreeSet<HostPort> {
+        let ports = self.ports.iter();
+        ports
+            .filter_map(|port| HostPort::new(&port.protocol.to_string(), port.published_port))
+            .collect()
+    }
+
     /// Returns whether each task gets a port from its own engine.
     pub(super) fn has_task_ports(&self) -> bool {
         self.ports.iter().any(|port| port.published_port == 0 && !port.is_mesh())
@@ -122,18 +130,32 @@ impl Exposure {
     /// Sorts the ports of the `running` services, and of those that a deployment is about to apply. A port that two
     /// services publish on different nodes is public if one of them says so.
     pub fn new(running: &[Publisher], coming: &[Publisher], settings: &NetworkSettings) -> Self {
-        let list_ports = |one: &Publisher| {
-            let to_port = |port: &PublishedPort| {
-                HostPort::new(&port.protocol.to_string(), port.published_port)
-            };
-            BTreeSet::from_iter(one.ports.iter().filter_map(to_port))
-        };
-        let remaining = running.iter().map(|old| {
-            let successors = coming.iter().filter(|new| new.stack == old.stack);
-            (old, &list_ports(old) - &successors.flat_map(list_ports).collect())
-        });
+        let new = coming.iter().map(|one| (one, one.list_ports()));
+        Self::sort(list_remaining(running, coming).chain(new), settings)
+    }
+
+    /// As [`new`](Self::new), for the time until the deployment has ended. The swarm may refuse a port that another
+    /// service has, so a closed port of that service only opens once both run.
+    pub fn during_deployment(
+        running: &[Publisher],
+        coming: &[Publisher],
+        settings: &NetworkSettings,
+    ) -> Self {
+        let closed_now = Self::new(running, &[], settings).closed;
+        let mut taken = Self::sort(list_remaining(running, coming), settings).closed;
+        taken.retain(|port, _| closed_now.contains_key(port));
+        let mut exposure = Self::new(running, coming, settings);
+        exposure.public.retain(|port, _| !taken.contains_key(port));
+        exposure.closed.extend(taken);
+        exposure
+    }
+
+    fn sort<'a>(
+        services: impl Iterator<Item = (&'a Publisher, BTreeSet<HostPort>)>,
+        settings: &NetworkSettings,
+    ) -> Self {
         let mut exposure = Self::default();
-        for (one, ports) in remaining.chain(coming.iter().map(|new| (new, list_ports(new)))) {
+        for (one, ports) in services {
             for port in ports {
                 let Self { public, closed } = &mut exposure;
                 let list = if one.is_public(port, settings) { public } else { closed };
@@ -143,6 +165,17 @@ impl Exposure {
         exposure.closed.retain(|port, _| !exposure.public.contains_key(port));
         exposure
     }
+}
+
+/// Returns each `running` service with the ports that no `coming` service of its stack takes over.
+fn list_remaining<'a>(
+    running: &'a [Publisher],
+    coming: &[Publisher],
+) -> impl Iterator<Item = (&'a Publisher, BTreeSet<HostPort>)> {
+    running.iter().map(|old| {
+        let successors = coming.iter().filter(|new| new.stack == old.stack);
+        (old, &old.list_ports() - &successors.flat_map(Publisher::list_ports).collect())
+    })
 }
 
 /// Joins adjacent numbers: returns the first port and the last number of each range.
@@ -190,9 +223,15 @@ mod tests {
     #[test]
     fn a_deployment_decides_about_its_own_ports_and_keeps_those_that_still_run() {
         let running = [publish("a_web", "true", &[81, 82]), publish("b_mail", "25", &[25, 26, 27])];
-        let coming = [publish("a_db", "", &[0, 25, 82])];
-        let exposure = Exposure::new(&running, &coming, &NetworkSettings::default());
+        let coming = [publish("a_db", "", &[0, 25, 82]), publish("a_api", "true", &[26])];
+        let exposure = Exposure::during_deployment(&running, &coming, &NetworkSettings::default());
         assert_eq!(describe_ports(&exposure.public), "81/tcp (a_web), 25/tcp (b_mail)");
         assert_eq!(describe_ports(&exposure.closed), "82/tcp (a_db), 26-27/tcp (b_mail)");
+        let after = Exposure::new(&running, &coming, &NetworkSettings::default());
+        assert_eq!(
+            describe_ports(&after.public),
+            "26/tcp (a_api), 81/tcp (a_web), 25/tcp (b_mail)"
+        );
+        assert_eq!(describe_ports(&after.closed), "82/tcp (a_db), 27/tcp (b_mail)");
     }
 }

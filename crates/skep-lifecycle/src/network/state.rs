@@ -115,6 +115,14 @@ impl NetworkState {
         self.swarm.as_ref().map_or(&[], |swarm| &swarm.services)
     }
 
+    /// Returns the stacks with a published port that the installed rules close.
+    pub fn list_closed_stacks(&self) -> BTreeSet<String> {
+        let rules = self.hosts.values().filter_map(|host| host.rules.as_ref());
+        let closed = BTreeSet::from_iter(rules.flat_map(|rules| rules.closed.iter().copied()));
+        let services = self.services().iter().filter(|one| !one.list_ports().is_disjoint(&closed));
+        services.map(|one| one.stack.clone()).collect()
+    }
+
     /// Returns the UDP port of the overlay networks.
     pub fn data_port(&self, upcoming: &Upcoming) -> u16 {
         let port = self.swarm.as_ref().map(|swarm| swarm.data_port).or(upcoming.data_port);
@@ -198,7 +206,7 @@ impl NetworkState {
         let is_known = self.swarm.is_some() && containers.is_some();
         let mut rules = host.rules.clone().filter(|_| !is_known).unwrap_or_default();
         let Exposure { public, closed } =
-            Exposure::new(self.services(), &upcoming.services, settings);
+            Exposure::during_deployment(self.services(), &upcoming.services, settings);
         rules.open.retain(|port| !closed.contains_key(port));
         rules.open.extend(public.keys());
         rules.closed.extend(closed.keys());

@@ -89,6 +89,12 @@ impl Watched {
 }
 
 impl<'a> Probe<'a> {
+    /// Returns the published port that gets the requests; 0 if each task has chosen its own.
+    #[doc(hidden)]
+    pub fn published_port(&self) -> u16 {
+        self.port.published_port
+    }
+
     /// Finds the service, the port (the only one, unless one is named) and the nodes.
     ///
     /// # Errors

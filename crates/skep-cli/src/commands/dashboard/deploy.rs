@@ -39,12 +39,13 @@ pub(super) async fn deploy_dashboard(
     let addresses = deploy::list_addresses(&cluster, port);
     let lines: String = addresses.iter().flatten().map(|one| format!("https://{one}\n")).collect();
     print_text(&format!("{lines}Password: {}\n", deployed.password.expose_secret()))?;
-    context.say(
+    let authority = cluster.home().layout().certs().join(skep_pki::store::AUTHORITY);
+    context.say(&format!(
         "Log in with any user name. The password is shown only once; run --deploy again to replace it.\n\
-         The certificate is signed by skep's own CA: `skep env` shows the path of its ca.pem.",
-    );
+         The certificate is signed by skep's own CA: {}",
+        authority.display()
+    ));
     addresses?;
-    update_firewall(&cluster, operation).await?;
     let wait = Wait { detach: false, quiet: true, timeout: read_convergence_timeout() };
     until_converged(context, &services, &deployed.service, &wait).await?;
     Ok(deployed.remove_old_secrets(&services, &context.cancel).await?)

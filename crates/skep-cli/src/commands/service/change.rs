@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::future::join_all;
 use secrecy::SecretString;
-use skep_cluster::change::{Change, SwarmServices};
+use skep_cluster::change::{Change, SwarmServices, update_firewall};
 use skep_engine::registry_auth;
 use skep_read::limit;
 use skep_service::{
@@ -92,7 +92,16 @@ pub(super) async fn update_service(context: &Context, args: UpdateArgs) -> Resul
     let made = change.submit(context.selection.consent()).await?;
     print_text(&format!("{name}\n"))?;
     forward_ports(context, &services, [&made.id]).await;
-    until_converged(context, &services, &made.id, &wait).await
+    let ended = until_converged(context, &services, &made.id, &wait).await;
+    // The swarm may have rolled the service back to its earlier ports.
+    if ended.is_err()
+        && !context.cancel.is_cancelled()
+        && let Some(cluster) = context.own_cluster()?
+        && let Err(error) = update_firewall(&cluster, context.operation()).await
+    {
+        context.events.warn("", error.to_string());
+    }
+    ended
 }
 
 pub(super) async fn roll_back(context: &Context, name: &str, wait: &Wait) -> Result<(), Failure> {

@@ -57,23 +57,21 @@ async fn open_probe<'s>(
     let cancel = &context.cancel;
     let service = services.service(&args.service, cancel).await?;
     let route = Route::of_service(&service).filter(|_| args.port.is_none());
-    if let Some(cluster) = context.own_cluster()?.filter(|_| route.is_none())
-        && let Ok(network) = NetworkSettings::load(cluster.home(), &cluster.record().name)
-        && let Some(port) =
-            service.ports().iter().find(|port| network.closes(&service, port.published_port))
-    {
-        context
-            .events
-            .warn("", format!("the firewall only lets nodes reach port {}", port.published_port));
-    }
     let probe = match &route {
-        Some(_) => Probe::through_proxy(services, service, cancel).await,
+        Some(_) => Probe::through_proxy(services, service.clone(), cancel).await,
         None => Probe::of(services, &args.service, args.port, cancel).await,
     };
     let probe = probe.map_err(|error| match error {
         ProbeError::Service(error) => error.into(),
         ProbeError::Port(error) => no_port(&error),
     })?;
+    let port = probe.published_port();
+    if let Some(cluster) = context.own_cluster()?.filter(|_| route.is_none())
+        && let Ok(network) = NetworkSettings::load(cluster.home(), &cluster.record().name)
+        && network.closes(&service, port)
+    {
+        context.events.warn("", "the firewall only lets nodes reach this port");
+    }
     if !args.watch
         && let Some(reason) = probe.no_task()
     {

@@ -1,5 +1,7 @@
 //! `skep swarm init`
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use skep_cluster::{
     Cluster, ClusterError, MachineRecord,
     change::{self, Initialized},
@@ -43,7 +45,16 @@ pub(super) async fn init_swarm(context: &Context, args: &InitArgs) -> Result<(),
     if args.dry.dry_run {
         return context.session().show_plan(&init.plan().await.map_err(refuse)?);
     }
-    let initialized = init.execute().await.map_err(refuse)?;
+    let done = AtomicUsize::new(0);
+    let ended = init.execute_with(|_, _| _ = done.fetch_add(1, Ordering::Relaxed)).await;
+    let done = done.into_inner();
+    if ended.is_err() && done > 0 && options.settings.autolock == Some(true) {
+        context.events.warn(
+            "",
+            "the swarm locks its managers: note the key that `skep swarm unlock-key` prints",
+        );
+    }
+    let initialized = ended.map_err(|error| Failure::partly(refuse(error), done))?;
     print_result(context, args, initialized)
 }
 
