@@ -17,6 +17,7 @@ mod container_keys;
 mod deploy;
 mod dotenv;
 mod fault;
+mod gossip;
 mod hints;
 mod input;
 mod interpolate;

@@ -6,6 +6,7 @@ use crate::applications::{BaseImage, copy_example, describe_small_app, edit_exam
 
 const PAGE: &str = include_str!("../../../docs/develop.md");
 const PRELUDE: &str = include_str!("../../fixtures/sessions/example.sh");
+const NODES: &str = include_str!("../../fixtures/sessions/example-nodes.md");
 const WATCH: &str = include_str!("../../fixtures/sessions/example-watch.md");
 const WITHOUT_SKEP: &str = include_str!("../../fixtures/sessions/example-compose.md");
 const DAILY: &str = include_str!("../../fixtures/sessions/daily-work.md");
@@ -68,7 +69,8 @@ fn follow_page(driver: &str) {
     }
     let session = Session::new(&lab, "shop", &format!("DRIVER={driver}\n{PRELUDE}"));
     let (work, removal) = PAGE.split_at(PAGE.find("## Stop or remove").unwrap());
-    [work, WATCH, removal].iter().for_each(|text| session.follow(text));
+    let (start, work) = work.split_at(work.find("## Look inside").unwrap());
+    [start, NODES, work, WATCH, removal].iter().for_each(|text| session.follow(text));
     lab.is_clean();
 }
 

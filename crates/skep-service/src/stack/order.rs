@@ -108,7 +108,7 @@ impl Stacks {
             for is_optional in [false, true] {
                 let waits = deployed.iter().filter_map(|one| {
                     let condition = *awaited.get(&(is_optional, &one.name))?;
-                    Some(self.await_condition(
+                    Some(self.await_dependency(
                         one,
                         condition,
                         changing.contains(one.name.as_str()),
@@ -163,17 +163,16 @@ impl Stacks {
             .collect())
     }
 
-    /// Waits for a condition. Returns the reason if it cannot be met.
-    async fn await_condition(
+    /// Waits until the dependents of a service can change. Returns the reason if the condition cannot be met.
+    async fn await_dependency(
         &self,
-        Deployed { id, name }: &Deployed,
+        service: &Deployed,
         condition: Condition,
         has_changed: bool,
         context: Context<'_>,
     ) -> Result<Option<Box<Shortfall>>, ServiceError> {
-        let (cancel, deadline) = (context.cancel, context.deadline());
-        let first = self.check_condition(id, condition, cancel).await?;
-        if first.is_met {
+        let first = self.check_condition(&service.id, condition, context.cancel).await?;
+        if first.is_met && !has_changed {
             return Ok(None);
         }
         if first.is_over && !has_changed && condition == Condition::Completed {
@@ -181,8 +180,28 @@ impl Stacks {
                 force_update(spec);
                 Ok(())
             };
-            self.services().change(id, &mut again, cancel).await?;
+            self.services().change(&service.id, &mut again, context.cancel).await?;
         }
+        let short = if first.is_met {
+            None
+        } else {
+            self.await_condition(service, condition, context).await?
+        };
+        if condition == Condition::Completed {
+            self.await_gossip(service, context).await?;
+        }
+        Ok(short)
+    }
+
+    /// Waits for a condition. Returns the reason if it cannot be met.
+    async fn await_condition(
+        &self,
+        Deployed { id, name }: &Deployed,
+        condition: Condition,
+        context: Context<'_>,
+    ) -> Result<Option<Box<Shortfall>>, ServiceError> {
+        let cancel = context.cancel;
+        let deadline = context.deadline();
         let step = context.events.step(
             name,
             match condition {

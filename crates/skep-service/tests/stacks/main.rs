@@ -8,6 +8,7 @@ mod fake;
 mod files;
 mod input;
 mod merging;
+mod migrations;
 mod redeploying;
 mod resets;
 mod single;
