@@ -14,7 +14,7 @@ const FILE: &str = "services:
   migrate: {image: a}
   web: {image: a, depends_on: {migrate: {condition: service_completed_successfully}}}";
 
-fn task(node: &str, network: &str, state: &str) -> Value {
+fn build_task(node: &str, network: &str, state: &str) -> Value {
     json!({"ID": "t", "Slot": 1, "NodeID": node, "Status": {"State": state},
         "Spec": {"Networks": [{"Target": network}]}})
 }
@@ -28,7 +28,7 @@ async fn waits_for_gossip(nodes: &[&str], other_tasks: (u16, Value)) -> bool {
         ("POST /services/create", &[(201, json!({"ID": "migrate"})), (201, json!({"ID": "web"}))]),
         ("GET /nodes", &[(200, nodes.collect())]),
         ("GET /services/migrate", &[(200, migration)]),
-        ("GET /tasks migrate", &[(200, json!([task("a", "own", "complete")]))]),
+        ("GET /tasks migrate", &[(200, json!([build_task("a", "own", "complete")]))]),
         ("GET /tasks", &[other_tasks]),
     ])
     .await;
@@ -49,9 +49,9 @@ async fn waits_for_gossip(nodes: &[&str], other_tasks: (u16, Value)) -> bool {
 #[tokio::test]
 async fn dependents_wait_if_the_node_may_have_left_the_network() {
     let others = json!([
-        task("b", "own", "running"),
-        task("a", "other", "running"),
-        task("a", "own", "failed")
+        build_task("b", "own", "running"),
+        build_task("a", "other", "running"),
+        build_task("a", "own", "failed")
     ]);
     assert!(waits_for_gossip(&["a", "b"], (200, others)).await);
     let unknown = json!({"message": "rpc error: the swarm does not have a leader"});
@@ -60,6 +60,8 @@ async fn dependents_wait_if_the_node_may_have_left_the_network() {
 
 #[tokio::test]
 async fn dependents_do_not_wait_if_the_node_stays_or_is_alone() {
-    assert!(!waits_for_gossip(&["a", "b"], (200, json!([task("a", "own", "running")]))).await);
+    assert!(
+        !waits_for_gossip(&["a", "b"], (200, json!([build_task("a", "own", "running")]))).await
+    );
     assert!(!waits_for_gossip(&["a"], (200, json!([]))).await);
 }
