@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-/// The archive of `nginx-1.22`, `nginx-1.26`, `ping-latest`, `caddy-2`, `python-3.13` or `postgres-17`.
+/// The archive of an image, such as `nginx-1.26` for `localhost/nginx:1.26`.
 ///
 /// # Panics
 /// If it was not built.

@@ -8,6 +8,7 @@
 //! | `ping:latest` | busybox: a shell, `ping`, `wget` and the like; `localhost/ping:1` in the demo |
 //! | `localhost/caddy:2` | Caddy and the ACME server Pebble of Debian unstable, and busybox; only for tests and benchmarks |
 //! | `localhost/python:3.13`, `localhost/postgres:17` | the [stand-ins](stand_ins) for the example application; only for tests and the recording |
+//! | `localhost/docker:cli`, `localhost/restic:0.18` | the [tools] of scheduled jobs and backups; only for tests and benchmarks |
 //!
 //! With `localhost/`, an engine cannot pull Docker Hub's nginx instead.
 //!
@@ -22,6 +23,7 @@ mod archive;
 mod layer;
 pub(crate) mod packages;
 pub(crate) mod stand_ins;
+mod tools;
 
 use std::{
     fs,
@@ -53,6 +55,7 @@ enum Contents {
     /// Only the programs of its packages.
     Programs,
     Nginx,
+    Tools,
     Python {
         requirements: &'static str,
     },
@@ -150,6 +153,12 @@ pub(crate) async fn stand_in_archives(work: &Work) -> Result<[PathBuf; 2]> {
     Ok([ensure(&stand_ins::PYTHON).await?, ensure(&stand_ins::POSTGRES).await?])
 }
 
+/// Returns the archives of `localhost/docker:cli` and `localhost/restic:0.18`, which are built if they are missing.
+pub(crate) async fn tool_archives(work: &Work) -> Result<[PathBuf; 2]> {
+    let ensure = |image| ensure_archive(work, image, |line| println!("   {line}"));
+    Ok([ensure(&tools::DOCKER).await?, ensure(&tools::RESTIC).await?])
+}
+
 /// Builds missing images, and returns the archive of `localhost/nginx:1.26`.
 pub(crate) async fn nginx_archive(work: &Work) -> Result<PathBuf> {
     let archives = perform(work).await?;
@@ -178,12 +187,14 @@ async fn build_image(work: &Work, image: &Image, archive: &Path) -> Result<()> {
     packages::extract(work, image, &packages).await?;
     let is_wanted = match image.contents {
         Contents::Programs | Contents::Nginx => layer::is_wanted,
+        Contents::Tools => |path: &str| layer::is_wanted(path) || tools::is_wanted(path),
         _ => |path: &str| layer::is_wanted(path) || stand_ins::is_wanted(path),
     };
     let mut layer = layer::start_layer(image, &packages, is_wanted)?;
     match image.contents {
         Contents::Programs => {}
         Contents::Nginx => layer::add_nginx(&mut layer)?,
+        Contents::Tools => tools::add_applets(&mut layer)?,
         Contents::Python { requirements } => {
             let wheels = archive.with_extension("wheels");
             stand_ins::add_python(work, &mut layer, requirements, &wheels).await?;
