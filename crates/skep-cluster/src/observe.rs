@@ -37,7 +37,7 @@ use skep_lifecycle::machines::{
 use skep_machine::{DriverKind, Request, subnet::overlay_pools};
 use skep_model::{Check, ClusterName, MachineName, MachineState, Role};
 use skep_recovery::diagnosis::check_recovered;
-use skep_service::pins;
+use skep_service::{pins, schedule::HOLD_LABEL};
 use skep_spec::{
     ClusterSpec, Nodes,
     file::{Availability, Settings},
@@ -424,12 +424,12 @@ fn machine_state(
         has_former: !former.is_empty(),
         role: role.unwrap_or(Role::Worker),
         availability,
-        // Pins belong to the stacks.
+        // Pins belong to the stacks, and a hold of the schedules outlasts deployments.
         labels: node.map(|node| {
             node.labels
                 .clone()
                 .into_iter()
-                .filter(|(key, _)| !key.starts_with(pins::LABEL_PREFIX))
+                .filter(|(key, _)| !key.starts_with(pins::LABEL_PREFIX) && key != HOLD_LABEL)
                 .collect()
         }),
         size: own.size.or(record.size),

@@ -62,6 +62,7 @@ use crate::{
     images::{ImageSource, ImageTransfer},
     ownership::Checkout,
     proxy::{self, Proxy},
+    scheduler,
 };
 
 /// A stack with the options of its deployment.
@@ -280,6 +281,13 @@ impl Deployment {
         Box::pin(networks::add_options(&mut project, access, self.restoration.is_some(), cancel))
             .await?;
         warnings.extend(self.plan_routes(&mut project, &current, &mut needs)?);
+        let has_file = self.options.checkout.is_some();
+        warnings.extend(scheduler::describe_obstacle(
+            &project,
+            &current.services,
+            &access.nodes,
+            has_file,
+        ));
         let (built, builds) =
             Box::pin(build::find_built(&self.builds, host, Some(access), cancel)).await?;
         let images = Box::pin(self.choose_images(&current, host, &built, loaded, cancel)).await?;

@@ -45,6 +45,8 @@ pub mod ownership;
 pub mod proxy;
 pub mod revisions;
 pub mod rollout;
+#[doc(hidden)]
+pub mod scheduler;
 pub mod tasks;
 pub mod tree;
 pub mod watch;

@@ -12,7 +12,7 @@ use std::{collections::BTreeSet, path::PathBuf};
 use serde::{Deserialize, Serialize};
 use skep_access::{Cluster, ClusterError};
 use skep_model::{MachineName, Reason};
-use skep_service::routes::PROXY_STACK;
+use skep_service::{routes::PROXY_STACK, schedule::SCHEDULER_STACK};
 use tokio_util::sync::CancellationToken;
 
 pub use self::records::{find_project_of_file, list_source_files, record_unchanged_stacks};
@@ -35,6 +35,17 @@ pub struct Source {
     pub uses_proxy: bool,
     /// Whether it has the table `[proxy]`.
     pub configures_proxy: bool,
+    /// Whether its stacks need the scheduler.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uses_scheduler: bool,
+    /// Whether it has the table `[scheduler]`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub configures_scheduler: bool,
+}
+
+/// Returns whether a stack serves all projects, and belongs to none.
+fn is_shared(stack: &str) -> bool {
+    [PROXY_STACK, SCHEDULER_STACK].contains(&stack)
 }
 
 impl Source {
@@ -123,8 +134,7 @@ impl Ownership {
     ) -> Result<Self, ClusterError> {
         let mut records = records::read(cluster)?;
         let mut stacks = Vec::new();
-        // The proxy serves all projects.
-        for name in cluster.record().stacks.iter().filter(|name| *name != PROXY_STACK) {
+        for name in cluster.record().stacks.iter().filter(|name| !is_shared(name)) {
             let record = records.remove(name);
             let source = record.as_ref().map(|record| record.source.clone()).unwrap_or_default();
             stacks.push(OwnedStack {
@@ -148,10 +158,17 @@ impl Ownership {
         self.list_others().any(|one| one.record.as_ref().is_none_or(|record| says(&record.source)))
     }
 
-    /// Returns the stacks that stay although the checkout does not have them, perhaps with that of the proxy.
+    /// Returns whether another project's file is known to say so.
+    fn says_other(&self, says: impl Fn(&Source) -> bool) -> bool {
+        self.list_others().filter_map(|one| one.record.as_ref()).any(|one| says(&one.source))
+    }
+
+    /// Returns the stacks that stay although the checkout does not have them, perhaps with the proxy and the scheduler.
     pub fn list_kept_stacks(&self) -> BTreeSet<String> {
         let proxy = self.may_other(|source| source.uses_proxy).then(|| PROXY_STACK.to_owned());
-        self.list_others().map(|one| one.name.clone()).chain(proxy).collect()
+        let scheduler =
+            self.says_other(|source| source.uses_scheduler).then(|| SCHEDULER_STACK.to_owned());
+        self.list_others().map(|one| one.name.clone()).chain(proxy).chain(scheduler).collect()
     }
 
     /// Returns whether a machine stays although the checkout does not list it.
@@ -164,9 +181,14 @@ impl Ownership {
         self.may_other(|source| source.configures_proxy)
     }
 
+    /// Returns whether the settings of the scheduler are another project's.
+    pub fn keeps_scheduler_settings(&self) -> bool {
+        self.says_other(|source| source.configures_scheduler)
+    }
+
     /// Returns whether another project protects the cluster.
     pub fn keeps_protection(&self) -> bool {
-        self.list_others().filter_map(|one| one.record.as_ref()).any(|one| one.source.protects)
+        self.says_other(|source| source.protects)
     }
 
     /// Returns whether any stack is certainly of this project.

@@ -41,6 +41,10 @@ pub enum ReadingKind {
     Firewall,
     /// Overlay networks without encryption, and obstacles to it.
     Encryption,
+    /// The managers on which the scheduler runs.
+    Scheduler,
+    /// Seconds since the last run of one scheduled job began, or was due.
+    ScheduledJob,
 }
 
 impl ReadingKind {
@@ -67,6 +71,8 @@ impl ReadingKind {
             Self::HttpsRoutes => "https-routes",
             Self::Firewall => "firewall",
             Self::Encryption => "encryption",
+            Self::Scheduler => "scheduler",
+            Self::ScheduledJob => "scheduled-job",
         }
     }
 }

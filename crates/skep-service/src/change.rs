@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, fmt};
 
 use serde_json::{Map, Value, json};
 
-use crate::mask::{conceal_value, has_encrypted_values, mask_value};
+use crate::{
+    job_labels::forget_runs,
+    mask::{conceal_value, has_encrypted_values, mask_value},
+};
 
 /// The label with the image of a service's previous version, whose own name for it has moved to another one.
 pub const PREVIOUS_IMAGE_LABEL: &str = "skep.previous-image";
@@ -157,7 +160,11 @@ impl fmt::Display for Truncation<'_> {
 pub(crate) fn diff_specs(old: &Value, new: &Value) -> Vec<Change> {
     let is_secret = has_encrypted_values(old) || has_encrypted_values(new);
     let (mut left, mut right) = (BTreeMap::new(), BTreeMap::new());
-    let (mut old, new) = (normalize_spec("", old), normalize_spec("", new));
+    let [mut old, new] = [old, new].map(|spec| {
+        let mut spec = normalize_spec("", spec);
+        forget_runs(&mut spec);
+        spec
+    });
     let replaced = take_replaced_files(&mut old, &new);
     flatten_fields("", &old, &mut left);
     flatten_fields("", &new, &mut right);

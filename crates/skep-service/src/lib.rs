@@ -41,6 +41,7 @@ pub mod find;
 pub mod follow;
 pub mod health;
 pub mod inspect;
+mod job_labels;
 mod kind;
 mod list;
 pub mod logs;
@@ -48,7 +49,8 @@ pub mod loss;
 pub mod make;
 mod mask;
 pub mod objects;
-mod one_off;
+#[doc(hidden)]
+pub mod one_off;
 pub mod pins;
 pub mod placement;
 pub mod probe;
@@ -60,6 +62,8 @@ mod rollout;
 pub mod routes;
 pub mod rows;
 pub mod running;
+#[doc(hidden)]
+pub mod schedule;
 pub mod spec;
 #[cfg(feature = "stacks")]
 pub mod stack;

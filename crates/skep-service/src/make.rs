@@ -13,6 +13,7 @@ use crate::{
     api::{Id, PublishedPort, Service, Version},
     change::{diff_specs, force_update, is_ignored_placement},
     error::ServiceError,
+    job_labels::has_schedule,
     kind::Kind,
     objects::ObjectKind,
     spec::{
@@ -202,7 +203,10 @@ impl Services {
     ) -> Result<Made, ServiceError> {
         let found =
             self.engine.get_json::<Value>(&format!("/services/{service}"), &[], cancel).await;
-        if let Some(previous) = found.ok().and_then(crate::rollback::correct_previous_spec) {
+        let found = found.unwrap_or_default();
+        // Swarm's own rollback would start a run of a scheduled job.
+        let of_job = found.get("PreviousSpec").filter(|spec| has_schedule(spec)).cloned();
+        if let Some(previous) = crate::rollback::correct_previous_spec(found).or(of_job) {
             let mut restore = |spec: &mut Value| {
                 spec.clone_from(&previous);
                 Ok(())
@@ -236,10 +240,17 @@ impl Services {
     ) -> Result<Made, ServiceError> {
         for _ in 0..TRIES {
             let RawService { version, mut spec } = self.fetch_raw(service, cancel).await?;
+            let old = spec.clone();
             change(&mut spec)?;
+            let warning =
+                Box::pin(self.prepare_job_update(service, &old, &mut spec, cancel)).await?;
             match self.post_update(service, version, query, &spec, cancel).await {
                 Err(error) if is_out_of_sequence(&error) => {}
-                ended => return ended,
+                ended => {
+                    let mut made = ended?;
+                    made.warnings.extend(warning);
+                    return Ok(made);
+                }
             }
         }
         Err(ServiceError::OutOfSequence { service: service.to_string(), times: TRIES })

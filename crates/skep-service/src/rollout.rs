@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use crate::{
     api::{Id, Mode, Node, NodeState, RestartCondition, Service, Task, TaskState, UpdateState},
+    job_labels::is_scheduled,
     placement,
 };
 
@@ -118,6 +119,10 @@ pub fn is_refused(task: &Task) -> bool {
 /// The state of `service`. `tasks` are those of its current specification (`_up-to-date`) in any
 /// state; `nodes` are all nodes.
 pub fn judge<'a>(service: &Service, tasks: &'a [Task], nodes: &[Node]) -> Picture<'a> {
+    // A scheduled job needs no task, and the result of a run says nothing of an update.
+    if is_scheduled(&service.spec) {
+        return Picture { slots: BTreeMap::new(), good: 0, wanted: 0, verdict: RolloutState::Done };
+    }
     let state: HashMap<&Id, &NodeState> =
         nodes.iter().map(|node| (&node.id, &node.state)).collect();
     let is_there = |task: &Task| {

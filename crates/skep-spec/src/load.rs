@@ -5,6 +5,7 @@ mod credentials;
 pub(crate) mod encrypted;
 pub(crate) mod hosts;
 mod proxy;
+mod scheduler;
 
 use std::{
     collections::BTreeMap,
@@ -234,6 +235,9 @@ impl ClusterFile {
         if checkout.source.uses_proxy && !leaves_proxy {
             proxy::add_proxy(&self.production, self.directory(), &mut deployments, local)?;
         }
+        let cluster = record.clone().map(|record| Cluster::new(home, record));
+        Box::pin(self.add_scheduler(&mut deployments, &mut checkout, cluster, context.cancel))
+            .await?;
         let mut nodes =
             file.nodes_for(record.as_ref()).map_err(|error| refuse(error.to_string()))?;
         let mut scripts = BTreeMap::new();

@@ -243,11 +243,12 @@ fn summarize_managers(nodes: &[Node]) -> Managers {
 }
 
 fn service_row(service: &Service) -> ServiceRow {
+    let has_schedule = skep_service::schedule::is_scheduled(&service.spec);
     let (is_scaled, wanted) = match &service.spec.mode {
-        Mode::Replicated { replicas } => (true, replicas.unwrap_or(1)),
+        Mode::Replicated { replicas } if !has_schedule => (true, replicas.unwrap_or(1)),
         _ => (false, 0),
     };
-    let status = service.update_status.as_ref();
+    let status = service.update_status.as_ref().filter(|_| !has_schedule);
     let update = match status.map(|status| &status.state) {
         None | Some(UpdateState::None | UpdateState::Completed) => String::new(),
         Some(state) => state.as_str().replace('_', " "),

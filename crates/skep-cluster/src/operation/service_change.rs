@@ -8,6 +8,7 @@ use skep_service::{
     api::{Mode, Service},
     make::{Made, Resolve},
     routes::Route,
+    schedule::{Run, is_scheduled},
     spec::{ServiceCreate, ServiceUpdate},
     stack::PUBLIC_LABEL,
 };
@@ -116,6 +117,16 @@ impl ServiceChange {
             }
             ServiceAction::Scale(service, count) => {
                 client.scale(&service.id, *count, cancel).await?
+            }
+            ServiceAction::Restart(job) if is_scheduled(&job.spec) => {
+                if let Run::InProgress(_) = Box::pin(client.start_run(&job.id, cancel)).await? {
+                    let text = format!("a run of {} is in progress", job.spec.name);
+                    return Err(ClusterError::refusal(
+                        text,
+                        "wait for its end, or scale the job to 0 to stop it",
+                    ));
+                }
+                Made { id: job.id.clone(), warnings: Vec::new() }
             }
             ServiceAction::Restart(service) => {
                 let update = ServiceUpdate { force: true, ..ServiceUpdate::default() };

@@ -24,6 +24,7 @@ use skep_service::{
     Kind, Services,
     api::{Service, TaskState},
     routes::PROXY_STACK,
+    schedule::SCHEDULER_STACK,
     spec::image::registry,
     stack::{self, Action, NAMESPACE_LABEL, TaskEffect},
 };
@@ -142,12 +143,14 @@ pub(crate) async fn preview_of(
     services.extend(plan_new_credentials(spec, &unhealthy));
     if let Some(cluster) = cluster.as_ref().filter(|_| spec.stacks.is_some()) {
         let kept = observed.ownership.list_kept_stacks();
-        // A file that leaves the proxy to another project still needs it.
+        // A file that leaves the proxy or the scheduler to another project still needs it.
         let uses_proxy = spec.checkout.as_ref().is_some_and(|one| one.source.uses_proxy);
+        let uses_scheduler = spec.checkout.as_ref().is_some_and(|one| one.source.uses_scheduler);
         let is_wanted = |stack: &String| {
             stacks.iter().any(|project| project.stack == *stack)
                 || kept.contains(stack)
                 || uses_proxy && stack == PROXY_STACK
+                || uses_scheduler && stack == SCHEDULER_STACK
         };
         for stack in cluster.record().stacks.iter().filter(|stack| !is_wanted(stack)) {
             if let Some(checkout) = &spec.checkout {

@@ -2,6 +2,7 @@
 
 mod data;
 mod https;
+mod jobs;
 mod network;
 
 use std::{
@@ -152,6 +153,7 @@ async fn read_swarm(
     }
     all.push(judge_names(Kind::PausedUpdates, &paused));
     all.push(judge_names(Kind::ServicesLackingTasks, &lacking));
+    all.extend(Box::pin(jobs::read_jobs(&services, &nodes, now, cancel)).await?);
     // swarmkit renews when 50 to 80 % of the time have passed.
     Ok((
         all,

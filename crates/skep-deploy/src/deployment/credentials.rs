@@ -7,6 +7,7 @@ use serde_json::Value;
 use skep_access::ClusterError;
 use skep_service::{
     api::{Id, Task, TaskState},
+    schedule::is_scheduled,
     spec::image::registry,
     stack::{Action, Plan},
 };
@@ -32,6 +33,13 @@ impl Deployment {
         let written: Vec<Value> = current.access.manager.get_json("/services", &[], cancel).await?;
         for step in steps {
             let Some(known) = current.find_service(&step.name) else { continue };
+            // An update would clear the runs of a scheduled job.
+            if is_scheduled(&known.spec) {
+                if !is_rejected(&known.id, &current.tasks) {
+                    step.keep_credentials();
+                }
+                continue;
+            }
             let has_rollback = written.iter().any(|one| {
                 one["ID"] == known.id.as_str()
                     && one.get("PreviousSpec").is_some_and(|previous| *previous != one["Spec"])

@@ -7,12 +7,11 @@ use skep_access::{Cluster, ClusterError, store::marks};
 use skep_machine::DriverOptions;
 use skep_service::{
     Kind,
-    routes::PROXY_STACK,
     stack::{Action, Plan, Step},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Checkout, Owner, Source, git::Position};
+use super::{Checkout, Owner, Source, git::Position, is_shared};
 use crate::images::short_digest;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -163,7 +162,7 @@ pub(crate) async fn record_stack(
     // The deployment has added its stack to the record.
     let cluster = &Cluster::open(cluster.home(), &cluster.record().name)?;
     let mut stacks = read(cluster)?;
-    if plan.stack == PROXY_STACK || checkout.is_none() && !stacks.contains_key(&plan.stack) {
+    if is_shared(&plan.stack) || checkout.is_none() && !stacks.contains_key(&plan.stack) {
         return Ok(());
     }
     let deployer = Deployer::of_store(cluster);
@@ -198,8 +197,7 @@ pub async fn record_unchanged_stacks(
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     let mut records = read(cluster)?;
-    let is_deployed =
-        |name: &&String| *name != PROXY_STACK && cluster.record().stacks.contains(name);
+    let is_deployed = |name: &&String| !is_shared(name) && cluster.record().stacks.contains(name);
     for name in stacks.iter().filter(is_deployed) {
         let record = records.entry(name.clone()).or_insert_with(|| StackRecord {
             deployer: Deployer::of_store(cluster),

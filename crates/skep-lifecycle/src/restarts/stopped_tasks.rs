@@ -12,6 +12,7 @@ use skep_model::{Advice, Reason};
 use skep_service::{
     Services,
     api::{Id, RestartCondition, Service, Task},
+    schedule::is_scheduled,
 };
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -55,7 +56,11 @@ impl StoppedTasks {
         let find = async {
             let services = Services::new(&cluster.manager(cancel).await.ok()?.0);
             let mut all = services.list(cancel).await.ok()?;
-            all.retain(|service| !is_always_restarted(service) && !service.spec.mode.is_job());
+            all.retain(|service| {
+                !is_always_restarted(service)
+                    && !service.spec.mode.is_job()
+                    && !is_scheduled(&service.spec)
+            });
             all.first()?;
             let tasks = services.tasks(&[], cancel).await.ok()?;
             let mut ended = Self::default();

@@ -11,6 +11,7 @@ use crate::{
     Services,
     api::{Id, Mode, Node, NodeState, Service, TaskState},
     error::ServiceError,
+    job_labels::is_scheduled,
 };
 
 /// One line of a list of services.
@@ -102,12 +103,15 @@ fn build_row(service: Service, lost: u64) -> ServiceRow {
     let ports = merged(&service.ports());
     let Service { id, spec, service_status, .. } = service;
     let status = service_status.unwrap_or_default();
+    let running = status.running_tasks.saturating_sub(lost);
+    // A scheduled job lacks no task between its runs.
+    let desired = if is_scheduled(&spec) { running } else { status.desired_tasks };
     ServiceRow {
         id,
         name: spec.name,
         mode: spec.mode,
-        running: status.running_tasks.saturating_sub(lost),
-        desired: status.desired_tasks,
+        running,
+        desired,
         completed: status.completed_tasks,
         max_per_node: spec.task_template.placement.max_replicas,
         image: familiar(&spec.task_template.container_spec.image),

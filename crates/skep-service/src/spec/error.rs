@@ -17,6 +17,9 @@ pub enum SpecError {
     /// Jobs do not support rolling updates. The message is docker's.
     #[error("update and rollback configuration is not supported for jobs")]
     JobRollout,
+    /// Only the scheduler gives a scheduled job its task.
+    #[error("a scheduled job can only be scaled to 0, which stops its current run")]
+    ScheduledReplicas,
     #[error("duplicate {what}: {name}")]
     Duplicate { what: &'static str, name: String },
     #[error("{count} ports exceed the limit of {}", crate::spec::port::MAX_PORTS)]

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::api::{Mode, ServiceSpec};
+use crate::job_labels::has_schedule;
 use crate::spec::{
     Options, Resolved, SpecError, Words,
     command::Command,
@@ -32,6 +33,10 @@ pub struct ServiceUpdate {
     pub remove: Removals,
 }
 
+fn check_replicas(spec: &Value, count: u64) -> Result<(), SpecError> {
+    if count > 0 && has_schedule(spec) { Err(SpecError::ScheduledReplicas) } else { Ok(()) }
+}
+
 impl ServiceUpdate {
     /// Checks that services of this mode can be scaled.
     ///
@@ -56,6 +61,7 @@ impl ServiceUpdate {
 
     /// Creates an update that only changes the number of tasks.
     pub(crate) fn scale(spec: &mut Value, count: u64) -> Result<(), SpecError> {
+        check_replicas(spec, count)?;
         let mode = &mut spec["Mode"];
         if mode["Replicated"].is_object() {
             mode["Replicated"]["Replicas"] = count.into();
@@ -99,6 +105,7 @@ impl ServiceUpdate {
             let count = task["ForceUpdate"].as_u64().unwrap_or_default();
             task["ForceUpdate"] = (count + 1).into();
         }
+        check_replicas(spec, options.replicas.unwrap_or_default())?;
         self.mode(&mut spec["Mode"])?;
         Edit { options, remove: &self.remove, resolved, command: Command::Update }.apply(spec)
     }

@@ -23,6 +23,7 @@ use crate::{
     api::{Id, Task, TaskState, UpdateState},
     change::{Change, force_update},
     converge::{Convergence, PRESENT, Reason, Shortfall, judge, may_pass},
+    job_labels::has_schedule,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -89,10 +90,21 @@ impl Stacks {
         let services = plan.steps.iter().filter(|step| is_service(step));
         let changing = services.clone().filter(|step| step.action != Action::Keep);
         let changing: BTreeSet<_> = changing.map(|step| step.name.as_str()).collect();
-        let waves = sort_into_waves(
+        let jobs =
+            Vec::from_iter(services.clone().filter(
+                |step| matches!(&step.desired, Desired::Service(spec) if has_schedule(spec)),
+            ));
+        let mut waves = sort_into_waves(
             services.map(|step| step.name.as_str()).collect(),
             &workflow.dependencies,
         );
+        // Scheduled jobs come last and one by one, because each may have to wait for the end of a run.
+        for job in &jobs {
+            for wave in &mut waves {
+                wave.remove(job.name.as_str());
+            }
+            waves.push([job.name.as_str()].into());
+        }
         let mut deployed: Vec<Deployed> = Vec::new();
         for (number, wave) in waves.iter().enumerate() {
             // For each dependency the strongest condition, once of those that require it and once of the others.
@@ -125,6 +137,11 @@ impl Stacks {
                     let text =
                         format!("continuing without {}, which is not required", short.service);
                     context.events.warn("", text);
+                }
+            }
+            for job in jobs.iter().filter(|job| wave.contains(job.name.as_str())) {
+                if let (Action::Update(_), Some(id)) = (&job.action, &job.id) {
+                    Box::pin(self.services().await_run(id, &job.name, context)).await?;
                 }
             }
             let is_due = |step: &&Step| {

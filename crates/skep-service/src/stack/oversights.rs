@@ -10,6 +10,7 @@ use super::{
 /// The extension keys that belong to a service.
 const HTTPS: &str = "x-skep-https";
 const PUBLIC: &str = "x-skep-public";
+const SCHEDULE: &str = "x-skep-schedule";
 
 /// The env file that projects keep for development.
 pub(super) const DEFAULT_ENV_FILE: &str = ".env";
@@ -26,7 +27,7 @@ fn list_entries(node: Option<&Node>) -> &[Entry] {
 
 /// Returns the extension that a key is with up to two typing errors.
 fn find_extension(key: &str) -> Option<&'static str> {
-    [HTTPS, PUBLIC].into_iter().find(|extension| {
+    [HTTPS, PUBLIC, SCHEDULE].into_iter().find(|extension| {
         key.starts_with("x-")
             && key.len() <= extension.len() + 2
             && strsim::osa_distance(&key.to_lowercase(), extension) <= 2
@@ -53,7 +54,9 @@ fn note_extension(entry: &Entry, path: &str, is_in_service: bool, faults: &Fault
 pub(super) fn note_top_level_extensions(file: &Node, faults: &Faults) {
     let services = list_entries(file.get("services"));
     let is_used = |anchor: &Entry| {
-        let values = services.iter().flat_map(|one| [Some(&one.value), one.value.get(HTTPS)]);
+        let values = services
+            .iter()
+            .flat_map(|one| [Some(&one.value), one.value.get(HTTPS), one.value.get(SCHEDULE)]);
         values.flat_map(list_entries).any(|one| list_entries(Some(&anchor.value)).contains(one))
     };
     for entry in list_entries(Some(file)) {

@@ -3,6 +3,7 @@
 mod attached;
 mod https;
 pub(super) mod public;
+mod schedule;
 mod security;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,6 +109,7 @@ pub(super) fn parse_service(
     }
     let route = fields.take("x-skep-https");
     let public = fields.take("x-skep-public");
+    let schedule = fields.take("x-skep-schedule");
     pass_over(&mut fields, !image.is_empty(), context.options.rules);
     fields.end(service_key);
     if image.is_empty() {
@@ -131,6 +133,7 @@ pub(super) fn parse_service(
     }
     route.inspect(|route| https::add_route(&name, route, &mut spec));
     public.inspect(|cursor| public::add_label(cursor, &ports, &mut spec));
+    schedule.inspect(|schedule| schedule::add_schedule(schedule, cursor, &mut spec));
     report_refusals(cursor, &spec);
     Some(StackService { name, image, spec })
 }

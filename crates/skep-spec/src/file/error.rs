@@ -18,7 +18,7 @@ pub enum FileError {
 }
 
 /// The keys of `ProductionKeys`.
-pub(super) const PRODUCTION_KEYS: [&str; 10] = [
+pub(super) const PRODUCTION_KEYS: [&str; 11] = [
     "project",
     "protect",
     "confirm-risks",
@@ -29,6 +29,7 @@ pub(super) const PRODUCTION_KEYS: [&str; 10] = [
     "secret-commands",
     "network",
     "proxy",
+    "scheduler",
 ];
 
 /// The similarity from which a known key is suggested.

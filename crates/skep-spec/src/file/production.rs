@@ -50,6 +50,19 @@ pub(crate) struct ProductionKeys {
     /// The proxy that serves the host names of `x-skep-https`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) proxy: Option<WrittenProxy>,
+    /// The service that starts the jobs of `x-skep-schedule`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) scheduler: Option<WrittenScheduler>,
+}
+
+/// The settings of the scheduler.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "Scheduler")]
+pub(crate) struct WrittenScheduler {
+    /// An image with BusyBox and the docker CLI. Default: `docker:cli`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    image: Option<String>,
 }
 
 /// The settings of the proxy.
@@ -90,6 +103,11 @@ impl ProductionKeys {
     pub(crate) fn parse(text: &str) -> Result<Self, FileError> {
         let keys = toml::from_str(text).map_err(|error| FileError::of(text, &error))?;
         Ok(Self { addresses: network::parse_addresses(text)?, ..keys })
+    }
+
+    pub(crate) fn scheduler_image(&self) -> &str {
+        let written = self.scheduler.as_ref().and_then(|table| table.image.as_deref());
+        written.unwrap_or(skep_deploy::scheduler::IMAGE)
     }
 
     pub(super) fn add_to_schema(mut schema: Value) -> Value {

@@ -288,6 +288,12 @@ fn describe_fix(Reading { kind, machine, volumes, .. }: &Reading, option: &str) 
         ReadingKind::Encryption => {
             "see the manual (encryption.md#encrypt-a-running-cluster)".into()
         }
+        ReadingKind::Scheduler => {
+            format!("it needs an active manager, and `skep up{option}` with the jobs' cluster file")
+        }
+        ReadingKind::ScheduledJob => format!(
+            "read `skep service logs{option} SERVICE`, and run the job again with `skep service restart{option} SERVICE`"
+        ),
         ReadingKind::Disk => {
             format!("free space with `skep image prune{option} --all --machine {machine}`")
         }

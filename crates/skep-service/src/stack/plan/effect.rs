@@ -6,6 +6,7 @@ use super::{Action, Desired, Step};
 use crate::{
     Kind,
     change::{Change, PAUSED, is_ignored_placement},
+    job_labels::has_schedule,
     pins::LABEL_PREFIX,
     spec::is_job,
 };
@@ -50,7 +51,7 @@ impl Step {
             _ if self.kind != Kind::Service => TaskEffect::Keeps,
             Action::Create | Action::Keep => TaskEffect::Keeps,
             Action::Prune => TaskEffect::Stops,
-            // Every update runs a job again.
+            // Every update runs a job again, and removes the tasks of a scheduled one.
             Action::Update(changes) if self.is_job() || is_ignored_placement(changes) => {
                 TaskEffect::Replaces
             }
@@ -61,7 +62,7 @@ impl Step {
     }
 
     fn is_job(&self) -> bool {
-        matches!(&self.desired, Desired::Service(spec) if is_job(spec))
+        matches!(&self.desired, Desired::Service(spec) if is_job(spec) || has_schedule(spec))
     }
 }
 

@@ -14,6 +14,7 @@ use crate::{
     Kind, ServiceError,
     api::{Task, TaskState},
     change::{PREVIOUS_IMAGE_LABEL, diff_specs},
+    job_labels::{forget_runs, has_schedule},
     pins::remove_constraints,
     routes::Route,
     spec::is_job,
@@ -35,7 +36,8 @@ const IMAGE: &str = "/TaskTemplate/ContainerSpec/Image";
 pub struct Release {
     /// The `ServiceSpec` of each service, with networks by name.
     pub services: BTreeMap<String, Value>,
-    /// The services that run to completion, such as migrations.
+    /// The services that run to completion, such as migrations. Scheduled jobs are not among them, because a
+    /// rollback restores those without running them.
     pub jobs: BTreeSet<String>,
     /// The services that each service waits for.
     pub dependencies: BTreeMap<String, BTreeSet<String>>,
@@ -92,7 +94,7 @@ fn runs_to_completion(service: &Value, tasks: &[Task]) -> bool {
         _ => false,
     };
     // A server can exit with 0, too, as when its engine stops.
-    ends && Route::of_spec(spec).is_none() || is_job(spec)
+    ends && Route::of_spec(spec).is_none() && !has_schedule(spec) || is_job(spec)
 }
 
 fn list_networks(spec: &Value) -> impl Iterator<Item = &str> {
@@ -103,6 +105,7 @@ fn list_networks(spec: &Value) -> impl Iterator<Item = &str> {
 impl Release {
     fn insert(&mut self, name: &str, spec: &Value) {
         let mut spec = as_written(spec);
+        forget_runs(&mut spec);
         // Both only describe the step from the previous version.
         spec["Labels"].as_object_mut().map(|labels| labels.remove(PREVIOUS_IMAGE_LABEL));
         spec["TaskTemplate"].as_object_mut().map(|task| task.remove("ForceUpdate"));

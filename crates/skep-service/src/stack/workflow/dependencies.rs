@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::graph::leads_to;
 use crate::{
+    job_labels::has_schedule,
     spec::is_job,
     stack::{
         normalize::scalar_text,
@@ -47,6 +48,9 @@ pub(in crate::stack) fn resolve_dependencies(
 ) -> (Dependencies, DependencyOptions) {
     let mut flags = DependencyOptions::default();
     let keys: BTreeSet<_> = services.iter().map(|(key, ..)| *key).collect();
+    let scheduled = BTreeSet::from_iter(
+        services.iter().filter(|(.., spec)| has_schedule(spec)).map(|(key, ..)| *key),
+    );
     let mut all = Dependencies::new();
     for (key, service, _) in
         services.iter().filter(|(_, one, _)| one.node.get("depends_on").is_some())
@@ -69,6 +73,8 @@ pub(in crate::stack) fn resolve_dependencies(
                 if !is_optional {
                     cursor.note(format!("service {other} not found: not waiting for it"));
                 }
+            } else if scheduled.contains(other) {
+                cursor.note(format!("{other} is a scheduled job: not waiting for it"));
             } else if depends_on(&all, &dependency, &name) {
                 cursor.note(format!("circular dependency: {key} does not wait for {other}"));
             } else {

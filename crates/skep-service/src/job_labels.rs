@@ -1,0 +1,34 @@
+//! The labels that mark a service as a scheduled job.
+
+use serde_json::Value;
+
+use crate::api::ServiceSpec;
+
+/// The service label with the cron expression.
+pub(crate) const CRON_LABEL: &str = "skep.schedule";
+pub(crate) const ZONE_LABEL: &str = "skep.schedule.timezone";
+
+/// The service label that the scheduler reads: see `Schedule::to_rule`.
+pub(crate) const RULE_LABEL: &str = "skep.schedule.rule";
+
+/// The service label with the Unix time up to which no run is due any more. A scheduler appends its host name.
+pub(crate) const CLAIM_LABEL: &str = "skep.schedule.claim";
+
+/// Returns whether a service is a scheduled job.
+pub fn is_scheduled(spec: &ServiceSpec) -> bool {
+    spec.labels.contains_key(RULE_LABEL)
+}
+
+/// Returns whether the JSON of a `ServiceSpec` is that of a scheduled job.
+pub fn has_schedule(spec: &Value) -> bool {
+    spec["Labels"][RULE_LABEL].is_string()
+}
+
+/// Removes what runs have changed in a job's specification, so that a service with it starts no task. Other
+/// specifications stay as they are.
+pub fn forget_runs(spec: &mut Value) {
+    if has_schedule(spec) {
+        spec["Mode"] = serde_json::json!({"Replicated": {"Replicas": 0}});
+        spec["Labels"][CLAIM_LABEL] = "0".into();
+    }
+}

@@ -1,0 +1,21 @@
+//! Scheduled jobs: services that run at the times of a cron expression.
+//!
+//! A job is a replicated service that is never restarted, with its schedule in labels. It has no replica until its first
+//! run, and one afterwards. `docs/internals/design/0021-a-run-is-an-empty-rollback.md` has the reasons.
+
+mod expression;
+mod outcome;
+mod runs;
+mod times;
+
+pub use self::{outcome::JobOutcome, runs::Run, times::Schedule};
+pub use crate::job_labels::{forget_runs, has_schedule, is_scheduled};
+
+/// The stack that starts the runs of all jobs.
+pub const SCHEDULER_STACK: &str = "skep-scheduler";
+
+/// The only service of [`SCHEDULER_STACK`].
+pub const SCHEDULER_SERVICE: &str = "skep-scheduler_cron";
+
+/// The scheduler starts nothing while any node has this label, with any value.
+pub const HOLD_LABEL: &str = "skep.schedules";
