@@ -145,7 +145,9 @@ fn print_usage(error: &clap::Error) {
 /// Parses the command line, as skep or docker-machine.
 fn parse_command_line(persona: Persona, args: &[OsString]) -> Result<Cli, clap::Error> {
     if persona == Persona::Skep {
-        let (mut cli, typed) = parse_with_docker_rules::<Cli>(args, Outline::command)?;
+        let parse = |args: &[OsString]| parse_with_docker_rules::<Cli>(args, Outline::command);
+        let args = args::deprecated::separate_run_command(args, |words| Some(parse(words).ok()?.0));
+        let (mut cli, typed) = parse(&args)?;
         cli.global.typed = typed;
         return Ok(cli);
     }

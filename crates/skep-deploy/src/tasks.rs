@@ -4,6 +4,7 @@ mod exec;
 mod files;
 mod forward;
 mod owner;
+mod removal_guard;
 
 use skep_access::{
     ClusterError,
@@ -16,6 +17,8 @@ use skep_service::{
 use tokio_util::sync::CancellationToken;
 
 pub use self::forward::forward_port;
+#[doc(hidden)]
+pub use self::removal_guard::RemovalGuard;
 
 /// A container on a node that this host reaches.
 #[derive(Debug, Clone)]

@@ -47,7 +47,7 @@ pub enum Service {
     Exec(ExecArgs),
     /// Run a command in a temporary task of a service
     ///
-    /// The task has the service's image, networks, secrets and volumes, and no input. skep ends with its exit code.
+    /// The task has the service's image, networks, secrets and volumes. skep ends with its exit code.
     Run(RunArgs),
     /// Copy files between this host and tasks
     ///
@@ -256,6 +256,18 @@ fn parse_ports(text: &str) -> Result<(u16, u16), String> {
 /// `skep service run`
 #[derive(Debug, Args)]
 pub struct RunArgs {
+    /// Pass standard input
+    #[arg(long, short)]
+    pub interactive: bool,
+    /// Allocate a terminal
+    #[arg(long, short)]
+    pub tty: bool,
+    /// Set an environment variable (repeatable)
+    #[arg(long, short, value_name = "NAME[=VALUE]")]
+    pub env: Vec<String>,
+    /// Run in the background, and print the service's name
+    #[arg(long, short, conflicts_with_all = ["interactive", "tty"])]
+    pub detach: bool,
     /// Timeout for the task to start
     #[arg(long, value_parser = parse_timeout, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,

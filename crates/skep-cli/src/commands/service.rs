@@ -5,6 +5,7 @@ pub(super) mod exec;
 pub(super) mod logs;
 pub(super) mod probe;
 mod rebalance;
+mod run;
 mod short_names;
 mod task;
 pub(super) mod view;
@@ -28,7 +29,7 @@ pub(super) async fn run(context: &Context, mut command: Service) -> Result<(), F
         Service::Logs(args) => logs::print_logs(context, &args).await,
         Service::Exec(args) => exec::exec_in_task(context, &args).await,
         Service::Restart(args) => change::restart_services(context, &args).await,
-        Service::Run(args) => task::run_command(context, &args).await,
+        Service::Run(args) => run::run_command(context, &args).await,
         Service::Cp { from, to } => task::copy_files(context, &from, &to).await,
         Service::Forward { task, ports } => task::forward_connections(context, &task, ports).await,
         Service::Probe(args) => probe::probe_service(context, &args).await,

@@ -1,60 +1,14 @@
-//! `skep service run`, `cp` and `forward`
+//! `skep service cp` and `forward`
 
-use std::{io, net::Ipv4Addr, sync::atomic::Ordering};
+use std::net::Ipv4Addr;
 
 use futures_util::future::try_join_all;
 use skep_cluster::tasks::{find_containers, forward_port};
-use skep_service::{Services, logs::Stream};
-use skep_terminal::reports::services::describe_cause;
+use skep_service::Services;
 use tokio::net::TcpListener;
 
 use super::exec::not_running;
-use crate::{
-    args::service::RunArgs,
-    commands::print_text,
-    context::Context,
-    failure::{Exit, Failure},
-    visible,
-};
-
-pub(super) async fn run_command(context: &Context, args: &RunArgs) -> Result<(), Failure> {
-    let services = Services::new(&context.manager().await?);
-    let service = services.service(&args.service, &context.cancel).await?;
-    // The command continues if an output is closed.
-    let output = |stream, bytes: &[u8]| match stream {
-        Stream::Stdout => drop(write_output(io::stdout(), bytes)),
-        _ => drop(write_output(io::stderr(), bytes)),
-    };
-    match services
-        .run_once(&service, &args.command, context.operation().within(args.timeout), output)
-        .await?
-    {
-        Ok(code) => {
-            context.exit_code.store(code.try_into().unwrap_or(u8::MAX), Ordering::Relaxed);
-            Ok(())
-        }
-        Err(short) => {
-            let mut failure = Failure::new(
-                Exit::NotConverged,
-                format!("the task for {} has not started", short.service),
-            );
-            if let Some(cause) = &short.cause {
-                failure
-                    .causes
-                    .push(describe_cause(context.session(), &services, cause).await.into());
-            }
-            Err(failure)
-        }
-    }
-}
-
-fn write_output(mut output: impl io::Write + io::IsTerminal, bytes: &[u8]) -> io::Result<()> {
-    match output.is_terminal() {
-        true => output.write_all(visible::text(&String::from_utf8_lossy(bytes)).as_bytes())?,
-        false => output.write_all(bytes)?,
-    }
-    output.flush()
-}
+use crate::{commands::print_text, context::Context, failure::Failure};
 
 /// Splits `SERVICE:PATH`. As with docker, a local path with a colon needs a slash before it.
 pub(super) fn split_task(text: &str) -> Option<(&str, &str)> {
