@@ -45,6 +45,8 @@ mod workflow;
 mod yaml;
 
 #[doc(hidden)]
+pub use self::service::backup::{DUMP_LABEL, RESTORE_LABEL};
+#[doc(hidden)]
 pub use self::{
     fault::DecryptionError,
     input::StackInput,

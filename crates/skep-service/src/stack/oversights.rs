@@ -8,6 +8,7 @@ use super::{
 };
 
 /// The extension keys that belong to a service.
+const BACKUP: &str = "x-skep-backup";
 const HTTPS: &str = "x-skep-https";
 const PUBLIC: &str = "x-skep-public";
 const SCHEDULE: &str = "x-skep-schedule";
@@ -27,7 +28,7 @@ fn list_entries(node: Option<&Node>) -> &[Entry] {
 
 /// Returns the extension that a key is with up to two typing errors.
 fn find_extension(key: &str) -> Option<&'static str> {
-    [HTTPS, PUBLIC, SCHEDULE].into_iter().find(|extension| {
+    [BACKUP, HTTPS, PUBLIC, SCHEDULE].into_iter().find(|extension| {
         key.starts_with("x-")
             && key.len() <= extension.len() + 2
             && strsim::osa_distance(&key.to_lowercase(), extension) <= 2
@@ -54,9 +55,9 @@ fn note_extension(entry: &Entry, path: &str, is_in_service: bool, faults: &Fault
 pub(super) fn note_top_level_extensions(file: &Node, faults: &Faults) {
     let services = list_entries(file.get("services"));
     let is_used = |anchor: &Entry| {
-        let values = services
-            .iter()
-            .flat_map(|one| [Some(&one.value), one.value.get(HTTPS), one.value.get(SCHEDULE)]);
+        let values = services.iter().flat_map(|one| {
+            [Some(&one.value), one.value.get(HTTPS), one.value.get(SCHEDULE), one.value.get(BACKUP)]
+        });
         values.flat_map(list_entries).any(|one| list_entries(Some(&anchor.value)).contains(one))
     };
     for entry in list_entries(Some(file)) {

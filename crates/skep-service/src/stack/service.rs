@@ -1,6 +1,7 @@
 //! Converts a stack's service to the `ServiceSpec` that docker's `cli/compose/convert` produces.
 
 mod attached;
+pub(super) mod backup;
 mod https;
 pub(super) mod public;
 mod schedule;
@@ -107,6 +108,7 @@ pub(super) fn parse_service(
             "a swarm does not order service starts; services must wait for their dependencies",
         );
     }
+    let backup = fields.take("x-skep-backup");
     let route = fields.take("x-skep-https");
     let public = fields.take("x-skep-public");
     let schedule = fields.take("x-skep-schedule");
@@ -131,6 +133,7 @@ pub(super) fn parse_service(
     if context.secrets.values.occur_in(cursor.node) {
         container["Labels"][ENCRYPTED_LABEL] = "true".into();
     }
+    backup.inspect(|cursor| backup::add_labels(cursor, &mut spec));
     route.inspect(|route| https::add_route(&name, route, &mut spec));
     public.inspect(|cursor| public::add_label(cursor, &ports, &mut spec));
     schedule.inspect(|schedule| schedule::add_schedule(schedule, cursor, &mut spec));
