@@ -36,6 +36,8 @@ mod volumes;
 pub use skep_lifecycle::guard::enforce;
 
 pub(crate) use self::machines::import_machine;
+#[doc(hidden)]
+pub use self::recovery::{needs_project, restore_with_project};
 pub use self::{
     certificates::{install_certificates, remove_certificates, revoke_client_certificates},
     desired_state::FileOptions,

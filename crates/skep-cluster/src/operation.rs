@@ -3,6 +3,7 @@
 //! A plan is a list of phases, and a phase is a list of operations with their order. An operation states a goal, and
 //! skips what is so already. So a plan can run again after an interruption.
 
+mod backups;
 mod description;
 mod goal;
 mod network;
@@ -23,7 +24,7 @@ use serde_json::{Map, Value};
 use skep_access::store::network::{NetworkSettings, PrivateAddresses};
 use skep_data::volumes::{Volume, VolumeMove, VolumePlace};
 use skep_deploy::{
-    deployment::{BindCopy, Deployment, ImageBuilds, Preparations, VolumePin},
+    deployment::{BindCopy, Deployment, ImageBuilds, Preparations, Supplies, VolumePin},
     images::{ImageCopy, ImageSource, ImageTransfer},
     rollout::{DeployPhase, Rollout, ServiceRestart},
 };
@@ -260,6 +261,15 @@ pub enum Operation {
     },
     /// Waits for the nodes, and removes the former ones.
     FinishRecovery(Arc<Recovery>),
+    /// Gives the machines the images and bound files of a backup's services.
+    #[doc(hidden)]
+    SupplyMachines(Arc<Supplies>),
+    /// Loads the dumps of a backup, if its volumes were restored on `machines`, and waits for its services.
+    #[doc(hidden)]
+    ResumeServices {
+        backup: Arc<Backup>,
+        machines: Option<BTreeMap<String, MachineName>>,
+    },
 
     /// With a `registry`, engines trust the certificates only for it. With `drain`, tasks move before a restart.
     InstallCertificates {

@@ -13,3 +13,9 @@ pub use skep_recovery::{
 pub fn needs_new_cluster(home: &skep_access::Home, name: &skep_model::ClusterName) -> bool {
     !home.layout().cluster(name).record().exists()
 }
+
+/// Whether the last restoration has not loaded all its dumps.
+#[doc(hidden)]
+pub fn lacks_dumps(cluster: &skep_access::Cluster) -> bool {
+    skep_access::store::marks::pending_dumps(cluster.home(), &cluster.record().name).is_set()
+}

@@ -25,6 +25,8 @@ use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
 
 pub use self::objects::NodeLabels;
+#[doc(hidden)]
+pub use self::objects::StoredService;
 use self::{
     key::NodeKey,
     log::{LogEnd, list_requests},

@@ -31,6 +31,8 @@ pub use self::archive_kind::{ArchiveKind, refuse_backup};
 use self::contents::SIZE_TIMEOUT;
 #[doc(hidden)]
 pub use self::contents::WARNING_TIMEOUT;
+#[doc(hidden)]
+pub use self::data::moment::SharedVolumes;
 pub use self::{
     contents::{
         Data, DataKind, classify_volume, is_anonymous, list_of_engine, read_machine, read_machines,

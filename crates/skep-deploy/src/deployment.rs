@@ -25,6 +25,7 @@ mod processors;
 mod proxy_stack;
 mod pruning;
 mod restoration;
+mod supplies;
 mod unreached;
 
 use std::{
@@ -52,6 +53,8 @@ pub(crate) use self::build::Builder;
 pub(crate) use self::previous_versions::record_deployment;
 pub(crate) use self::pruning::prune_nodes;
 pub(crate) use self::restoration::describe_migrations;
+#[doc(hidden)]
+pub use self::supplies::Supplies;
 pub use self::{
     bind_copies::BindCopy, binds::list_host_binds, build::ImageBuilds,
     data::warn_of_new_anonymous_volumes, pins::VolumePin, previous_versions::plan_rollback,

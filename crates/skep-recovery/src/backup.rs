@@ -4,8 +4,12 @@
 
 #[cfg(feature = "encryption")]
 mod cipher;
+mod contents;
+mod dumps;
 mod file;
+mod health;
 mod manifest;
+mod services;
 mod take;
 #[cfg(test)]
 mod tests;
@@ -13,28 +17,42 @@ mod tests;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use secrecy::SecretString;
 use skep_access::{
-    Cluster, ClusterError, Home, engine_versions::EngineVersions, error::RecoveryError,
+    Cluster, ClusterError, Home, connect::nodes::SwarmAccess, engine_versions::EngineVersions,
+    error::RecoveryError, store::marks,
 };
-use skep_context::Context;
+use skep_context::{Context, scaled};
 use skep_data::{
-    manager_state::ManagerState,
+    manager_state::{ManagerState, StoredService},
     volumes::{BUFFER, VolumeFiles},
 };
 use skep_model::{EngineVersion, MachineName};
 use skep_spec::{ClusterSpec, Nodes, file::Node};
-use tokio::io::{AsyncWriteExt as _, duplex};
+use tokio::io::{DuplexStream, duplex, sink};
 use tokio_util::sync::CancellationToken;
 
-use self::file::{MANIFEST, Reader, STATE};
-pub(crate) use self::manifest::describe_objects;
+#[doc(hidden)]
+pub use self::dumps::load_dump;
+pub(crate) use self::{dumps::check_dumps_loaded, manifest::describe_objects};
+use self::{
+    file::{MANIFEST, Reader, STATE},
+    manifest::{SavedDump, name_volume_directory},
+    services::AwaitedServices,
+};
 pub use self::{
     manifest::{Manifest, list_objects},
     take::{BackupRequest, choose_manager, take_backup},
 };
+
+/// A tar archive without entries.
+const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
+
+/// The limit for each wait for restored services, unless the caller has one.
+const SERVICES_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// What protects a backup.
 #[derive(Debug, Clone)]
@@ -103,13 +121,14 @@ impl Backup {
             .collect()
     }
 
-    /// Unpacks its volumes beside those of the `machines` that replace its nodes.
-    pub(crate) async fn stage_volumes(
-        &self,
-        cluster: &Cluster,
-        machines: &BTreeMap<String, MachineName>,
-        context: Context<'_>,
-    ) -> Result<(), ClusterError> {
+    /// Returns its services; `None` if its state is that of an unknown engine.
+    #[doc(hidden)]
+    pub fn list_services(&self) -> Option<Vec<StoredService>> {
+        self.state.read_objects().ok()?.list_services()
+    }
+
+    /// Opens the file again, and reads up to a dump, or else up to the volumes.
+    async fn skip_to(&self, wanted: Option<&SavedDump>) -> Result<Reader, ClusterError> {
         let mut reader = Reader::open(&self.path, &self.key);
         if Manifest::parse(&reader.read_entry(MANIFEST).await?, &self.path)? != self.manifest {
             return Err(RecoveryError::DamagedBackup {
@@ -119,6 +138,58 @@ impl Backup {
             .into());
         }
         reader.read_entry(STATE).await?;
+        for dump in &self.manifest.dumps {
+            if Some(dump) == wanted {
+                break;
+            }
+            reader.copy_pieces(&dump.name_directory(), sink()).await?;
+        }
+        Ok(reader)
+    }
+
+    async fn write_dump(&self, dump: &SavedDump, output: DuplexStream) -> Result<(), ClusterError> {
+        self.skip_to(Some(dump)).await?.copy_pieces(&dump.name_directory(), output).await
+    }
+
+    /// Loads its dumps if the volumes of `machines` were just restored, and waits for the services that were running.
+    #[doc(hidden)]
+    pub async fn resume_services(
+        &self,
+        cluster: &Cluster,
+        machines: Option<&BTreeMap<String, MachineName>>,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let context = match context.timeout {
+            Duration::MAX => context.within(scaled(SERVICES_TIMEOUT)),
+            _ => context,
+        };
+        let access = SwarmAccess::of_cluster(cluster, context.cancel).await?;
+        let awaited = AwaitedServices::select(&access, self.list_services(), context).await?;
+        Box::pin(awaited.await_new_tasks(&access, context)).await?;
+        if let Some(machines) = machines {
+            // One bad dump must not keep the other services from their data.
+            let mut loaded = Ok(());
+            for dump in &self.manifest.dumps {
+                let machine = machines.get(&dump.node).map_or(&*dump.node, MachineName::as_str);
+                let (output, input) = duplex(BUFFER);
+                let load = Box::pin(load_dump(&access, &dump.service, machine, input, context));
+                let ended = tokio::try_join!(self.write_dump(dump, output), load);
+                loaded = loaded.and(ended.map(drop));
+            }
+            loaded?;
+            marks::pending_dumps(cluster.home(), &cluster.record().name).clear()?;
+        }
+        Box::pin(awaited.converge(&access, context)).await
+    }
+
+    /// Unpacks its volumes beside those of the `machines` that replace its nodes.
+    pub(crate) async fn stage_volumes(
+        &self,
+        cluster: &Cluster,
+        machines: &BTreeMap<String, MachineName>,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let mut reader = self.skip_to(None).await?;
         for volume in &self.manifest.volumes {
             let machine = cluster
                 .machine(machines.get(&volume.node).map_or(&*volume.node, MachineName::as_str))?;
@@ -126,21 +197,15 @@ impl Backup {
                 VolumeFiles::of_machine(cluster, machine, &volume.name, context.cancel).await?;
             // It fails for a volume that cannot be replaced.
             files.inspect(context.cancel).await?;
+            if volume.dumped {
+                files.stage(EMPTY_ARCHIVE, "", context.cancel).await?;
+                continue;
+            }
             let step =
                 context.events.step(&machine.name, format!("unpacking volume {}", volume.name));
-            let (mut writer, input) = duplex(BUFFER);
-            let reader = &mut reader;
-            let feed = async move {
-                for number in 0.. {
-                    let piece = reader.read_entry(&volume.name_piece(number)).await?;
-                    // tar reports why it has stopped reading.
-                    let _ = writer.write_all(&piece).await;
-                    if piece.len() < file::PIECE_BYTES {
-                        break;
-                    }
-                }
-                Ok::<_, ClusterError>(())
-            };
+            let (writer, input) = duplex(BUFFER);
+            let directory = name_volume_directory(&volume.node, &volume.name);
+            let feed = reader.copy_pieces(&directory, writer);
             step.end_with(tokio::try_join!(feed, async {
                 Ok(files.stage(input, "", context.cancel).await?)
             }))?;

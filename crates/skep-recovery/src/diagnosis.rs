@@ -145,7 +145,11 @@ pub async fn plan_recovery(
     let examination = Examination { cluster, survey, cancel };
     let record = cluster.record();
     let moved = examination.find_moved(&options.addresses).await?;
-    let mut recovery = match (&mark, examination.find_quorum(&moved)) {
+    let quorum = examination.find_quorum(&moved);
+    if quorum.is_some() {
+        crate::backup::check_dumps_loaded(cluster)?;
+    }
+    let mut recovery = match (&mark, quorum) {
         (Some(mark), Some(quorum)) => examination.plan_completion(mark, quorum, &moved)?,
         (None, Some((manager, nodes))) => match examination.plan_rejoins(manager, nodes, &moved) {
             recovery if recovery.joining.is_empty() => return Ok(None),

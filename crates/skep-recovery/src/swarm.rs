@@ -258,6 +258,7 @@ impl Recovery {
             files.discard_staged(cancel).await?;
             Box::pin(files.undo_commit(&volume.existing, context)).await?;
         }
+        self.mark_pending_dumps(cluster)?;
         let step = context.events.step(&machine.name, "restarting the swarm");
         let restarted = Box::pin(async {
             if let Some(mut state) = self.source.state().cloned() {
@@ -301,6 +302,19 @@ impl Recovery {
         });
         let restarted = restarted.await;
         step.end_with(restarted)
+    }
+
+    /// Records whether the swarm starts with volumes that wait for dumps.
+    fn mark_pending_dumps(&self, cluster: &Cluster) -> Result<(), ClusterError> {
+        let mark = marks::pending_dumps(cluster.home(), &cluster.record().name);
+        match &self.source {
+            Source::Backup(backup, Some(_)) if !backup.manifest.dumps.is_empty() => {
+                mark.set(marks::PendingDumps { backup: backup.path.clone() })?;
+            }
+            _ if self.replaced.is_some() => mark.clear()?,
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Gives the manager the labels and the availability of the node that it displaces, and removes that.

@@ -14,6 +14,7 @@
 //! | [`issuer`] | the store whose CA a host's engine trusts; it stays | `machines::adopt` |
 //! | [`last_backup`] | the file and time of the newest backup; it stays | `backup` |
 //! | [`origin`] | the cluster file that was last applied; it stays | `spec::file::origin` |
+//! | `pending_dumps` | a restoration has emptied volumes, and has not loaded all dumps | `backup::dumps` |
 //! | [`protection`] | deletions need the cluster's name; it stays | `spec::protection` |
 //! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
 //! | [`registry`] | the registry is being created or removed | `images::registry` |
@@ -64,6 +65,11 @@ struct Stored<T> {
 impl<T> Mark<T> {
     pub(crate) fn at(path: PathBuf) -> Self {
         Self { path, value: PhantomData }
+    }
+
+    #[doc(hidden)]
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     /// Whether its file exists.
@@ -178,6 +184,19 @@ pub struct LastBackup {
 /// The mark of a cluster's last backup.
 pub fn last_backup(home: &Home, cluster: &ClusterName) -> Mark<LastBackup> {
     Mark::at(home.layout().cluster(cluster).directory().join("last-backup.json"))
+}
+
+/// The backup whose dumps a swarm still needs.
+#[doc(hidden)]
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PendingDumps {
+    pub backup: PathBuf,
+}
+
+/// The mark of a restored swarm whose services lack their data.
+#[doc(hidden)]
+pub fn pending_dumps(home: &Home, cluster: &ClusterName) -> Mark<PendingDumps> {
+    Mark::at(home.layout().cluster(cluster).directory().join("pending-dumps.json"))
 }
 
 /// The path of a cluster file.

@@ -1,12 +1,12 @@
 //! `skep swarm backup`, `restore` and `recover`.
 
-use std::{net::Ipv4Addr, path::PathBuf};
+use std::{net::Ipv4Addr, path::PathBuf, time::Duration};
 
 use clap::Args;
 use ipnet::Ipv4Net;
 use skep_model::MachineName;
 
-use super::DryRun;
+use super::{DryRun, parse_timeout};
 
 /// `skep swarm backup`
 #[derive(Debug, Args)]
@@ -16,6 +16,12 @@ pub struct BackupArgs {
     /// Include the volumes of all nodes
     #[arg(long)]
     pub volumes: bool,
+    /// Limit for pausing the writers of a volume
+    #[arg(long, requires = "volumes", value_parser = parse_timeout, default_value = "30s", value_name = "TIME")]
+    pub max_pause: Duration,
+    /// Copy volumes while they change; unsafe for databases
+    #[arg(long, requires = "volumes", conflicts_with = "max_pause")]
+    pub no_pause: bool,
     /// Encrypt for a public key of age (repeatable)
     #[arg(long, value_name = "KEY", conflicts_with = "passphrase_file")]
     pub recipient: Vec<String>,
@@ -23,7 +29,7 @@ pub struct BackupArgs {
     #[arg(long, conflicts_with_all = ["recipient", "passphrase_file"])]
     pub no_encryption: bool,
     /// Test an existing backup on a temporary machine
-    #[arg(long, conflicts_with_all = ["volumes", "recipient", "no_encryption", "dry_run"])]
+    #[arg(long, conflicts_with_all = ["volumes", "max_pause", "no_pause", "recipient", "no_encryption", "dry_run"])]
     pub verify: bool,
     #[command(flatten)]
     pub key: KeyArgs,

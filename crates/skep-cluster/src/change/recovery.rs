@@ -4,6 +4,7 @@ use std::{future::ready, sync::Arc};
 
 use skep_access::{Cluster, ClusterError, Home, connect::nodes::SwarmAccess};
 use skep_context::Context;
+use skep_deploy::deployment::{Deployment, Supplies};
 use skep_guest::Command;
 use skep_recovery::{
     backup::{Backup, BackupRequest, Manifest, choose_manager, list_objects},
@@ -28,7 +29,7 @@ iptables -t mangle -I OUTPUT ! -o lo -m conntrack --ctstate NEW -j DROP
 iptables -t mangle -I FORWARD -j DROP
 ";
 
-/// Writes a backup. No engine pauses for it.
+/// Writes a backup. With volumes, the containers that write to them pause briefly.
 pub fn back_up_swarm<'a>(
     cluster: &'a Cluster,
     request: &'a BackupRequest,
@@ -62,17 +63,69 @@ pub fn recover_swarm<'a>(
 }
 
 /// Replaces a cluster's swarm and volumes by those of a backup. Unless forced, it is refused if that swarm works and is not
-/// empty, or if managers do not respond.
+/// empty, or if managers do not respond. It sends missing images, loads the dumps, and waits for the services.
 pub fn restore_swarm<'a>(
     cluster: &'a Cluster,
     backup: &'a Arc<Backup>,
     force: bool,
     context: Context<'a>,
 ) -> Change<'a, ()> {
+    restore_with_project(cluster, backup, force, &[], context)
+}
+
+/// As [`restore_swarm`]. Images and bound files that no machine has come from the stacks of the `project`.
+pub fn restore_with_project<'a>(
+    cluster: &'a Cluster,
+    backup: &'a Arc<Backup>,
+    force: bool,
+    project: &'a [Deployment],
+    context: Context<'a>,
+) -> Change<'a, ()> {
     Change::new(Executor::of_cluster(cluster, context), move || async move {
-        Ok(list_phases(plan_restoration(cluster, backup, force, context.cancel).await?))
+        let mut recovery = plan_restoration(cluster, backup, force, context.cancel).await?;
+        let supplies = plan_supplies(cluster, backup, &mut recovery, project, context).await?;
+        let machines = match &recovery.source {
+            Source::Backup(_, machines) => machines.clone(),
+            _ => None,
+        };
+        let mut phases = list_phases(recovery);
+        // A build can fail, so it directly follows the findings, before anything is replaced.
+        phases.insert(1, Operation::SupplyMachines(supplies.into()).into());
+        phases.push(Operation::ResumeServices { backup: backup.clone(), machines }.into());
+        Ok(phases)
     })
     .claiming(Locks::Cluster { waits: false })
+}
+
+/// Returns whether a restoration lacks images or bound files without a project.
+///
+/// # Errors
+/// Those of the plan of [`restore_swarm`].
+pub async fn needs_project(
+    cluster: &Cluster,
+    backup: &Arc<Backup>,
+    force: bool,
+    context: Context<'_>,
+) -> Result<bool, ClusterError> {
+    let mut recovery = Box::pin(plan_restoration(cluster, backup, force, context.cancel)).await?;
+    Ok(!plan_supplies(cluster, backup, &mut recovery, &[], context).await?.is_complete())
+}
+
+async fn plan_supplies(
+    cluster: &Cluster,
+    backup: &Backup,
+    recovery: &mut Recovery,
+    project: &[Deployment],
+    context: Context<'_>,
+) -> Result<Supplies, ClusterError> {
+    let services = backup.list_services().unwrap_or_else(|| {
+        let text = "cannot read which images the services need".into();
+        recovery.findings.push((text, "missing images are not sent"));
+        Vec::new()
+    });
+    let mut machines = vec![recovery.manager.clone()];
+    machines.extend(recovery.joining.iter().map(|(machine, ..)| machine.clone()));
+    Box::pin(Supplies::plan(cluster, &machines, &services, project, context.cancel)).await
 }
 
 fn list_phases(recovery: Recovery) -> Vec<Phase> {

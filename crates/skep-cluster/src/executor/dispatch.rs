@@ -255,6 +255,14 @@ impl Run<'_> {
                 equip_machines(&cluster, &nodes, context).await;
                 Ok(())
             }),
+            Operation::SupplyMachines(supplies) => {
+                boxed(async move { supplies.run(&open()?, context).await })
+            }
+            Operation::ResumeServices { backup, machines } => boxed(async move {
+                // The restored services have their ports during the wait.
+                executor.try_to_update_firewall(Upcoming::default()).await?;
+                backup.resume_services(&open()?, machines.as_ref(), context).await
+            }),
 
             Operation::InstallCertificates { machines, certificates, registry, drain } => {
                 boxed(async move {

@@ -311,6 +311,8 @@ impl Executor<'_> {
             | Operation::RestartSwarm(_)
             | Operation::RejoinNode { .. }
             | Operation::FinishRecovery(_)
+            | Operation::SupplyMachines(_)
+            | Operation::ResumeServices { .. }
             | Operation::CopyImage { .. }
             | Operation::BuildImages(_)
             | Operation::SendImage(_)

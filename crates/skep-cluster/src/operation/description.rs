@@ -10,7 +10,7 @@ use skep_recovery::swarm::Source;
 use skep_swarm::{Availability, Node, NodeId, NodeUpdate};
 
 use super::{
-    JoinRequest, Operation, network,
+    JoinRequest, Operation, backups, network,
     step::{DELETES_DISK, MOVES_CONSTRAINED, MOVES_TASKS, RESTARTS_ENGINES, Step},
 };
 
@@ -306,14 +306,7 @@ impl Operation {
             }
 
             Self::BackUpSwarm { manager, request } => {
-                let volumes = if request.volumes { " and all named volumes" } else { "" };
-                step(
-                    format!(
-                        "+ write the state of {manager}{volumes} to {}",
-                        request.path.display()
-                    ),
-                    "no engine pauses",
-                )
+                Description::of_steps([backups::describe_backup(manager, request)])
             }
             Self::ExplainRecovery(recovery) => Description::of_steps(
                 recovery
@@ -335,12 +328,7 @@ impl Operation {
                     .deleting()
             }
             Self::RestoreVolumes { backup, .. } => {
-                Description::of_steps(backup.manifest.volumes.iter().map(|one| {
-                    (
-                        format!("~ restore volume {}:{}", one.node, one.name),
-                        "present data stays under another name",
-                    )
-                }))
+                Description::of_steps(backups::describe_volumes(&backup.manifest))
             }
             Self::RestartSwarm(recovery) => {
                 let verb = match recovery.source {
@@ -354,6 +342,10 @@ impl Operation {
                     .for_machine(machine, Locks::Machines)
             }
             Self::FinishRecovery(_) => Description::default(),
+            Self::SupplyMachines(supplies) => Description::of_steps(supplies.list_steps()),
+            Self::ResumeServices { backup, .. } => {
+                Description::of_steps(backups::describe_dumps(&backup.manifest))
+            }
 
             Self::InstallCertificates { certificates, registry, .. } => {
                 let trust = certificates.iter().map(|one| format!("+ trust {}", one.subject()));

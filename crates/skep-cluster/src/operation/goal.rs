@@ -91,7 +91,7 @@ impl Operation {
                 let own = Subject::Upgrade(upgrade.machine.clone(), upgrade.to.engine);
                 [own].into_iter().chain(findings.skip(1)).collect()
             }
-            Self::ExplainRecovery(_) => findings.collect(),
+            Self::ExplainRecovery(_) | Self::SupplyMachines(_) => findings.collect(),
             Self::RestartSwarm(recovery) => vec![Subject::Machine(recovery.manager.clone())],
             Self::BackUpSwarm { manager: machine, .. }
             | Self::AwaitLogin { machine }
@@ -160,6 +160,7 @@ impl Operation {
             | Self::BeginRecovery(_)
             | Self::RestoreVolumes { .. }
             | Self::FinishRecovery(_)
+            | Self::ResumeServices { .. }
             | Self::InstallCertificates { .. }
             | Self::RemoveCertificates { .. }
             | Self::CreateRegistry(_)

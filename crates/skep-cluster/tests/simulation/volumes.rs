@@ -106,6 +106,9 @@ impl Volumes {
 
     /// Returns the output, or `None` if the script fails. The archive of a log is its JSON.
     fn run_script(&mut self, verb: &str, paths: &[&String], command: &Command) -> Option<String> {
+        if verb == "copying" {
+            return self.export(words_of(command));
+        }
         let content = self.directories.get(paths[0]);
         match verb {
             "reading" | "verifying" => return Some(json!(content?).to_string()),
@@ -133,6 +136,20 @@ impl Volumes {
             other => panic!("the simulation does not know: {other} a volume"),
         }
         Some(String::new())
+    }
+
+    /// Returns a note and an archive for each volume, as records of 64 KiB.
+    fn export(&self, words: &[String]) -> Option<String> {
+        let [_, token, _, _, names @ ..] = &words[words.iter().position(|word| word == ROOT)?..]
+        else {
+            return None;
+        };
+        let pad = |text: String| text.clone() + &" ".repeat((64 << 10) - text.len());
+        let records = names.iter().map(|name| {
+            let log = json!(self.directories.get(&data_path(name))?);
+            Some(pad(format!("{token} archive")) + &pad(log.to_string()))
+        });
+        records.collect()
     }
 
     /// As `mv -T`, it only replaces an empty directory.

@@ -1,4 +1,4 @@
-//! The nodes and services in a manager's files: those of its newest snapshot, with the changes of later log entries.
+//! The nodes, services and tasks in a manager's files: those of its newest snapshot, with the changes of later log entries.
 //!
 //! Messages are read field by field, so that a changed node keeps the fields of newer engines. The numbers are those of
 //! swarmkit's `snapshot.proto`, `raft.proto`, `objects.proto` and `specs.proto`, and of etcd's `snap.proto`.
@@ -11,11 +11,27 @@ use skep_swarm::NodeId;
 /// The labels of each node.
 pub type NodeLabels = BTreeMap<NodeId, BTreeMap<String, String>>;
 
-/// From a node to its specification, its annotations, and each label.
+/// From a node or service to its specification, its annotations, and each label.
 const LABELS: [u32; 3] = [3, 1, 2];
 
 /// From a service to its specification, its task, its container, and the source of each mount.
 const MOUNT_SOURCES: [u32; 5] = [3, 2, 1, 8, 2];
+
+/// From a service to its specification, its annotations, and its name.
+const SERVICE_NAME: [u32; 3] = [3, 1, 1];
+
+/// From a service to its specification, its task, its container, and its image.
+const IMAGE: [u32; 4] = [3, 2, 1, 1];
+
+const IMAGE_LABEL: &str = "com.docker.stack.image";
+
+/// The fields of a task.
+const TASK_SERVICE: u32 = 4;
+const TASK_STATE: [u32; 2] = [9, 2];
+const DESIRED_STATE: [u32; 1] = [10];
+
+/// The state of a running task: 512 as a varint.
+const RUNNING: [u8; 2] = [0x80, 0x04];
 
 /// The kinds of a `StoreAction`.
 const UPDATE: u8 = 2;
@@ -26,6 +42,19 @@ const REMOVE: u8 = 3;
 pub struct StoredObjects {
     nodes: BTreeMap<String, Vec<u8>>,
     services: BTreeMap<String, Vec<u8>>,
+    tasks: BTreeMap<String, Vec<u8>>,
+}
+
+/// What a service needs to run, and whether it did.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoredService {
+    pub name: String,
+    pub image: String,
+    /// The name of the image in its Compose file.
+    pub written_image: Option<String>,
+    pub mount_sources: Vec<String>,
+    pub running_tasks: u64,
 }
 
 /// A field of a message.
@@ -44,14 +73,16 @@ impl StoredObjects {
             let objects = select(snapshot, &[3, kind])?.into_iter();
             objects.map(|object| Some((read_text(object, 1)?, object.to_vec()))).collect()
         };
-        Some(Self { nodes: list(1)?, services: list(2)? })
+        Some(Self { nodes: list(1)?, services: list(2)?, tasks: list(4)? })
     }
 
     /// Applies an `InternalRaftRequest`.
     pub(super) fn apply(&mut self, request: &[u8]) -> Option<()> {
         for action in select(request, &[2])? {
             let is_removal = select(action, &[1])? == [[REMOVE]];
-            for (kind, objects) in [(2, &mut self.nodes), (3, &mut self.services)] {
+            for (kind, objects) in
+                [(2, &mut self.nodes), (3, &mut self.services), (4, &mut self.tasks)]
+            {
                 for object in select(action, &[kind])? {
                     let id = read_text(object, 1)?;
                     if is_removal {
@@ -82,6 +113,31 @@ impl StoredObjects {
             sources.extend(own.map(|source| String::from_utf8_lossy(source).into_owned()));
         }
         Some(sources)
+    }
+
+    /// Returns the services; `None` if they cannot be read.
+    #[doc(hidden)]
+    pub fn list_services(&self) -> Option<Vec<StoredService>> {
+        let mut running = BTreeMap::<_, u64>::new();
+        for task in self.tasks.values() {
+            if select(task, &TASK_STATE)? == [RUNNING] && select(task, &DESIRED_STATE)? == [RUNNING]
+            {
+                *running.entry(read_text(task, TASK_SERVICE)?).or_default() += 1;
+            }
+        }
+        let decode = |text: &[u8]| String::from_utf8_lossy(text).into_owned();
+        let is_image = |label: &&[u8]| read_text(label, 1).is_some_and(|key| key == IMAGE_LABEL);
+        let services = self.services.iter().map(|(id, service)| {
+            let label = select(service, &LABELS)?.into_iter().find(is_image);
+            Some(StoredService {
+                name: decode(&select(service, &SERVICE_NAME)?.concat()),
+                image: decode(&select(service, &IMAGE)?.concat()),
+                written_image: label.and_then(|label| read_text(label, 2)),
+                mount_sources: select(service, &MOUNT_SOURCES)?.into_iter().map(decode).collect(),
+                running_tasks: running.get(id).copied().unwrap_or_default(),
+            })
+        });
+        services.collect()
     }
 
     /// Returns an `InternalRaftRequest` that replaces the labels of nodes.

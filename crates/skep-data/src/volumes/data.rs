@@ -3,6 +3,7 @@
 //! New data is unpacked beside the volumes, and takes its place with one `rename`. Data that is there already becomes the volume
 //! `NAME.old`. So a volume is never partly written, and nothing is deleted.
 
+pub(super) mod moment;
 mod undo;
 
 use std::{path::Path, time::Duration};

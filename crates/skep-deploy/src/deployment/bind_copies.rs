@@ -8,7 +8,7 @@ mod archive;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
@@ -163,11 +163,48 @@ pub(super) fn find_digests<'v>(objects: impl IntoIterator<Item = &'v Value>) -> 
     let tasks =
         objects.into_iter().flat_map(|one| places.map(|place| one.pointer(place))).flatten();
     let mounts = tasks.filter_map(|task| task["ContainerSpec"]["Mounts"].as_array()).flatten();
-    let digest = |mount: &Value| {
-        let below = mount["Source"].as_str()?.strip_prefix(DIRECTORY)?.strip_prefix('/')?;
-        Some(below.split_once('/')?.0.to_owned())
-    };
-    mounts.filter_map(digest).collect()
+    mounts.filter_map(|mount| read_digest(mount["Source"].as_str()?)).collect()
+}
+
+/// Returns the digest in the source of a mount, if that is a copy.
+pub(super) fn read_digest(source: &str) -> Option<String> {
+    let below = source.strip_prefix(DIRECTORY)?.strip_prefix('/')?;
+    Some(below.split_once('/')?.0.to_owned())
+}
+
+/// Returns the copies with the `wanted` digests that nodes lack, and the digests that neither a node nor the bound `files` of
+/// this host have. Each of these comes with the directory of its project.
+pub(super) async fn plan_restored_copies(
+    wanted: BTreeSet<String>,
+    files: &[(PathBuf, &Path)],
+    access: &SwarmAccess,
+    cancel: &CancellationToken,
+) -> Result<(Vec<BindCopy>, BTreeSet<String>), ClusterError> {
+    if wanted.is_empty() {
+        return Ok(Default::default());
+    }
+    let mut origins = BTreeMap::new();
+    for (path, directory) in files {
+        // The caller reports the digests that are missing because of an unreadable file.
+        if let Ok(copy) = BindCopy::read(path, directory).await {
+            origins.insert(copy.digest, copy.origin);
+        }
+    }
+    let mut lacking = BTreeMap::<_, Vec<_>>::new();
+    for node in &access.reached {
+        let held = list_copies(access, node, cancel).await?;
+        for digest in &wanted - &held {
+            lacking.entry(digest).or_default().push(node.clone());
+        }
+        for digest in held {
+            origins.entry(digest).or_insert_with(|| Origin::Node(Box::new(node.clone())));
+        }
+    }
+    let lost = wanted.into_iter().filter(|digest| !origins.contains_key(digest)).collect();
+    let copies = lacking
+        .into_iter()
+        .filter_map(|(digest, to)| Some(BindCopy { origin: origins.remove(&digest)?, digest, to }));
+    Ok((copies.collect(), lost))
 }
 
 /// Reduces the copies in `needs` to those that nodes lack, and adds the earlier versions that new nodes need.

@@ -138,7 +138,7 @@ impl Deployment {
     }
 
     /// Returns the service whose build results in the image of `wanted`.
-    fn find_build(&self, wanted: &StackService) -> Option<&String> {
+    pub(super) fn find_build(&self, wanted: &StackService) -> Option<&String> {
         let builds = &self.workflow.builds;
         let name = with_tag(&wanted.image);
         let of_other =

@@ -12,6 +12,7 @@ use sha2::{Digest as _, Sha256};
 use skep_access::{ClusterError, error::RecoveryError};
 use skep_data::manager_state::{MAX_BYTES, append_file};
 use tokio::{
+    io::{AsyncWrite, AsyncWriteExt as _},
     sync::mpsc,
     task::{JoinHandle, spawn_blocking},
 };
@@ -38,6 +39,10 @@ const BLOCK_BYTES: u64 = 512;
 
 /// A name and a content.
 pub(super) type Entry = (String, Vec<u8>);
+
+pub(super) fn name_piece(directory: &str, number: u64) -> String {
+    format!("{directory}/{number:08}")
+}
 
 /// Returns the refusals of [`write_file`]: of the file's directory, and of the key.
 pub(super) fn check_target(path: &Path, key: &BackupKey) -> Result<(), ClusterError> {
@@ -197,6 +202,23 @@ impl Reader {
     pub(super) async fn read_entry(&mut self, name: &str) -> Result<Vec<u8>, ClusterError> {
         let found = self.read_next().await?.filter(|(found, _)| found == name);
         Ok(found.ok_or_else(|| describe_damage(&self.path, format!("it has no {name}")))?.1)
+    }
+
+    /// Writes the next entries, which must be the pieces in `directory`.
+    pub(super) async fn copy_pieces(
+        &mut self,
+        directory: &str,
+        mut output: impl AsyncWrite + Unpin,
+    ) -> Result<(), ClusterError> {
+        for number in 0.. {
+            let piece = self.read_entry(&name_piece(directory, number)).await?;
+            // The command at the other end reports why it has stopped reading.
+            let _ = output.write_all(&piece).await;
+            if piece.len() < PIECE_BYTES {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Reads the remaining entries, and checks the checksum.

@@ -19,6 +19,9 @@ use tokio_util::sync::CancellationToken;
 
 pub(super) const FORMAT: u64 = 1;
 
+/// Releases that cannot load dumps must refuse a file that has some.
+pub(super) const FORMAT_WITH_DUMPS: u64 = 2;
+
 const KINDS: [&str; 5] = ["node", "service", "secret", "config", "network"];
 
 /// The objects of a swarm, by ID.
@@ -36,6 +39,8 @@ pub struct Manifest {
     pub nodes: Vec<SavedNode>,
     pub objects: Objects,
     pub volumes: Vec<SavedVolume>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dumps: Vec<SavedDump>,
     /// The data of nodes that a backup with volumes lacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) omitted: Vec<OmittedData>,
@@ -78,11 +83,29 @@ pub struct SavedVolume {
     /// The service and the path of an anonymous volume: `shop_db at /data`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) anonymous: Option<String>,
+    /// Whether a dump has its data. Then the backup has no files of it, and a restoration empties it.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dumped: bool,
 }
 
-impl SavedVolume {
-    pub(super) fn name_piece(&self, number: u64) -> String {
-        format!("volumes/{}/{}/{number:08}", self.node, self.name)
+/// Returns the directory of a volume's pieces in the file.
+pub(super) fn name_volume_directory(node: &str, volume: &str) -> String {
+    format!("volumes/{node}/{volume}")
+}
+
+/// The output of a service's dump command in a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SavedDump {
+    pub service: String,
+    /// The node of the task that has written it.
+    pub node: String,
+}
+
+impl SavedDump {
+    pub(super) fn name_directory(&self) -> String {
+        format!("dumps/{}", self.service)
     }
 }
 
@@ -113,7 +136,9 @@ impl Manifest {
             reason: error.to_string(),
         };
         match serde_json::from_slice::<Value>(bytes).map_err(damaged)?["format"].as_u64() {
-            Some(format) if format > FORMAT => Err(RecoveryError::NewerFormat { format }),
+            Some(format) if format > FORMAT_WITH_DUMPS => {
+                Err(RecoveryError::NewerFormat { format })
+            }
             _ => serde_json::from_slice(bytes).map_err(damaged),
         }
     }
@@ -124,12 +149,12 @@ impl fmt::Display for Manifest {
         let time = humantime::format_rfc3339_seconds(
             UNIX_EPOCH + Duration::from_secs(self.created.into()),
         );
-        write!(
-            f,
-            "{}, {} as of {time}",
-            describe_objects(&self.objects),
-            format_count(self.volumes.len(), "volume")
-        )
+        let volumes = self.volumes.iter().filter(|volume| !volume.dumped).count();
+        write!(f, "{}, {}", describe_objects(&self.objects), format_count(volumes, "volume"))?;
+        if !self.dumps.is_empty() {
+            write!(f, ", {}", format_count(self.dumps.len(), "dump"))?;
+        }
+        write!(f, " as of {time}")
     }
 }
 

@@ -7,32 +7,33 @@ use std::{
 };
 
 use skep_access::{
-    Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAccess, error::RecoveryError,
+    Cluster, ClusterError, MachineRecord,
+    connect::nodes::{NodeEngine, SwarmAccess},
+    error::RecoveryError,
     store::marks,
 };
 use skep_context::{Context, deadline_after, poll_for, scaled};
-use skep_data::{
-    manager_state::ManagerState,
-    volumes::{BUFFER, DataKind, Depth, Inventory, VolumePlace, export_volume},
-};
+use skep_data::manager_state::ManagerState;
 use skep_model::{MachineName, Role};
 use skep_swarm::{Node, Swarm};
-use tokio::{
-    io::{AsyncReadExt as _, duplex},
-    sync::mpsc,
-};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     BackupKey,
-    file::{Entry, MANIFEST, PIECE_BYTES, STATE, check_target, write_file},
-    manifest::{FORMAT, Manifest, Objects, OmittedData, SavedNode, SavedVolume, list_objects},
+    contents::Contents,
+    dumps::check_dumps_loaded,
+    file::{Entry, MANIFEST, STATE, check_target, write_file},
+    health::check_resumed,
+    manifest::{FORMAT, FORMAT_WITH_DUMPS, Manifest, Objects, SavedNode, list_objects},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time in which a manager must have caught up with the leader.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
+
+const DEFAULT_MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// The options of a backup.
 #[derive(Debug, Clone)]
@@ -42,12 +43,15 @@ pub struct BackupRequest {
     pub key: BackupKey,
     /// Whether it includes the local volumes of all nodes: the named ones, and the anonymous ones of tasks.
     pub volumes: bool,
+    /// The limit for a pause of the containers that write to a volume; 30 seconds by default. With `None`, nothing
+    /// pauses, and files may be of different moments.
+    pub max_pause: Option<Duration>,
 }
 
 impl BackupRequest {
     /// Requests a backup without volumes.
     pub fn new(path: impl Into<PathBuf>, key: BackupKey) -> Self {
-        Self { path: path.into(), key, volumes: false }
+        Self { path: path.into(), key, volumes: false, max_pause: Some(DEFAULT_MAX_PAUSE) }
     }
 }
 
@@ -64,6 +68,7 @@ pub fn choose_manager(
         )));
     }
     check_target(&request.path, &request.key)?;
+    check_dumps_loaded(cluster)?;
     let unreached = access.list_unreached();
     if let Some(node) = unreached.first().filter(|_| request.volumes) {
         return Err(ClusterError::refusal(
@@ -91,23 +96,24 @@ pub async fn take_backup(
     let path = std::path::absolute(&request.path)
         .map_err(ClusterError::of_file("write", &request.path))?;
     let manager = cluster.machine(manager.as_str())?;
-    let manifest = write_file(&path, &request.key, |sender| {
-        Box::pin(send_entries(cluster, manager, request.volumes, sender, context))
+    let (manifest, paused) = write_file(&path, &request.key, |sender| {
+        Box::pin(send_entries(cluster, manager, request, sender, context))
     })
     .await?;
     let last = marks::LastBackup { path, created: manifest.created, swarm: manifest.swarm.clone() };
     marks::last_backup(cluster.home(), &cluster.record().name).set(last)?;
+    check_resumed(&paused, context).await;
     Ok(manifest)
 }
 
-/// Ignores that the receiver has stopped, because it reports why.
+/// Also returns the containers that have paused. Ignores that the receiver has stopped, because it reports why.
 async fn send_entries(
     cluster: &Cluster,
     manager: &MachineRecord,
-    with_volumes: bool,
+    request: &BackupRequest,
     sender: mpsc::Sender<Entry>,
     context: Context<'_>,
-) -> Result<Manifest, ClusterError> {
+) -> Result<(Manifest, Vec<(NodeEngine, String)>), ClusterError> {
     let Context { events, cancel, .. } = context;
     let access =
         SwarmAccess::connect(&cluster.engine(manager, cancel).await?, Some(cluster), cancel)
@@ -118,79 +124,27 @@ async fn send_entries(
     if state.is_locked() {
         state.unlock(&swarm.unlock_key(cancel).await?.ok_or(RecoveryError::NeedsUnlockKey)?)?;
     }
-    let (volumes, omitted) = match with_volumes {
-        true => select_volumes(&Inventory::take(&access, Depth::Names, cancel).await?)?,
-        false => Default::default(),
+    let contents = match request.volumes {
+        true => Box::pin(Contents::select(&access, cancel)).await?,
+        false => Contents::default(),
     };
     let now = cluster.home().now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let manifest = Manifest {
-        format: FORMAT,
+        format: if contents.dumps.is_empty() { FORMAT } else { FORMAT_WITH_DUMPS },
         created: now.as_secs().try_into().unwrap_or(u32::MAX),
         swarm: swarm.local(cancel).await?.cluster.unwrap_or_default(),
         engine: access.manager.release().into(),
         nodes: list_nodes(cluster, &access),
         objects,
-        volumes,
-        omitted,
+        volumes: contents.volumes.clone(),
+        dumps: contents.dumps.iter().map(|source| source.dump.clone()).collect(),
+        omitted: contents.omitted.clone(),
     };
     manifest.warn_of_omitted(events);
     let _ = sender.send((MANIFEST.into(), serde_json::json!(manifest).to_string().into())).await;
     let _ = sender.send((STATE.into(), state.pack()?)).await;
-    for volume in &manifest.volumes {
-        let step = events.step(&volume.node, format!("copying volume {}", volume.name));
-        let (output, mut input) = duplex(BUFFER);
-        let cut = async {
-            for number in 0.. {
-                let mut piece = Vec::with_capacity(PIECE_BYTES);
-                let length = (&mut input).take(PIECE_BYTES as u64).read_to_end(&mut piece).await;
-                let _ = sender.send((volume.name_piece(number), piece)).await;
-                if length.unwrap_or_default() < PIECE_BYTES {
-                    break;
-                }
-            }
-        };
-        let place = VolumePlace { node: volume.node.clone(), name: volume.name.clone() };
-        step.end_with(tokio::join!(export_volume(&access, &place, output, context), cut).0)?;
-    }
-    Ok(manifest)
-}
-
-/// Returns the volumes to save, and the data that is left out. Refuses if that of a node is unknown.
-fn select_volumes(
-    inventory: &Inventory,
-) -> Result<(Vec<SavedVolume>, Vec<OmittedData>), ClusterError> {
-    if let Some(silent) = inventory.silent.first() {
-        return Err(silent.refuse("read the volumes"));
-    }
-    let mut saved = Vec::new();
-    let mut omitted = Vec::new();
-    for data in inventory.list_data() {
-        let node = data.node.clone();
-        let name = data.name.clone();
-        let task = data.mounts.first().filter(|_| data.kind == DataKind::Anonymous);
-        let reason = match data.kind {
-            DataKind::Anonymous if task.is_none() => "it is anonymous, and no task uses it",
-            DataKind::Device => "its options name a directory or disk of the node",
-            DataKind::Directory => "it is a directory of the node",
-
-            DataKind::Named | DataKind::Anonymous => {
-                let may_move = !data.is_pinned && !data.services.is_empty();
-                saved.push(SavedVolume {
-                    node,
-                    name,
-                    labels: data.details["Labels"].clone(),
-                    unpinned: task.is_none() && may_move && inventory.nodes.len() > 1,
-                    anonymous: task.map(|task| format!("{} at {}", task.service, task.target)),
-                });
-                continue;
-            }
-            _ => "its data is not on the node",
-        };
-        omitted.push(OmittedData { node, name, reason: reason.into() });
-    }
-    // The anonymous volume of a task that keeps failing is soon removed.
-    saved.sort_by_key(|volume| volume.anonymous.is_none());
-    Ok((saved, omitted))
+    let paused = Box::pin(contents.send(&access, request.max_pause, &sender, context)).await?;
+    Ok((manifest, paused))
 }
 
 /// Lists one node for each name, and prefers those that are reached to stale entries.

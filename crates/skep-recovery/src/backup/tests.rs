@@ -36,10 +36,10 @@ async fn format_1_opens_and_a_newer_one_is_refused() {
         backup.manifest
     );
     assert_eq!(backup.manifest.nodes[0].id, backup.state.node());
-    let newer = write_bytes(2, BackupKey::None).await;
+    let newer = write_bytes(3, BackupKey::None).await;
     assert_eq!(
         open_bytes(&newer, BackupKey::None).await.unwrap_err(),
-        "the backup has format 2, which needs a newer skep"
+        "the backup has format 3, which needs a newer skep"
     );
 }
 

@@ -20,7 +20,8 @@ use crate::{
 const LOSES_CHANGES: &str = "later changes are lost";
 
 /// Plans to replace a cluster's swarm, which must be empty or broken unless `force` is set. Without it, an interrupted
-/// restoration of the same file whose swarm works is completed.
+/// restoration of the same file whose swarm works is completed. If that has not loaded its dumps, it begins again,
+/// because a dump needs empty volumes.
 pub async fn plan_restoration(
     cluster: &Cluster,
     backup: &Arc<Backup>,
@@ -37,13 +38,17 @@ pub async fn plan_restoration(
             && mark.stage != RecoveryStage::Leaving
             && running == Some(&backup.manifest.swarm)
     };
+    let pending = marks::pending_dumps(cluster.home(), &cluster.record().name).get()?;
+    let lacks_dumps = pending.is_some_and(|pending| pending.backup == backup.path);
+    // Only the store that began a restoration knows of its dumps, so a colleague's never completes it.
+    let can_complete = backup.manifest.dumps.is_empty();
     let mut recovery = match mark.as_ref().filter(is_restored).zip(quorum) {
-        Some((mark, quorum)) if !force => {
+        Some((mark, quorum)) if !force && can_complete => {
             examination.plan_completion(mark, quorum, &BTreeMap::new())?
         }
         _ => {
             let gone = examination.check_missing_managers(force).await?;
-            if !force {
+            if !force && !lacks_dumps {
                 examination.check_empty().await?;
             }
             let mut recovery = Recovery { gone, ..examination.plan_from_backup(backup, true)? };

@@ -14,10 +14,11 @@ use skep_cluster::{
     Cluster, ClusterError, ClusterSpec,
     backup::{Backup, BackupKey, BackupRequest},
     change::{self, Change},
+    deployment::Deployment,
     error::RecoveryError,
     execute::up,
     plan::{ActionPlan, Operation, preview},
-    recovery::{RecoveryOptions, needs_new_cluster},
+    recovery::{RecoveryOptions, lacks_dumps, needs_new_cluster},
     volumes::ArchiveKind,
 };
 use skep_docker_machine::args::parse_driver;
@@ -32,10 +33,11 @@ use crate::{
         DryRun,
         recovery::{BackupArgs, KeyArgs, NewMachineArgs, RecoverArgs, RestoreArgs},
     },
-    commands::{confirmation::confirm_plan, dry_run, print_text},
+    commands::{confirmation::confirm_plan, dry_run, keys::unlock_file, print_text},
     context::Context,
     failure::{Exit, Failure},
     input,
+    timeouts::read_convergence_timeout,
 };
 
 pub(super) async fn back_up_swarm(context: &Context, args: &BackupArgs) -> Result<(), Failure> {
@@ -59,6 +61,7 @@ pub(super) async fn back_up_swarm(context: &Context, args: &BackupArgs) -> Resul
     };
     let mut request = BackupRequest::new(&args.file, key);
     request.volumes = args.volumes;
+    request.max_pause = (!args.no_pause).then_some(args.max_pause);
     let saved = dry_run::execute(
         context,
         args.dry,
@@ -101,9 +104,31 @@ pub(super) async fn restore_swarm(context: &Context, args: &RestoreArgs) -> Resu
         ))
         .with_fix("name a new cluster with --name"));
     }
-    let change = change::restore_swarm(&cluster, &backup, args.force, context.operation());
+    let operation = context.operation().within(read_convergence_timeout());
+    let mut project = Vec::new();
+    // Reading the stacks may ask for a passphrase, so it only happens if they can help.
+    if context.selection.has_file_of(&cluster)
+        && Box::pin(change::needs_project(&cluster, &backup, args.force, operation)).await?
+    {
+        match Box::pin(read_project(context, &cluster)).await {
+            Ok(stacks) => project = stacks,
+            Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
+            Err(failure) => {
+                context.events.warn("", format!("cannot use the project: {}", failure.message.text))
+            }
+        }
+    }
+    let change = change::restore_with_project(&cluster, &backup, args.force, &project, operation);
     let plan = change.plan().await?;
     confirm_and_execute(context, &cluster, change, &plan, true, args.dry, args.yes || is_new).await
+}
+
+/// Returns the stacks of the nearest cluster file.
+async fn read_project(context: &Context, cluster: &Cluster) -> Result<Vec<Deployment>, Failure> {
+    let file = unlock_file(context, context.selection.require_file(None)?.file).await?;
+    let user = context.selection.user();
+    let spec = file.to_spec(cluster.home(), &cluster.record().name, user, context.operation());
+    Ok(Box::pin(spec).await?.deployments)
 }
 
 pub(super) async fn recover_swarm(context: &Context, args: &RecoverArgs) -> Result<(), Failure> {
@@ -154,9 +179,11 @@ async fn confirm_and_execute(
     confirm_plan(context, yes).await?;
     let option = name_option(&cluster.record().name);
     let (has_begun, has_restarted) = (AtomicBool::new(false), AtomicBool::new(false));
+    let has_finished = AtomicBool::new(false);
     let executed = change.execute_with(|operation, _| match operation {
         Operation::BeginRecovery(_) => has_begun.store(true, Ordering::Relaxed),
         Operation::RestartSwarm(_) => has_restarted.store(true, Ordering::Relaxed),
+        Operation::FinishRecovery(_) => has_finished.store(true, Ordering::Relaxed),
         _ => {}
     });
     if let Err(error) = executed.await {
@@ -170,7 +197,16 @@ async fn confirm_and_execute(
                 .or_fix("the swarm is unchanged: correct the cause, and run the command again"));
         }
         let mut fix = "correct the cause, and run the command again to continue".to_owned();
-        if replaces_swarm && !has_restarted.into_inner() {
+        if replaces_swarm && has_finished.into_inner() {
+            fix = match lacks_dumps(cluster) {
+                true => {
+                    "services lack their data: correct the cause, and run the command again".into()
+                }
+                false => format!(
+                    "the swarm and its data are restored; `skep status{option}` shows the services that need a repair or a deployment"
+                ),
+            };
+        } else if replaces_swarm && !has_restarted.into_inner() {
             fix += &format!(", or return to the saved state with `skep swarm recover{option}`");
         }
         return Err(Failure::partly(failure, 1).with_fix(fix));

@@ -109,7 +109,8 @@ pub(super) fn judge_marks(cluster: &Cluster, held: &[String]) -> [Reading; 2] {
     let begun = machines.filter(|name| marks::upgrade(&cluster.files(name)).is_set());
     let held = held.iter().map(|service| format!("the placement of {service}"));
     let upgrades: Vec<_> = begun.map(ToString::to_string).chain(held).collect();
-    let is_recovering = marks::recovery(cluster.home(), &record.name).is_set();
+    let is_recovering = marks::recovery(cluster.home(), &record.name).is_set()
+        || marks::pending_dumps(cluster.home(), &record.name).is_set();
     let recoveries = Vec::from_iter(is_recovering.then(|| "the last one".to_owned()));
     [
         judge_names(Kind::UnfinishedUpgrade, &upgrades),

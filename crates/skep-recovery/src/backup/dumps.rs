@@ -1,0 +1,153 @@
+//! The dumps that services write instead of having their volumes copied.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::marks};
+use skep_context::Context;
+use skep_data::volumes::Inventory;
+use skep_guest::Command;
+use skep_service::{
+    api::{Container, Service, Task, TaskState},
+    stack::{DUMP_LABEL, RESTORE_LABEL},
+};
+use tokio::io::{AsyncRead, AsyncWrite, empty, sink};
+
+use super::manifest::SavedDump;
+
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
+
+/// Runs the command in the label `$2` of the container `$1`. The node reads the label, because sudo logs its arguments,
+/// and the command may contain a password.
+const RUN_LABEL: &str = r#"
+command=$(docker container inspect --format "{{index .Config.Labels \"$2\"}}" "$1")
+[ -n "$command" ] || { echo "the task has no label $2" >&2; exit 1; }
+export SKEP_COMMAND="$command"
+docker exec --interactive --env SKEP_COMMAND "$1" sh -c 'eval "$SKEP_COMMAND"'
+"#;
+
+/// A task that writes the dump of its service.
+pub(super) struct DumpSource {
+    pub(super) dump: SavedDump,
+    container: String,
+    /// The volumes of its node that the dump replaces.
+    pub(super) volumes: BTreeSet<String>,
+}
+
+impl DumpSource {
+    /// Returns the first running task of each service that has both commands. `nodes` are names with their containers.
+    pub(super) fn list(inventory: &Inventory, nodes: &[(String, Vec<Container>)]) -> Vec<Self> {
+        let of_service = |service: &Service| {
+            let own = inventory.tasks.iter().filter(|task| task.service_id == service.id);
+            let (_, id) = own.filter_map(|task| Some((task.slot, find_container(task)?))).min()?;
+            let (node, all, container) = nodes
+                .iter()
+                .find_map(|(node, all)| Some((node, all, all.iter().find(|one| one.id == id)?)))?;
+            let has_label =
+                |label| container.labels.get(label).is_some_and(|text| !text.is_empty());
+            if container.state != "running" || !has_label(DUMP_LABEL) || !has_label(RESTORE_LABEL) {
+                return None;
+            }
+            let mut volumes = BTreeSet::from_iter(list_written(container).cloned());
+            for other in
+                all.iter().filter(|one| one.is_live() && one.service() != container.service())
+            {
+                volumes.retain(|name| list_written(other).all(|written| written != name));
+            }
+            for other in inventory.services.iter().filter(|one| one.id != service.id) {
+                volumes.retain(|name| !may_write(other, name));
+            }
+            let dump = SavedDump { service: service.spec.name.clone(), node: node.clone() };
+            Some(Self { dump, container: id.into(), volumes })
+        };
+        // A restored job has no task that could load its dump.
+        inventory
+            .services
+            .iter()
+            .filter(|one| !one.spec.mode.is_job())
+            .filter_map(of_service)
+            .collect()
+    }
+
+    /// Runs the dump command.
+    pub(super) async fn write_to(
+        &self,
+        access: &SwarmAccess,
+        output: impl AsyncWrite + Unpin + Send,
+        Context { events, cancel, .. }: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let SavedDump { service, node } = &self.dump;
+        let command = build_command(format!("dumping {service}"), &self.container, DUMP_LABEL);
+        let guest = access.log_in(access.find_node(node)?, cancel).await?;
+        let step = events.step(node, command.what());
+        let written = Box::pin(guest.run_piped(&command, empty(), output, cancel)).await;
+        step.end_with(written.map_err(ClusterError::from))
+    }
+}
+
+fn list_written(container: &Container) -> impl Iterator<Item = &String> {
+    container.mounts.iter().filter(|one| one.is_writable).filter_map(|one| one.name.as_ref())
+}
+
+fn may_write(service: &Service, volume: &str) -> bool {
+    let mounts = service.spec.task_template.container_spec.rest.get("Mounts");
+    let mut mounts = mounts.and_then(|all| all.as_array()).into_iter().flatten();
+    mounts.any(|mount| mount["Source"] == volume && mount["ReadOnly"] != true)
+}
+
+/// Returns the container of a task that runs and should run. Such a task has passed its health check.
+pub(super) fn find_container(task: &Task) -> Option<&str> {
+    let runs = task.status.state == TaskState::Running && task.desired_state == TaskState::Running;
+    Some(&task.status.container_status.as_ref().filter(|_| runs)?.container_id)
+}
+
+fn build_command(what: String, container: &str, label: &str) -> Command {
+    Command::script(what, RUN_LABEL)
+        .args([container, label])
+        .as_root()
+        .exact_deadline(COMMAND_TIMEOUT)
+}
+
+/// Waits until a service is healthy, and pipes `input` into the restore command of a task, preferably on `machine`. An
+/// incomplete `input` must end with an error.
+pub async fn load_dump(
+    access: &SwarmAccess,
+    service: &str,
+    machine: &str,
+    input: impl AsyncRead + Unpin + Send,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let cancel = context.cancel;
+    let client = access.services();
+    let id = client.service(service, cancel).await?.id;
+    let broken = Box::pin(client.converge_all(std::slice::from_ref(&id), context)).await?;
+    let tasks = client.tasks(&[("service", id.as_str())], cancel).await?;
+    let running = tasks.iter().filter_map(|task| {
+        Some((access.find_node(task.node_id.as_str()).ok()?, task.slot, find_container(task)?))
+    });
+    let Some((node, _, container)) =
+        running.min_by_key(|(node, slot, _)| (node.name != machine, *slot))
+    else {
+        return Err(match broken.is_empty() {
+            true => ClusterError::request(format!("{service} has no task that can load its dump")),
+            false => ClusterError::SeveralNotConverged(broken),
+        });
+    };
+    let command = build_command(format!("loading the dump of {service}"), container, RESTORE_LABEL);
+    let guest = access.log_in(node, cancel).await?;
+    let step = context.events.step(&node.name, command.what());
+    let loaded = Box::pin(guest.run_piped(&command, input, sink(), cancel)).await;
+    step.end_with(loaded.map_err(ClusterError::from))
+}
+
+/// Refuses a cluster whose last restoration has left services without their data.
+pub(crate) fn check_dumps_loaded(cluster: &Cluster) -> Result<(), ClusterError> {
+    let mark = marks::pending_dumps(cluster.home(), &cluster.record().name);
+    let Some(pending) = mark.get()? else { return Ok(()) };
+    Err(ClusterError::refusal(
+        format!("the restoration of {} has not loaded all dumps", pending.backup.display()),
+        format!(
+            "restore that backup again; if you have loaded the dumps yourself, delete {}",
+            mark.path().display()
+        ),
+    ))
+}
