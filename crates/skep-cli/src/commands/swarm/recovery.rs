@@ -24,8 +24,9 @@ use skep_cluster::{
 use skep_docker_machine::args::parse_driver;
 use skep_machine::subnet::MAX_MACHINES;
 use skep_read::limit;
+use skep_service::Services;
 use skep_terminal::cluster::plan::render_plan;
-use skep_terminal::reports::archives::explain_archive;
+use skep_terminal::reports::{archives::explain_archive, services::explain_shortfalls};
 
 use crate::{
     advice::name_option,
@@ -188,7 +189,7 @@ async fn confirm_and_execute(
     });
     if let Err(error) = executed.await {
         let is_of_machines = matches!(error, ClusterError::Partly { .. });
-        let mut failure = Failure::from(error);
+        let mut failure = Box::pin(explain_error(context, error)).await;
         if !has_begun.into_inner() {
             if is_of_machines {
                 (failure.exit, failure.fix) = (Exit::Failed, None);
@@ -213,6 +214,18 @@ async fn confirm_and_execute(
     }
     context.say(&format!("The swarm is back. `skep status{option}` shows missing machines, and services that do not run yet."));
     Ok(())
+}
+
+/// Adds the reasons of services that do not run, if a manager responds.
+async fn explain_error(context: &Context, error: ClusterError) -> Failure {
+    if let ClusterError::SeveralNotConverged(all) = &error
+        && let Ok(manager) = context.manager().await
+        && let Err(failure) =
+            explain_shortfalls(context.session(), &Services::new(&manager), all).await
+    {
+        return failure;
+    }
+    error.into()
 }
 
 fn describe_machines(
