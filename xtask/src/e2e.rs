@@ -152,6 +152,7 @@ async fn prepare(work: &Work, options: &Options, binary: &Path) -> Result<Option
     let images = async {
         images::perform(work).await?;
         images::stand_in_archives(work).await?;
+        images::redis_archive(work).await?;
         images::tool_archives(work).await?;
         images::caddy_archive(work).await
     };

@@ -9,6 +9,7 @@
 //! | `localhost/caddy:2` | Caddy and the ACME server Pebble of Debian unstable, and busybox; only for tests and benchmarks |
 //! | `localhost/python:3.13`, `localhost/postgres:17` | the [stand-ins](stand_ins) for the example application; only for tests and the recording |
 //! | `localhost/docker:cli`, `localhost/restic:0.18` | the [tools] of scheduled jobs and backups; only for tests and benchmarks |
+//! | `localhost/redis:8` | Redis, SQLite and busybox; only for tests |
 //!
 //! With `localhost/`, an engine cannot pull Docker Hub's nginx instead.
 //!
@@ -56,6 +57,7 @@ enum Contents {
     Programs,
     Nginx,
     Tools,
+    Redis,
     Python {
         requirements: &'static str,
     },
@@ -95,6 +97,15 @@ const CADDY: Image = Image {
     proof: "stream_close_delay",
     command: "sh",
     contents: Contents::Programs,
+};
+
+const REDIS: Image = Image {
+    tag: "localhost/redis:8",
+    suite: "trixie",
+    packages: "redis-server,sqlite3,busybox-static",
+    proof: "appendfsync",
+    command: "redis-server",
+    contents: Contents::Redis,
 };
 
 /// Change this number if the same description builds a different image.
@@ -147,6 +158,11 @@ pub(crate) async fn caddy_archive(work: &Work) -> Result<PathBuf> {
     ensure_archive(work, &CADDY, |line| println!("   {line}")).await
 }
 
+/// Returns the archive of `localhost/redis:8`, which is built if it is missing.
+pub(crate) async fn redis_archive(work: &Work) -> Result<PathBuf> {
+    ensure_archive(work, &REDIS, |line| println!("   {line}")).await
+}
+
 /// Returns the archives of `localhost/python:3.13` and `localhost/postgres:17`, which are built if they are missing.
 pub(crate) async fn stand_in_archives(work: &Work) -> Result<[PathBuf; 2]> {
     let ensure = |image| ensure_archive(work, image, |line| println!("   {line}"));
@@ -192,7 +208,7 @@ async fn build_image(work: &Work, image: &Image, archive: &Path) -> Result<()> {
     };
     let mut layer = layer::start_layer(image, &packages, is_wanted)?;
     match image.contents {
-        Contents::Programs => {}
+        Contents::Programs | Contents::Redis => {}
         Contents::Nginx => layer::add_nginx(&mut layer)?,
         Contents::Tools => tools::add_applets(&mut layer)?,
         Contents::Python { requirements } => {

@@ -185,6 +185,8 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, Debootstrap], recovery::{the_same_swarm_returns}));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], recovery::{
         faults_cost_no_swarm,
+        databases_keep_their_sums,
+        faults_leave_no_writer_paused,
         an_old_worker_is_backed_up_and_upgraded,
         checks_find_each_problem,
         the_oldest_engine_is_upgraded_to_the_newest,

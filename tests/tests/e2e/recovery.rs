@@ -19,6 +19,14 @@ pub(crate) fn faults_cost_no_swarm() {
     follow_on_four_nodes("", &[BASIC, FAULTS]);
 }
 
+pub(crate) fn databases_keep_their_sums() {
+    follow_on_containers("--workers 1", &[include_str!("../../fixtures/sessions/databases.md")]);
+}
+
+pub(crate) fn faults_leave_no_writer_paused() {
+    follow_on_containers("--workers 0", &[include_str!("../../fixtures/sessions/pause-faults.md")]);
+}
+
 pub(crate) fn an_old_worker_is_backed_up_and_upgraded() {
     let (backup, recovery) = BASIC.split_at(BASIC.find("## A lost quorum").unwrap());
     let upgrade = include_str!("../../fixtures/sessions/old-worker.md");
@@ -57,8 +65,12 @@ pub(crate) fn hosts_are_upgraded_and_recovered() {
 }
 
 fn follow_on_four_nodes(options: &str, sessions: &[&str]) {
+    follow_on_containers(&format!("--managers 3 --workers 1 {options}"), sessions);
+}
+
+fn follow_on_containers(options: &str, sessions: &[&str]) {
     let lab = Lab::with_machines("rec");
-    lab.up(&format!("--driver container --managers 3 --workers 1 {options}")).succeeds();
+    lab.up(&format!("--driver container {options}")).succeeds();
     let session = open_session(&lab, "");
     sessions.iter().for_each(|text| session.follow(text));
     lab.finish();

@@ -39,12 +39,13 @@ pub(super) const POSTGRES: Image = Image {
 /// Large libraries that the packages depend on, and that the example never loads.
 const UNUSED_LIBRARIES: [&str; 4] = ["libLLVM", "libz3", "libperl", "libdb-"];
 
-/// Returns whether a file of the packages belongs to Python, PostgreSQL or their libraries.
+/// Returns whether a file of the packages belongs to Python, a database or their libraries.
 pub(super) fn is_wanted(path: &str) -> bool {
     match Vec::from_iter(path.split('/')).as_slice() {
         // The first file forbids `pip install`, and the directory is for PostgreSQL's compiler.
         [.., "EXTERNALLY-MANAGED"] | ["usr", "lib", "postgresql", _, "lib", "bitcode", ..] => false,
         ["usr", "bin", "bash" | "pip" | "python3" | "python3.13"]
+        | ["usr", "bin", "redis-check-rdb" | "redis-cli" | "redis-server" | "sqlite3"]
         | ["usr", "lib", "python3" | "python3.13" | "postgresql", ..]
         | ["usr", "share", "postgresql", ..]
         | ["usr", "share", "zoneinfo", "UTC" | "Etc", ..] => true,

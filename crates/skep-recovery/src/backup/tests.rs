@@ -44,6 +44,24 @@ async fn format_1_opens_and_a_newer_one_is_refused() {
 }
 
 #[tokio::test]
+async fn format_2_opens_with_its_dump_and_its_services() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs_err::write(file.path(), include_bytes!("fixtures/format-2.tar")).unwrap();
+    let backup =
+        Backup::open(file.path(), BackupKey::None, &CancellationToken::new()).await.unwrap();
+    assert!(backup.manifest.to_string().contains("0 volumes, 1 dump as of"), "{}", backup.manifest);
+    let (output, mut input) = duplex(BUFFER);
+    backup.write_dump(&backup.manifest.dumps[0], output).await.unwrap();
+    let mut dump = Vec::new();
+    tokio::io::copy(&mut input, &mut dump).await.unwrap();
+    assert_eq!(dump, b"row\n");
+    let [service] = &backup.list_services().unwrap()[..] else { panic!("expected one service") };
+    assert_eq!((&*service.name, service.running_tasks), ("mom_web", 1));
+    assert_eq!(service.image, "localhost:0/mom_web:65243924cbb5");
+    assert!(service.mount_sources.contains(&"mom_d".into()), "{service:?}");
+}
+
+#[tokio::test]
 async fn what_a_backup_lacks_is_kept_in_its_manifest() {
     let manifest = open_bytes(FORMAT_1, BackupKey::None).await.unwrap().manifest;
     assert_eq!(manifest.list_omissions(), [""; 0]);
