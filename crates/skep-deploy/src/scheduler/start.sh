@@ -46,7 +46,7 @@ update_job() {
     sed "$1" spec >body && send_request "POST /services/$job/update?version=$version${2-}" body
 }
 
-# Prints the tasks that have not ended. A node that is down never reports the end of its tasks.
+# Prints the tasks that have not ended, each as @NODE. A node that is down never reports the end of its tasks.
 list_runs() {
     timeout 20 docker node ls --format '{{.ID}} {{.Status}}' >nodes &&
         timeout 20 docker service ps --no-resolve --no-trunc --format '@{{.Node}} {{.DesiredState}} {{.CurrentState}}' \
@@ -67,6 +67,8 @@ advance_start() {
         held=$(timeout 20 docker node ls --quiet --filter node.label=skep.schedules) || return
         [ -z "$held" ] || exit 0
         runs=$(list_runs) || return
+        # After any update of its service, Swarm stops looking for a node for a task (swarmkit, `noSuitableNode`).
+        case $runs in *'@ '*) exit 0 ;; esac
         stage=claimed
         update_job "s/$label:\"[^\"]*/$label:\"$claim/"
     elif [ "$claimed" != "$claim" ] || [ "$stage" = new ]; then
