@@ -48,6 +48,24 @@ async fn read_checkout(root: &Path, text: &str) -> Checkout {
     Checkout::read(path, source, &CancellationToken::new()).await
 }
 
+#[test]
+fn the_scheduler_stays_while_another_project_uses_it() {
+    for (owner, is_kept) in [(Owner::Other, true), (Owner::This, false)] {
+        let source = json!({"uses_scheduler": true, "configures_scheduler": true});
+        let record = serde_json::from_value(json!({"source": source})).unwrap();
+        let stack = OwnedStack {
+            name: "shop".into(),
+            owner,
+            record,
+            is_wanted: false,
+            is_from_here: false,
+        };
+        let ownership = Ownership { stacks: vec![stack], has_project_key: true };
+        assert_eq!(ownership.list_kept_stacks().contains(SCHEDULER_STACK), is_kept);
+        assert_eq!(ownership.keeps_scheduler_settings(), is_kept);
+    }
+}
+
 #[tokio::test]
 async fn the_key_or_else_the_repository_tells_projects_apart() {
     let root = create_checkouts().await;

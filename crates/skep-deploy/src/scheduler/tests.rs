@@ -51,7 +51,7 @@ proptest! {
     fn the_script_finds_the_last_time_of_the_past_hour(
         cron in r"([0-5]?[089]|\*/[1-3]5) (\*|[0-3]|23,0-2|\*/2) (\* \* \*|\* \* [06]|1-4,29 2-9 \*|28,31 \* sat)",
         (zone, night) in prop::sample::select(&NIGHTS[..]),
-        minutes in -60..180,
+        minutes in -60..180_i32,
     ) {
         let schedule = Schedule::parse(&cron, Some(zone)).unwrap();
         let now = night.parse::<Timestamp>().unwrap() + minutes.minutes();
