@@ -6,6 +6,9 @@ use skep_guest::{Command, certificate::restart_engine};
 use skep_model::MachineName;
 use skep_swarm::{LocalNodeState, Swarm, options::MANAGER_PORT};
 
+/// The port on which engines exchange the state of overlay networks.
+const GOSSIP_PORT: u16 = 7946;
+
 /// Saves a manager's files on its own disk, under a name with the current time.
 pub async fn save_state(
     cluster: &Cluster,
@@ -37,9 +40,11 @@ pub async fn reset_node(
     step.end_with(swarm.leave(true, cancel).await)?;
     let guest = cluster.guest(machine, cancel).await?;
     // A manager that has failed on its Raft log keeps the swarm's port open. After an interruption only that shows it.
+    // An engine whose farewell reaches no peer in a second keeps its gossip port (libnetwork, `clusterLeave`). In its next
+    // swarm, its tasks would then reach no other node.
     let listens = Command::new("grep").args([
-        "-q",
-        &format!(":{MANAGER_PORT:04X} 0*:0000 0A"),
+        "-Eq",
+        &format!(":({MANAGER_PORT:04X}|{GOSSIP_PORT:04X}) 0*:0000 0A"),
         "/proc/net/tcp",
         "/proc/net/tcp6",
     ]);
