@@ -209,6 +209,10 @@ pub enum ClusterError {
     /// The proxy does not serve what the services ask for.
     #[error("{problem}{}", lines_text(.reasons))]
     Proxy { problem: String, reasons: Vec<String> },
+    /// A run of the off-site backups has had errors.
+    #[error("the backup has failed{}", lines_text(.reasons))]
+    #[doc(hidden)]
+    Backup { reasons: Vec<String> },
     /// The image of a service was not built.
     #[error("cannot build the image of {service}{}", lines_text(.output))]
     Build { service: String, output: Vec<String> },

@@ -1,5 +1,6 @@
 //! The command line: what may be written, and nothing about what it does.
 
+pub mod backup;
 pub mod cert;
 pub(crate) mod deprecated;
 pub mod docker;
@@ -196,6 +197,9 @@ pub enum Command<V: Verbs = Eager> {
     Suspend(DryRun),
     /// Resume a suspended cluster
     Resume(StartArgs),
+    /// Take and restore off-site backups
+    #[command(subcommand, after_help = "Example: skep backup restore --volume shop_data")]
+    Backup(V::Of<backup::Backup>),
     /// Save and restore cluster snapshots (qemu)
     #[command(subcommand, after_help = "Example: skep snapshot save good")]
     Snapshot(V::Of<Snapshot>),

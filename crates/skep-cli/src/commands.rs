@@ -1,5 +1,6 @@
 //! The commands: each calls the libraries and prints the result.
 
+mod backup;
 mod cert;
 mod clone;
 mod clusters;
@@ -75,6 +76,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::File(command) => file::run(context, command).await,
         Command::Down(args) => lifecycle::down(context, &args).await,
         Command::Stop(dry) => standby::stop_cluster(context, StandbyMode::Stopped, dry).await,
+        Command::Backup(verb) => Box::pin(backup::run(context, verb)).await,
         Command::Snapshot(command) => snapshot::run(context, command).await,
         Command::Clone(args) => clone::run(context, args).await,
         Command::Suspend(dry) => standby::stop_cluster(context, StandbyMode::Suspended, dry).await,

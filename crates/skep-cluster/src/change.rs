@@ -13,6 +13,7 @@
 //! ```
 
 pub(crate) mod action;
+mod backups;
 mod certificates;
 mod desired_state;
 pub(crate) mod direct;
@@ -35,6 +36,8 @@ mod volumes;
 
 pub use skep_lifecycle::guard::enforce;
 
+#[doc(hidden)]
+pub use self::backups::{restore_volume, run_backup};
 pub(crate) use self::machines::import_machine;
 #[doc(hidden)]
 pub use self::recovery::{needs_project, restore_with_project};

@@ -83,6 +83,8 @@ pub use skep_access::{
     error, store, team,
 };
 pub use skep_data::volumes;
+#[doc(hidden)]
+pub use skep_deploy::backups;
 pub use skep_deploy::{deployment, proxy, revisions, rollout, tasks};
 #[doc(hidden)]
 pub use skep_lifecycle::network;

@@ -40,7 +40,7 @@ use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName, MachineState, Mount, Role, Size};
 use skep_pki::{CaCertificate, Registry};
 use skep_recovery::{
-    backup::{Backup, BackupRequest},
+    backup::{Backup, BackupRequest, VolumeRestoration},
     swarm::Recovery,
 };
 use skep_service::api::Id;
@@ -235,6 +235,14 @@ pub enum Operation {
         manager: MachineName,
         request: Box<BackupRequest>,
     },
+    /// Runs the job of the off-site backups, and waits for it.
+    #[doc(hidden)]
+    RunBackup {
+        takes_over: bool,
+    },
+    /// Replaces one volume by that of an off-site backup.
+    #[doc(hidden)]
+    RestoreVolume(Arc<VolumeRestoration>),
     /// Only shows what a recovery has found, and what it keeps or loses.
     ExplainRecovery(Arc<Recovery>),
     /// Unpacks the volumes of a backup, and records what another run needs to continue.

@@ -33,6 +33,8 @@
 //!
 //! **Start reading** at [`rollout::DeployPhase`].
 
+#[doc(hidden)]
+pub mod backups;
 pub mod deployment;
 mod digests;
 #[doc(hidden)]

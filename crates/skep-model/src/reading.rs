@@ -45,6 +45,10 @@ pub enum ReadingKind {
     Scheduler,
     /// Seconds since the last run of one scheduled job began, or was due.
     ScheduledJob,
+    /// Seconds since the last off-site backup without an error.
+    OffSiteBackup,
+    /// Seconds since the newest off-site snapshot of one volume.
+    VolumeBackup,
 }
 
 impl ReadingKind {
@@ -71,6 +75,8 @@ impl ReadingKind {
             Self::HttpsRoutes => "https-routes",
             Self::Firewall => "firewall",
             Self::Encryption => "encryption",
+            Self::OffSiteBackup => "off-site-backup",
+            Self::VolumeBackup => "volume-backup",
             Self::Scheduler => "scheduler",
             Self::ScheduledJob => "scheduled-job",
         }

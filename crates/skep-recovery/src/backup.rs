@@ -1,6 +1,7 @@
 //! Backups of a swarm's state and volumes. `skep_cluster::change` takes, verifies and restores them.
 //!
-//! `docs/backups.md` describes the format. Encryption needs the feature `encryption`.
+//! A backup is a file (`docs/backup-files.md`), or in a repository of restic (`docs/backups.md`). Encrypted files need
+//! the feature `encryption`.
 
 #[cfg(feature = "encryption")]
 mod cipher;
@@ -8,7 +9,10 @@ mod contents;
 mod dumps;
 mod file;
 mod health;
+mod index;
 mod manifest;
+mod one_volume;
+mod schedules;
 mod services;
 mod take;
 #[cfg(test)]
@@ -30,16 +34,19 @@ use skep_data::{
     manager_state::{ManagerState, StoredService},
     volumes::{BUFFER, VolumeFiles},
 };
+use skep_deploy::backups::{Report, Restic, Selector};
 use skep_model::{EngineVersion, MachineName};
 use skep_spec::{ClusterSpec, Nodes, file::Node};
 use tokio::io::{DuplexStream, duplex, sink};
 use tokio_util::sync::CancellationToken;
 
 #[doc(hidden)]
-pub use self::dumps::load_dump;
+pub use self::one_volume::VolumeRestoration;
 pub(crate) use self::{dumps::check_dumps_loaded, manifest::describe_objects};
 use self::{
+    dumps::{EMPTY_ARCHIVE, load_dump},
     file::{MANIFEST, Reader, STATE},
+    index::Index,
     manifest::{SavedDump, name_volume_directory},
     services::AwaitedServices,
 };
@@ -48,11 +55,11 @@ pub use self::{
     take::{BackupRequest, choose_manager, take_backup},
 };
 
-/// A tar archive without entries.
-const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
-
 /// The limit for each wait for restored services, unless the caller has one.
 const SERVICES_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// The volume with the proxy's routes and certificates.
+const PROXY_VOLUME: &str = "skep-proxy_data";
 
 /// What protects a backup.
 #[derive(Debug, Clone)]
@@ -69,10 +76,18 @@ pub enum BackupKey {
 /// A backup whose checksum is correct.
 #[derive(Debug, Clone)]
 pub struct Backup {
+    /// The absolute path of its file, or its ID in a repository.
     pub(crate) path: PathBuf,
-    key: BackupKey,
+    storage: Storage,
     pub manifest: Manifest,
     pub(crate) state: ManagerState,
+}
+
+/// Where the volumes and the dumps of a backup are.
+#[derive(Debug, Clone)]
+enum Storage {
+    File(BackupKey),
+    Repository { index: Box<Index>, is_copy: bool },
 }
 
 impl Backup {
@@ -90,7 +105,67 @@ impl Backup {
         let state = reader.read_entry(STATE).await?;
         cancel.run_until_cancelled(reader.finish()).await.ok_or(ClusterError::Cancelled)??;
         let path = std::path::absolute(path).map_err(ClusterError::of_file("read", path))?;
-        Ok(Self { path, key, manifest, state: ManagerState::unpack(&*state)? })
+        Ok(Self {
+            path,
+            storage: Storage::File(key),
+            manifest,
+            state: ManagerState::unpack(&*state)?,
+        })
+    }
+
+    /// Reads the state of an off-site backup. If the restored swarm `is_copy`, it orders no
+    /// certificate, runs no scheduled job, and writes no backup.
+    ///
+    /// # Errors
+    /// [`ClusterError::Guarded`] if the repository cannot be opened; as [`Selector::select`].
+    #[doc(hidden)]
+    pub async fn fetch(
+        restic: &Restic<'_>,
+        selector: &Selector,
+        is_copy: bool,
+        context: Context<'_>,
+    ) -> Result<Self, ClusterError> {
+        let cancel = context.cancel;
+        let all = restic.list_backups(cancel).await?;
+        let listed = selector.select(&all)?;
+        let index = Box::new(Index::read(restic, listed, cancel).await?);
+        let (state, mut manifest) = index.read_swarm(restic, cancel).await?;
+        for error in &index.errors {
+            context.events.warn("", format!("the backup is incomplete: {error}"));
+        }
+        // The proxy of a copy starts with an empty volume, as a service with a dump does.
+        for volume in &mut manifest.volumes {
+            volume.dumped |= is_copy && volume.name == PROXY_VOLUME;
+        }
+        let path = format!("{:.8}", listed.id).into();
+        Ok(Self { path, storage: Storage::Repository { index, is_copy }, manifest, state })
+    }
+
+    /// A file does not say where it is from, so local machines get a copy.
+    fn is_copy_in(&self, cluster: &Cluster) -> bool {
+        match self.storage {
+            Storage::File(_) => cluster.record().driver.features().makes_machines,
+            Storage::Repository { is_copy, .. } => is_copy,
+        }
+    }
+
+    /// Returns the finding of a plan if the scheduled jobs stay suspended after a restoration.
+    pub(crate) fn describe_hold(&self, cluster: &Cluster) -> Option<(String, &'static str)> {
+        (self.is_copy_in(cluster) && schedules::has_scheduler(&self.state)).then(|| {
+            (
+                "this copy runs no scheduled job, and writes no backup".into(),
+                "its nodes get the label skep.schedules",
+            )
+        })
+    }
+
+    /// Suspends the scheduled jobs in the `state` from which the swarm restarts.
+    pub(crate) fn hold_schedules(
+        &self,
+        cluster: &Cluster,
+        state: &mut ManagerState,
+    ) -> Result<(), ClusterError> {
+        schedules::hold_in_state(state, self.is_copy_in(cluster))
     }
 
     /// Returns its table of contents.
@@ -121,15 +196,24 @@ impl Backup {
             .collect()
     }
 
-    /// Returns its services; `None` if its state is that of an unknown engine.
+    /// Returns its services, without the images and bound files that it has itself.
+    /// Returns `None` if its state is that of an unknown engine.
     #[doc(hidden)]
     pub fn list_services(&self) -> Option<Vec<StoredService>> {
-        self.state.read_objects().ok()?.list_services()
+        let mut services = self.state.read_objects().ok()?.list_services()?;
+        if let Storage::Repository { index, .. } = &self.storage {
+            services.iter_mut().for_each(|service| index.remove_saved_needs(service));
+        }
+        Some(services)
     }
 
     /// Opens the file again, and reads up to a dump, or else up to the volumes.
-    async fn skip_to(&self, wanted: Option<&SavedDump>) -> Result<Reader, ClusterError> {
-        let mut reader = Reader::open(&self.path, &self.key);
+    async fn skip_to(
+        &self,
+        key: &BackupKey,
+        wanted: Option<&SavedDump>,
+    ) -> Result<Reader, ClusterError> {
+        let mut reader = Reader::open(&self.path, key);
         if Manifest::parse(&reader.read_entry(MANIFEST).await?, &self.path)? != self.manifest {
             return Err(RecoveryError::DamagedBackup {
                 path: self.path.clone(),
@@ -147,8 +231,24 @@ impl Backup {
         Ok(reader)
     }
 
-    async fn write_dump(&self, dump: &SavedDump, output: DuplexStream) -> Result<(), ClusterError> {
-        self.skip_to(Some(dump)).await?.copy_pieces(&dump.name_directory(), output).await
+    async fn write_dump(
+        &self,
+        cluster: &Cluster,
+        dump: &SavedDump,
+        output: DuplexStream,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        match &self.storage {
+            Storage::File(key) => {
+                self.skip_to(key, Some(dump))
+                    .await?
+                    .copy_pieces(&dump.name_directory(), output)
+                    .await
+            }
+            Storage::Repository { index, .. } => {
+                Box::pin(index.write_dump(&dump.service, cluster, output, context)).await
+            }
+        }
     }
 
     /// Loads its dumps if the volumes of `machines` were just restored, and waits for the services that were running.
@@ -164,6 +264,20 @@ impl Backup {
             _ => context,
         };
         let access = SwarmAccess::of_cluster(cluster, context.cancel).await?;
+        Box::pin(schedules::reset_backups(&access, self.is_copy_in(cluster), context.cancel))
+            .await?;
+        if let Storage::Repository { index, is_copy: false } = &self.storage {
+            let Index { repository, volumes, errors, .. } = &**index;
+            Report::write_restored(
+                &access.manager,
+                &repository.target,
+                self.manifest.created,
+                volumes,
+                errors,
+                context.cancel,
+            )
+            .await?;
+        }
         let awaited = AwaitedServices::select(&access, self.list_services(), context).await?;
         Box::pin(awaited.await_new_tasks(&access, context)).await?;
         if let Some(machines) = machines {
@@ -173,13 +287,29 @@ impl Backup {
                 let machine = machines.get(&dump.node).map_or(&*dump.node, MachineName::as_str);
                 let (output, input) = duplex(BUFFER);
                 let load = Box::pin(load_dump(&access, &dump.service, machine, input, context));
-                let ended = tokio::try_join!(self.write_dump(dump, output), load);
+                let ended = tokio::try_join!(self.write_dump(cluster, dump, output, context), load);
                 loaded = loaded.and(ended.map(drop));
             }
             loaded?;
             marks::pending_dumps(cluster.home(), &cluster.record().name).clear()?;
         }
-        Box::pin(awaited.converge(&access, context)).await
+        schedules::release_hold(&access, None, context.cancel).await?;
+        Box::pin(awaited.converge(&access, context)).await?;
+        if self.manifest.volumes.iter().any(|one| one.name == PROXY_VOLUME && !one.dumped) {
+            Box::pin(awaited.request_routes(&access, context)).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives machines the images and the bound files that it has. A file has none.
+    pub(crate) async fn supply_machines(
+        &self,
+        cluster: &Cluster,
+        machines: &[MachineName],
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let Storage::Repository { index, .. } = &self.storage else { return Ok(()) };
+        Box::pin(index.supply_machines(cluster, machines, context)).await
     }
 
     /// Unpacks its volumes beside those of the `machines` that replace its nodes.
@@ -189,7 +319,12 @@ impl Backup {
         machines: &BTreeMap<String, MachineName>,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let mut reader = self.skip_to(None).await?;
+        let mut reader = match &self.storage {
+            Storage::File(key) => self.skip_to(key, None).await?,
+            Storage::Repository { index, .. } => {
+                return Box::pin(index.stage_all(&self.manifest, cluster, machines, context)).await;
+            }
+        };
         for volume in &self.manifest.volumes {
             let machine = cluster
                 .machine(machines.get(&volume.node).map_or(&*volume.node, MachineName::as_str))?;

@@ -163,6 +163,7 @@ impl Recovery {
         let begun = async {
             if let Source::Backup(backup, Some(machines)) = &self.source {
                 Box::pin(backup.stage_volumes(cluster, machines, context)).await?;
+                backup.supply_machines(cluster, &self.leaving, context).await?;
             }
             self.write_marks(cluster)
         };
@@ -263,6 +264,9 @@ impl Recovery {
         let restarted = Box::pin(async {
             if let Some(mut state) = self.source.state().cloned() {
                 state.set_labels(&self.pins.labels)?;
+                if let Source::Backup(backup, Some(_)) = &self.source {
+                    backup.hold_schedules(cluster, &mut state)?;
+                }
                 state.set_address(
                     &addresses::load_marked(cluster, machine)?.advertise.to_string(),
                 )?;

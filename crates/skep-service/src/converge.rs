@@ -569,7 +569,8 @@ pub(crate) fn monitor_window(service: &Service) -> Duration {
     if window == 0 { MONITOR_WINDOW } else { Duration::from_nanos(window) }
 }
 
-pub(crate) fn may_pass(error: &ServiceError) -> bool {
+#[doc(hidden)]
+pub fn may_pass(error: &ServiceError) -> bool {
     match error {
         ServiceError::Engine { source: EngineError::Cancelled { .. }, .. } => false,
         ServiceError::Engine { source, .. } => source.may_pass(),

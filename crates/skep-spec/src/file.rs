@@ -5,6 +5,7 @@
 //!
 //! [`ClusterFile`](crate::ClusterFile) converts a file to a [`ClusterSpec`](crate::ClusterSpec), and [`File::describe`] a cluster to a file.
 
+mod backup;
 mod describe;
 mod engine;
 mod error;
@@ -29,6 +30,11 @@ use skep_machine::DriverKind;
 use skep_model::{ClusterName, Port};
 
 pub(crate) use self::host::ResolvedHost;
+pub(crate) use self::{
+    backup::WrittenBackup,
+    node::{DEFAULT_MANAGERS, DEFAULT_WORKERS},
+    production::{ProductionKeys, WrittenProxy},
+};
 pub use self::{
     engine::Engine,
     error::FileError,
@@ -36,10 +42,6 @@ pub use self::{
     machine::Machine,
     node::{Availability, Node, Nodes},
     swarm::{InitialSettings, Settings},
-};
-pub(crate) use self::{
-    node::{DEFAULT_MANAGERS, DEFAULT_WORKERS},
-    production::{ProductionKeys, WrittenProxy},
 };
 
 /// The name of the file.

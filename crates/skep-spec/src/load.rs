@@ -1,5 +1,6 @@
 //! Converts a cluster file, with the files that it names, to a spec.
 
+mod backup;
 mod checkout;
 mod credentials;
 pub(crate) mod encrypted;
@@ -213,6 +214,7 @@ impl ClusterFile {
                 credentials::add_credentials(deployment, environment, context).await?;
             }
         }
+        deployments.extend(self.read_backup_stack(environment)?);
         let mut publish = file.publish.clone();
         let recorded = record.as_ref().map_or(&[][..], |record| &record.publish);
         let local = (!drivers.contains(&Some(DriverKind::Ssh)))

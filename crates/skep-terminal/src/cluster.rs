@@ -1,5 +1,7 @@
 //! Output about clusters and their machines, as text and JSON.
 
+#[doc(hidden)]
+pub mod backup_ls;
 pub mod certificates;
 pub mod checks;
 pub mod cluster_ls;

@@ -273,6 +273,9 @@ impl From<ClusterError> for Failure {
             ClusterError::Protected { cluster, .. } => Failure::of(Exit::Preflight, &error)
                 .with_fix(format!("name it on the command line, with --name {cluster}")),
             ClusterError::NotConverged(_) => Failure::of(Exit::NotConverged, &error),
+            ClusterError::Backup { .. } => Failure::of(Exit::Failed, &error).with_fix(
+                "correct that, and run `skep backup now`; `skep service logs skep-backup_job` has details",
+            ),
             ClusterError::Proxy { .. } => Failure::of(Exit::NotConverged, &error).with_fix(
                 "correct that, and run `skep up` again; `skep service logs skep-proxy_caddy` has details",
             ),

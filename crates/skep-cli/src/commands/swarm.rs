@@ -3,7 +3,7 @@
 mod authority;
 mod init;
 mod lock;
-mod recovery;
+pub(super) mod recovery;
 mod settings;
 mod status;
 

@@ -2,6 +2,7 @@
 
 use crate::args::{
     Cert, Command, Node,
+    backup::Backup,
     image::Image,
     machine::Machine,
     network::Network,
@@ -19,6 +20,7 @@ use crate::args::{
 pub(super) fn is_destructive(command: &Command) -> bool {
     match command {
         Command::Upgrade(args) => !args.rehearse && !args.dry.dry_run,
+        Command::Backup(Backup::Now { take_over, .. }) => *take_over,
         Command::Up(args) => args.new_swarm,
         // `--deploy` replaces an earlier dashboard and its password.
         Command::Dashboard(args) => args.deploy || args.remove,
@@ -30,6 +32,7 @@ pub(super) fn is_destructive(command: &Command) -> bool {
             *rotate
         }
         Command::Down(_)
+        | Command::Backup(Backup::Restore(_))
         | Command::Snapshot(Snapshot::Restore { .. } | Snapshot::Rm { .. })
         | Command::Machine(
             Machine::Rm { .. } | Machine::RegenerateCerts { .. } | Machine::Upgrade(_),
@@ -117,6 +120,7 @@ pub(super) fn is_destructive(command: &Command) -> bool {
         | Command::Image(Image::Load { .. } | Image::Ls { .. } | Image::Pull { .. })
         // Guest systems do not belong to a cluster.
         | Command::Os(_)
+        | Command::Backup(Backup::Ls { .. })
         | Command::Plan(_)
         | Command::File(_)
         | Command::Stop(_)

@@ -224,6 +224,13 @@ impl Run<'_> {
             Operation::BackUpSwarm { manager, request } => {
                 boxed(async move { take_backup(&open()?, manager, request, context).await })
             }
+            Operation::RunBackup { takes_over } => boxed(async move {
+                let client = Services::new(executor.find_swarm().await?.engine());
+                skep_deploy::backups::run_backup(&client, *takes_over, context).await
+            }),
+            Operation::RestoreVolume(volume) => {
+                boxed(async move { volume.run(&open()?, context).await })
+            }
             Operation::ExplainRecovery(_) => boxed(async { Ok(()) }),
             Operation::BeginRecovery(recovery) => {
                 boxed(async move { recovery.begin(&open()?, context).await })

@@ -271,6 +271,8 @@ impl Executor<'_> {
             | Operation::StartCluster { .. }
             | Operation::UnlockNodes { .. }
             | Operation::BackUpSwarm { .. }
+            | Operation::RunBackup { .. }
+            | Operation::RestoreVolume(_)
             | Operation::ExplainRecovery(_)
             | Operation::BeginUpgrade(_)
             | Operation::RemoveRegistry

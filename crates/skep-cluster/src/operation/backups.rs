@@ -30,3 +30,11 @@ pub(super) fn describe_dumps(manifest: &Manifest) -> impl Iterator<Item = Line> 
         |service| (format!("~ load the dump of {service}"), "while the other services start");
     manifest.dumps.iter().map(|dump| &dump.service).map(describe)
 }
+
+pub(super) fn describe_run(takes_over: bool) -> impl Iterator<Item = Line> {
+    let run =
+        ("+ take an off-site backup".into(), "the containers that write to volumes pause briefly");
+    let taking =
+        ("~ take over the backups at the target".into(), "those of another swarm begin to expire");
+    takes_over.then_some(taking).into_iter().chain([run])
+}

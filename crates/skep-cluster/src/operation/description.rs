@@ -305,6 +305,12 @@ impl Operation {
                 Step::ForgetFormer { machine: machine.clone() }.into()
             }
 
+            Self::RunBackup { takes_over } => {
+                Description::of_steps(super::backups::describe_run(*takes_over))
+            }
+            Self::RestoreVolume(volume) => {
+                Description::of_steps(volume.list_steps()).for_nodes([&volume.place.node])
+            }
             Self::BackUpSwarm { manager, request } => {
                 Description::of_steps([backups::describe_backup(manager, request)])
             }

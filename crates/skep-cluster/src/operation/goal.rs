@@ -174,6 +174,8 @@ impl Operation {
             | Self::PinVolumes(_)
             | Self::CopyVolume { .. }
             | Self::ImportVolume { .. }
+            | Self::RunBackup { .. }
+            | Self::RestoreVolume(_)
             | Self::CreateDirectory(_)
             | Self::CopyBind(_)
             | Self::InstallHealthCheck(_)

@@ -1,5 +1,6 @@
 //! Measures what precedes failures: certificates, the quorum, disks, clocks, versions, services, data, backups.
 
+mod backups;
 mod data;
 mod https;
 mod jobs;
@@ -7,7 +8,7 @@ mod network;
 
 use std::{
     collections::BTreeSet,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime},
 };
 
 use futures_util::future::join_all;
@@ -16,7 +17,6 @@ use skep_access::{
     Cluster, ClusterError, MachineRecord,
     certificates::lifetimes::lifetimes,
     state::{problems::MAX_CLOCK_SKEW, survey::query_timeout},
-    store::marks,
 };
 use skep_engine::Engine;
 use skep_guest::Vitals;
@@ -101,15 +101,7 @@ pub async fn take_readings(
             judge_certificate(Kind::StoreCa, "", until, CERTIFICATE_MARGIN, home.now())
         }),
     );
-    let backup = marks::last_backup(home, &record.name)
-        .get()
-        .ok()
-        .flatten()
-        .filter(|last| Some(&last.swarm) == record.swarm.as_ref());
-    all.push(judge_backup(
-        backup.map(|last| seconds_between(UNIX_EPOCH, home.now()) - i64::from(last.created)),
-        max_backup_age,
-    ));
+    all.extend(backups::judge_backups(cluster, data.backups.as_ref(), max_backup_age));
     all.sort_by_key(|reading| reading.kind);
     all
 }
@@ -268,7 +260,7 @@ mod tests {
 
     #[test]
     fn each_limit_is_applied() {
-        let now = UNIX_EPOCH + Duration::from_secs(1_700_000_000);
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
         let day = Duration::from_secs(86_400);
         let manager = |reachability: &str, release: &str| -> Node {
             let node = json!({"ID": "a", "Version": {"Index": 1}, "Spec": {"Role": "manager", "Availability": "active"}, "Status": {"State": "ready"},

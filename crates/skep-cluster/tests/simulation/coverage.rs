@@ -14,7 +14,9 @@ use crate::{
 };
 
 /// The kinds that need real hosts, disks or a streamed response, each with the end-to-end test that covers it.
-const NOT_SIMULATED: [(&str, &str); 15] = [
+const NOT_SIMULATED: [(&str, &str); 17] = [
+    ("RunBackup", "production::backups_survive_their_faults"),
+    ("RestoreVolume", "production::backups_survive_their_faults"),
     ("SetEnginePort", "production::strangers_reach_only_public_ports"),
     ("ConfigureOverlay", "production::virtual_hosts_encrypt_their_traffic"),
     ("UpdateRoutes", "production::the_page_is_followed_with_two_stores"),

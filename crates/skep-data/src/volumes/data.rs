@@ -138,7 +138,9 @@ impl VolumeFiles {
         format!("{}/volumes/{name}/_data", self.root)
     }
 
-    fn staging_path(&self) -> String {
+    /// Returns the directory whose files [`commit`](Self::commit) gives to the volume.
+    #[doc(hidden)]
+    pub fn staging_path(&self) -> String {
         format!("{}/skep-incoming/{}", self.root, self.place.name)
     }
 
@@ -158,10 +160,9 @@ impl VolumeFiles {
         }
     }
 
-    pub(super) async fn is_mounted(
-        &self,
-        cancel: &CancellationToken,
-    ) -> Result<bool, ClusterError> {
+    /// Returns whether a running container mounts the volume.
+    #[doc(hidden)]
+    pub async fn is_mounted(&self, cancel: &CancellationToken) -> Result<bool, ClusterError> {
         let containers = list_containers(&self.engine, &self.place.name, false, cancel).await?;
         Ok(containers.iter().any(|container| !is_of_services(container, &self.shared_with)))
     }

@@ -14,6 +14,9 @@ use tokio::io::{AsyncRead, AsyncWrite, empty, sink};
 
 use super::manifest::SavedDump;
 
+/// A tar archive without entries, for a volume that a dump fills.
+pub(super) const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
+
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
 
 /// Runs the command in the label `$2` of the container `$1`. The node reads the label, because sudo logs its arguments,
@@ -109,7 +112,7 @@ fn build_command(what: String, container: &str, label: &str) -> Command {
 
 /// Waits until a service is healthy, and pipes `input` into the restore command of a task, preferably on `machine`. An
 /// incomplete `input` must end with an error.
-pub async fn load_dump(
+pub(super) async fn load_dump(
     access: &SwarmAccess,
     service: &str,
     machine: &str,

@@ -28,7 +28,7 @@ const KINDS: [&str; 5] = ["node", "service", "secret", "config", "network"];
 pub(crate) type Objects = BTreeMap<String, Object>;
 
 /// What a backup contains. It is displayed as one line.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     pub(super) format: u64,
     /// Seconds since 1970.

@@ -5,9 +5,12 @@ use std::{collections::BTreeSet, ops::ControlFlow, time::Duration};
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::{Context, Polled, poll_for};
 use skep_data::manager_state::StoredService;
+use skep_deploy::proxy::await_routes;
 use skep_service::{
     api::{Container, RestartCondition, Service},
     health::Trouble,
+    routes::Route,
+    schedule::is_scheduled,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -32,7 +35,7 @@ impl AwaitedServices {
             let running = stored.as_ref().map_or(u64::MAX, |stored| {
                 stored.iter().find(|one| one.name == *name).map_or(0, |one| one.running_tasks)
             });
-            if running == 0 || service.spec.mode.is_job() {
+            if running == 0 || service.spec.mode.is_job() || is_scheduled(&service.spec) {
                 continue;
             }
             if service.spec.task_template.restart_policy.condition == RestartCondition::None {
@@ -89,6 +92,17 @@ impl AwaitedServices {
         Ok(outdated.map_or(ControlFlow::Break(()), |(one, _)| {
             ControlFlow::Continue(one.spec.name.clone())
         }))
+    }
+
+    /// Waits until the proxy reaches those that have host names.
+    pub(super) async fn request_routes(
+        &self,
+        access: &SwarmAccess,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let routes = Vec::from_iter(self.0.iter().filter_map(|(one, _)| Route::of_service(one)));
+        let broken = await_routes(access, &routes, context).await?;
+        if broken.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(broken)) }
     }
 
     /// Waits until they converge. A service that lacked tasks before may lack them again.

@@ -18,7 +18,7 @@ pub enum FileError {
 }
 
 /// The keys of `ProductionKeys`.
-pub(super) const PRODUCTION_KEYS: [&str; 11] = [
+pub(super) const PRODUCTION_KEYS: [&str; 12] = [
     "project",
     "protect",
     "confirm-risks",
@@ -30,6 +30,7 @@ pub(super) const PRODUCTION_KEYS: [&str; 11] = [
     "network",
     "proxy",
     "scheduler",
+    "backup",
 ];
 
 /// The similarity from which a known key is suggested.

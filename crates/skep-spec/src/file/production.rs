@@ -10,6 +10,7 @@ use skep_access::store::network::PrivateAddresses;
 
 use super::{
     FileError,
+    backup::WrittenBackup,
     network::{self, WrittenNetwork},
 };
 
@@ -53,6 +54,9 @@ pub(crate) struct ProductionKeys {
     /// The service that starts the jobs of `x-skep-schedule`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) scheduler: Option<WrittenScheduler>,
+    /// Scheduled off-site backups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backup: Option<WrittenBackup>,
 }
 
 /// The settings of the scheduler.

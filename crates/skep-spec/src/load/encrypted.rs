@@ -27,7 +27,7 @@ impl ClusterFile {
         Some(self.directory().join(self.production.secret_recipients.as_ref()?))
     }
 
-    /// Returns the [resolved](resolve_path) paths of the encrypted files that the stacks name. Needs no key.
+    /// Returns the [resolved](resolve_path) paths of the encrypted files that the stacks and the backups name. Needs no key.
     ///
     /// # Errors
     /// If a Compose file is unreadable or invalid.
@@ -36,7 +36,8 @@ impl ClusterFile {
         &self,
         variables: &BTreeMap<String, String>,
     ) -> Result<BTreeSet<PathBuf>, ClusterError> {
-        let mut files = BTreeSet::new();
+        let mut files =
+            BTreeSet::from_iter(self.list_encrypted_logins().map(|path| resolve_path(&path)));
         for (name, stack) in &self.stacks {
             let named = self.read_input(stack, variables)?.list_encrypted_files(Some(name))?;
             files.extend(named.iter().map(|path| resolve_path(path)));
@@ -70,12 +71,14 @@ impl ClusterFile {
         Ok(groups)
     }
 
-    pub(super) fn secret_access(&self, user: UserEnvironment<'_>) -> SecretAccess {
+    /// Returns the user's keys, if the file allows decryption.
+    pub(super) fn find_keyring(&self, user: UserEnvironment<'_>) -> Option<Keyring> {
         let keyring = || self.keyring.clone().unwrap_or_else(|| Keyring::of_user(user));
-        SecretAccess::new(
-            self.production.secret_recipients.is_some().then(keyring),
-            self.production.secret_commands == Some(true),
-        )
+        self.production.secret_recipients.is_some().then(keyring)
+    }
+
+    pub(super) fn secret_access(&self, user: UserEnvironment<'_>) -> SecretAccess {
+        SecretAccess::new(self.find_keyring(user), self.production.secret_commands == Some(true))
     }
 }
 

@@ -120,6 +120,13 @@ pub fn way_out_of_broken_managers<'a>(
 /// The fix for a refused backup, restoration or recovery; may be empty.
 pub fn of_recovery(error: &RecoveryError) -> String {
     let fix = match error {
+        // The path of a file is absolute, so this is the ID of an off-site backup.
+        RecoveryError::Interrupted { backup: Some(id) } if id.is_relative() => {
+            return format!(
+                "repeat `skep backup restore {}` with the same options, or keep the last working swarm with `skep swarm recover`",
+                id.display()
+            );
+        }
         RecoveryError::Interrupted { backup: Some(file) } => {
             return format!(
                 "continue with `skep swarm restore {}`, or keep the last working swarm with `skep swarm recover`",

@@ -270,7 +270,7 @@ pub async fn list_recommendations(
     notes
 }
 
-fn describe_fix(Reading { kind, machine, volumes, .. }: &Reading, option: &str) -> String {
+fn describe_fix(Reading { kind, text, machine, volumes, .. }: &Reading, option: &str) -> String {
     let volume = volumes.first().map_or("VOLUME", String::as_str);
     match kind {
         ReadingKind::NodeCertificate | ReadingKind::SwarmCa => {
@@ -287,6 +287,9 @@ fn describe_fix(Reading { kind, machine, volumes, .. }: &Reading, option: &str) 
         ),
         ReadingKind::Encryption => {
             "see the manual (encryption.md#encrypt-a-running-cluster)".into()
+        }
+        ReadingKind::Scheduler if text.contains("restore") => {
+            "run the restore again, unless it is still running".into()
         }
         ReadingKind::Scheduler => {
             format!("it needs an active manager, and `skep up{option}` with the jobs' cluster file")
@@ -305,6 +308,9 @@ fn describe_fix(Reading { kind, machine, volumes, .. }: &Reading, option: &str) 
         }
         ReadingKind::ServicesLackingTasks => format!("`skep service ps{option} SERVICE` shows why"),
         ReadingKind::Backup => format!("take one with `skep swarm backup{option} FILE`"),
+        ReadingKind::OffSiteBackup | ReadingKind::VolumeBackup => {
+            format!("correct the cause, and run `skep backup now{option}`")
+        }
         ReadingKind::StrayData => format!(
             "to use that copy, scale the service to 0 and run `skep volume copy{option} {machine}:{volume} NODE`; then remove it with `skep volume rm{option} --force {machine}:{volume}`"
         ),

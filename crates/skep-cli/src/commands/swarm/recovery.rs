@@ -164,7 +164,7 @@ pub(super) async fn recover_swarm(context: &Context, args: &RecoverArgs) -> Resu
     }
 }
 
-async fn confirm_and_execute(
+pub(crate) async fn confirm_and_execute(
     context: &Context,
     cluster: &Cluster,
     change: Change<'_, ()>,

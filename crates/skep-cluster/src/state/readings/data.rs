@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::marks};
 use skep_data::volumes::{Depth, Inventory};
+use skep_deploy::backups::{BACKUP_JOB, Report};
 use skep_engine::Engine;
 use skep_model::{Reading, ReadingKind as Kind};
 use skep_service::{
@@ -21,6 +22,8 @@ pub(super) struct DataReadings {
     /// The services whose placement an upgrade limits.
     pub(super) held: Vec<String>,
     pub(super) unanswered: Vec<String>,
+    /// `None` without off-site backups.
+    pub(super) backups: Option<Report>,
 }
 
 pub(super) async fn read_data(
@@ -67,7 +70,12 @@ pub(super) async fn read_data(
             _ => unanswered.push("the proxy".into()),
         }
     }
+    let backups = match inventory.services.iter().any(|service| service.spec.name == BACKUP_JOB) {
+        true => Some(Report::read(manager, cancel).await?),
+        false => None,
+    };
     Ok(DataReadings {
+        backups,
         readings: [
             judge_volumes(Kind::StrayData, strays),
             judge_volumes(Kind::UnfinishedMove, moves),

@@ -8,7 +8,7 @@ use skep_service::{
     Services,
     api::{Service, Task},
     converge::judge,
-    schedule::{HOLD_LABEL, JobOutcome, SCHEDULER_SERVICE, is_scheduled},
+    schedule::{HOLD_LABEL, JobOutcome, RESTORING, SCHEDULER_SERVICE, is_scheduled},
 };
 use skep_swarm::Node;
 use tokio_util::sync::CancellationToken;
@@ -54,6 +54,11 @@ fn judge_scheduler(
             Vec::from_iter(tasks.iter().filter(|task| task.service_id == service.id).cloned());
         judge(service, &own, nodes).good
     });
+    if nodes.iter().any(|node| node.labels.get(HOLD_LABEL).is_some_and(|value| value == RESTORING))
+    {
+        let text = "on hold, because a restore is unfinished".into();
+        return Reading::new(Kind::Scheduler, "", running.try_into().ok(), text, true);
+    }
     let text = match (holder, running) {
         (Some(node), _) => format!("on hold, because {} has the label {HOLD_LABEL}", node.called()),
         (None, 0) => "not running".into(),

@@ -1,0 +1,69 @@
+//! `skep backup …`
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::{DryRun, format::TemplateListing};
+
+/// `skep backup …`
+#[derive(Debug, Subcommand)]
+pub enum Backup {
+    /// Take a backup now
+    ///
+    /// The cluster takes the backup, and continues if this command is interrupted.
+    #[command(arg = super::total_timeout())]
+    Now {
+        /// Continue another swarm's backups, and let them expire
+        #[arg(long)]
+        take_over: bool,
+        #[command(flatten)]
+        dry: DryRun,
+    },
+    /// List backups
+    #[command(visible_alias = "list")]
+    Ls {
+        #[command(flatten)]
+        source: Source,
+        #[command(flatten)]
+        listing: TemplateListing,
+    },
+    /// Restore the whole cluster, or one volume
+    ///
+    /// If the cluster does not exist, its machines are created first. Replaced data stays as NAME.old. With --from, the
+    /// result is a copy that orders no certificate, runs no scheduled job, and writes no backup.
+    #[command(arg = super::total_timeout())]
+    Restore(RestoreArgs),
+}
+
+/// Whose backups are read.
+#[derive(Debug, Args)]
+pub struct Source {
+    /// Use the backups of another cluster file
+    #[arg(long, value_name = "FILE")]
+    pub from: Option<PathBuf>,
+}
+
+/// `skep backup restore`
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// Backup [default: the newest]
+    #[arg(value_name = "ID")]
+    pub backup: Option<String>,
+    /// Use the newest backup as of a time, or an age such as 36h
+    #[arg(long, value_name = "TIME", conflicts_with = "backup")]
+    pub at: Option<String>,
+    /// Restore only this volume
+    #[arg(long, value_name = "[NODE:]NAME")]
+    pub volume: Option<String>,
+    #[command(flatten)]
+    pub source: Source,
+    /// Replace a swarm that runs, or may run
+    #[arg(long, short, conflicts_with = "volume")]
+    pub force: bool,
+    /// Skip confirmation
+    #[arg(long, short)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub dry: DryRun,
+}

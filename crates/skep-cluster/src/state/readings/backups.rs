@@ -1,0 +1,41 @@
+//! The age of the backups, and the errors of the last off-site one.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use skep_access::{Cluster, store::marks};
+use skep_deploy::backups::Report;
+use skep_model::{Reading, ReadingKind as Kind};
+
+use super::{format_span, judge_backup, seconds_between};
+
+/// `report` is `None` for a swarm without off-site backups.
+pub(super) fn judge_backups(
+    cluster: &Cluster,
+    report: Option<&Report>,
+    limit: Option<Duration>,
+) -> Vec<Reading> {
+    let record = cluster.record();
+    let now = seconds_between(UNIX_EPOCH, cluster.home().now());
+    let measure_age = |time: i64| (now - time).max(0);
+    let Some(report) = report else {
+        let last = marks::last_backup(cluster.home(), &record.name).get().ok().flatten();
+        let last = last.filter(|last| Some(&last.swarm) == record.swarm.as_ref());
+        return vec![judge_backup(last.map(|last| now - i64::from(last.created)), limit)];
+    };
+    let mut all = Vec::from_iter(report.volumes.iter().map(|volume| {
+        let age = measure_age(volume.time);
+        let text = format!("{}: {} old", volume.name, format_span(age));
+        let is_late = judge_backup(Some(age), limit).is_problem;
+        Reading::new(Kind::VolumeBackup, &volume.node, Some(age), text, is_late)
+    }));
+    // The metrics have one value for each node, which is that of its last reading.
+    all.sort_by_key(|reading| reading.value);
+    let mut whole = judge_backup(report.succeeded.map(measure_age), limit);
+    whole.kind = Kind::OffSiteBackup;
+    if !report.errors.is_empty() {
+        whole.text = format!("the last run has failed: {}", report.errors.join("; "));
+        whole.is_problem = true;
+    }
+    all.push(whole);
+    all
+}

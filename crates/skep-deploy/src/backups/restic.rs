@@ -1,0 +1,275 @@
+//! Reads a repository with restic on a machine, which need not be in a swarm.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use secrecy::ExposeSecret as _;
+use serde_json::Value;
+use skep_access::{Cluster, ClusterError, MachineRecord, connect::nodes::NodeEngine};
+use skep_context::Context;
+use skep_engine::Engine;
+use skep_guest::{Command, Guest, GuestError, command::quote};
+use skep_service::spec::image::with_tag;
+use skep_swarm::NodeId;
+use tokio::io::{AsyncReadExt as _, AsyncWrite, duplex, sink};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    catalog::{ListedBackup, Snapshot, list_backups},
+    records::{ImageRecord, VolumeRecord},
+    settings::{CONTAINER_SCRIPT, RESTIC_SCRIPT, Repository},
+};
+use crate::images::{FoundImage, ImageTransfer, connect_to_host, is_same_architecture};
+
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
+
+/// The limit for what is read into memory: a list of snapshots, an index, or a manager's compressed files.
+const MAX_BYTES: u64 = skep_data::manager_state::MAX_BYTES;
+
+const DUMP: &str = r#"start_restic restic dump --no-lock "$1" "$2""#;
+
+/// Removes what an earlier restore of the volume `$1` has left in `$2`. Its container outlives a killed command.
+const DISCARD: &str = r#"
+docker rm --force "skep-restore-$1" >/dev/null 2>&1 || true
+rm -rf "$2"
+"#;
+
+/// The volume's directory is below the target, so that it gets its own owner and mode.
+const RESTORE_VOLUME: &str = r#"
+mkdir -p "$2"
+start_restic "--name=skep-restore-$1" "--volume=$2:/volumes/$1" \
+    restic restore --no-lock --sparse "$3:/volumes" --include "/$1" --target /volumes
+sync -f "$2"
+"#;
+
+/// An engine with another image store gives the image another ID.
+const LOAD_IMAGE: &str = r#"
+id=$1
+if ! docker image inspect "$id" >/dev/null 2>&1; then
+    id=$(start_restic restic dump --no-lock "$2" /image.tar | docker load --quiet)
+fi
+docker tag "${id##* }" "$3"
+"#;
+
+/// Each copy gets its name only when it is whole, because a deployment trusts that name.
+const RESTORE_BINDS: &str = r#"
+umask 077
+mkdir -p /var/lib/skep-binds
+cd /var/lib/skep-binds
+new=$(mktemp -d "$PWD/.new-XXXXXXXX")
+trap 'rm -rf "$new"' EXIT
+start_restic "--volume=$new:/binds" restic restore --no-lock "$1:/binds" --target /binds
+for copy in "$new"/*; do [ ! -e "$copy" ] || [ -e "${copy##*/}" ] || mv "$copy" .; done
+"#;
+
+/// restic on one machine. It takes no lock, so it also works with a read-only login, and after a killed backup.
+#[derive(Debug)]
+pub struct Restic<'a> {
+    pub repository: &'a Repository,
+    engine: Engine,
+    guest: Guest,
+}
+
+impl<'a> Restic<'a> {
+    /// Sends restic's image to the machine if only this host has it. Otherwise the machine pulls the image.
+    ///
+    /// # Errors
+    /// If the machine does not answer.
+    pub async fn connect(
+        repository: &'a Repository,
+        cluster: &Cluster,
+        machine: &MachineRecord,
+        context: Context<'_>,
+    ) -> Result<Self, ClusterError> {
+        let cancel = context.cancel;
+        let engine = Box::pin(cluster.engine(machine, cancel)).await?;
+        let name = with_tag(&repository.image);
+        if !name.contains('@')
+            && FoundImage::find(&engine, &name, cancel).await?.is_none()
+            && let Ok(Some(host)) = connect_to_host(cluster.home().engine(), cancel).await
+            && let Some(image) = FoundImage::find(&host, &name, cancel).await?
+        {
+            let node = NodeEngine {
+                id: NodeId::new(machine.name.as_str()),
+                name: machine.name.to_string(),
+                engine: engine.clone(),
+            };
+            let transfer = ImageTransfer { image, name, aliases: BTreeSet::new(), to: vec![node] };
+            Box::pin(transfer.run(context)).await?;
+        }
+        Ok(Self { repository, engine, guest: Box::pin(cluster.guest(machine, cancel)).await? })
+    }
+
+    /// Connects to the first machine that answers.
+    ///
+    /// # Errors
+    /// That of the last machine.
+    pub async fn connect_to_any(
+        repository: &'a Repository,
+        cluster: &Cluster,
+        context: Context<'_>,
+    ) -> Result<Self, ClusterError> {
+        let mut last =
+            ClusterError::request("the cluster has no machine that could read the backups");
+        for machine in &cluster.record().machines {
+            match Self::connect(repository, cluster, machine, context).await {
+                Err(error) if !error.is_cancelled() => last = error,
+                connected => return connected,
+            }
+        }
+        Err(last)
+    }
+
+    /// Returns a script that can call `start_restic` once.
+    fn build_command(&self, what: impl Into<String>, script: &str) -> Command {
+        let Repository { target, image, .. } = self.repository;
+        let [target, image, inner] = [target, image, RESTIC_SCRIPT].map(quote);
+        let script = format!(
+            "TARGET={target} RESTIC_IMAGE={image} RESTIC_SCRIPT={inner}\n{CONTAINER_SCRIPT}{script}"
+        );
+        Command::script(what, script).as_root().exact_deadline(TRANSFER_TIMEOUT)
+    }
+
+    async fn run(
+        &self,
+        command: &Command,
+        output: impl AsyncWrite + Unpin + Send,
+        cancel: &CancellationToken,
+    ) -> Result<(), GuestError> {
+        let login = self.repository.login.expose_secret().as_bytes();
+        Box::pin(self.guest.run_piped(command, login, output, cancel)).await
+    }
+
+    async fn read_output(
+        &self,
+        command: &Command,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<u8>, GuestError> {
+        let (writer, reader) = duplex(skep_data::volumes::BUFFER);
+        let mut bytes = Vec::new();
+        // Beyond the limit, the command fails because its reader is gone.
+        let read = async { reader.take(MAX_BYTES).read_to_end(&mut bytes).await };
+        tokio::join!(self.run(command, writer, cancel), read).0?;
+        Ok(bytes)
+    }
+
+    /// Returns the backups, the oldest first.
+    ///
+    /// # Errors
+    /// [`ClusterError::Guarded`] if the repository cannot be opened; [`ClusterError::Guest`].
+    pub async fn list_backups(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<ListedBackup>, ClusterError> {
+        let refuse = |reason: &str| {
+            let text = format!(
+                "{} cannot read the backups at {}: {reason}",
+                self.guest.machine(),
+                self.repository.target
+            );
+            ClusterError::refusal(text, "check the target, the login and the password in [backup]")
+        };
+        let list = self.build_command("listing the backups", "start_restic list_snapshots");
+        let output = self.read_output(&list, cancel).await.map_err(|error| match error {
+            GuestError::Failed { stderr, .. } => {
+                refuse(&Vec::from_iter(stderr.lines().map(unwrap_message)).join("\n  "))
+            }
+            error => error.into(),
+        })?;
+        let snapshots: Vec<Snapshot> =
+            serde_json::from_slice(&output).map_err(|error| refuse(&error.to_string()))?;
+        Ok(list_backups(&snapshots))
+    }
+
+    /// Returns a small file of a snapshot.
+    ///
+    /// # Errors
+    /// [`ClusterError::Guest`], as all following methods.
+    pub async fn read_file(
+        &self,
+        snapshot: &str,
+        path: &str,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<u8>, ClusterError> {
+        let dump = self.build_command(format!("reading {path} of the backup"), DUMP);
+        Ok(self.read_output(&dump.args([snapshot, path]), cancel).await?)
+    }
+
+    /// Writes the dump of a service.
+    pub async fn write_dump(
+        &self,
+        snapshot: &str,
+        service: &str,
+        output: impl AsyncWrite + Unpin + Send,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        let dump = self.build_command(format!("reading the dump of {service}"), DUMP);
+        Ok(self.run(&dump.args([snapshot, &format!("/{service}.dump")]), output, cancel).await?)
+    }
+
+    /// Writes the files of a volume to a directory of the machine, completely or not at all.
+    pub async fn download_volume(
+        &self,
+        volume: &VolumeRecord,
+        directory: &str,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let what = format!("downloading volume {}", volume.name);
+        let build = |script: &str| {
+            self.build_command(&what, script).args([&volume.name, directory, &volume.snapshot])
+        };
+        let step = context.events.step(self.guest.machine(), &what);
+        let ended =
+            self.run(&build(&format!("{DISCARD}{RESTORE_VOLUME}")), sink(), context.cancel).await;
+        if ended.is_err() {
+            // The first error is the cause, and the next restore discards the files too.
+            let _ = self.guest.run(&build(DISCARD), &CancellationToken::new()).await;
+        }
+        step.end_with(ended.map_err(ClusterError::from))
+    }
+
+    /// Gives the machine the images that it lacks. Of several with one name, it gets that of its own processor.
+    pub async fn load_images(
+        &self,
+        images: &[ImageRecord],
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let Context { events, cancel, .. } = context;
+        let processor = self.engine.info(cancel).await?.architecture;
+        let is_foreign =
+            |image: &ImageRecord| !is_same_architecture(&image.architecture, &processor);
+        let mut images = Vec::from_iter(images);
+        images.sort_by_key(|image| (&image.name, is_foreign(image)));
+        images.dedup_by_key(|image| &image.name);
+        for image @ ImageRecord { name, id, snapshot, architecture } in images {
+            if is_foreign(image) {
+                events.warn(
+                    self.guest.machine(),
+                    format!(
+                        "the backup has {name} only for {architecture}, so it may not run here"
+                    ),
+                );
+            }
+            let load = self.build_command(format!("restoring image {name}"), LOAD_IMAGE);
+            let step = events.step(self.guest.machine(), load.what());
+            let loaded = self.run(&load.args([id, snapshot, name]), sink(), cancel).await;
+            step.end_with(loaded.map_err(ClusterError::from))?;
+        }
+        Ok(())
+    }
+
+    /// Gives the machine the bound files of a snapshot that it lacks.
+    pub async fn restore_binds(
+        &self,
+        snapshot: &str,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        let restore = self.build_command("restoring bound files", RESTORE_BINDS).arg(snapshot);
+        Ok(self.run(&restore, sink(), cancel).await?)
+    }
+}
+
+/// With `--json`, restic also writes its errors as JSON.
+fn unwrap_message(line: &str) -> String {
+    let parsed: Value = serde_json::from_str(line).unwrap_or_default();
+    parsed["message"].as_str().unwrap_or(line).replace('\n', " ")
+}

@@ -1,0 +1,71 @@
+# shellcheck shell=dash
+# Runs its arguments in a container of restic's image. The first line of its input is the login: shell assignments in Base64.
+set -eu -o pipefail
+# With a trap, the shell waits until restic has removed its lock.
+trap 'exit 143' TERM INT
+
+read -r login
+set -a
+eval "$(echo "$login" | base64 -d)"
+set +a
+umask 077
+# /dev/shm is in memory.
+printf '%s\n' "${SSH_KEY:-}" >/dev/shm/key
+printf 'target %s\n' "${SSH_HOST_KEY:-}" >/dev/shm/known_hosts
+if [ -n "${TARGET_CA:-}" ]; then
+  export RESTIC_CACERT=/dev/shm/ca.pem
+  printf '%s\n' "$TARGET_CA" >"$RESTIC_CACERT"
+fi
+ssh='sftp.args=-i /dev/shm/key -oUserKnownHostsFile=/dev/shm/known_hosts -oHostKeyAlias=target'
+ssh="$ssh -oStrictHostKeyChecking=yes -oBatchMode=yes -oConnectTimeout=20 -oServerAliveInterval=20"
+
+restic() { command restic --option "$ssh" --cache-dir /cache --retry-lock 1m --quiet "$@"; }
+
+# Every operation begins with this one, because restic itself waits 15 minutes for a target that is down.
+list_snapshots() {
+  timeout 60 restic --option "$ssh" --cache-dir /cache --no-lock snapshots --json --tag skep 2>/tmp/errors && return
+  status=$?
+  # After retries, the last of them has the cause.
+  sed -n 's/.* returned error, retrying after [^ ]* //p' /tmp/errors | tail -n 1 | grep . >&2 || cat /tmp/errors >&2
+  return $status
+}
+
+# restic skips a file whose times have not changed, but a program can keep writing to a memory-mapped page without
+# changing them. Only its first write after a sync does. So the files that have changed since the last sync get a new
+# ctime after each copy, and the next copy reads them again.
+sync_volumes() {
+  touch -d "@$(($(date +%s) - 2))" /cache/synced
+  sync -f /volumes/* 2>/dev/null || sync
+}
+
+# Exits with 3 if files have disappeared meanwhile, or are unreadable.
+copy_volumes() {
+  status=0
+  restic backup --json --no-scan --tag skep "$@" /volumes/* || status=$?
+  find /volumes -type f -newer /cache/synced -exec touch -a -c {} + 2>/dev/null || true
+  return $status
+}
+
+sync_and_copy_volumes() {
+  sync_volumes
+  copy_volumes "$@"
+}
+
+# Prints the manager's files as an archive. A copy is whole if it still equals the original afterwards.
+pack_state() {
+  for _ in $(seq 50); do
+    rm -rf /tmp/state
+    mkdir /tmp/state
+    if cp -R /swarm/certificates /swarm/raft /tmp/state && rm -f /tmp/state/raft/*/*.tmp &&
+      [ "$(digest_state /swarm)" = "$(digest_state /tmp/state)" ]; then
+      tar -c -C /tmp/state certificates raft | gzip
+      return
+    fi
+  done
+  echo "the state has changed during each of 50 copies" >&2
+  exit 1
+}
+
+digest_state() (cd "$1" && find certificates raft -type f ! -name '*.tmp' | sort | xargs md5sum)
+
+"$@"

@@ -1,0 +1,240 @@
+//! Reads the table `[backup]` and its files.
+
+use std::{
+    fmt::Display,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use skep_access::ClusterError;
+use skep_deploy::{
+    backups::{BACKUP_STACK, BackupSettings, RESTIC_IMAGE, Repository},
+    deployment::Deployment,
+};
+use skep_read::limit;
+use skep_service::{
+    schedule::Schedule,
+    stack::{Workflow, has_encrypted_name},
+};
+
+use super::{ClusterFile, refuse, unreadable};
+use crate::{file::WrittenBackup, user::UserEnvironment};
+
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+impl ClusterFile {
+    /// Returns the repository of the table `[backup]`. Reads no Compose file.
+    ///
+    /// # Errors
+    /// [`ClusterError::Request`] if the table is missing or invalid, or one of its files is unreadable.
+    #[doc(hidden)]
+    pub fn read_repository(&self, user: UserEnvironment<'_>) -> Result<Repository, ClusterError> {
+        let missing = || refuse(format!("{} has no table [backup]", self.path.display()));
+        let table = self.production.backup.as_ref().ok_or_else(missing)?;
+        check_target(table).map_err(|problem| self.refuse_table(problem))?;
+        let read = |path: &PathBuf| self.read_login_file(path, user);
+        let key = if table.host_key.is_some() { "SSH_KEY" } else { "AWS_SECRET_ACCESS_KEY" };
+        let variables = [
+            ("RESTIC_PASSWORD", Some(read(&table.password_file)?)),
+            (key, table.key_file.as_ref().map(read).transpose()?),
+            ("TARGET_CA", table.ca.as_ref().map(read).transpose()?),
+            ("AWS_ACCESS_KEY_ID", table.access_key_id.clone()),
+            ("AWS_DEFAULT_REGION", table.region.clone()),
+            ("SSH_HOST_KEY", table.host_key.clone()),
+        ];
+        let variables =
+            Vec::from_iter(variables.into_iter().filter_map(|(name, value)| Some((name, value?))));
+        Ok(Repository::new(
+            &table.target,
+            table.image.as_deref().unwrap_or(RESTIC_IMAGE),
+            &variables,
+        ))
+    }
+
+    /// Returns the file without its stacks and images. A restore creates its machines, and needs none of the secrets
+    /// that only the backups may still have.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_stacks(mut self) -> Self {
+        self.stacks.clear();
+        self.content.stack.clear();
+        self.content.images.clear();
+        self.production.proxy = None;
+        self.production.scheduler = None;
+        self.production.backup = None;
+        self
+    }
+
+    /// Returns the encrypted files that the table names.
+    pub(super) fn list_encrypted_logins(&self) -> impl Iterator<Item = PathBuf> {
+        let named = self
+            .production
+            .backup
+            .iter()
+            .flat_map(|table| table.key_file.iter().chain([&table.password_file]));
+        named.filter(|path| has_encrypted_name(path)).map(|path| self.directory().join(path))
+    }
+
+    /// Returns the stack that takes the backups, if the file has the table.
+    pub(super) fn read_backup_stack(
+        &self,
+        user: UserEnvironment<'_>,
+    ) -> Result<Option<Deployment>, ClusterError> {
+        let Some(table) = &self.production.backup else { return Ok(None) };
+        if self.stacks.contains_key(BACKUP_STACK) {
+            return Err(ClusterError::refusal(
+                format!("the stack of the backups is called {BACKUP_STACK}"),
+                "rename yours",
+            ));
+        }
+        let max_pause = table.max_pause.as_deref().map_or(Ok(MAX_PAUSE), humantime::parse_duration);
+        let max_pause = max_pause.ok().filter(|limit| (1..=86_400).contains(&limit.as_secs()));
+        let settings = BackupSettings {
+            repository: self.read_repository(user)?,
+            cron: table.schedule.clone().unwrap_or("0 3 * * *".into()),
+            timezone: table.timezone.clone().unwrap_or("UTC".into()),
+            keep: table.list_kept(),
+            max_pause: max_pause
+                .ok_or_else(|| self.refuse_table("`max-pause` must be a time from 1s to 24h"))?,
+            heartbeat: table.heartbeat.clone(),
+        };
+        Schedule::parse(&settings.cron, Some(&settings.timezone))
+            .map_err(|problem| self.refuse_table(problem))?;
+        if settings.keep.is_empty() {
+            return Err(self.refuse_table("`keep` must keep at least one backup"));
+        }
+        let is_url = |text: &str| {
+            (text.starts_with("https://") || text.starts_with("http://")) && is_plain(text)
+        };
+        if !table.heartbeat.as_deref().is_none_or(is_url) {
+            return Err(self.refuse_table("`heartbeat` must be an http or https URL"));
+        }
+        let project = settings.to_project(self.production.scheduler_image())?;
+        Ok(Some(Deployment::new(project, Workflow::default())))
+    }
+
+    /// Returns the text without the white space around it, as restic reads a password file.
+    fn read_login_file(
+        &self,
+        path: &Path,
+        user: UserEnvironment<'_>,
+    ) -> Result<String, ClusterError> {
+        let path = self.directory().join(path);
+        let bytes = match (has_encrypted_name(&path), self.find_keyring(user)) {
+            (true, Some(keyring)) => keyring.decrypt_file(&path),
+            (true, None) => {
+                return Err(
+                    self.refuse_table(format!("{} needs `secret-recipients`", path.display()))
+                );
+            }
+            (false, _) => skep_read::bytes(&path, limit::KEY),
+        };
+        let text = bytes.and_then(skep_read::utf8).map_err(unreadable(&path))?;
+        if text.trim().is_empty() || text.contains('\0') {
+            return Err(self.refuse_table(format!("{} has no text", path.display())));
+        }
+        Ok(text.trim().replace("\r\n", "\n"))
+    }
+
+    fn refuse_table(&self, problem: impl Display) -> ClusterError {
+        refuse(format!("{}: [backup]: {problem}", self.path.display()))
+    }
+}
+
+/// Swarm would expand braces as a template, and a mount's options cannot have quotation marks.
+fn is_plain(text: &str) -> bool {
+    !text.contains(|one: char| one.is_control() || "{}\"".contains(one))
+}
+
+/// Checks that the table has the login for its kind of target, and no other. The errors do not quote the target, in case
+/// it has a password.
+fn check_target(table: &WrittenBackup) -> Result<(), String> {
+    let target = &table.target;
+    let (needed, optional): (&[&str], &[&str]) = match target.split_once(':') {
+        _ if !is_plain(target) => return Err("`target` must not have braces or quotation marks".into()),
+        _ if target.starts_with('/') => (&[], &[]),
+        Some(("s3", rest)) if rest.contains('/') && !rest.contains('@') => (&["access-key-id", "key-file"], &["region", "ca"]),
+        Some(("sftp", rest)) if rest.split_once('@').is_some_and(|(user, _)| !user.contains(':')) => (&["key-file", "host-key"], &[]),
+        _ => return Err("`target` must be s3:HOST/BUCKET, sftp:USER@HOST:PATH or an absolute path, without a password".into()),
+    };
+    for (key, is_set) in [
+        ("access-key-id", table.access_key_id.is_some()),
+        ("key-file", table.key_file.is_some()),
+        ("host-key", table.host_key.is_some()),
+        ("region", table.region.is_some()),
+        ("ca", table.ca.is_some()),
+    ] {
+        if is_set != needed.contains(&key) && !optional.contains(&key) {
+            return Err(format!(
+                "this kind of target {} `{key}`",
+                if is_set { "takes no" } else { "needs" }
+            ));
+        }
+    }
+    let is_public_key =
+        |text: &str| text.split(' ').nth(1).is_some_and(|data| data.starts_with("AAAA"));
+    match table.host_key.as_deref().is_none_or(is_public_key) {
+        true => Ok(()),
+        false => Err("`host-key` must be a type and a key, as in \"ssh-ed25519 AAAA…\"".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::BTreeMap, fs};
+
+    use super::*;
+
+    fn read_stack(keys: &str, password: &[u8]) -> Result<Deployment, ClusterError> {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("skep.toml");
+        fs::write(directory.path().join("password"), password).unwrap();
+        fs::write(&path, format!("[backup]\npassword-file = 'password'\n{keys}")).unwrap();
+        // The expanded file must mean the same.
+        fs::write(&path, ClusterFile::read(&path)?.to_expanded_text(None).unwrap()).unwrap();
+        let user = UserEnvironment { variables: &BTreeMap::new(), home_directory: None };
+        Ok(ClusterFile::read(path)?.read_backup_stack(user)?.unwrap())
+    }
+
+    #[test]
+    fn a_password_is_the_same_in_any_encoding_and_only_in_the_secret() {
+        let wide = Vec::from_iter("\u{feff}hunter'ä\r\n".encode_utf16().flat_map(u16::to_le_bytes));
+        let [plain, marked, wide, other] =
+            ["hunter'ä".as_bytes(), "\u{feff}hunter'ä\n".as_bytes(), &wide, b"other"]
+                .map(|password| read_stack("target = '/mnt/$a b'", password).unwrap().project);
+        assert_eq!(marked.secrets[0].data, plain.secrets[0].data);
+        assert_eq!(wide.secrets[0].data, plain.secrets[0].data);
+        assert_ne!(other.secrets[0].data, plain.secrets[0].data);
+        assert_eq!(other.services[0].spec, plain.services[0].spec);
+        assert!(plain.services[0].spec.to_string().contains("TARGET=/mnt/$a b"));
+    }
+
+    #[test]
+    fn an_invalid_table_is_refused_without_its_password() {
+        for (keys, expected) in [
+            ("target = 'backups'", "an absolute path"),
+            ("target = 's3:https://ann:hunter@s3.example/b'", "without a password"),
+            ("target = 'sftp://ann:hunter@host/b'", "without a password"),
+            ("target = '/{{.Node.ID}}'", "braces"),
+            ("target = 's3:s3.example/b'", "needs `access-key-id`"),
+            ("target = 'sftp:ann@host:b'\nkey-file = 'password'", "needs `host-key`"),
+            (
+                "target = 'sftp:ann@host:b'\nkey-file = 'password'\nhost-key = 'SHA256:a'",
+                "a type and a key",
+            ),
+            ("target = 's3:a/b'\nkey-file = 'key.age'\naccess-key-id = 'a'", "`secret-recipients`"),
+            ("target = '/b'\nregion = 'a'", "takes no `region`"),
+            ("target = '/b'\nkeep = {daily = 0}", "at least one"),
+            ("target = '/b'\nmax-pause = '5ms'", "from 1s"),
+            ("target = '/b'\nheartbeat = '-O/x'", "https URL"),
+            ("target = '/b'\nschedule = '61 * * * *'", "skep.toml: [backup]: "),
+            ("target = '/b'\ntimezone = 'Europe/Nowhere'", "Europe/Nowhere"),
+        ] {
+            let error = read_stack(keys, b"hunter").unwrap_err().to_string();
+            assert!(error.contains(expected) && !error.contains("hunter"), "{keys}: {error}");
+        }
+        assert!(
+            read_stack("target = '/b'", b"\n").unwrap_err().to_string().contains("has no text")
+        );
+    }
+}
