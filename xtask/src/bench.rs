@@ -4,6 +4,7 @@
 //! times from the same run depend little on the machine's speed. Benchmarks are separate from tests,
 //! which must not depend on load.
 
+mod backups;
 mod certificates;
 mod develop;
 mod docker_machine;
@@ -78,6 +79,8 @@ enum Subject {
     Production,
     /// Backup, restore and recovery
     Recovery,
+    /// Off-site backups with restic
+    Backups,
     /// Requests that an upgrade loses
     Upgrade,
     /// Large logs, stacks and clusters
@@ -127,6 +130,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         Subject::Develop => Some(bench.develop(runs).await),
         Subject::Production => Some(bench.measure_production(runs).await),
         Subject::Recovery => Some(bench.measure_recovery(runs).await),
+        Subject::Backups => Some(bench.measure_backups(runs).await),
         Subject::Upgrade => Some(bench.measure_upgrade().await),
         Subject::Scale => Some(bench.scale().await),
         Subject::View => Some(bench.view().await),
@@ -188,6 +192,7 @@ impl Bench<'_> {
             figures.extend(self.develop(runs).await?);
             figures.extend(self.measure_production(runs).await?);
             figures.extend(self.measure_recovery(runs).await?);
+            figures.extend(self.measure_backups(runs).await?);
             figures.extend(self.measure_upgrade().await?);
             figures.extend(self.scale().await?);
             figures.extend(self.virtualbox(runs).await?);

@@ -1,0 +1,55 @@
+//! Off-site backups of a volume with 1 GB, in which 10 MB change: the steps of `backups.sh`.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use skep_process::Program;
+
+use super::{
+    Bench,
+    figures::{Figure, Unit, median},
+};
+use crate::images;
+
+const TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+impl Bench<'_> {
+    pub(super) async fn measure_backups(&self, runs: usize) -> Result<Vec<Figure>> {
+        let work = self.work;
+        images::tool_archives(work).await?;
+        let script = Program::new("sh")
+            .arg(work.root.join("xtask/src/bench/backups.sh"))
+            .arg(work.target().join("bench/backups"))
+            .arg(work.target().join("images"))
+            .arg(runs.to_string())
+            .env("SKEP", &self.binary)
+            .env("SKEP_HOME", &self.home);
+        let output = script.deadline(work.deadline(TIMEOUT)).run(&work.cancel).await?.text();
+        let read = |name: &str| {
+            let lines =
+                output.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+            let values: Vec<f64> = lines.filter_map(|value| value.parse().ok()).collect();
+            println!("{name}: {values:?}");
+            ensure!(!values.is_empty(), "the script has not measured {name}");
+            Ok(median(&values))
+        };
+        let growth = read("memory-1000")? - read("memory-100")?;
+        let growth_by_hand = read("hand-memory-1000")? - read("hand-memory-100")?;
+        let figures = [
+            ("sent", Unit::Megabytes, read("sent")? / 1024.0, 30.0),
+            ("pause", Unit::Milliseconds, read("pause")?, 3000.0),
+            ("time / restic by hand", Unit::Ratio, read("time")? / read("hand-time")?, 1.2),
+            (
+                "growth of memory, 100 MB to 1 GB",
+                Unit::Megabytes,
+                growth / 1024.0,
+                growth_by_hand / 1024.0,
+            ),
+        ];
+        Ok(figures
+            .map(|(name, unit, value, aim)| {
+                Figure::new(format!("skep backup now: {name}"), unit, value, aim)
+            })
+            .into())
+    }
+}
