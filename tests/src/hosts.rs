@@ -120,8 +120,26 @@ impl Host {
         Self { name, address, key, network, is_first: false }.run(&label)
     }
 
+    /// Deletes hosts with their disks, and starts new ones with the same names at other addresses.
+    pub fn replace_all(hosts: &mut [Self], lab: &Lab) {
+        // The lost hosts keep their addresses until the new ones have theirs.
+        for host in &mut *hosts {
+            engine::docker(["rename", &host.name, &format!("{}-lost", host.name)]).succeeds();
+            host.start_container(&lab.label().expect("the store has a label"));
+        }
+        for host in hosts {
+            engine::remove("container", &format!("{}-lost", host.name));
+        }
+    }
+
     #[track_caller]
     fn run(mut self, label: &str) -> Self {
+        self.start_container(label);
+        self
+    }
+
+    #[track_caller]
+    fn start_container(&mut self, label: &str) {
         let public =
             fs_err::read_to_string(self.key.with_extension("pub")).expect("a key has two halves");
         let labelled = ["--label", label];
@@ -147,7 +165,6 @@ impl Host {
         self.address = engine::inspect("container", &self.name, format);
         // sshd writes this file once it listens.
         self.sh("until [ -s /run/sshd.pid ]; do sleep 0.1; done").succeeds();
-        self
     }
 
     /// Runs a script as root, without SSH and skep.

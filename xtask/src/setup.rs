@@ -135,7 +135,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
             done.extend(tool.ensure_installed(work).await?);
         }
         done.extend(tools::install_axe(work).await?);
-        done.extend(tools::install_compose(work).await?);
+        done.extend(tools::install_optional(work).await?);
     }
     if done.is_empty() && packages.is_empty() {
         println!("   all requirements are installed");

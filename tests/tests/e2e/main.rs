@@ -145,6 +145,9 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], production::{
         the_page_is_followed_with_two_stores,
     }));
+    tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Need::Seaweedfs], production::{
+        backups_survive_their_faults,
+    }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Qemu, Pc], production::{
         virtual_hosts_encrypt_their_traffic,
     }));

@@ -18,6 +18,8 @@ pub(crate) enum Need {
     DockerCli,
     /// Docker Compose.
     Compose,
+    /// An S3 server.
+    Seaweedfs,
     /// QEMU for this host's architecture.
     Qemu,
     /// An x86-64 host, which boots from a disk through a BIOS.
@@ -44,6 +46,8 @@ impl Need {
             }
             Need::Compose => (!crate::compose::program().is_file())
                 .then_some("Compose is missing: `cargo xtask setup` installs it with micromamba"),
+            Need::Seaweedfs => (!crate::production::locate_seaweedfs().is_file())
+                .then_some("SeaweedFS is missing: `cargo xtask setup` installs it with micromamba"),
             Need::Qemu => (!is_installed(&format!("qemu-system-{}", std::env::consts::ARCH)))
                 .then_some("QEMU is not installed"),
             Need::VirtualBox => crate::virtualbox::root()
@@ -88,6 +92,7 @@ pub(crate) fn trials(tests: Vec<Test>) -> Vec<Trial> {
         Need::Engine,
         Need::DockerCli,
         Need::Compose,
+        Need::Seaweedfs,
         Need::Qemu,
         Need::Pc,
         Need::Debootstrap,

@@ -1,6 +1,10 @@
 //! Runs `docs/production.md` on three hosts, with two users and an ACME server, and then their faults.
 
-use skep_tests::{Lab, hosts::Host, run, session::Session, virtual_hosts::VirtualHosts};
+use std::path::PathBuf;
+
+use skep_tests::{
+    Lab, hosts::Host, lab::target, run, session::Session, virtual_hosts::VirtualHosts,
+};
 
 use crate::{
     applications::{BaseImage, copy_example, describe_small_app},
@@ -24,6 +28,9 @@ const SECRETS: &str = include_str!("../../fixtures/sessions/secrets.md");
 const OUTAGES: &str = include_str!("../../fixtures/sessions/outages.md");
 const FIREWALL: &str = include_str!("../../fixtures/sessions/firewall.md");
 const ENCRYPTION: &str = include_str!("../../fixtures/sessions/encryption.md");
+const TARGETS: &str = include_str!("../../fixtures/sessions/backups.sh");
+const BACKUPS: &str = include_str!("../../fixtures/sessions/backups.md");
+const LOST_HOSTS: &str = include_str!("../../fixtures/sessions/lost-hosts.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
 pub(crate) fn the_page_is_followed_with_two_stores() {
@@ -31,39 +38,70 @@ pub(crate) fn the_page_is_followed_with_two_stores() {
         PAGE.contains(OVERRIDE),
         "the page shows another compose.prod.yaml than the example has"
     );
-    on_three_hosts(|lab, _, as_ann, as_bob| {
+    on_three_hosts(|lab, _, as_ann, as_bob, hosts| {
         let _stand_ins = copy_example(lab);
         let (alone, together) = PAGE.split_at(PAGE.find("## Add a colleague").unwrap());
         as_ann.follow(alone);
         as_ann.follow("## Share\n```console\n$ share && list_identities >../before\n```");
         as_ann.follow(READER);
-        as_bob.follow(together);
+        let (deployments, backups) = together.split_at(together.find("## Back up").unwrap());
+        as_bob.follow(deployments);
         as_ann.follow(UNCHANGED);
         guards::play_all(lab, as_ann);
         as_ann.follow(BROKEN);
+
+        let _tools = import_tools(lab);
+        as_bob.follow("## Configure\n```console\n$ start_target && use_sftp shop\n```");
+        as_bob.follow(backups);
+        let (before, after) = LOST_HOSTS.split_at(LOST_HOSTS.find("## A clone").unwrap());
+        as_ann.follow(before);
+        Host::replace_all(hosts, lab);
+        write_addresses(hosts, lab);
+        as_ann.follow(after);
     });
 }
 
+pub(crate) fn backups_survive_their_faults() {
+    on_three_hosts(|lab, _, as_ann, _, _| {
+        let _tools = import_tools(lab);
+        as_ann.follow(BACKUPS);
+    });
+}
+
+/// The S3 server that `cargo xtask setup` installs.
+pub(crate) fn locate_seaweedfs() -> PathBuf {
+    target().join("tools/seaweedfs/bin/weed")
+}
+
+fn import_tools(lab: &Lab) -> [BaseImage; 2] {
+    ["docker-cli", "restic-0.18"].map(|archive| BaseImage::import(lab, archive))
+}
+
+/// Writes the file from which each chapter reads `HOSTS`.
+fn write_addresses(hosts: &[Host], lab: &Lab) {
+    lab.file("addresses", String::from_iter(hosts.iter().flat_map(|host| [&host.address, "\n"])));
+}
+
 pub(crate) fn faults_are_refused_or_survived() {
-    on_three_hosts(|_, base, as_ann, _| {
+    on_three_hosts(|_, base, as_ann, _, _| {
         as_ann.follow(describe_small_app(base).split_once("```console").unwrap().0);
         [SMALL_APP, HTTPS, PACKAGE, TEAM, PROJECTS].iter().for_each(|text| as_ann.follow(text));
     });
 }
 
 pub(crate) fn rollbacks_restore_whole_stacks() {
-    on_three_hosts(|_, base, as_ann, _| {
+    on_three_hosts(|_, base, as_ann, _, _| {
         as_ann.follow(describe_small_app(base).split_once("```console").unwrap().0);
         [SMALL_APP, ROLLBACKS, SECRETS].iter().for_each(|text| as_ann.follow(text));
     });
 }
 
 pub(crate) fn outages_hide_no_fault_and_undo_no_fix() {
-    on_three_hosts(|_, _, as_ann, _| as_ann.follow(OUTAGES));
+    on_three_hosts(|_, _, as_ann, _, _| as_ann.follow(OUTAGES));
 }
 
 pub(crate) fn strangers_reach_only_public_ports() {
-    on_three_hosts(|_, _, as_ann, _| as_ann.follow(FIREWALL));
+    on_three_hosts(|_, _, as_ann, _, _| as_ann.follow(FIREWALL));
 }
 
 pub(crate) fn virtual_hosts_encrypt_their_traffic() {
@@ -86,8 +124,8 @@ pub(crate) fn virtual_hosts_encrypt_their_traffic() {
     ann.is_clean();
 }
 
-/// Calls `play` with Ann's lab, BusyBox, and the shells of Ann and Bob. Afterwards, Bob removes the cluster.
-fn on_three_hosts(play: impl FnOnce(&Lab, &BaseImage, &Session<'_>, &Session<'_>)) {
+/// Calls `play` with Ann's lab, BusyBox, the shells of Ann and Bob, and the hosts. Afterwards, Bob removes the cluster.
+fn on_three_hosts(play: impl FnOnce(&Lab, &BaseImage, &Session<'_>, &Session<'_>, &mut [Host])) {
     let ann = Lab::with_machines("prod");
     let bob = ann.namesake();
     // The hosts get the label of a store, which any command creates.
@@ -97,12 +135,12 @@ fn on_three_hosts(play: impl FnOnce(&Lab, &BaseImage, &Session<'_>, &Session<'_>
     let web1 = Host::start(&ann);
     let web2 = web1.beside(&ann);
     let web3 = web2.beside(&ann);
+    let mut hosts = [web1, web2, web3];
+    write_addresses(&hosts, &ann);
     let prelude = format!(
-        "HOSTS=({} {} {}) NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\n{PRELUDE}{BLOG}",
-        web1.address,
-        web2.address,
-        web3.address,
-        web1.network,
+        "WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}",
+        locate_seaweedfs().display(),
+        hosts[0].network,
         ann.label().unwrap(),
         base.0,
         caddy.0,
@@ -114,9 +152,9 @@ fn on_three_hosts(play: impl FnOnce(&Lab, &BaseImage, &Session<'_>, &Session<'_>
     let as_ann = Session::new(&ann, "shop", &prelude);
     let as_bob = Session::new(&bob, "shop", &prelude);
     as_ann.follow("## Prepare\n```console\n$ prepare\n```");
-    play(&ann, &base, &as_ann, &as_bob);
+    play(&ann, &base, &as_ann, &as_bob, &mut hosts);
     as_ann.follow(REMOVAL);
-    drop((web3, web2, web1));
+    hosts.into_iter().rev().for_each(drop);
     ann.is_clean();
     bob.is_clean();
 }

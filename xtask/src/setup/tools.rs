@@ -1,6 +1,6 @@
 //! Developer tools that are not Debian packages.
 //!
-//! typos comes as a wheel from PyPI, cargo-deny and Compose from conda-forge if this host has micromamba.
+//! typos comes as a wheel from PyPI. cargo-deny, Compose and SeaweedFS come from conda-forge if this host has micromamba.
 //! Others are built from crates.io, without optimization: that halves the build, and they only run
 //! for a second at a time.
 
@@ -131,22 +131,27 @@ async fn install_deny(work: &Work) -> Result<&'static str> {
     build(work, name).await
 }
 
-/// Installs Docker Compose, if it is missing, and returns a message about it. Without it, its comparison is skipped.
-pub(super) async fn install_compose(work: &Work) -> Result<Option<String>> {
-    let folder = wheels_dir(work).join("compose");
-    if folder.join("bin/docker-compose").is_file() || find_program("micromamba").is_none() {
-        return Ok(None);
-    }
-    let installed = install_from_conda(work, COMPOSE, &folder).await;
-    if work.cancel.is_cancelled() {
-        bail!("interrupted");
-    }
-    Ok(Some(match installed {
-        Ok(()) => "installed Docker Compose, from conda-forge".to_owned(),
-        Err(error) => {
-            format!("cannot install Docker Compose, so its comparison is skipped: {error}")
+/// Installs the missing programs without which some tests are skipped, and returns messages about them.
+pub(super) async fn install_optional(work: &Work) -> Result<Vec<String>> {
+    let mut messages = Vec::new();
+    for (name, package, folder, program) in [
+        ("Docker Compose", COMPOSE, "compose", "bin/docker-compose"),
+        ("SeaweedFS", "seaweedfs=4", "seaweedfs", "bin/weed"),
+    ] {
+        let folder = wheels_dir(work).join(folder);
+        if folder.join(program).is_file() || find_program("micromamba").is_none() {
+            continue;
         }
-    }))
+        let installed = install_from_conda(work, package, &folder).await;
+        if work.cancel.is_cancelled() {
+            bail!("interrupted");
+        }
+        messages.push(match installed {
+            Ok(()) => format!("installed {name}, from conda-forge"),
+            Err(error) => format!("cannot install {name}, so its tests are skipped: {error}"),
+        });
+    }
+    Ok(messages)
 }
 
 async fn install_from_conda(work: &Work, package: &str, folder: &Path) -> Result<()> {
