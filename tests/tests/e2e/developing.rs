@@ -14,6 +14,9 @@ const DATA: &str = include_str!("../../fixtures/sessions/data.md");
 const STORES: &str = include_str!("../../fixtures/sessions/image-stores.md");
 const COMPOSE: &str = include_str!("../../fixtures/sessions/compose.md");
 const HTTPS: &str = include_str!("../../fixtures/sessions/local-https.md");
+const JOBS: &str = include_str!("../../fixtures/sessions/jobs.md");
+const JOB_FAULTS: &str = include_str!("../../fixtures/sessions/job-faults.md");
+const JOB_FUNCTIONS: &str = include_str!("../../fixtures/sessions/jobs.sh");
 const MOUNTS: &str = include_str!("../../fixtures/sessions/mounts.md");
 const FAULTS: &str = include_str!("../../fixtures/sessions/application-faults.md");
 
@@ -42,7 +45,7 @@ pub(crate) fn the_example_runs_with_compose() {
 }
 
 pub(crate) fn daily_work_is_done_on_containers() {
-    follow_with_small_app("container", &[DAILY, DATA, STORES, COMPOSE, HTTPS]);
+    follow_with_small_app("container", &[DAILY, DATA, STORES, COMPOSE, HTTPS, JOBS]);
 }
 
 pub(crate) fn directories_are_mounted_on_qemu() {
@@ -51,6 +54,22 @@ pub(crate) fn directories_are_mounted_on_qemu() {
 
 pub(crate) fn faults_cost_no_data() {
     follow_with_small_app("container", &[FAULTS, MOUNTS]);
+}
+
+pub(crate) fn jobs_run_once_despite_faults() {
+    let lab = Lab::with_machines("cron");
+    let image = BaseImage::import(&lab, "docker-cli");
+    let session = Session::new(&lab, "shop", &format!("export BASE={}\n{JOB_FUNCTIONS}", image.0));
+    let file = format!(
+        "name = '{}'\ndriver = 'container'\nsafe-deploy = true\nscheduler.image = '{}'\n\
+         node = [{{name = 'manager', role = 'manager', count = 3, labels = {{}}}}]\n\
+         stack.shop.compose = ['compose.yaml']",
+        lab.cluster(),
+        image.0
+    );
+    fs_err::write(lab.files().join("shop/skep.toml"), file).unwrap();
+    session.follow(JOB_FAULTS);
+    lab.finish();
 }
 
 fn follow_page(driver: &str) {
@@ -78,6 +97,7 @@ fn follow_with_small_app(driver: &str, more: &[&str]) {
     let lab = Lab::with_machines("dev");
     let base = BaseImage::import(&lab, "ping-latest");
     let caddy = BaseImage::import(&lab, "caddy-2");
+    let cli = BaseImage::import(&lab, "docker-cli");
     // The session runs on both image stores. Virtual machines keep their settings, with which they start from a template.
     let workers = match driver {
         "container" => format!(r"count = 1\n{CONTAINERD_WORKER}"),
@@ -90,8 +110,11 @@ fn follow_with_small_app(driver: &str, more: &[&str]) {
          s/^publish = ..8080..$//' skep.toml; }}",
         lab.cluster()
     );
-    let session =
-        Session::new(&lab, "shop", &format!("BASE={} CADDY={}\n{adapt}", base.0, caddy.0));
+    let session = Session::new(
+        &lab,
+        "shop",
+        &format!("BASE={} CADDY={} CLI={}\n{JOB_FUNCTIONS}{adapt}", base.0, caddy.0, cli.0),
+    );
     session.follow(&describe_small_app(&base));
     more.iter().for_each(|text| session.follow(text));
     lab.finish();

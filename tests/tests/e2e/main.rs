@@ -122,7 +122,10 @@ fn main() -> ExitCode {
         the_page_is_followed_on_qemu,
         directories_are_mounted_on_qemu,
     }));
-    tests.extend(tests!(&[Engine, DockerCli], developing::{faults_cost_no_data}));
+    tests.extend(tests!(&[Engine, DockerCli], developing::{
+        faults_cost_no_data,
+        jobs_run_once_despite_faults,
+    }));
     tests.extend(tests!(&[Engine], certificates::{
         installed_on_machines_that_run,
         given_at_creation,
