@@ -7,7 +7,7 @@ use skep_context::Context;
 use skep_data::volumes::Inventory;
 use skep_guest::Command;
 use skep_service::{
-    api::{Container, Service, Task, TaskState},
+    api::{Container, RestartCondition, Service, Task, TaskState},
     stack::{DUMP_LABEL, RESTORE_LABEL},
 };
 use tokio::io::{AsyncRead, AsyncWrite, empty, sink};
@@ -62,13 +62,12 @@ impl DumpSource {
             let dump = SavedDump { service: service.spec.name.clone(), node: node.clone() };
             Some(Self { dump, container: id.into(), volumes })
         };
-        // A restored job has no task that could load its dump.
-        inventory
-            .services
-            .iter()
-            .filter(|one| !one.spec.mode.is_job())
-            .filter_map(of_service)
-            .collect()
+        // After a restoration, the other services have no task that could load a dump.
+        let restarts = |Service { spec, .. }: &&Service| {
+            !spec.mode.is_job()
+                && spec.task_template.restart_policy.condition != RestartCondition::None
+        };
+        inventory.services.iter().filter(restarts).filter_map(of_service).collect()
     }
 
     /// Runs the dump command.
