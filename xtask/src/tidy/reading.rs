@@ -24,7 +24,7 @@ const EXCEPTIONS: [(&str, &str, &str); 8] = [
     ("crates/skep-read/", "", "the one place"),
     ("crates/skep-engine/src/fake.rs", "", "an engine of the tests, which ask it themselves"),
     ("crates/skep-machine/src/qemu/fake.rs", "", "a monitor of the tests, which ask it themselves"),
-    ("crates/skep-recovery/src/backup/take.rs", ".take(PIECE_BYTES", "one piece of a volume"),
+    ("crates/skep-recovery/src/backup/contents.rs", ".take(PIECE_BYTES", "one piece of a volume"),
     ("crates/skep-data/src/volumes/data.rs", "File::open(archive)", "streamed, and may be a pipe"),
     ("crates/skep-store/src/file.rs", "File::open(directory)", "a directory, to lock it"),
     (
