@@ -195,7 +195,7 @@ async fn run_unit(work: &Work, selection: &Selection, done: &mut Done) -> Result
 async fn run_fuzz(work: &Work, done: &mut Done) -> Result<()> {
     done.is_repetition = true;
     let begun = Instant::now();
-    let tests = "test(/no_file_is_too_much|a_plan_leads|dotenv::tests::any_|any_version|any_log|any_objects/)";
+    let tests = "test(/no_file_is_too_much|a_plan_leads|dotenv::tests::any_|any_version|any_log|any_objects|any_schedule/)";
     while begun.elapsed() < MINUTE {
         let program = nextest::run(work, &["--tests", "-E", tests])?.env("PROPTEST_CASES", "5000");
         // Each round runs the same tests.

@@ -15,6 +15,7 @@ use crate::{
     cause::Cause,
     converge::{PRESENT, Picture, RolloutState, Slot, is_refused, judge, monitor_window},
     error::ServiceError,
+    job_labels::RUN_LABEL,
 };
 
 /// An unhealthy service.
@@ -128,7 +129,9 @@ impl Services {
         cancel: &CancellationToken,
     ) -> Result<Vec<Unhealthy>, ServiceError> {
         let mut services = self.list(cancel).await?;
-        services.retain(is_meant);
+        // A temporary service lacks its task while it starts, and its creator reports its failure.
+        services
+            .retain(|service| is_meant(service) && !service.spec.labels.contains_key(RUN_LABEL));
         if services.is_empty() {
             return Ok(Vec::new());
         }

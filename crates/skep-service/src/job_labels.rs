@@ -1,4 +1,4 @@
-//! The labels that mark a service as a scheduled job.
+//! The labels that mark a service as a scheduled or one-off job.
 
 use serde_json::Value;
 
@@ -13,6 +13,9 @@ pub(crate) const RULE_LABEL: &str = "skep.schedule.rule";
 
 /// The service label with the Unix time up to which no run is due any more. A scheduler appends its host name.
 pub(crate) const CLAIM_LABEL: &str = "skep.schedule.claim";
+
+/// The label of a temporary service, with the name of its original.
+pub(crate) const RUN_LABEL: &str = "skep.run-of";
 
 /// Returns whether a service is a scheduled job.
 pub fn is_scheduled(spec: &ServiceSpec) -> bool {

@@ -12,15 +12,13 @@ use crate::{
     ServiceError, Services,
     api::{Id, Service, Task, TaskState},
     converge::{Convergence, Shortfall, may_pass},
+    job_labels::RUN_LABEL,
     logs::{LogItem, LogQuery, Stream},
     pins::list_local_volumes,
     readiness::NODE_DIRECTORY,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The label of a temporary service, with the name of its original.
-const RUN_LABEL: &str = "skep.run-of";
 
 /// The label of a temporary service with [`OneOff::id`].
 pub const ID_LABEL: &str = "skep.run-id";

@@ -18,7 +18,7 @@ start_restic() (
   case $TARGET in /*) set -- "--mount=type=bind,\"source=$TARGET\",target=/repository" "$@" ;; esac
   # The host's network has IPv6 and the host's names. restic would take the lock of another container with the same
   # host name for stale. A log would keep a copy of all restored data.
-  exec docker run --quiet --rm --interactive --init --env TINI_KILL_PROCESS_GROUP=1 --user 0 --entrypoint sh \
+  exec docker run --rm --interactive --init --env TINI_KILL_PROCESS_GROUP=1 --user 0 --entrypoint sh \
     --network host --hostname "skep-$(cat /proc/sys/kernel/random/uuid)" --log-driver none \
     --security-opt label=disable "$@"
 )

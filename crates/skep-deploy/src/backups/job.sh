@@ -97,7 +97,8 @@ run_on_node() {
     }}{{range .Configs}} --config source={{.ConfigName}},target={{.File.Name}}{{end}}')
   # shellcheck disable=SC2046,SC2086
   docker service create --detach --quiet --name $NODE_SERVICE --no-resolve-image --constraint "node.id==$1" \
-    --restart-condition none --init --user 0 --log-driver local $files $(for name in $VARIABLES; do echo --env "$name"; done) \
+    --label skep.run-of=skep-backup_job --restart-condition none --init --user 0 --log-driver local \
+    $files $(for name in $VARIABLES; do echo --env "$name"; done) \
     --mount type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock --entrypoint sh "$DOCKER_IMAGE" /skep/node.sh >/dev/null
   # The node's progress appears at once. Its records are read at the end, because a followed log can lose lines.
   docker service logs --follow --raw $NODE_SERVICE >/dev/null 2>&3 &

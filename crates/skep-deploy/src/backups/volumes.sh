@@ -80,12 +80,18 @@ copy_group() {
 
 # As copy_group, but only succeeds if no writer has run meanwhile.
 copy_still_group() {
-  local before after status=0
+  local since before after resumed id status=0
+  since=$(date +%s)
   before=$(list_writers "$GROUP") || return
   case $before in *" running "*) return $DISTURBED ;; esac
   copy_group "$@" || status=$?
   after=$(list_writers "$GROUP") || return
   [ "$after" = "$before" ] || return $DISTURBED
+  # A backup to a file pauses the same containers, and may have resumed them for a moment.
+  resumed=$(docker events --since "$since" --until 0s --filter event=unpause --format '{{.Actor.ID}}') || return
+  for id in $resumed; do
+    case $before in *"$id"*) return $DISTURBED ;; esac
+  done
   return $status
 }
 
@@ -105,12 +111,12 @@ copy_paused_group() {
   rm -f "$WORK/paused" "$WORK/resume"
   mkfifo "$WORK/paused" "$WORK/resume"
   docker container inspect --format '{{with .State.Health}}{{if eq .Status "healthy"}}{{$.ID}}{{end}}{{end}}' "$@" >>"$WORK/healthy"
+  begun=$(date +%s)
   docker run --rm --interactive --user 0 --network none --log-driver none --security-opt label=disable \
     --volume /var/run/docker.sock:/var/run/docker.sock --entrypoint sh "$DOCKER_IMAGE" \
     -c "$(cat /skep/pause.sh)" pause "$MAX_PAUSE" "$@" <"$WORK/resume" >"$WORK/paused" &
   exec 4>"$WORK/resume"
   if read -r _ <"$WORK/paused"; then
-    begun=$(date +%s)
     status=0
     copy_still_group copy_volumes 4>&- || status=$?
     (echo >&4) 2>/dev/null
@@ -119,7 +125,7 @@ copy_paused_group() {
   if wait $!; then return $status; fi
   # The watchdog itself may have been killed.
   docker unpause "$@" >/dev/null 2>&1
-  if [ -n "${begun:-}" ] && [ $(($(date +%s) - begun)) -ge $((MAX_PAUSE - 1)) ]; then
+  if [ $(($(date +%s) - begun)) -ge "$MAX_PAUSE" ]; then
     fail "the pause has reached its limit of $MAX_PAUSE s: raise \`max-pause\`, or declare a dump"
   fi
   return $DISTURBED
@@ -167,7 +173,7 @@ save_dump() {
   # The command may contain a password, which would be in the engine's events as an argument.
   snapshot=$({
     SKEP_COMMAND=$command docker exec --env SKEP_COMMAND "$1" sh -c 'eval "$SKEP_COMMAND"' 2>"$WORK/complaints" ||
-      echo "its command has ended with exit code $?: $(tail -n 2 "$WORK/complaints")" >"$WORK/$1.failed"
+      echo "its command has ended with exit code $?$(tail -n 2 "$WORK/complaints" | sed '1s/^/: /')" >"$WORK/$1.failed"
   } | save_input "$2.dump") || [ -e "$WORK/$1.failed" ]
   [ ! -e "$WORK/$1.failed" ] || fail "$(cat "$WORK/$1.failed")"
   printf '{"dump":{"node":"%s","service":"%s","snapshot":"%s"}}\n' "$NODE" "$2" "$snapshot"
@@ -178,9 +184,16 @@ save_dump() {
   done
 }
 
-# The engine reports a container as unhealthy from its pause until its next check. Swarm stops it if that fails too often.
+# Runs the health check of a container, as the engine would.
+run_health_check() {
+  docker container inspect --format '{{with .Config.Healthcheck.Test}}{{if eq (index . 0) "CMD-SHELL"}}{{"sh\x00-c\x00"}}{{end
+    }}{{join (slice . 1) "\x00"}}{{end}}' "$1" | head -c -1 | timeout 30 xargs -0 docker exec "$1" >/dev/null 2>&1
+}
+
+# The engine reports a container as unhealthy from its pause until its next check, which can be minutes away.
 await_health() {
   local state deadline=$(($(date +%s) + 600))
+  if run_health_check "$1"; then return; fi
   while state=$(docker container inspect --format '{{.Name}} {{.State.Status}} {{.State.Health.Status}} {{.State.Health.FailingStreak}}' "$1"); do
     case $state in
     *" running healthy "*) return ;;

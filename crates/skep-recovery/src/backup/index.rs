@@ -81,7 +81,7 @@ impl Index {
                 }
                 Record::UnlockKey(key) => index.unlock_key = Some(key),
                 Record::Node { id, name, role } => {
-                    manifest.nodes.push(SavedNode { id, name, role })
+                    manifest.nodes.push(SavedNode { id, name, role });
                 }
                 Record::Object(kind, name) => {
                     manifest
@@ -96,7 +96,7 @@ impl Index {
                 Record::Image(image) => index.images.push(image),
                 Record::Binds { snapshot } => index.binds.push(snapshot),
                 Record::Omitted { node, name, reason } => {
-                    manifest.omitted.push(OmittedData { node, name, reason })
+                    manifest.omitted.push(OmittedData { node, name, reason });
                 }
                 Record::Error(text) => index.errors.push(text),
                 Record::Run { .. } | Record::Index { .. } | Record::Succeeded(_) => {}

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess};
 use skep_context::{Context, break_if, poll_for};
 use skep_data::volumes::{BUFFER, Depth, Inventory, VolumeFiles, VolumePlace, label_node};
-use skep_deploy::backups::{Repository, Restic, Selector, VolumeRecord};
+use skep_deploy::backups::{BACKUP_JOB, Repository, Restic, Selector, VolumeRecord};
 use skep_service::{
     api::RestartCondition,
     pins::{HERE, MOVING, VolumeGroup},
@@ -147,6 +147,12 @@ impl VolumeRestoration {
         let node = &access.find_node(&self.place.node)?.id;
         let staged = Box::pin(self.stage_volumes(cluster, context)).await?;
         hold_on_node(access, node, cancel).await?;
+        // A backup that is in progress has the volume mounted, or would dump the emptied service.
+        let client = access.services();
+        if let Some(job) = client.list(cancel).await?.iter().find(|one| one.spec.name == BACKUP_JOB)
+        {
+            Box::pin(client.await_run(&job.id, BACKUP_JOB, context)).await?;
+        }
         let lasting = &CancellationToken::new();
         let set_pins = async |value| match self.group.services.is_empty() {
             true => Ok(()),
@@ -156,7 +162,7 @@ impl VolumeRestoration {
         };
         // Swarm stops the services while no node has their pin, as during a move.
         set_pins(HERE).await?;
-        access.services().pin_volumes(&self.group, cancel).await?;
+        client.pin_volumes(&self.group, cancel).await?;
         set_pins(MOVING).await?;
         let replaced = Box::pin(self.replace_volumes(&staged, context)).await;
         set_pins(HERE).await?;
@@ -175,7 +181,7 @@ impl VolumeRestoration {
                 && one.spec.task_template.restart_policy.condition != RestartCondition::None
         });
         let ids = Vec::from_iter(restarted.map(|one| one.id.clone()));
-        let broken = Box::pin(access.services().converge_all(&ids, context)).await?;
+        let broken = Box::pin(client.converge_all(&ids, context)).await?;
         if broken.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(broken)) }
     }
 
@@ -195,7 +201,9 @@ impl VolumeRestoration {
             match dump_of {
                 Some(_) => files.stage(EMPTY_ARCHIVE, "", context.cancel).await?,
                 None => {
-                    self.index.stage_volume((node, name), cluster, machine, &files, context).await?
+                    self.index
+                        .stage_volume((node, name), cluster, machine, &files, context)
+                        .await?;
                 }
             }
             staged.push(files);

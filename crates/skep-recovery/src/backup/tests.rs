@@ -51,7 +51,9 @@ async fn format_2_opens_with_its_dump_and_its_services() {
         Backup::open(file.path(), BackupKey::None, &CancellationToken::new()).await.unwrap();
     assert!(backup.manifest.to_string().contains("0 volumes, 1 dump as of"), "{}", backup.manifest);
     let (output, mut input) = duplex(BUFFER);
-    backup.write_dump(&backup.manifest.dumps[0], output).await.unwrap();
+    let saved = &backup.manifest.dumps[0];
+    let mut reader = backup.skip_to(&BackupKey::None, Some(saved)).await.unwrap();
+    reader.copy_pieces(&saved.name_directory(), output).await.unwrap();
     let mut dump = Vec::new();
     tokio::io::copy(&mut input, &mut dump).await.unwrap();
     assert_eq!(dump, b"row\n");

@@ -176,4 +176,18 @@ mod tests {
             }
         }
     }
+
+    proptest! {
+        /// The stage `fuzz` repeats this test with new input.
+        #[test]
+        fn any_schedule_is_refused_or_becomes_plain_lists(
+            text in r"((\*|[1-7]|[0-9*/,-]{1,22}|[a-z-]{3,7})[ \t]){4,6}|@\PC{0,8}|\PC*"
+        ) {
+            if let Ok(parsed) = Expression::parse(&text) {
+                let lists = parsed.to_string();
+                prop_assert_eq!(lists.split(' ').count(), 5);
+                prop_assert!(lists.chars().all(|one| "0123456789*,- ".contains(one)), "{}", lists);
+            }
+        }
+    }
 }

@@ -124,7 +124,11 @@ impl Services {
     }
 
     /// Waits for the end of a run, up to the context's time limit. Returns at once for a service without a schedule.
-    pub(crate) async fn await_run(
+    ///
+    /// # Errors
+    /// [`ServiceError::Engine`].
+    #[doc(hidden)]
+    pub async fn await_run(
         &self,
         job: &Id,
         name: &str,

@@ -115,7 +115,9 @@ pub(super) async fn restore_swarm(context: &Context, args: &RestoreArgs) -> Resu
             Ok(stacks) => project = stacks,
             Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
             Err(failure) => {
-                context.events.warn("", format!("cannot use the project: {}", failure.message.text))
+                context
+                    .events
+                    .warn("", format!("cannot use the project: {}", failure.message.text));
             }
         }
     }

@@ -21,7 +21,7 @@ pub(super) fn add_labels(cursor: &Cursor<'_>, spec: &mut Value) {
                 cursor.report::<()>(format!("missing `{key}` command"), EXAMPLE);
             }
             Some(command) => {
-                spec["TaskTemplate"]["ContainerSpec"]["Labels"][label] = command.into()
+                spec["TaskTemplate"]["ContainerSpec"]["Labels"][label] = command.into();
             }
             None => {}
         }
