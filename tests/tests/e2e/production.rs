@@ -33,12 +33,16 @@ const BACKUPS: &str = include_str!("../../fixtures/sessions/backups.md");
 const LOST_HOSTS: &str = include_str!("../../fixtures/sessions/lost-hosts.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
+/// The page has a table for S3, which no test can reach.
+const ADD_TARGET: &str = "## Add a target\n```console\n$ start_target && use_sftp shop\n```";
+const REMOVE_TARGET: &str = "## Remove it\n```console\n$ docker rm -f $NETWORK-target\n```";
+
 pub(crate) fn the_page_is_followed_with_two_stores() {
     assert!(
         PAGE.contains(OVERRIDE),
         "the page shows another compose.prod.yaml than the example has"
     );
-    on_three_hosts(|lab, _, as_ann, as_bob, hosts| {
+    on_three_hosts(|lab, _, as_ann, as_bob, _| {
         let _stand_ins = copy_example(lab);
         let (alone, together) = PAGE.split_at(PAGE.find("## Add a colleague").unwrap());
         as_ann.follow(alone);
@@ -51,13 +55,25 @@ pub(crate) fn the_page_is_followed_with_two_stores() {
         as_ann.follow(BROKEN);
 
         let _tools = import_tools(lab);
-        as_bob.follow("## Configure\n```console\n$ start_target && use_sftp shop\n```");
+        as_bob.follow(ADD_TARGET);
         as_bob.follow(backups);
+        as_bob.follow(REMOVE_TARGET);
+    });
+}
+
+pub(crate) fn backups_outlast_all_hosts() {
+    on_three_hosts(|lab, _, as_ann, _, hosts| {
+        let _stand_ins = copy_example(lab);
+        let _tools = import_tools(lab);
+        as_ann.follow(PAGE.split_once("## Add a colleague").unwrap().0);
+        as_ann.follow(ADD_TARGET);
+        as_ann.follow(&PAGE[PAGE.find("## Back up").unwrap()..]);
         let (before, after) = LOST_HOSTS.split_at(LOST_HOSTS.find("## A clone").unwrap());
         as_ann.follow(before);
         Host::replace_all(hosts, lab);
         write_addresses(hosts, lab);
         as_ann.follow(after);
+        as_ann.follow(REMOVE_TARGET);
     });
 }
 
