@@ -13,8 +13,8 @@ COORDINATOR=$NODE
 inspect_container_spec() { docker service inspect --format "{{with .Spec.TaskTemplate.ContainerSpec}}$2{{end}}" "$1"; }
 DOCKER_IMAGE=$(inspect_container_spec skep-backup_job '{{.Image}}')
 RESTIC_IMAGE=$(inspect_container_spec skep-backup_restic '{{.Image}}')
-VARIABLES='TARGET MAX_PAUSE STARTED COORDINATOR DOCKER_IMAGE RESTIC_IMAGE STATE_SNAPSHOT IMAGES SAVED_IMAGES HAS_BINDS WRITERS DUMPED'
-export STARTED COORDINATOR DOCKER_IMAGE RESTIC_IMAGE STATE_SNAPSHOT IMAGES SAVED_IMAGES HAS_BINDS WRITERS DUMPED
+VARIABLES='TARGET MAX_PAUSE STARTED COORDINATOR DOCKER_IMAGE RESTIC_IMAGE STATE_SNAPSHOT IMAGES SAVED_IMAGES HAS_BINDS WRITERS SKIPPED_DUMPS'
+export STARTED COORDINATOR DOCKER_IMAGE RESTIC_IMAGE STATE_SNAPSHOT IMAGES SAVED_IMAGES HAS_BINDS WRITERS SKIPPED_DUMPS
 
 has_errors() { grep -q '^{"error"' "$RECORDS"; }
 
@@ -72,6 +72,9 @@ save_state() {
   # shellcheck disable=SC2016
   inspect_all service '{{range .Spec.TaskTemplate.ContainerSpec.Mounts}}{{println $.Spec.Name .Type .ReadOnly .Source}}{{end}}' >"$WORK/mounts"
   WRITERS=$(awk '$2 == "volume" && $3 == "false" && $4 ~ /^[^{]+$/ { print $1, $4 }' "$WORK/mounts")
+  # After a restore, these services have no task that could load a dump.
+  inspect_all service '{{with .Spec}}{{.Name}} {{json .Mode}} {{json .TaskTemplate.RestartPolicy}}{{end}}' |
+    awk '/Job":|"Condition":"none"/ { print $1 }' >"$WORK/unrestarted"
   # A service has the digest of its image if a registry has that image.
   IMAGES=$(inspect_all service '{{.Spec.TaskTemplate.ContainerSpec.Image}}' | sed /@/d)
   HAS_BINDS=$(awk '$4 ~ /^\/var\/lib\/skep-binds\// { print "yes"; exit }' "$WORK/mounts")
@@ -123,7 +126,7 @@ save_node() {
   [ "$2" = ready ] || fail "the node is $2"
   [ "$3" = active ] || fail "the node accepts no tasks, because its availability is $3"
   SAVED_IMAGES=$(list_saved_images | sort -u)
-  DUMPED=$(sed -n '/^{"dump"/p' "$RECORDS" | read_field service | xargs)
+  SKIPPED_DUMPS=$(sed -n '/^{"dump"/p' "$RECORDS" | read_field service | cat "$WORK/unrestarted" - | xargs)
   if [ "$1" = "$(docker info --format '{{.Swarm.NodeID}}')" ]; then sh /skep/node.sh 2>&3; else run_on_node "$1"; fi >"$WORK/node"
   grep -q '^{"finished"' "$WORK/node" || fail "its report is incomplete"
   sed '/^{"finished"/d' "$WORK/node"

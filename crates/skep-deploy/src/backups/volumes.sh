@@ -211,8 +211,9 @@ save_volumes() {
   : >"$WORK/healthy"
   list_mounts | awk '$2 == "running" || $2 == "paused"' >"$WORK/mounts"
   select_volumes
-  docker ps --no-trunc --filter label=skep.backup.dump --filter label=com.docker.swarm.service.name \
-    --format '{{.ID}} {{.Label "com.docker.swarm.service.name"}}' | awk -v done=" $DUMPED " '!index(done, " " $2 " ") && !seen[$2]++' >"$WORK/dumps"
+  docker ps --no-trunc --filter status=running --format '{{if and (.Label "skep.backup.dump") (.Label "skep.backup.restore")
+    }}{{.ID}} {{.Label "com.docker.swarm.service.name"}}{{end}}' |
+    awk -v skipped=" $SKIPPED_DUMPS " 'NF == 2 && !index(skipped, " " $2 " ") && !seen[$2]++' >"$WORK/dumps"
   group_volumes >"$WORK/groups"
   while read -r id service; do
     attempt "dump $service on $NODE" save_dump "$id" "$service" </dev/null
