@@ -46,7 +46,7 @@ pub(crate) use self::{dumps::check_dumps_loaded, manifest::describe_objects};
 use self::{
     dumps::{EMPTY_ARCHIVE, load_dump},
     file::{MANIFEST, Reader, STATE},
-    index::Index,
+    index::{Index, PROXY_VOLUME},
     manifest::{SavedDump, name_volume_directory},
     services::AwaitedServices,
 };
@@ -57,9 +57,6 @@ pub use self::{
 
 /// The limit for each wait for restored services, unless the caller has one.
 const SERVICES_TIMEOUT: Duration = Duration::from_secs(10 * 60);
-
-/// The volume with the proxy's routes and certificates.
-const PROXY_VOLUME: &str = "skep-proxy_data";
 
 /// What protects a backup.
 #[derive(Debug, Clone)]
@@ -87,7 +84,7 @@ pub struct Backup {
 #[derive(Debug, Clone)]
 enum Storage {
     File(BackupKey),
-    Repository { index: Box<Index>, is_copy: bool },
+    Repository(Box<Index>),
 }
 
 impl Backup {
@@ -128,24 +125,21 @@ impl Backup {
         let cancel = context.cancel;
         let all = restic.list_backups(cancel).await?;
         let listed = selector.select(&all)?;
-        let index = Box::new(Index::read(restic, listed, cancel).await?);
-        let (state, mut manifest) = index.read_swarm(restic, cancel).await?;
+        let mut index = Box::new(Index::read(restic, listed, cancel).await?);
+        index.is_for_copy = is_copy;
+        let (state, manifest) = index.read_swarm(restic, cancel).await?;
         for error in &index.errors {
             context.events.warn("", format!("the backup is incomplete: {error}"));
         }
-        // The proxy of a copy starts with an empty volume, as a service with a dump does.
-        for volume in &mut manifest.volumes {
-            volume.dumped |= is_copy && volume.name == PROXY_VOLUME;
-        }
         let path = format!("{:.8}", listed.id).into();
-        Ok(Self { path, storage: Storage::Repository { index, is_copy }, manifest, state })
+        Ok(Self { path, storage: Storage::Repository(index), manifest, state })
     }
 
     /// A file does not say where it is from, so local machines get a copy.
     fn is_copy_in(&self, cluster: &Cluster) -> bool {
-        match self.storage {
+        match &self.storage {
             Storage::File(_) => cluster.record().driver.features().makes_machines,
-            Storage::Repository { is_copy, .. } => is_copy,
+            Storage::Repository(index) => index.is_for_copy,
         }
     }
 
@@ -201,7 +195,7 @@ impl Backup {
     #[doc(hidden)]
     pub fn list_services(&self) -> Option<Vec<StoredService>> {
         let mut services = self.state.read_objects().ok()?.list_services()?;
-        if let Storage::Repository { index, .. } = &self.storage {
+        if let Storage::Repository(index) = &self.storage {
             services.iter_mut().for_each(|service| index.remove_saved_needs(service));
         }
         Some(services)
@@ -245,7 +239,7 @@ impl Backup {
                     .copy_pieces(&dump.name_directory(), output)
                     .await
             }
-            Storage::Repository { index, .. } => {
+            Storage::Repository(index) => {
                 Box::pin(index.write_dump(&dump.service, cluster, output, context)).await
             }
         }
@@ -266,7 +260,9 @@ impl Backup {
         let access = SwarmAccess::of_cluster(cluster, context.cancel).await?;
         Box::pin(schedules::reset_backups(&access, self.is_copy_in(cluster), context.cancel))
             .await?;
-        if let Storage::Repository { index, is_copy: false } = &self.storage {
+        if let Storage::Repository(index) = &self.storage
+            && !index.is_for_copy
+        {
             let Index { repository, volumes, errors, .. } = &**index;
             Report::write_restored(
                 &access.manager,
@@ -308,7 +304,7 @@ impl Backup {
         machines: &[MachineName],
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let Storage::Repository { index, .. } = &self.storage else { return Ok(()) };
+        let Storage::Repository(index) = &self.storage else { return Ok(()) };
         Box::pin(index.supply_machines(cluster, machines, context)).await
     }
 
@@ -321,8 +317,8 @@ impl Backup {
     ) -> Result<(), ClusterError> {
         let mut reader = match &self.storage {
             Storage::File(key) => self.skip_to(key, None).await?,
-            Storage::Repository { index, .. } => {
-                return Box::pin(index.stage_all(&self.manifest, cluster, machines, context)).await;
+            Storage::Repository(index) => {
+                return Box::pin(index.stage_all(cluster, machines, context)).await;
             }
         };
         for volume in &self.manifest.volumes {

@@ -10,7 +10,7 @@ use std::{path::Path, time::Duration};
 
 use serde_json::{Value, json};
 use skep_access::{Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAccess};
-use skep_context::Context;
+use skep_context::{Context, break_if, poll_for};
 use skep_engine::Engine;
 use skep_guest::{Command, Guest, GuestError};
 use skep_service::api::{Id, Volume};
@@ -24,6 +24,8 @@ use super::{
 
 /// The size of buffers between a reader and a writer, in bytes.
 pub const BUFFER: usize = 256 << 10;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
 
@@ -177,6 +179,18 @@ impl VolumeFiles {
             )),
             false => Ok(()),
         }
+    }
+
+    /// As [`check_unused`](Self::check_unused), but first waits for the containers to stop.
+    #[doc(hidden)]
+    pub async fn await_unused(&self, context: Context<'_>) -> Result<(), ClusterError> {
+        let cancel = context.cancel;
+        let look =
+            || async { self.is_mounted(cancel).await.map(|is_mounted| break_if(!is_mounted)) };
+        // The check refuses a volume whose containers have not stopped in time.
+        let _ =
+            poll_for("an unused volume", cancel, POLL_INTERVAL, context.deadline(), look).await?;
+        self.check_unused(cancel).await
     }
 
     pub(crate) async fn pack(

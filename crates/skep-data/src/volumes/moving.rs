@@ -7,13 +7,11 @@
 //! | `moving` | `here` | they start on the target, and the old copies are renamed |
 //! | | `here` | done |
 
-use std::time::Duration;
-
 use skep_access::{
     ClusterError,
     connect::nodes::{NodeEngine, SwarmAccess},
 };
-use skep_context::{Context, break_if, poll_for};
+use skep_context::Context;
 use skep_service::{
     api::{Mode, Service, Task},
     pins::{HERE, MOVING, VolumeGroup, format_label, uses_volume},
@@ -25,8 +23,6 @@ use super::{
     Data, Depth, Inventory, VolumePlace, data::VolumeFiles, is_of_services, label_node,
     list_containers,
 };
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Volumes that move together.
 #[derive(Debug, Clone)]
@@ -277,18 +273,7 @@ impl VolumeMove {
             format!("stopping the tasks that use {}", self.group.format_volumes()),
         );
         for (source, _) in pairs {
-            let stopped = poll_for(
-                "an unused volume",
-                context.cancel,
-                POLL_INTERVAL,
-                context.deadline(),
-                || async {
-                    source.is_mounted(context.cancel).await.map(|is_mounted| break_if(!is_mounted))
-                },
-            );
-            // The check names the containers that have not stopped in time.
-            let _ = stopped.await?;
-            source.check_unused(context.cancel).await?;
+            source.await_unused(context).await?;
         }
         step.done();
         for (source, target) in pairs {

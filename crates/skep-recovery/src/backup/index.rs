@@ -25,11 +25,16 @@ use super::{
 
 const FORMAT: u64 = 1;
 
+/// The volume with the proxy's routes and certificates.
+pub(super) const PROXY_VOLUME: &str = "skep-proxy_data";
+
 /// The index of a backup in a repository.
 #[derive(Debug, Clone)]
 pub(super) struct Index {
     pub(super) repository: Repository,
     pub(super) volumes: Vec<VolumeRecord>,
+    /// Whether the restored swarm is a copy.
+    pub(super) is_for_copy: bool,
     /// What the run has failed to save.
     pub(super) errors: Vec<String>,
     /// It lacks the volumes, whose pins only the state has.
@@ -64,6 +69,7 @@ impl Index {
         let mut index = Self {
             repository: repository.clone(),
             volumes: Vec::new(),
+            is_for_copy: false,
             errors: Vec::new(),
             manifest: Manifest::default(),
             state: String::new(),
@@ -88,6 +94,8 @@ impl Index {
                         .objects
                         .insert(format!("{kind} {name}"), Object { kind, name, version: 0 });
                 }
+                // A new task gets an empty anonymous volume anyway.
+                Record::Volume(one) if one.dump_of.is_some() && is_anonymous(&one.name) => {}
                 Record::Volume(volume) => index.volumes.push(volume),
                 Record::Dump { node, service, snapshot } => {
                     index.dumps.insert(service.clone(), snapshot);
@@ -120,19 +128,17 @@ impl Index {
         let objects = state.read_objects()?;
         let labels = objects.list_labels().unwrap_or_default();
         let mounted = objects.list_mount_sources().unwrap_or_default();
-        let describe = |VolumeRecord { node, name, dump_of, labels: own, .. }| SavedVolume {
+        let describe = |volume @ VolumeRecord { node, name, .. }: &VolumeRecord| SavedVolume {
             unpinned: labels.len() > 1
-                && mounted.contains(&name)
-                && labels.values().all(|all| !all.contains_key(&format_label(&name))),
-            anonymous: is_anonymous(&name).then(|| "a task".into()),
-            dumped: dump_of.is_some(),
-            node,
-            name,
-            labels: own,
+                && mounted.contains(name)
+                && labels.values().all(|all| !all.contains_key(&format_label(name))),
+            anonymous: is_anonymous(name).then(|| "a task".into()),
+            dumped: self.starts_empty(volume),
+            node: node.clone(),
+            name: name.clone(),
+            labels: volume.labels.clone(),
         };
-        let volumes = self.volumes.iter().cloned().map(describe);
-        // A new task gets an empty anonymous volume anyway.
-        let volumes = volumes.filter(|one| !one.dumped || one.anonymous.is_none()).collect();
+        let volumes = self.volumes.iter().map(describe).collect();
         Ok((state, Manifest { volumes, ..self.manifest.clone() }))
     }
 
@@ -169,46 +175,47 @@ impl Index {
         try_join_all(Vec::from_iter(each)).await.map(drop)
     }
 
-    /// Downloads the volumes of `manifest` to the `machines` that replace its nodes.
+    /// Downloads the volumes to the `machines` that replace the backup's nodes.
     pub(super) async fn stage_all(
         &self,
-        manifest: &Manifest,
         cluster: &Cluster,
         machines: &BTreeMap<String, MachineName>,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        for dump in &manifest.dumps {
+        for service in self.dumps.keys() {
             // A dump that is unreadable must not cost the present swarm.
-            self.write_dump(&dump.service, cluster, sink(), context).await?;
+            self.write_dump(service, cluster, sink(), context).await?;
         }
-        for SavedVolume { node, name, dumped, .. } in &manifest.volumes {
-            let machine =
-                cluster.machine(machines.get(node).map_or(node.as_str(), MachineName::as_str))?;
-            let files = VolumeFiles::of_machine(cluster, machine, name, context.cancel).await?;
-            // It fails for a volume that cannot be replaced.
-            files.inspect(context.cancel).await?;
-            match dumped {
-                true => files.stage(EMPTY_ARCHIVE, "", context.cancel).await?,
-                false => self.stage_volume((node, name), cluster, machine, &files, context).await?,
-            }
+        for volume in &self.volumes {
+            let machine = machines.get(&volume.node).map_or(&*volume.node, MachineName::as_str);
+            self.stage_volume(volume, cluster, cluster.machine(machine)?, context).await?;
         }
         Ok(())
     }
 
-    /// Downloads the volume `name` of the backup's `node` beside the `files` that it is going to replace.
+    /// Downloads a volume beside the files that it is going to replace, and returns those.
     pub(super) async fn stage_volume(
         &self,
-        (node, name): (&str, &str),
+        volume: &VolumeRecord,
         cluster: &Cluster,
         machine: &MachineRecord,
-        files: &VolumeFiles,
         context: Context<'_>,
-    ) -> Result<(), ClusterError> {
-        let volume = self.volumes.iter().find(|one| one.node == node && one.name == name);
-        let volume = volume
-            .ok_or_else(|| ClusterError::request(format!("the backup lacks {node}:{name}")))?;
-        let restic = Restic::connect(&self.repository, cluster, machine, context).await?;
-        restic.download_volume(volume, &files.staging_path(), context).await
+    ) -> Result<VolumeFiles, ClusterError> {
+        let files = VolumeFiles::of_machine(cluster, machine, &volume.name, context.cancel).await?;
+        // It fails for a volume that cannot be replaced.
+        files.inspect(context.cancel).await?;
+        if self.starts_empty(volume) {
+            files.stage(EMPTY_ARCHIVE, "", context.cancel).await?;
+        } else {
+            let restic = Restic::connect(&self.repository, cluster, machine, context).await?;
+            restic.download_volume(volume, &files.staging_path(), context).await?;
+        }
+        Ok(files)
+    }
+
+    /// Without its routes, the proxy of a copy orders no certificate.
+    fn starts_empty(&self, volume: &VolumeRecord) -> bool {
+        volume.dump_of.is_some() || self.is_for_copy && volume.name == PROXY_VOLUME
     }
 
     pub(super) async fn write_dump(

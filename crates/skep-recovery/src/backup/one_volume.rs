@@ -4,10 +4,10 @@
 //! download ──► hold the schedules ──► stop its services ──► replace ──► start them ──► load a dump ──► release
 //! ```
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess};
-use skep_context::{Context, break_if, poll_for};
+use skep_context::Context;
 use skep_data::volumes::{BUFFER, Depth, Inventory, VolumeFiles, VolumePlace, label_node};
 use skep_deploy::backups::{BACKUP_JOB, Repository, Restic, Selector, VolumeRecord};
 use skep_service::{
@@ -18,12 +18,10 @@ use tokio::io::{duplex, sink};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    dumps::{EMPTY_ARCHIVE, load_dump},
+    dumps::load_dump,
     index::Index,
     schedules::{hold_on_node, release_hold},
 };
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The plan for one volume.
 #[derive(Debug, Clone)]
@@ -196,17 +194,8 @@ impl VolumeRestoration {
             self.index.write_dump(service, cluster, sink(), context).await?;
         }
         let mut staged = Vec::new();
-        for VolumeRecord { node, name, dump_of, .. } in &self.saved {
-            let files = VolumeFiles::of_machine(cluster, machine, name, context.cancel).await?;
-            match dump_of {
-                Some(_) => files.stage(EMPTY_ARCHIVE, "", context.cancel).await?,
-                None => {
-                    self.index
-                        .stage_volume((node, name), cluster, machine, &files, context)
-                        .await?;
-                }
-            }
-            staged.push(files);
+        for volume in &self.saved {
+            staged.push(self.index.stage_volume(volume, cluster, machine, context).await?);
         }
         Ok(staged)
     }
@@ -216,15 +205,10 @@ impl VolumeRestoration {
         staged: &[VolumeFiles],
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let cancel = context.cancel;
         for (files, volume) in staged.iter().zip(&self.saved) {
             let step =
                 context.events.step(&self.place.node, format!("restoring volume {}", volume.name));
-            let look =
-                || async { files.is_mounted(cancel).await.map(|is_mounted| break_if(!is_mounted)) };
-            // The commit refuses a volume whose containers have not stopped in time.
-            let _ = poll_for("an unused volume", cancel, POLL_INTERVAL, context.deadline(), look)
-                .await?;
+            files.await_unused(context).await?;
             step.end_with(files.commit(&volume.labels, context).await)?;
         }
         Ok(())
