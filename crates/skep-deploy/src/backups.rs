@@ -27,5 +27,7 @@ pub use self::{
     report::Report,
     restic::Restic,
     run::{find_job, run_backup},
-    settings::{BACKUP_JOB, BACKUP_STACK, BackupSettings, RESTIC_IMAGE, Repository},
+    settings::{
+        BACKUP_JOB, BACKUP_STACK, BackupSettings, DEFAULT_MAX_PAUSE, RESTIC_IMAGE, Repository,
+    },
 };

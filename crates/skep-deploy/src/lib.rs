@@ -49,6 +49,7 @@ pub mod revisions;
 pub mod rollout;
 #[doc(hidden)]
 pub mod scheduler;
+mod script_stack;
 pub mod tasks;
 pub mod tree;
 pub mod watch;

@@ -1,15 +1,17 @@
 //! The stack that starts [scheduled jobs](skep_service::schedule): BusyBox crond and the docker CLI on each manager.
 
-use std::{collections::BTreeMap, path::Path};
+use std::collections::BTreeMap;
 
-use serde_json::{Map, json};
+use serde_json::json;
 use skep_access::ClusterError;
 use skep_service::{
     api::Service,
     schedule::{SCHEDULER_SERVICE, SCHEDULER_STACK, has_schedule},
-    stack::{ComposeFile, Project},
+    stack::Project,
 };
 use skep_swarm::Node;
+
+use crate::script_stack::{add_scripts, load_stack};
 
 /// The default image.
 pub const IMAGE: &str = "docker:cli";
@@ -33,25 +35,13 @@ pub fn has_jobs(project: &Project) -> bool {
 pub fn load_project(image: &str) -> Result<Project, ClusterError> {
     let cron = json!({
         "image": image,
-        "entrypoint": ["sh", "/skep/main.sh"],
-        "user": "0",
-        "configs": SCRIPTS.map(|(name, _)| json!({"source": name, "target": format!("/skep/{name}")})),
-        "volumes": ["/var/run/docker.sock:/var/run/docker.sock", {"type": "tmpfs", "target": "/tmp"}],
         // Otherwise projects with and without `safe-deploy` would change the limit in turn.
         "logging": {"driver": "json-file", "options": {"max-size": "10m", "max-file": "3"}},
-        "deploy": {"mode": "global", "placement": {"constraints": ["node.role==manager"]}},
+        "deploy": {"mode": "global"},
     });
-    let configs =
-        Map::from_iter(SCRIPTS.map(|(name, text)| (name.into(), json!({"content": text}))));
-    let text = json!({"services": {"cron": cron}, "configs": configs}).to_string();
-    let files = [ComposeFile { name: "the scheduler".into(), text: text.replace('$', "$$") }];
-    let mut project = Project::load(SCHEDULER_STACK, &files, Path::new("/"), &BTreeMap::new())?;
-    // The scheduler only talks to its node's socket.
-    project.networks.clear();
-    for service in &mut project.services {
-        service.spec["TaskTemplate"]["Networks"] = json!([]);
-    }
-    Ok(project)
+    let mut compose = json!({"services": {"cron": cron}});
+    add_scripts(&mut compose, "cron", &SCRIPTS);
+    load_stack(SCHEDULER_STACK, "[scheduler]", &compose, &BTreeMap::new())
 }
 
 /// Returns a warning if nothing would start the jobs of a stack. A cluster file brings its own scheduler.

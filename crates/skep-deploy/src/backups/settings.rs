@@ -1,13 +1,15 @@
 //! The settings of the backups, and the stack that takes them.
 
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use secrecy::{ExposeSecret as _, SecretString};
-use serde_json::{Map, json};
+use serde_json::json;
 use skep_access::ClusterError;
 use skep_guest::command::quote;
-use skep_service::stack::{ComposeFile, Project};
+use skep_service::stack::Project;
+
+use crate::script_stack::{add_scripts, load_stack};
 
 /// The stack that takes the backups.
 pub const BACKUP_STACK: &str = "skep-backup";
@@ -18,12 +20,15 @@ pub const BACKUP_JOB: &str = "skep-backup_job";
 /// The default image of restic.
 pub const RESTIC_IMAGE: &str = "restic/restic:0.18.1";
 
+/// The default limit for a pause, also that of a backup to a file.
+pub const DEFAULT_MAX_PAUSE: Duration = Duration::from_secs(30);
+
 pub(super) const CONTAINER_SCRIPT: &str = include_str!("container.sh");
 pub(super) const RESTIC_SCRIPT: &str = include_str!("restic.sh");
 
 const SCRIPTS: [(&str, &str); 7] = [
-    ("container.sh", CONTAINER_SCRIPT),
     ("job.sh", include_str!("job.sh")),
+    ("container.sh", CONTAINER_SCRIPT),
     ("node.sh", include_str!("node.sh")),
     ("pause.sh", include_str!("pause.sh")),
     ("records.sh", include_str!("records.sh")),
@@ -74,8 +79,6 @@ impl BackupSettings {
         let keep = self.keep.iter().map(|(period, count)| format!("--keep-{period}={count}"));
         let job = json!({
             "image": docker_image,
-            "entrypoint": ["sh", "/skep/job.sh"],
-            "user": "0",
             "init": true,
             "x-skep-schedule": {"cron": self.cron, "timezone": self.timezone},
             "environment": {
@@ -86,28 +89,16 @@ impl BackupSettings {
                 "RUN_ID": "{{.Task.ID}}",
             },
             "secrets": ["login"],
-            "configs": SCRIPTS.map(|(name, _)| json!({"source": name, "target": format!("/skep/{name}")})),
-            // The job's files include the unlock key.
-            "volumes": ["/var/run/docker.sock:/var/run/docker.sock", {"type": "tmpfs", "target": "/tmp"}],
-            "deploy": {"placement": {"constraints": ["node.role==manager"]}},
         });
         // Through this service, deployments send restic's image to the nodes, or fix its digest.
         let restic = json!({"image": self.repository.image, "deploy": {"replicas": 0}});
-        let text = json!({
+        let mut compose = json!({
             "services": {"job": job, "restic": restic},
-            "configs": Map::from_iter(SCRIPTS.map(|(name, text)| (name.into(), json!({"content": text})))),
             "secrets": {"login": {"environment": "LOGIN"}},
         });
-        let text = text.to_string().replace('$', "$$");
-        let files = [ComposeFile { name: "[backup]".into(), text }];
+        add_scripts(&mut compose, "job", &SCRIPTS);
         let login =
             BTreeMap::from([("LOGIN".into(), self.repository.login.expose_secret().into())]);
-        let mut project = Project::load(BACKUP_STACK, &files, Path::new("/"), &login)?;
-        // A backup must also work while the overlay networks do not.
-        project.networks.clear();
-        for service in &mut project.services {
-            service.spec["TaskTemplate"]["Networks"] = json!([]);
-        }
-        Ok(project)
+        load_stack(BACKUP_STACK, "[backup]", &compose, &login)
     }
 }

@@ -1,11 +1,11 @@
 //! Runs `due.sh` with BusyBox, and compares it with the times that skep computes.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path};
 
 use jiff::{Timestamp, ToSpan as _};
 use proptest::{prelude::*, test_runner::RngSeed};
 use skep_process::Program;
-use skep_service::schedule::Schedule;
+use skep_service::{schedule::Schedule, stack::ComposeFile};
 use tokio_util::sync::CancellationToken;
 
 use super::*;

@@ -14,6 +14,7 @@ use skep_access::{
 };
 use skep_context::{Context, deadline_after, poll_for, scaled};
 use skep_data::manager_state::ManagerState;
+use skep_deploy::backups::DEFAULT_MAX_PAUSE;
 use skep_model::{MachineName, Role};
 use skep_swarm::{Node, Swarm};
 use tokio::sync::mpsc;
@@ -32,8 +33,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time in which a manager must have caught up with the leader.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
-
-const DEFAULT_MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// The options of a backup.
 #[derive(Debug, Clone)]

@@ -3,12 +3,11 @@
 use std::{
     fmt::Display,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use skep_access::ClusterError;
 use skep_deploy::{
-    backups::{BACKUP_STACK, BackupSettings, RESTIC_IMAGE, Repository},
+    backups::{BACKUP_STACK, BackupSettings, DEFAULT_MAX_PAUSE, RESTIC_IMAGE, Repository},
     deployment::Deployment,
 };
 use skep_read::limit;
@@ -19,8 +18,6 @@ use skep_service::{
 
 use super::{ClusterFile, refuse, unreadable};
 use crate::{file::WrittenBackup, user::UserEnvironment};
-
-const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 impl ClusterFile {
     /// Returns the repository of the table `[backup]`. Reads no Compose file.
@@ -87,7 +84,8 @@ impl ClusterFile {
                 "rename yours",
             ));
         }
-        let max_pause = table.max_pause.as_deref().map_or(Ok(MAX_PAUSE), humantime::parse_duration);
+        let max_pause =
+            table.max_pause.as_deref().map_or(Ok(DEFAULT_MAX_PAUSE), humantime::parse_duration);
         let max_pause = max_pause.ok().filter(|limit| (1..=86_400).contains(&limit.as_secs()));
         let settings = BackupSettings {
             repository: self.read_repository(user)?,
