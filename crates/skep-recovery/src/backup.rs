@@ -144,13 +144,16 @@ impl Backup {
     }
 
     /// Returns the finding of a plan if the scheduled jobs stay suspended after a restoration.
-    pub(crate) fn describe_hold(&self, cluster: &Cluster) -> Option<(String, &'static str)> {
-        (self.is_copy_in(cluster) && schedules::has_scheduler(&self.state)).then(|| {
-            (
-                "this copy runs no scheduled job, and writes no backup".into(),
-                "its nodes get the label skep.schedules",
-            )
-        })
+    pub(crate) fn plan_hold(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<Option<(String, &'static str)>, ClusterError> {
+        if !schedules::has_scheduler(&self.manifest) {
+            return Ok(None);
+        }
+        schedules::read_labels(&self.state)?;
+        let text = "this copy runs no scheduled job, and writes no backup".into();
+        Ok(self.is_copy_in(cluster).then_some((text, "its nodes get the label skep.schedules")))
     }
 
     /// Suspends the scheduled jobs in the `state` from which the swarm restarts.
@@ -159,6 +162,9 @@ impl Backup {
         cluster: &Cluster,
         state: &mut ManagerState,
     ) -> Result<(), ClusterError> {
+        if !schedules::has_scheduler(&self.manifest) {
+            return Ok(());
+        }
         schedules::hold_in_state(state, self.is_copy_in(cluster))
     }
 
@@ -289,7 +295,7 @@ impl Backup {
             loaded?;
             marks::pending_dumps(cluster.home(), &cluster.record().name).clear()?;
         }
-        schedules::release_hold(&access, None, context.cancel).await?;
+        schedules::release_hold(&access, context.cancel).await?;
         Box::pin(awaited.converge(&access, context)).await?;
         if self.manifest.volumes.iter().any(|one| one.name == PROXY_VOLUME && !one.dumped) {
             Box::pin(awaited.request_routes(&access, context)).await?;

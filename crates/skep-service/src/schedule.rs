@@ -20,5 +20,6 @@ pub const SCHEDULER_SERVICE: &str = "skep-scheduler_cron";
 /// The scheduler starts nothing while any node has this label, with any value.
 pub const HOLD_LABEL: &str = "skep.schedules";
 
-/// The value of [`HOLD_LABEL`] while a restore has not loaded all data.
+/// The value of [`HOLD_LABEL`] while a restore has not loaded all data. The names of single volumes follow it, each
+/// after a space.
 pub const RESTORING: &str = "restoring";

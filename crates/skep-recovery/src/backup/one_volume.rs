@@ -17,11 +17,7 @@ use skep_service::{
 use tokio::io::{duplex, sink};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    dumps::load_dump,
-    index::Index,
-    schedules::{hold_on_node, release_hold},
-};
+use super::{dumps::load_dump, index::Index, schedules::edit_held_volumes};
 
 /// The plan for one volume.
 #[derive(Debug, Clone)]
@@ -144,7 +140,7 @@ impl VolumeRestoration {
         let access = &SwarmAccess::of_cluster(cluster, cancel).await?;
         let node = &access.find_node(&self.place.node)?.id;
         let staged = Box::pin(self.stage_volumes(cluster, context)).await?;
-        hold_on_node(access, node, cancel).await?;
+        edit_held_volumes(access, node, |held| held | &self.group.volumes, cancel).await?;
         // A backup that is in progress has the volume mounted, or would dump the emptied service.
         let client = access.services();
         if let Some(job) = client.list(cancel).await?.iter().find(|one| one.spec.name == BACKUP_JOB)
@@ -173,7 +169,7 @@ impl VolumeRestoration {
                 load
             )?;
         }
-        release_hold(access, Some(node), lasting).await?;
+        edit_held_volumes(access, node, |held| held - &self.group.volumes, lasting).await?;
         let restarted = self.group.services.iter().filter(|one| {
             !one.spec.mode.is_job()
                 && one.spec.task_template.restart_policy.condition != RestartCondition::None

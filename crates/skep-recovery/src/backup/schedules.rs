@@ -1,7 +1,9 @@
 //! Keeps scheduled jobs and backups from running on data that is incomplete, or is only a copy.
 
-use skep_access::{ClusterError, connect::nodes::SwarmAccess};
-use skep_data::manager_state::ManagerState;
+use std::collections::BTreeSet;
+
+use skep_access::{ClusterError, connect::nodes::SwarmAccess, error::RecoveryError};
+use skep_data::manager_state::{ManagerState, NodeLabels};
 use skep_deploy::backups::{BACKUP_JOB, BACKUP_STACK};
 use skep_service::{
     make::Resolve,
@@ -12,57 +14,69 @@ use skep_service::{
 use skep_swarm::{NodeId, NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
+use super::manifest::Manifest;
+
 /// The value of the label in a copy, where it stays.
 const COPY: &str = "copy";
 
-/// Returns whether the swarm of a state starts scheduled jobs.
-pub(super) fn has_scheduler(state: &ManagerState) -> bool {
-    let services = state.read_objects().ok().and_then(|all| all.list_services());
-    services.is_some_and(|all| all.iter().any(|one| one.name == SCHEDULER_SERVICE))
+/// Returns whether the swarm of a backup starts scheduled jobs.
+pub(super) fn has_scheduler(manifest: &Manifest) -> bool {
+    manifest.objects.values().any(|one| one.kind == "service" && one.name == SCHEDULER_SERVICE)
 }
 
 /// Labels the nodes of a state, so that the hold precedes the scheduler's first task.
 pub(crate) fn hold_in_state(state: &mut ManagerState, is_copy: bool) -> Result<(), ClusterError> {
-    if !has_scheduler(state) {
-        return Ok(());
-    }
-    let mut nodes = state.read_objects()?.list_labels().unwrap_or_default();
+    let mut nodes = read_labels(state)?;
     for labels in nodes.values_mut() {
-        labels.entry(HOLD_LABEL.into()).or_insert(if is_copy { COPY } else { RESTORING }.into());
+        if is_copy || !labels.contains_key(HOLD_LABEL) {
+            labels.insert(HOLD_LABEL.into(), if is_copy { COPY } else { RESTORING }.into());
+        }
     }
     Ok(state.set_labels(&nodes)?)
 }
 
-/// Labels a node of a running swarm, unless it has the label for another reason.
-pub(super) async fn hold_on_node(
-    access: &SwarmAccess,
-    node: &NodeId,
-    cancel: &CancellationToken,
-) -> Result<(), ClusterError> {
-    if access.nodes.iter().any(|one| one.id == *node && one.labels.contains_key(HOLD_LABEL)) {
-        return Ok(());
-    }
-    let label_add = [(HOLD_LABEL.into(), RESTORING.into())].into();
-    let update = NodeUpdate { label_add, ..NodeUpdate::default() };
-    Ok(Swarm::new(&access.manager).update(node, &update, cancel).await.map(drop)?)
+/// Fails for a state whose nodes cannot get the hold.
+pub(super) fn read_labels(state: &ManagerState) -> Result<NodeLabels, RecoveryError> {
+    let labels = state.read_objects()?.list_labels();
+    labels.ok_or_else(|| RecoveryError::damaged("its nodes have an unknown format"))
 }
 
-/// Ends the hold of a restore, on one node or on all.
+/// Ends the hold of a whole restore.
 pub(super) async fn release_hold(
     access: &SwarmAccess,
-    only: Option<&NodeId>,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     let swarm = Swarm::new(&access.manager);
     let update = NodeUpdate { label_rm: [HOLD_LABEL.into()].into(), ..NodeUpdate::default() };
     for node in swarm.nodes(cancel).await? {
-        if only.is_none_or(|id| *id == node.id)
-            && node.labels.get(HOLD_LABEL).is_some_and(|value| value == RESTORING)
-        {
+        if node.labels.get(HOLD_LABEL).is_some_and(|value| value == RESTORING) {
             swarm.update(&node.id, &update, cancel).await?;
         }
     }
     Ok(())
+}
+
+/// Edits the volumes for whose restores a node holds the schedules. A hold with another reason stays as it is.
+pub(super) async fn edit_held_volumes(
+    access: &SwarmAccess,
+    node: &NodeId,
+    edit: impl FnOnce(&BTreeSet<String>) -> BTreeSet<String>,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let swarm = Swarm::new(&access.manager);
+    let nodes = swarm.nodes(cancel).await?;
+    let value = nodes.iter().find(|one| one.id == *node).and_then(|one| one.labels.get(HOLD_LABEL));
+    let held = match value.map(|value| value.split_once(' ')) {
+        None => BTreeSet::new(),
+        Some(Some((RESTORING, names))) => names.split(' ').map(String::from).collect(),
+        Some(_) => return Ok(()),
+    };
+    let mut update = NodeUpdate::default();
+    match Vec::from_iter(edit(&held)).join(" ").as_str() {
+        "" => update.label_rm.extend(value.map(|_| HOLD_LABEL.to_owned())),
+        names => update.label_add = [(HOLD_LABEL.into(), format!("{RESTORING} {names}"))].into(),
+    }
+    Ok(swarm.update(node, &update, cancel).await.map(drop)?)
 }
 
 /// A copy loses the services that take backups, because its user may end the hold to try a job. Elsewhere, the job is

@@ -56,7 +56,7 @@ pub async fn plan_restoration(
             recovery
         }
     };
-    recovery.findings.extend(backup.describe_hold(cluster));
+    recovery.findings.extend(backup.plan_hold(cluster)?);
     Box::pin(examination.add_effects(&mut recovery)).await?;
     Ok(recovery)
 }

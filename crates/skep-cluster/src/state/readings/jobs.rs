@@ -54,9 +54,10 @@ fn judge_scheduler(
             Vec::from_iter(tasks.iter().filter(|task| task.service_id == service.id).cloned());
         judge(service, &own, nodes).good
     });
-    if nodes.iter().any(|node| node.labels.get(HOLD_LABEL).is_some_and(|value| value == RESTORING))
-    {
-        let text = "on hold, because a restore is unfinished".into();
+    let mut values = nodes.iter().filter_map(|node| node.labels.get(HOLD_LABEL));
+    if let Some(volumes) = values.find_map(|value| value.strip_prefix(RESTORING)) {
+        let subject = if volumes.is_empty() { " the swarm" } else { volumes };
+        let text = format!("on hold, because the restore of{subject} is unfinished");
         return Reading::new(Kind::Scheduler, "", running.try_into().ok(), text, true);
     }
     let text = match (holder, running) {
