@@ -49,15 +49,6 @@ impl VolumeRestoration {
         let cancel = context.cancel;
         let (named, name) =
             volume.split_once(':').map_or((None, volume), |(node, name)| (Some(node), name));
-        let (index, origin) =
-            Box::pin(find_index(cluster, repository, selector, name, context)).await?;
-        let own = select_copy(&index, named, name)?;
-        let is_restored = |one: &&VolumeRecord| {
-            one.node == own.node
-                && (one.name == name || own.dump_of.is_some() && one.dump_of == own.dump_of)
-        };
-        let saved = Vec::from_iter(index.volumes.iter().filter(is_restored).cloned());
-
         let access = SwarmAccess::of_cluster(cluster, cancel).await?;
         let inventory = Inventory::take(&access, Depth::Names, cancel).await?;
         let mut groups = inventory.group_volumes(&inventory.services).into_iter();
@@ -66,6 +57,16 @@ impl VolumeRestoration {
         let holders = inventory
             .locate(&group, &access.nodes)
             .map_err(|silent| silent.refuse(&format!("find volume {name}")))?;
+        // A volume may have moved since a backup. Copies on several nodes have different data.
+        let source = named.filter(|_| holders.len() > 1);
+        let (index, origin) =
+            Box::pin(find_index(cluster, repository, selector, source, name, context)).await?;
+        let own = select_copy(&index, named, name)?;
+        let is_restored = |one: &&VolumeRecord| {
+            one.node == own.node
+                && (one.name == name || own.dump_of.is_some() && one.dump_of == own.dump_of)
+        };
+        let saved = Vec::from_iter(index.volumes.iter().filter(is_restored).cloned());
         let node = match (named, &holders[..]) {
             (_, [holder]) if named.is_none() || !group.services.is_empty() => holder.id.as_str(),
             (Some(named), _) => named,
@@ -116,8 +117,15 @@ impl VolumeRestoration {
     pub fn list_steps(&self) -> Vec<(String, &'static str)> {
         let Self { place, origin, saved, group, .. } = self;
         let volumes = saved.iter().map(|one| {
+            let source = match one.node == place.node {
+                true => String::new(),
+                false => format!("{}'s copy in ", one.node),
+            };
             (
-                format!("~ restore volume {}:{} from backup {origin}", place.node, one.name),
+                format!(
+                    "~ restore volume {}:{} from {source}backup {origin}",
+                    place.node, one.name
+                ),
                 "present data stays under another name",
             )
         });
@@ -211,26 +219,31 @@ impl VolumeRestoration {
     }
 }
 
-/// Returns the newest selected backup that has a volume, with its ID and time.
+/// Returns the newest selected backup that has a volume of `node`, or else of any node, with its ID and time.
 async fn find_index(
     cluster: &Cluster,
     repository: &Repository,
     selector: &Selector,
+    node: Option<&str>,
     name: &str,
     context: Context<'_>,
 ) -> Result<(Index, String), ClusterError> {
     let restic = Restic::connect_to_any(repository, cluster, context).await?;
     let all = restic.list_backups(context.cancel).await?;
+    let is_wanted = |one: &VolumeRecord| {
+        one.name == name && node.is_none_or(|node| node.eq_ignore_ascii_case(&one.node))
+    };
     for listed in selector.list_matches(&all)? {
         // Only an index says which volumes a dump replaces.
         if listed.volumes.contains(name) || !listed.dumps.is_empty() {
             let index = Index::read(&restic, listed, context.cancel).await?;
-            if index.volumes.iter().any(|volume| volume.name == name) {
+            if index.volumes.iter().any(is_wanted) {
                 return Ok((index, format!("{:.8} of {}", listed.id, listed.time)));
             }
         }
     }
-    Err(ClusterError::request(format!("volume {name} not found in the selected backups")))
+    let volume = node.map_or(name.into(), |node| format!("{node}:{name}"));
+    Err(ClusterError::request(format!("volume {volume} not found in the selected backups")))
 }
 
 /// Returns a backup's only copy of a volume, or that of the `named` node.
