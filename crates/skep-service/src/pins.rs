@@ -13,7 +13,8 @@ use tokio_util::sync::CancellationToken;
 pub use self::hold::is_held;
 use crate::{
     ServiceError, Services,
-    api::{Id, Mode, Node, Service, ServiceSpec, Task, TaskState},
+    api::{Id, Mode, Node, RestartCondition, Service, ServiceSpec, Task, TaskState},
+    job_labels::{RUN_LABEL, is_scheduled},
     placement::{Obstacle, evaluate_nodes},
 };
 
@@ -238,6 +239,37 @@ impl VolumeGroup {
 }
 
 impl Services {
+    /// Restarts the services of a group that the absence of their pin has stopped, and whose restart policy is `none`.
+    /// Returns them. The runs of jobs and one-off commands are not repeated.
+    ///
+    /// # Errors
+    /// As [`Services::replace_tasks`].
+    #[doc(hidden)]
+    pub async fn restart_evicted(
+        &self,
+        group: &VolumeGroup,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<Id>, ServiceError> {
+        let mut restarted = Vec::new();
+        for Service { id, spec, .. } in &group.services {
+            if spec.task_template.restart_policy.condition != RestartCondition::None
+                || spec.mode.is_job()
+                || is_scheduled(spec)
+                || spec.labels.contains_key(RUN_LABEL)
+            {
+                continue;
+            }
+            let tasks = self.tasks(&[("service", id.as_str())], cancel).await?;
+            let newest = tasks.iter().max_by_key(|task| task.created_at);
+            // Swarm rejects a task whose node stops meeting its constraints.
+            if newest.is_some_and(|task| task.status.state == TaskState::Rejected) {
+                self.replace_tasks(id, cancel).await?;
+                restarted.push(id.clone());
+            }
+        }
+        Ok(restarted)
+    }
+
     /// Adds the missing constraints to the services of a group. Tasks on a node with the labels keep running. Skips jobs,
     /// which would run again.
     ///

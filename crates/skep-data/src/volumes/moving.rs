@@ -228,7 +228,8 @@ impl VolumeMove {
             access.nodes.iter().any(|node| node.id == *id && has_label(node, group, value))
         };
         if from == to {
-            return label(to, Some(HERE)).await;
+            label(to, Some(HERE)).await?;
+            return Ok(access.services().restart_evicted(group, cancel).await.map(drop)?);
         }
         let mut pairs = Vec::new();
         for name in &group.volumes {
@@ -250,10 +251,12 @@ impl VolumeMove {
             label(from, Some(MOVING)).await?;
             if let Err(error) = self.stop_and_copy(&pairs, context).await {
                 label(from, Some(HERE)).await?;
+                access.services().restart_evicted(group, lasting).await?;
                 return Err(error);
             }
             label(to, Some(HERE)).await?;
         }
+        access.services().restart_evicted(group, cancel).await?;
         for (source, _) in &pairs {
             source.retire(context).await?;
         }

@@ -168,6 +168,7 @@ impl VolumeRestoration {
         set_pins(MOVING).await?;
         let replaced = Box::pin(self.replace_volumes(&staged, context)).await;
         set_pins(HERE).await?;
+        let mut ids = client.restart_evicted(&self.group, lasting).await?;
         replaced?;
         if let Some(service) = &self.saved[0].dump_of {
             let (output, input) = duplex(BUFFER);
@@ -182,7 +183,7 @@ impl VolumeRestoration {
             !one.spec.mode.is_job()
                 && one.spec.task_template.restart_policy.condition != RestartCondition::None
         });
-        let ids = Vec::from_iter(restarted.map(|one| one.id.clone()));
+        ids.extend(restarted.map(|one| one.id.clone()));
         let broken = Box::pin(client.converge_all(&ids, context)).await?;
         if broken.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(broken)) }
     }
