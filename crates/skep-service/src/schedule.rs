@@ -3,6 +3,7 @@
 //! A job is a replicated service that is never restarted, with its schedule in labels. It has no replica until its first
 //! run, and one afterwards. `docs/internals/design/0021-a-run-is-an-empty-rollback.md` has the reasons.
 
+mod copies;
 mod expression;
 mod outcome;
 mod runs;

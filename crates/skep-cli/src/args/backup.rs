@@ -30,8 +30,9 @@ pub enum Backup {
     },
     /// Restore the whole cluster, or one volume
     ///
-    /// If the cluster does not exist, its machines are created first. Replaced data stays as NAME.old. With --from, the
-    /// result is a copy that orders no certificate, runs no scheduled job, and writes no backup.
+    /// If the cluster does not exist, its machines are created first. Replaced data stays as NAME.old. On local machines
+    /// or with --from, the whole cluster becomes a copy that orders no certificate, runs no scheduled job, and writes no
+    /// backup. --volume only replaces data.
     #[command(arg = super::total_timeout())]
     Restore(RestoreArgs),
 }
@@ -58,6 +59,9 @@ pub struct RestoreArgs {
     pub volume: Option<String>,
     #[command(flatten)]
     pub source: Source,
+    /// Continue as the original cluster, not as a copy
+    #[arg(long, conflicts_with = "volume")]
+    pub take_over: bool,
     /// Replace a swarm that runs, or may run
     #[arg(long, short, conflicts_with = "volume")]
     pub force: bool,

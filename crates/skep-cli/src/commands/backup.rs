@@ -8,8 +8,8 @@ use skep_cluster::{
     backup::{Backup, VolumeRestoration},
     backups::{Repository, Restic, Selector},
     change::{self, FileOptions},
-    file::{ClusterFile, resolve_path},
-    recovery::needs_machines,
+    file::ClusterFile,
+    recovery::{becomes_copy, needs_machines},
 };
 use skep_service::logs::since::since;
 use skep_terminal::cluster::backup_ls;
@@ -135,13 +135,9 @@ async fn restore_cluster(
             return print_text(&format!("+ restore a backup from {}\n", repository.target));
         }
     }
-    let is_copy = args
-        .source
-        .from
-        .as_ref()
-        .is_some_and(|path| resolve_path(path) != resolve_path(found.file.path()))
-        || found.file.content().name.as_ref().is_some_and(|own| *own != name);
     let cluster = Cluster::open(&home, &name)?;
+    let is_copy =
+        !args.take_over && becomes_copy(&cluster, &found.file, args.source.from.as_deref());
     let restic = Restic::connect_to_any(repository, &cluster, operation).await.map_err(|error| {
         Failure::from(error).with_fix(format!(
             "start a machine; if all are lost, forget them with `skep down --name {name}`, and run this command again"

@@ -134,6 +134,7 @@ pub async fn rehearse_upgrade(
         // No other node can reach the clone's, so its swarm needs no new CA.
         clone_cluster(home, &record.name, None, &names, Identity::Same, context).execute().await?;
         let clone = Cluster::open(home, &names[0])?;
+        Services::new(&clone.manager(context.cancel).await?.0).mark_as_copy(context.cancel).await?;
         let nodes = upgrade_with(&clone, wanted, newest, context).execute().await?;
         let client = Services::new(&clone.manager(context.cancel).await?.0);
         let broken = client.converge_all(&healthy, context).await?;

@@ -39,8 +39,13 @@ read_snapshots() { run_restic list_snapshots | sed 's/},{"time"/}\n{"time"/g' >"
 
 # Creates the repository if there is none, and refuses that of another swarm.
 open_repository() {
-  local status=0 takes_over='' owner
+  local status=0 takes_over='' owner mark
   if docker config rm skep-backup-take-over >/dev/null 2>&1; then takes_over=yes; fi
+  mark=$(docker config ls --format '{{if eq .Name "skep-copy"}}{{.ID}}{{end}}' | xargs)
+  if [ -n "$mark" ]; then
+    [ -n "$takes_over" ] || fail "this swarm is a copy: use --take-over if it should write to $TARGET"
+    docker config rm "$mark" >/dev/null
+  fi
   read_snapshots 2>"$WORK/unread" || status=$?
   if [ $status = 10 ]; then
     if [ -z "$takes_over" ] && grep -q '"snapshot"' "$WORK/earlier"; then

@@ -3,10 +3,12 @@
 use skep_access::{Cluster, ClusterError, ClusterRecord};
 use skep_context::Context;
 use skep_engine::Engine;
+use skep_service::Services;
 use skep_swarm::Swarm;
 
 /// Rotates the CA and join tokens of a clone's swarm, unless they are its own already. The managers
 /// renew the nodes' certificates one by one, while services keep running. `manager` saves the search for one.
+/// The clone also stops writing the off-site backups of its original.
 pub async fn renew_secrets(
     cluster: &Cluster,
     manager: Option<Engine>,
@@ -21,6 +23,7 @@ pub async fn renew_secrets(
             Some(engine) => engine,
             None => cluster.manager(context.cancel).await?.0,
         };
+        Services::new(&engine).mark_as_copy(context.cancel).await?;
         Ok::<_, ClusterError>(Swarm::new(&engine).renew_secrets(context.cancel).await?)
     };
     step.end_with(renewed.await)?;

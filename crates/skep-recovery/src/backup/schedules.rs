@@ -79,8 +79,8 @@ pub(super) async fn edit_held_volumes(
     Ok(swarm.update(node, &update, cancel).await.map(drop)?)
 }
 
-/// A copy loses the services that take backups, because its user may end the hold to try a job. Elsewhere, the job is
-/// updated, so that the run during which the state was saved does not count as failed.
+/// A copy loses the services that take backups, and is marked in case they are deployed again. Elsewhere, the job
+/// is updated, so that the run during which the state was saved does not count as failed.
 pub(super) async fn reset_backups(
     access: &SwarmAccess,
     is_copy: bool,
@@ -93,6 +93,7 @@ pub(super) async fn reset_backups(
         let update = ServiceUpdate { force: true, ..ServiceUpdate::default() };
         return Ok(client.update(job, &update, Resolve::Never, cancel).await.map(drop)?);
     }
+    client.mark_as_copy(cancel).await?;
     for service in &services {
         if service.spec.labels.get(NAMESPACE_LABEL).is_some_and(|stack| stack == BACKUP_STACK) {
             client.remove(&service.id, cancel).await?;

@@ -1,0 +1,28 @@
+//! The mark of a swarm that is a copy. A copy has its original's ID, so nothing else keeps it from the original's backups.
+
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+
+use crate::{ServiceError, Services, job_labels::is_scheduled};
+
+/// The config that the job of the backups looks for.
+const COPY_MARK: &str = "skep-copy";
+
+impl Services {
+    /// Keeps a swarm with scheduled jobs from writing backups, until its user lets it take them over.
+    ///
+    /// # Errors
+    /// [`ServiceError::Engine`].
+    #[doc(hidden)]
+    pub async fn mark_as_copy(&self, cancel: &CancellationToken) -> Result<(), ServiceError> {
+        if !self.list(cancel).await?.iter().any(|one| is_scheduled(&one.spec)) {
+            return Ok(());
+        }
+        // A config needs a content; this is one line end.
+        let config = json!({"Name": COPY_MARK, "Data": "Cg=="});
+        match self.engine().post_json("/configs/create", &[], &config, cancel).await {
+            Err(error) if matches!(error.api(), Some((409, _))) => Ok(()),
+            created => created.map(drop).map_err(ServiceError::of("mark the swarm as a copy")),
+        }
+    }
+}
