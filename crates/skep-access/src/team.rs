@@ -65,6 +65,27 @@ pub async fn refresh_store(
     state::update_store(&cluster, &facts, context).await
 }
 
+/// Returns whether a cluster is shared, and none of its hosts responds.
+#[doc(hidden)]
+pub async fn is_lost(cluster: &Cluster, context: Context<'_>) -> bool {
+    synced(cluster.home(), &cluster.record().name).is_set()
+        && read_hosts(cluster, context).await.is_empty()
+        && !context.cancel.is_cancelled()
+}
+
+/// Deletes a [lost](is_lost) cluster from the store. If its hosts return, a file that lists them adds it again.
+///
+/// # Errors
+/// [`ClusterError::Store`], also if another command is changing the cluster.
+#[doc(hidden)]
+pub async fn forget_lost(cluster: &Cluster, context: Context<'_>) -> Result<(), ClusterError> {
+    let name = &cluster.record().name;
+    let _lock = cluster.home().lock(name)?;
+    let text = format!("forgetting the former hosts of cluster {name}, which do not respond");
+    context.events.warn("", text);
+    state::forget_cluster(cluster, context).await
+}
+
 /// Returns the answers of the hosts that respond.
 async fn read_hosts(cluster: &Cluster, context: Context<'_>) -> Vec<SharedFacts> {
     let cancel = context.cancel;

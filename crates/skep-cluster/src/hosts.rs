@@ -8,6 +8,8 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
+#[doc(hidden)]
+pub use skep_access::team::forget_lost;
 use skep_access::{Cluster, ClusterError, ClusterRecord, Home, store::user_ssh::UserSsh, team};
 use skep_context::Context;
 pub use skep_lifecycle::machines::{
@@ -26,7 +28,7 @@ use skep_machine::DriverKind;
 use skep_model::{Advice, ClusterName};
 use skep_spec::{ClusterFile, ClusterSpec, UserEnvironment};
 
-pub use self::identity::{find_store, select_store};
+pub use self::identity::{find_replaced, find_store, select_store};
 use crate::{
     consent::{Consent, Question},
     observe::hosts::list_hosts,

@@ -208,13 +208,22 @@ pub(super) async fn update_store(
         && hosts.iter().all(is_released)
         && !marks::command(layout.directory()).is_set()
     {
-        for machine in &record.machines {
-            forget_machine(cluster, machine, context).await?;
-        }
-        file::remove_dir_at_once(layout.directory())?;
+        forget_cluster(cluster, context).await?;
         context.events.warn("", format!("another user has removed cluster {name}"));
     }
     Ok(())
+}
+
+/// Deletes a cluster from the store. Its hosts stay as they are.
+pub(super) async fn forget_cluster(
+    cluster: &Cluster,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let record = cluster.record();
+    for machine in &record.machines {
+        forget_machine(cluster, machine, context).await?;
+    }
+    Ok(file::remove_dir_at_once(cluster.home().layout().cluster(&record.name).directory())?)
 }
 
 /// The mark is written last, so the next command repeats an interrupted replacement.

@@ -9,6 +9,7 @@ use skep_cluster::{
     backups::{Repository, Restic, Selector},
     change::{self, FileOptions},
     file::ClusterFile,
+    hosts::{find_replaced, forget_lost},
     recovery::{becomes_copy, needs_machines},
 };
 use skep_service::logs::since::since;
@@ -118,31 +119,30 @@ async fn restore_cluster(
     let found = context.selection.require_file(None)?;
     let (home, name) = found.select_target()?;
     found.may_change(&home, &name)?;
+    let user = context.selection.user();
+    let restoring = format!("+ restore a backup from {}\n", repository.target);
+    if let Some(lost) = Box::pin(find_replaced(&home, &name, &found.file, user, operation)).await? {
+        if args.dry.dry_run {
+            return print_text(&format!(
+                "~ replace the lost hosts by those of the file\n{restoring}"
+            ));
+        }
+        Box::pin(forget_lost(&lost, operation)).await?;
+    }
     let is_new = needs_machines(&home, &name);
     if is_new {
         let machines = found.file.clone().without_stacks();
         let mut options = FileOptions::default();
         options.is_attached = true;
-        let creation = change::apply_file(
-            &home,
-            &name,
-            &machines,
-            context.selection.user(),
-            options,
-            operation,
-        );
+        let creation = change::apply_file(&home, &name, &machines, user, options, operation);
         if dry_run::execute(context, args.dry, creation).await?.is_none() {
-            return print_text(&format!("+ restore a backup from {}\n", repository.target));
+            return print_text(&restoring);
         }
     }
     let cluster = Cluster::open(&home, &name)?;
     let is_copy =
         !args.take_over && becomes_copy(&cluster, &found.file, args.source.from.as_deref());
-    let restic = Restic::connect_to_any(repository, &cluster, operation).await.map_err(|error| {
-        Failure::from(error).with_fix(format!(
-            "start a machine; if all are lost, forget them with `skep down --name {name}`, and run this command again"
-        ))
-    })?;
+    let restic = Restic::connect_to_any(repository, &cluster, operation).await?;
     let backup = Arc::new(Box::pin(Backup::fetch(&restic, selector, is_copy, operation)).await?);
     let change = change::restore_swarm(&cluster, &backup, args.force, operation);
     let plan = change.plan().await?;

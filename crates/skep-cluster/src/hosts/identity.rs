@@ -32,7 +32,8 @@ pub fn find_store(home: &Home, name: &ClusterName) -> Result<Home, ClusterError>
     ))
 }
 
-/// Returns the store that has the cluster `name` which `file` describes, or that is to get it. Changes no cluster.
+/// Returns the store that has the cluster `name` which `file` describes, or that is to get it. Changes no host.
+/// The store forgets a lost cluster that a colleague has restored on the hosts of the file.
 ///
 /// # Errors
 /// [`ClusterError::Guarded`] if the file describes local machines, and the cluster is of hosts; [`ClusterError::Request`]
@@ -119,7 +120,16 @@ async fn select_by_hosts(
         let is_same = |cluster: &&Cluster| {
             team::find_id(cluster.home(), name).as_deref() == Some(existing.id())
         };
-        let store = clusters.iter().find(is_same).map_or(vacant, |cluster| cluster.home().clone());
+        let mut own = clusters.iter().find(is_same);
+        if own.is_none()
+            && let Some(former) = clusters.iter().find(|one| existing.has_swarm_of(one))
+            && compare_origin(former, file, context).await? != Origin::OtherProject
+            && team::is_lost(former, context).await
+        {
+            Box::pin(team::forget_lost(former, context)).await?;
+            own = Some(former);
+        }
+        let store = own.map_or(vacant, |cluster| cluster.home().clone());
         return existing.abandon().await.map(|()| store);
     }
     for cluster in clusters {
@@ -134,6 +144,41 @@ async fn select_by_hosts(
         }
     }
     Ok(vacant)
+}
+
+/// Returns the store's cluster `name` if its hosts are lost, and `file` lists new ones for a restore.
+///
+/// # Errors
+/// [`ClusterError::Guarded`] if the cluster still runs on other hosts than those of the file; as [`find_cluster`].
+#[doc(hidden)]
+pub async fn find_replaced(
+    home: &Home,
+    name: &ClusterName,
+    file: &ClusterFile,
+    user: UserEnvironment<'_>,
+    context: Context<'_>,
+) -> Result<Option<Cluster>, ClusterError> {
+    if !has_hosts_of(file, name) || team::find_id(home, name).is_none() {
+        return Ok(None);
+    }
+    let cluster = Cluster::open(home, name)?;
+    let spec = file.to_hosts(user, context).await?;
+    if team::is_lost(&cluster, context).await {
+        let vacant = home.open_vacant_store(name)?;
+        return match find_cluster(&vacant, name, &spec, find_own_keys(user).as_deref(), context)
+            .await?
+        {
+            Some(existing) => existing.abandon().await.map(|()| None),
+            None => Ok(Some(cluster)),
+        };
+    }
+    if list_hosts(name, &spec).iter().any(|host| has_host(&cluster, host, &spec.user_ssh)) {
+        return Ok(None);
+    }
+    Err(ClusterError::refusal(
+        format!("cluster {name} still runs on its former hosts: {}", name_machines(&cluster)),
+        "switch those hosts off, because both swarms would run the jobs and write the backups",
+    ))
 }
 
 /// Private addresses repeat behind different jump hosts, proxies and ports.

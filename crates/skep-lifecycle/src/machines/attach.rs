@@ -114,6 +114,13 @@ impl ExistingCluster {
         &self.id
     }
 
+    /// Returns whether it was restored from a backup of `cluster`, according to hosts whose keys are confirmed.
+    #[doc(hidden)]
+    pub fn has_swarm_of(&self, cluster: &Cluster) -> bool {
+        let swarm = &self.record.swarm;
+        self.unverified.is_empty() && swarm.is_some() && *swarm == cluster.record().swarm
+    }
+
     /// Returns the hosts whose keys nothing confirms. [`attach`](Self::attach) trusts them.
     pub fn unverified(&self) -> &[HostKeys] {
         &self.unverified
