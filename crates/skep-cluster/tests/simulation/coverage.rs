@@ -14,9 +14,8 @@ use crate::{
 };
 
 /// The kinds that need real hosts, disks or a streamed response, each with the end-to-end test that covers it.
-const NOT_SIMULATED: [(&str, &str); 17] = [
+const NOT_SIMULATED: [(&str, &str); 16] = [
     ("RunBackup", "production::backups_survive_their_faults"),
-    ("RestoreVolume", "production::backups_survive_their_faults"),
     ("SetEnginePort", "production::strangers_reach_only_public_ports"),
     ("ConfigureOverlay", "production::virtual_hosts_encrypt_their_traffic"),
     ("UpdateRoutes", "production::the_page_is_followed_with_two_stores"),
@@ -133,6 +132,7 @@ fn scripts() -> Vec<Vec<Event>> {
             Command::Data(DataCommand::Import(0)),
             Command::Data(DataCommand::Backup),
             Command::Data(DataCommand::Evacuate(1)),
+            Command::Data(DataCommand::RestoreVolume),
             Command::Data(DataCommand::Prune),
             Command::Data(DataCommand::Restore),
         ]),

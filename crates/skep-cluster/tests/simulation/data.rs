@@ -70,15 +70,32 @@ fn a_disturbed_move_continues() {
 }
 
 #[test]
+fn a_disturbed_restore_of_a_moved_volume_continues() {
+    let before = [deploy(), vec![data(DataCommand::Move(0))]].concat();
+    let command = Command::Data(DataCommand::RestoreVolume);
+    // The later steps only wait for the task.
+    let misses: Sweep = (|at| Fault::Miss(at + at * at / 2), 1);
+    let kills: Sweep = (|at| Fault::Kill(at + at * at / 2), 1);
+    for sweep in [misses, kills] {
+        for played in disturb(&before, &command, sweep, &[command.clone().into()]) {
+            assert!(played.errors.len() < 2, "{played:?}");
+            assert!(played.volumes.contains("manager1:shop_data.old"), "{played:?}");
+            assert!(!played.volumes.contains("worker1:shop_data"), "{played:?}");
+        }
+    }
+}
+
+#[test]
 fn a_full_disk_stops_a_move_and_a_restoration_before_they_change_anything() {
     let events = [
         data(DataCommand::Backup),
         data(DataCommand::CreateSecret(0)),
         Command::Data(DataCommand::Move(0)).with(Fault::Full(0)),
         Command::Data(DataCommand::Restore).with(Fault::Full(1)),
+        Command::Data(DataCommand::RestoreVolume).with(Fault::Full(1)),
     ];
     let played = play(&[&deploy(), &events]);
-    assert_eq!(played.errors.len(), 2, "{played:?}");
+    assert_eq!(played.errors.len(), 3, "{played:?}");
     assert_eq!(played.volumes, BTreeSet::from(["worker1:shop_data".into()]));
     assert_eq!(played.objects, ["shop_db", "secret0"]);
 }

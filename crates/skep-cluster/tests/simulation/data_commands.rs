@@ -5,7 +5,8 @@ use std::{path::PathBuf, sync::Arc};
 use serde_json::json;
 use skep_cluster::{
     Cluster, ClusterError,
-    backup::{Backup, BackupKey, BackupRequest},
+    backup::{Backup, BackupKey, BackupRequest, VolumeRestoration},
+    backups::{Repository, Selector},
     change,
     connect::nodes::SwarmAccess,
     deployment::Deployment,
@@ -66,6 +67,13 @@ impl Player {
                     .execute_shown(change::restore_swarm(cluster, &backup, true, context))
                     .await?;
                 await_tasks(&self.open_cluster()?.manager(cancel).await?.0, cancel).await
+            }
+            DataCommand::RestoreVolume => {
+                let target = Repository::new("/backups", "restic@sha256:0", &[]);
+                let plan =
+                    VolumeRestoration::plan(cluster, &target, &Selector::Newest, VOLUME, context);
+                let change = change::restore_volume(cluster, Box::pin(plan).await?, context);
+                runner.execute_shown(change).await
             }
             _ => {
                 let access = SwarmAccess::of_cluster(cluster, cancel).await?;

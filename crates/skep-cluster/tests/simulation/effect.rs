@@ -110,6 +110,7 @@ impl Effect {
                 "~ label # *",
                 "+ keep *",
                 "~ move volume *",
+                "~ restore volume #:*",
                 "- remove volume #:*",
                 "~ restart the swarm on #",
             ],

@@ -176,6 +176,8 @@ pub(crate) enum DataCommand {
     Backup,
     /// `swarm restore --force` of the last backup.
     Restore,
+    /// `backup restore --volume`.
+    RestoreVolume,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]

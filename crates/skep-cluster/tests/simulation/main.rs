@@ -28,6 +28,7 @@ mod random;
 mod readiness;
 mod regressions;
 mod repair;
+mod repository;
 mod revisions;
 mod sizes;
 mod volumes;

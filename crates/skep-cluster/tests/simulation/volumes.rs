@@ -10,7 +10,7 @@ use skep_guest::{
 };
 use skep_swarm::fake::RunningTask;
 
-use crate::guest::Output;
+use crate::{guest::Output, repository::SAVED_LOG};
 
 const ROOT: &str = "/var/lib/docker";
 
@@ -120,6 +120,7 @@ impl Volumes {
                 let log = serde_json::from_slice(input_of(command)).ok()?;
                 self.directories.insert(paths[0].clone(), log);
             }
+            "downloading" => drop(self.directories.insert(paths[0].clone(), SAVED_LOG.into())),
             "discarding" => drop(self.directories.remove(paths[0])),
             "replacing" => self.rename(paths[0], paths[1])?,
             "renaming" => {

@@ -214,15 +214,17 @@ impl<'a> Restic<'a> {
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
         let what = format!("downloading volume {}", volume.name);
-        let build = |script: &str| {
-            self.build_command(&what, script).args([&volume.name, directory, &volume.snapshot])
+        let build = |what: &str, script: &str| {
+            self.build_command(what, script).args([&volume.name, directory, &volume.snapshot])
         };
         let step = context.events.step(self.guest.machine(), &what);
-        let ended =
-            self.run(&build(&format!("{DISCARD}{RESTORE_VOLUME}")), sink(), context.cancel).await;
+        let ended = self
+            .run(&build(&what, &format!("{DISCARD}{RESTORE_VOLUME}")), sink(), context.cancel)
+            .await;
         if ended.is_err() {
+            let discard = build(&format!("discarding volume {}", volume.name), DISCARD);
             // The first error is the cause, and the next restore discards the files too.
-            let _ = self.guest.run(&build(DISCARD), &CancellationToken::new()).await;
+            let _ = self.guest.run(&discard, &CancellationToken::new()).await;
         }
         step.end_with(ended.map_err(ClusterError::from))
     }
