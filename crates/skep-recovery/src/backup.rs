@@ -280,7 +280,7 @@ impl Backup {
             )
             .await?;
         }
-        let awaited = AwaitedServices::select(&access, self.list_services(), context).await?;
+        let awaited = AwaitedServices::start(&access, self.list_services(), context).await?;
         Box::pin(awaited.await_new_tasks(&access, context)).await?;
         if let Some(machines) = machines {
             // One bad dump must not keep the other services from their data.

@@ -35,3 +35,8 @@ pub fn forget_runs(spec: &mut Value) {
         spec["Labels"][CLAIM_LABEL] = "0".into();
     }
 }
+
+/// Returns whether a service is a job of any kind, whose interrupted run skep must not repeat.
+pub fn is_any_job(spec: &ServiceSpec) -> bool {
+    spec.mode.is_job() || is_scheduled(spec) || spec.labels.contains_key(RUN_LABEL)
+}

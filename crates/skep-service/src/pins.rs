@@ -14,7 +14,7 @@ pub use self::hold::is_held;
 use crate::{
     ServiceError, Services,
     api::{Id, Mode, Node, RestartCondition, Service, ServiceSpec, Task, TaskState},
-    job_labels::{RUN_LABEL, is_scheduled},
+    job_labels::is_any_job,
     placement::{Obstacle, evaluate_nodes},
 };
 
@@ -240,7 +240,7 @@ impl VolumeGroup {
 
 impl Services {
     /// Restarts the services of a group that the absence of their pin has stopped, and whose restart policy is `none`.
-    /// Returns them. The runs of jobs and one-off commands are not repeated.
+    /// Returns them. Skips jobs.
     ///
     /// # Errors
     /// As [`Services::replace_tasks`].
@@ -253,9 +253,7 @@ impl Services {
         let mut restarted = Vec::new();
         for Service { id, spec, .. } in &group.services {
             if spec.task_template.restart_policy.condition != RestartCondition::None
-                || spec.mode.is_job()
-                || is_scheduled(spec)
-                || spec.labels.contains_key(RUN_LABEL)
+                || is_any_job(spec)
             {
                 continue;
             }

@@ -10,7 +10,7 @@ mod runs;
 mod times;
 
 pub use self::{outcome::JobOutcome, runs::Run, times::Schedule};
-pub use crate::job_labels::{forget_runs, has_schedule, is_scheduled};
+pub use crate::job_labels::{forget_runs, has_schedule, is_any_job, is_scheduled};
 
 /// The stack that starts the runs of all jobs.
 pub const SCHEDULER_STACK: &str = "skep-scheduler";

@@ -77,7 +77,7 @@ save_state() {
   # shellcheck disable=SC2016
   inspect_all service '{{range .Spec.TaskTemplate.ContainerSpec.Mounts}}{{println $.Spec.Name .Type .ReadOnly .Source}}{{end}}' >"$WORK/mounts"
   WRITERS=$(awk '$2 == "volume" && $3 == "false" && $4 ~ /^[^{]+$/ { print $1, $4 }' "$WORK/mounts")
-  # After a restore, these services have no task that could load a dump.
+  # After a restore, the tasks of these services may end before they have loaded a dump.
   inspect_all service '{{with .Spec}}{{.Name}} {{json .Mode}} {{json .TaskTemplate.RestartPolicy}}{{end}}' |
     awk '/Job":|"Condition":"none"/ { print $1 }' >"$WORK/unrestarted"
   # A service has the digest of its image if a registry has that image.

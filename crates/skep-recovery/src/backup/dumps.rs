@@ -62,7 +62,7 @@ impl DumpSource {
             let dump = SavedDump { service: service.spec.name.clone(), node: node.clone() };
             Some(Self { dump, container: id.into(), volumes })
         };
-        // After a restoration, the other services have no task that could load a dump.
+        // After a restoration, the task of another service may end before it has loaded a dump.
         let restarts = |Service { spec, .. }: &&Service| {
             !spec.mode.is_job()
                 && spec.task_template.restart_policy.condition != RestartCondition::None

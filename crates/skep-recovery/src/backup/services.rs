@@ -10,7 +10,7 @@ use skep_service::{
     api::{Container, RestartCondition, Service},
     health::Trouble,
     routes::Route,
-    schedule::is_scheduled,
+    schedule::is_any_job,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -22,8 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) struct AwaitedServices(Vec<(Service, u64)>);
 
 impl AwaitedServices {
-    /// Selects them, and warns of those that Swarm does not start again.
-    pub(super) async fn select(
+    /// Selects them, and restarts those that Swarm does not start again.
+    pub(super) async fn start(
         access: &SwarmAccess,
         stored: Option<Vec<StoredService>>,
         context: Context<'_>,
@@ -35,15 +35,13 @@ impl AwaitedServices {
             let running = stored.as_ref().map_or(u64::MAX, |stored| {
                 stored.iter().find(|one| one.name == *name).map_or(0, |one| one.running_tasks)
             });
-            if running == 0 || service.spec.mode.is_job() || is_scheduled(&service.spec) {
+            if running == 0 || is_any_job(&service.spec) {
                 continue;
             }
             if service.spec.task_template.restart_policy.condition == RestartCondition::None {
-                let text = format!("{name} may stay down, because its restart policy is `none`");
-                context.events.warn("", text);
-            } else {
-                awaited.push((service, running));
+                access.services().replace_tasks(&service.id, context.cancel).await?;
             }
+            awaited.push((service, running));
         }
         Ok(Self(awaited))
     }
