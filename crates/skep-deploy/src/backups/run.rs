@@ -4,6 +4,7 @@ use std::{ops::ControlFlow, time::Duration};
 
 use skep_access::ClusterError;
 use skep_context::{Context, Polled, poll_for};
+use skep_model::Span;
 use skep_service::{
     Services,
     api::{Id, Task, TaskState},
@@ -85,12 +86,20 @@ async fn start_and_follow(
         }
     };
     let step = events.step("", "taking a backup");
+    let mut pause = None;
     let show_log = async {
         await_task(client, job, &id, TaskState::Running, context).await?;
         let source = client.log_source(id.as_str(), cancel).await?;
         let show = |item| {
-            if let LogItem::Entry(entry) = item {
-                step.progress(String::from_utf8_lossy(&entry.text).trim());
+            let LogItem::Entry(entry) = item else { return };
+            let line = String::from_utf8_lossy(&entry.text);
+            // A pause is a step of its own, because a display may skip details.
+            match line.trim().split_once(": ") {
+                Some((node, text)) if text.starts_with("pausing ") => {
+                    pause = Some(events.step(node, text));
+                }
+                Some((_, "resumed")) => pause.take().into_iter().for_each(Span::done),
+                _ => step.progress(line.trim()),
             }
         };
         client
@@ -103,6 +112,8 @@ async fn start_and_follow(
         ended = await_task(client, job, &id, TaskState::Complete, context) => ended,
         Ok(never) = Box::pin(show_log) => never,
     };
+    // The task can end before its last lines arrive.
+    pause.into_iter().for_each(Span::done);
     let judged = async {
         let task = ended?;
         let report = Report::read(client.engine(), cancel).await?;

@@ -107,7 +107,7 @@ copy_live_group() {
 
 # Usage: copy_paused_group CONTAINER…
 copy_paused_group() {
-  local begun status=$DISTURBED
+  local begun watched=0 status=$DISTURBED
   rm -f "$WORK/paused" "$WORK/resume"
   mkfifo "$WORK/paused" "$WORK/resume"
   docker container inspect --format '{{with .State.Health}}{{if eq .Status "healthy"}}{{$.ID}}{{end}}{{end}}' "$@" >>"$WORK/healthy"
@@ -122,9 +122,11 @@ copy_paused_group() {
     (echo >&4) 2>/dev/null
   fi
   exec 4>&-
-  if wait $!; then return $status; fi
+  wait $! || watched=$?
   # The watchdog itself may have been killed.
-  docker unpause "$@" >/dev/null 2>&1
+  [ $watched = 0 ] || docker unpause "$@" >/dev/null 2>&1
+  say resumed
+  [ $watched != 0 ] || return $status
   if [ $(($(date +%s) - begun)) -ge "$MAX_PAUSE" ]; then
     fail "the pause has reached its limit of $MAX_PAUSE s: raise \`max-pause\`, or declare a dump"
   fi
