@@ -209,7 +209,10 @@ pub(super) async fn update_store(
         && !marks::command(layout.directory()).is_set()
     {
         forget_cluster(cluster, context).await?;
-        context.events.warn("", format!("another user has removed cluster {name}"));
+        context.events.warn(
+            "",
+            format!("another user has removed cluster {name}, or its hosts were reinstalled"),
+        );
     }
     Ok(())
 }

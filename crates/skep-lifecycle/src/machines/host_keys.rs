@@ -7,7 +7,7 @@ use skep_access::{Cluster, ClusterError, Home};
 use skep_context::Context;
 use skep_guest::{Access, Guest, KnownHosts, Route, SshConfig, adopt};
 use skep_machine::DriverKind;
-use skep_model::{Check, ClusterName, MachineName};
+use skep_model::{Check, ClusterName, Events, MachineName};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -185,7 +185,14 @@ pub async fn list_missing_keys(
             return Ok(None);
         }
         let pin = home.layout().cluster(name).machine(&machine.name).known_hosts();
-        let stored = KnownHosts::read(&pin).unwrap_or_default();
+        let mut stored = KnownHosts::read(&pin).unwrap_or_default();
+        // The user has deleted the lines of a reinstalled host, and must not get them back from the store.
+        if file.exists() && Box::pin(shows_other_key(&access, &stored, context)).await {
+            context.events.warn(&machine.name, "its host key has changed since skep last used it");
+            stored = KnownHosts::default();
+            // An open connection has the old key too.
+            Guest::forget(&access, context.cancel).await?;
+        }
         let keys = find_keys(&machine.name, &access, &stored, own_file, known, context).await?;
         if keys.is_first_sight {
             refuse_authority(known, file, &access)?;
@@ -193,6 +200,21 @@ pub async fn list_missing_keys(
         Ok::<_, ClusterError>(Some(HostKeys { lines: add_alias(keys.lines, &access), ..keys }))
     });
     Ok(try_join_all(each).await?.into_iter().flatten().collect())
+}
+
+/// Returns whether the store has keys for a host's address, and the host responds with another one of the same type.
+async fn shows_other_key(access: &Access, stored: &KnownHosts, context: Context<'_>) -> bool {
+    let stored = KnownHosts::parse(stored.pin_keys(&list_names(access), access)).list_keys();
+    if stored.is_empty() {
+        return false;
+    }
+    let silent = Events::none();
+    let impatient = Context::new(&silent, context.cancel).within(Duration::ZERO);
+    let Ok(line) = adopt::pin(access, impatient).await else { return false };
+    KnownHosts::parse(line).list_keys().iter().any(|shown| {
+        let is_of_type = |key: &String| key.split(' ').next() == shown.split(' ').next();
+        !stored.contains(shown) && stored.iter().any(is_of_type)
+    })
 }
 
 /// Replaces the keys that the store has pinned by those in `file`, so that a reinstalled host needs one commit, and a key
