@@ -38,6 +38,7 @@ impl Bench<'_> {
         let figures = [
             ("sent", Unit::Megabytes, read("sent")? / 1024.0, 30.0),
             ("pause", Unit::Milliseconds, read("pause")?, 3000.0),
+            ("pause for one busy file", Unit::Milliseconds, read("file-pause")?, 3000.0),
             ("time / restic by hand", Unit::Ratio, read("time")? / read("hand-time")?, 1.2),
             (
                 "growth of memory, 100 MB to 1 GB",

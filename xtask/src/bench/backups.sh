@@ -43,6 +43,12 @@ sample_memory() {
 
 measure_target() { on_node "du -sk $TARGETS/skep" | cut -f 1; }
 
+# Prints the line `$1 MILLISECONDS` for the first pause after the time $since.
+read_pause() {
+  on_node "docker events --since $since --until 0s --filter event=pause --filter event=unpause --format '{{.TimeNano}}'" |
+    awk -v name="$1" 'NR == 1 { begun = $1 } NR == 2 { print name, int(($1 - begun) / 1000000) }'
+}
+
 echo bench >password
 cat >compose.yaml <<EOT
 services:
@@ -79,8 +85,16 @@ for _ in $(seq "$3"); do
   before=$(measure_target) since=$(date +%s)
   time_command time skep backup now
   echo "sent $(($(measure_target) - before))"
-  on_node "docker events --since $since --until 0s --filter event=pause --filter event=unpause --format '{{.TimeNano}}'" |
-    awk 'NR == 1 { begun = $1 } NR == 2 { print "pause", int(($1 - begun) / 1000000) }'
+  read_pause pause
   time_command hand-time restic backup /data
+done
+
+# The worst case is a database in one file, which changes until the pause.
+on_node "cd $VOLUME; cat [0-9]* >all; rm [0-9]*"
+on_node "docker exec --detach \$(docker ps -q -f name=app_writer) sh -c 'while sleep 0.1; do date >>/data/all; done'"
+for _ in $(seq "$3"); do
+  since=$(date +%s)
+  skep backup now >&2
+  read_pause file-pause
 done
 skep down --yes >&2
