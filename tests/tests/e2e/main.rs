@@ -149,6 +149,7 @@ fn main() -> ExitCode {
         the_page_is_followed_with_two_stores,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Need::Seaweedfs], production::{
+        backups_restore_volumes_swarms_and_copies,
         backups_survive_their_faults,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Qemu, Pc], production::{

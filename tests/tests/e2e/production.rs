@@ -30,6 +30,8 @@ const FIREWALL: &str = include_str!("../../fixtures/sessions/firewall.md");
 const ENCRYPTION: &str = include_str!("../../fixtures/sessions/encryption.md");
 const TARGETS: &str = include_str!("../../fixtures/sessions/backups.sh");
 const BACKUPS: &str = include_str!("../../fixtures/sessions/backups.md");
+const BACKUP_FAULTS: &str = include_str!("../../fixtures/sessions/backup-faults.md");
+const BACKUP_RESTORES: &str = include_str!("../../fixtures/sessions/backup-restores.md");
 const LOST_HOSTS: &str = include_str!("../../fixtures/sessions/lost-hosts.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
@@ -80,7 +82,16 @@ pub(crate) fn backups_outlast_all_hosts() {
 pub(crate) fn backups_survive_their_faults() {
     on_three_hosts(|lab, _, as_ann, _, _| {
         let _tools = import_tools(lab);
-        as_ann.follow(BACKUPS);
+        [BACKUPS, BACKUP_FAULTS].iter().for_each(|text| as_ann.follow(text));
+    });
+}
+
+pub(crate) fn backups_restore_volumes_swarms_and_copies() {
+    on_three_hosts(|lab, _, as_ann, _, _| {
+        let _tools = import_tools(lab);
+        // The session looks up no names, so it cannot get the packages for its local cluster.
+        lab.bare(["os", "build"]).succeeds();
+        [BACKUPS, BACKUP_RESTORES].iter().for_each(|text| as_ann.follow(text));
     });
 }
 
