@@ -27,6 +27,9 @@ pub(crate) fn clones_are_isolated_on_qemu() {
                   --no-resolve-image localhost/web /bin/busybox sh -c '/bin/busybox hostname >/index.html; \
                   exec /bin/busybox httpd -f -p 80'";
     inside(&lab, lab.cluster(), "manager1", create).succeeds();
+    let job = "docker service create --name job --replicas 0 --detach --no-resolve-image \
+               --label skep.schedule=@daily --label 'skep.schedule.rule=0 0 - * * UTC0' localhost/web";
+    inside(&lab, lab.cluster(), "manager1", job).succeeds();
     answers(&lab, lab.cluster());
 
     lab.skep("clone lesson --count 3").succeeds();
@@ -41,9 +44,11 @@ pub(crate) fn clones_are_isolated_on_qemu() {
 
     // Changes in one swarm do not affect the others.
     let of = |swarm: &str, words: &str| lab.skep(words).args(["--name", swarm]);
+    let is_marked = |swarm| of(swarm, "config ls").succeeds().stdout.contains("skep-copy");
+    assert_eq!(swarms.map(is_marked), [false, true, true, true]);
     of("lesson1", "service rm web").succeeds();
     of("lesson2", "machine rm --force worker1").succeeds();
-    for (swarm, services, nodes) in [("lesson1", 0, 2), ("lesson2", 1, 1), ("lesson3", 1, 2)] {
+    for (swarm, services, nodes) in [("lesson1", 1, 2), ("lesson2", 2, 1), ("lesson3", 2, 2)] {
         assert_eq!(of(swarm, "service ls -q").succeeds().lines().len(), services, "{swarm}");
         assert_eq!(of(swarm, "node ls -q").succeeds().lines().len(), nodes, "{swarm}");
     }
