@@ -50,13 +50,17 @@ struct Newest {
     machine: String,
     /// Whether the next task may start on other data.
     may_be_left: bool,
+    /// Whether the task after that may too, because a restoration was announced before any task followed the last one.
+    may_be_left_again: bool,
 }
 
 impl Ledger {
     /// Notes a step or a warning that the user has read.
     pub(crate) fn note_told(&mut self, text: &str) {
-        self.is_restoring |= text.starts_with("~ restore volume ");
+        let begins_restoring = !self.is_restoring && text.starts_with("~ restore volume ");
+        self.is_restoring |= begins_restoring;
         for (volume, newest) in self.newest.iter_mut().filter(|(name, _)| text.contains(*name)) {
+            newest.may_be_left_again |= begins_restoring && newest.may_be_left;
             newest.may_be_left |=
                 ANNOUNCEMENTS.iter().any(|one| text.contains(&one.replace('#', volume)));
             // The data may have got another name, such as `NAME.old`.
@@ -100,10 +104,21 @@ impl Ledger {
             }
             // The task that runs while a plan is shown does not use up its announcement.
             let continues = is_current && (last.is_some() || self.is_restoring);
-            let may_be_left = continues && newest.is_some_and(|newest| newest.may_be_left);
+            let may_be_left = newest.is_some_and(|newest| {
+                if continues {
+                    newest.may_be_left
+                } else {
+                    self.is_restoring && newest.may_be_left_again
+                }
+            });
             self.entries += 1;
             log.push(self.entries);
-            let newest = Newest { log: log.clone(), machine: machine.into(), may_be_left };
+            let newest = Newest {
+                log: log.clone(),
+                machine: machine.into(),
+                may_be_left,
+                may_be_left_again: false,
+            };
             self.newest.insert(volume.into(), newest);
         }
     }
