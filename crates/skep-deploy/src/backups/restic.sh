@@ -23,10 +23,12 @@ restic() { command restic --option "$ssh" --cache-dir /cache --retry-lock 1m --q
 
 # Every operation begins with this one, because restic itself waits 15 minutes for a target that is down.
 list_snapshots() {
-  timeout 60 restic --option "$ssh" --cache-dir /cache --no-lock snapshots --json --tag skep 2>/tmp/errors && return
+  # restic can lose the last lines of an ssh that has ended, so ssh writes them to a file.
+  timeout 60 restic --option "$ssh -E /tmp/ssh" --cache-dir /cache --no-lock snapshots --json --tag skep 2>/tmp/errors && return
   status=$?
   # After retries, the last of them has the cause.
   sed -n 's/.* returned error, retrying after [^ ]* //p' /tmp/errors | tail -n 1 | grep . >&2 || cat /tmp/errors >&2
+  [ ! -s /tmp/ssh ] || tail -n 1 /tmp/ssh | tr -d '\r' >&2
   return $status
 }
 
