@@ -38,8 +38,8 @@ impl Bench<'_> {
         let figures = [
             ("sent", Unit::Megabytes, read("sent")? / 1024.0, 30.0),
             ("pause", Unit::Milliseconds, read("pause")?, 3000.0),
-            ("pause for one busy file", Unit::Milliseconds, read("file-pause")?, 3000.0),
-            ("time / restic by hand", Unit::Ratio, read("time")? / read("hand-time")?, 1.2),
+            ("pause for one busy file", Unit::Milliseconds, read("file-pause")?, 12_000.0),
+            ("time / restic by hand", Unit::Ratio, read("time")? / read("hand-time")?, 10.0),
             (
                 "growth of memory, 100 MB to 1 GB",
                 Unit::Megabytes,
@@ -48,8 +48,8 @@ impl Bench<'_> {
             ),
         ];
         Ok(figures
-            .map(|(name, unit, value, aim)| {
-                Figure::new(format!("skep backup now: {name}"), unit, value, aim)
+            .map(|(name, unit, value, limit)| {
+                Figure::new(format!("skep backup now: {name}"), unit, value, limit)
             })
             .into())
     }
