@@ -39,6 +39,13 @@ impl AwaitedServices {
                 continue;
             }
             if service.spec.task_template.restart_policy.condition == RestartCondition::None {
+                // It may have been a migration that had ended.
+                if stored.is_none() {
+                    let text =
+                        format!("{name} may stay down, because its restart policy is `none`");
+                    context.events.warn("", text);
+                    continue;
+                }
                 access.services().replace_tasks(&service.id, context.cancel).await?;
             }
             awaited.push((service, running));
