@@ -86,6 +86,15 @@ fn a_disturbed_restore_of_a_moved_volume_continues() {
 }
 
 #[test]
+fn the_task_of_a_killed_restore_may_start_during_the_next() {
+    let command = Command::Data(DataCommand::RestoreVolume);
+    let events =
+        [data(DataCommand::Move(0)), command.clone().with(Fault::Kill(187)), command.into()];
+    let played = play(&[&deploy(), &events]);
+    assert!(played.hits > 0 && played.errors.is_empty(), "{played:?}");
+}
+
+#[test]
 fn a_full_disk_stops_a_move_and_a_restoration_before_they_change_anything() {
     let events = [
         data(DataCommand::Backup),
