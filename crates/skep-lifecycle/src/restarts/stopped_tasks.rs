@@ -12,7 +12,7 @@ use skep_model::{Advice, Reason};
 use skep_service::{
     Services,
     api::{Id, RestartCondition, Service, Task},
-    schedule::is_scheduled,
+    schedule::is_any_job,
 };
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -56,11 +56,7 @@ impl StoppedTasks {
         let find = async {
             let services = Services::new(&cluster.manager(cancel).await.ok()?.0);
             let mut all = services.list(cancel).await.ok()?;
-            all.retain(|service| {
-                !is_always_restarted(service)
-                    && !service.spec.mode.is_job()
-                    && !is_scheduled(&service.spec)
-            });
+            all.retain(|service| !is_always_restarted(service) && !is_any_job(&service.spec));
             all.first()?;
             let tasks = services.tasks(&[], cancel).await.ok()?;
             let mut ended = Self::default();

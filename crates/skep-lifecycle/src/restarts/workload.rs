@@ -7,7 +7,7 @@ use skep_model::{MachineName, MachineState};
 use skep_service::{
     ServiceError, Services,
     api::{Id, Mode, Service, Task, TaskState},
-    schedule::is_scheduled,
+    schedule::is_any_job,
 };
 use skep_swarm::{Availability, Node, NodeId, NodeRole, NodeState, Swarm};
 use tokio_util::sync::CancellationToken;
@@ -167,9 +167,7 @@ pub(super) fn compute_load(nodes: &[Node], services: &[Service], tasks: &[Task])
             let name = service.map_or(task.service_id.as_str(), |service| &service.spec.name);
             *load.tasks.entry(name.to_owned()).or_default() += 1;
             load.ids.insert(task.id.clone());
-            if service
-                .is_some_and(|service| !service.spec.mode.is_job() && !is_scheduled(&service.spec))
-            {
+            if service.is_some_and(|service| !is_any_job(&service.spec)) {
                 let others = live.iter().filter(|other| other.service_id == task.service_id);
                 // An engine that was just restarted may still report the task that it has replaced.
                 let places: BTreeSet<_> = others.map(|task| (task.slot, &task.node_id)).collect();

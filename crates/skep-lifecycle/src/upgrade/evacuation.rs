@@ -10,7 +10,7 @@ use skep_service::{
     api::{Id, Mode, RestartCondition, Service, TaskState},
     health::Trouble,
     pins::has_local_data,
-    schedule::is_scheduled,
+    schedule::is_any_job,
 };
 use skep_swarm::{Availability, Node};
 use tokio_util::sync::CancellationToken;
@@ -52,10 +52,7 @@ impl Evacuation {
         let anonymous =
             data.iter().filter(|one| one.kind == DataKind::Anonymous && !one.services.is_empty());
         let mut plan = Self { anonymous: anonymous.cloned().collect(), ..Self::default() };
-        for service in services
-            .into_iter()
-            .filter(|service| !service.spec.mode.is_job() && !is_scheduled(&service.spec))
-        {
+        for service in services.into_iter().filter(|service| !is_any_job(&service.spec)) {
             let own = tasks.iter().filter(|task| task.service_id == service.id);
             let here: Vec<_> = own
                 .clone()
