@@ -15,7 +15,7 @@ use crate::{
     cause::Cause,
     converge::{PRESENT, Picture, RolloutState, Slot, is_refused, judge, monitor_window},
     error::ServiceError,
-    job_labels::RUN_LABEL,
+    job_labels::is_one_off,
 };
 
 /// An unhealthy service.
@@ -130,8 +130,7 @@ impl Services {
     ) -> Result<Vec<Unhealthy>, ServiceError> {
         let mut services = self.list(cancel).await?;
         // A temporary service lacks its task while it starts, and its creator reports its failure.
-        services
-            .retain(|service| is_meant(service) && !service.spec.labels.contains_key(RUN_LABEL));
+        services.retain(|service| is_meant(service) && !is_one_off(&service.spec));
         if services.is_empty() {
             return Ok(Vec::new());
         }

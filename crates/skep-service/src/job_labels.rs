@@ -36,7 +36,12 @@ pub fn forget_runs(spec: &mut Value) {
     }
 }
 
+/// Returns whether a service is the temporary one of a one-off command.
+pub(crate) fn is_one_off(spec: &ServiceSpec) -> bool {
+    spec.labels.contains_key(RUN_LABEL)
+}
+
 /// Returns whether a service is a job of any kind, whose interrupted run skep must not repeat.
 pub fn is_any_job(spec: &ServiceSpec) -> bool {
-    spec.mode.is_job() || is_scheduled(spec) || spec.labels.contains_key(RUN_LABEL)
+    spec.mode.is_job() || is_scheduled(spec) || is_one_off(spec)
 }

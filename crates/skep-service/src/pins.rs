@@ -14,7 +14,7 @@ pub use self::hold::is_held;
 use crate::{
     ServiceError, Services,
     api::{Id, Mode, Node, RestartCondition, Service, ServiceSpec, Task, TaskState},
-    job_labels::is_any_job,
+    job_labels::{is_any_job, is_one_off},
     placement::{Obstacle, evaluate_nodes},
 };
 
@@ -115,10 +115,10 @@ pub struct VolumeGroup {
 }
 
 /// Groups the local volumes of services that have at most one task, or are pinned. Volumes that are `remote` have another
-/// driver on the nodes.
+/// driver on the nodes. One-off commands are in no group, because a new pin could repeat them.
 pub fn group_volumes(services: &[Service], remote: &BTreeSet<String>) -> Vec<VolumeGroup> {
     let mut groups: Vec<VolumeGroup> = Vec::new();
-    for service in services {
+    for service in services.iter().filter(|one| !is_one_off(&one.spec)) {
         let tasks = match service.spec.mode {
             Mode::Replicated { replicas } => replicas.unwrap_or(1),
             Mode::ReplicatedJob { max_concurrent, .. } => max_concurrent.unwrap_or(1),

@@ -43,6 +43,14 @@ fn services_that_share_volumes_are_one_group() {
 }
 
 #[test]
+fn a_one_off_command_is_in_no_group() {
+    let mut run = service("run", 1, &["v"]);
+    run.spec.labels.insert(crate::job_labels::RUN_LABEL.into(), "db".into());
+    let groups = group_volumes(&[service("db", 1, &["v"]), run], &BTreeSet::new());
+    assert_eq!(Vec::from_iter(groups[0].services.iter().map(|one| &one.spec.name)), ["db"]);
+}
+
+#[test]
 fn a_label_counts_before_tasks_and_tasks_before_copies() {
     let group = group_volumes(&[service("db", 1, &["v"])], &BTreeSet::new()).remove(0);
     let copies = BTreeMap::from([("v".to_owned(), [Id::new("a"), Id::new("b")].into())]);
