@@ -251,7 +251,9 @@ impl VolumeMove {
             label(from, Some(MOVING)).await?;
             if let Err(error) = self.stop_and_copy(&pairs, context).await {
                 label(from, Some(HERE)).await?;
-                access.services().restart_evicted(group, lasting).await?;
+                if let Err(unrestarted) = access.services().restart_evicted(group, lasting).await {
+                    context.events.warn(&self.from, unrestarted.to_string());
+                }
                 return Err(error);
             }
             label(to, Some(HERE)).await?;

@@ -168,8 +168,9 @@ impl VolumeRestoration {
         set_pins(MOVING).await?;
         let replaced = Box::pin(self.replace_volumes(&staged, context)).await;
         set_pins(HERE).await?;
-        let mut ids = client.restart_evicted(&self.group, lasting).await?;
+        let evicted = client.restart_evicted(&self.group, lasting).await;
         replaced?;
+        let mut ids = evicted?;
         if let Some(service) = &self.saved[0].dump_of {
             let (output, input) = duplex(BUFFER);
             let load = Box::pin(load_dump(access, service, &self.place.node, input, context));
@@ -213,8 +214,11 @@ impl VolumeRestoration {
         for (files, volume) in staged.iter().zip(&self.saved) {
             let step =
                 context.events.step(&self.place.node, format!("restoring volume {}", volume.name));
-            files.await_unused(context).await?;
-            step.end_with(files.commit(&volume.labels, context).await)?;
+            let replace = async {
+                files.await_unused(context).await?;
+                files.commit(&volume.labels, context).await
+            };
+            step.end_with(replace.await)?;
         }
         Ok(())
     }
