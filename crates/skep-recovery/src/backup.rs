@@ -143,6 +143,15 @@ impl Backup {
         }
     }
 
+    /// Returns whether an interrupted restoration has begun a copy on `nodes` although the original is wanted now, or
+    /// the reverse. The two differ in their volumes.
+    pub(crate) fn was_begun_differently(&self, nodes: &[skep_swarm::Node]) -> bool {
+        match &self.storage {
+            Storage::File(_) => false,
+            Storage::Repository(index) => index.is_for_copy != schedules::has_copy_hold(nodes),
+        }
+    }
+
     /// Returns the finding of a plan if the scheduled jobs stay suspended after a restoration.
     pub(crate) fn plan_hold(
         &self,

@@ -11,7 +11,7 @@ use skep_service::{
     spec::ServiceUpdate,
     stack::NAMESPACE_LABEL,
 };
-use skep_swarm::{NodeId, NodeUpdate, Swarm};
+use skep_swarm::{Node, NodeId, NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
 use super::manifest::Manifest;
@@ -33,6 +33,11 @@ pub(crate) fn hold_in_state(state: &mut ManagerState, is_copy: bool) -> Result<(
         }
     }
     Ok(state.set_labels(&nodes)?)
+}
+
+/// Returns whether these are the nodes of a copy.
+pub(super) fn has_copy_hold(nodes: &[Node]) -> bool {
+    nodes.iter().any(|node| node.labels.get(HOLD_LABEL).is_some_and(|value| value == COPY))
 }
 
 /// Fails for a state whose nodes cannot get the hold.

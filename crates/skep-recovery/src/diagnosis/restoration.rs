@@ -43,7 +43,9 @@ pub async fn plan_restoration(
     // Only the store that began a restoration knows of its dumps, so a colleague's never completes it.
     let can_complete = backup.manifest.dumps.is_empty();
     let mut recovery = match mark.as_ref().filter(is_restored).zip(quorum) {
-        Some((mark, quorum)) if !force && can_complete => {
+        Some((mark, quorum))
+            if !force && can_complete && !backup.was_begun_differently(quorum.1) =>
+        {
             examination.plan_completion(mark, quorum, &BTreeMap::new())?
         }
         _ => {
