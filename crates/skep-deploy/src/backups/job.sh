@@ -42,10 +42,7 @@ open_repository() {
   local status=0 takes_over='' owner mark
   if docker config rm skep-backup-take-over >/dev/null 2>&1; then takes_over=yes; fi
   mark=$(docker config ls --format '{{if eq .Name "skep-copy"}}{{.ID}}{{end}}' | xargs)
-  if [ -n "$mark" ]; then
-    [ -n "$takes_over" ] || fail "this swarm is a copy: use --take-over if it should write to $TARGET"
-    docker config rm "$mark" >/dev/null
-  fi
+  [ -z "$mark" ] || [ -n "$takes_over" ] || fail "this swarm is a copy: use --take-over if it should write to $TARGET"
   read_snapshots 2>"$WORK/unread" || status=$?
   if [ $status = 10 ]; then
     if [ -z "$takes_over" ] && grep -q '"snapshot"' "$WORK/earlier"; then
@@ -53,15 +50,17 @@ open_repository() {
     fi
     say "creating the repository"
     run_restic restic init >/dev/null
-    return
+  elif [ $status != 0 ]; then
+    fail "$(cat "$WORK/unread")"
   fi
-  [ $status = 0 ] || fail "$(cat "$WORK/unread")"
   owner=$(sed -n 's/.*"swarm=\([^"]*\)".*/\1/p' "$WORK/snapshots" | tail -n 1)
   if [ -z "$takes_over" ] && [ "${owner:-$SWARM}" != "$SWARM" ]; then
     fail "$TARGET has the backups of another swarm: restore them, or use --take-over to continue them with this swarm's data"
   fi
   # This only removes the locks that no process has renewed for 30 minutes.
   run_restic restic unlock
+  # The state that is saved next must not have the mark.
+  [ -z "$mark" ] || docker config rm "$mark" >/dev/null
 }
 
 save_state() {
