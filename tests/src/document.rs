@@ -2,9 +2,11 @@
 //! followed by lines of its output.
 //!
 //! The output must contain each line, with any spacing between words; `…` matches any text. A
-//! command must fail if, and only if, a line starts with "error".
+//! command must fail if, and only if, a line starts with "error", and must never panic.
 
 use std::fmt::Write as _;
+
+use crate::run::has_panicked;
 
 /// A section of a document.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,6 +76,9 @@ impl Step {
         let mut wrong = String::new();
         if (ended.status != 0) != self.fails() {
             let _ = writeln!(wrong, "it ended with {}", ended.status);
+        }
+        if has_panicked(&ended.output) {
+            let _ = writeln!(wrong, "it panicked");
         }
         let printed: Vec<String> = ended.output.lines().map(words).collect();
         for shown in &self.shown {
@@ -174,6 +179,14 @@ mod tests {
             Some("it did not print: error: x")
         );
         assert!(steps[0].wrong(&ended[1]).unwrap().starts_with("it ended with 1"));
+    }
+
+    #[test]
+    fn a_panic_is_not_the_expected_failure() {
+        let step = Step { command: "! skep up".into(), shown: Vec::new() };
+        let output = "thread 'main' (7) panicked at src/lib.rs:1:1:\n".into();
+        let wrong = step.wrong(&Ended { output, status: 0, seconds: 0.0 });
+        assert!(wrong.unwrap().starts_with("it panicked"));
     }
 
     #[test]

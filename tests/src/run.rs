@@ -66,6 +66,11 @@ pub fn search_path() -> String {
     std::env::var("PATH").unwrap_or_default()
 }
 
+/// Whether an output has the message of a Rust program's panic.
+pub(crate) fn has_panicked(output: &str) -> bool {
+    output.lines().any(|line| line.starts_with("thread '") && line.contains(" panicked at "))
+}
+
 /// A program to run.
 #[derive(Debug)]
 pub struct Run {
@@ -144,7 +149,7 @@ impl Run {
     /// Runs the program, and accepts any status.
     ///
     /// # Panics
-    /// If the program cannot be started.
+    /// If the program cannot be started, or panics.
     #[track_caller]
     pub fn ends(mut self) -> Ran {
         let output = match self.command.output() {
@@ -152,12 +157,14 @@ impl Run {
             Err(error) => panic!("cannot run `{}`: {error}", self.words.join(" ")),
         };
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-        Ran {
+        let ran = Ran {
             command: self.words.join(" "),
             code: output.status.code(),
             stdout: text(output.stdout),
             stderr: text(output.stderr),
-        }
+        };
+        assert!(!has_panicked(&ran.stderr), "a panic in {ran}");
+        ran
     }
 
     /// Runs the program and requires status 0.
@@ -243,4 +250,16 @@ impl fmt::Display for Ran {
 pub fn target() -> PathBuf {
     let own = std::env::current_exe().expect("a program has a path");
     own.ancestors().nth(3).expect("a test is in target/PROFILE/deps").to_path_buf()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "a panic in `sh")]
+    fn no_status_excuses_a_panic() {
+        let script = r#"echo "thread 'main' (7) panicked at src/lib.rs:1:1:" >&2; exit 101"#;
+        Run::program("sh").args(["-c", script]).ends();
+    }
 }

@@ -9,6 +9,7 @@ use crate::{
 };
 
 /// `await COMMAND` repeats a command until it succeeds. `kill_at TEXT ARGUMENTS` kills skep when it prints a text.
+/// `omits PATTERN COMMAND` requires that a command succeeds, and that no line of its standard output matches.
 const FUNCTIONS: &str = r#"
 trap 'kill $(jobs -p) 2>/dev/null' EXIT
 await() {
@@ -22,6 +23,15 @@ kill_at() {
     coproc { exec skep "${@:2}" 2>&1; }
     local pid=$COPROC_PID
     grep -m 1 -- "$1" <&"${COPROC[0]}" && kill -KILL $pid && ! wait $pid 2>/dev/null
+}
+omits() {
+    local output status
+    output=$("${@:2}")
+    status=$?
+    [ -z "$output" ] || printf '%s\n' "$output"
+    [ $status = 0 ] || return $status
+    grep -E -- "$1" <<<"$output" | sed 's/^/unexpected: /'
+    [ "${PIPESTATUS[0]}" = 1 ]
 }
 "#;
 
@@ -69,6 +79,28 @@ impl<'a> Session<'a> {
                 steps.iter().zip(&ended).filter_map(|(step, ended)| step.wrong(ended)).collect();
             assert!(wrong.is_empty(), "== {}\n{wrong}", chapter.title);
             assert_eq!(ended.len(), steps.len(), "== {}\n{}", chapter.title, ran.stdout);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_is_only_omitted_by_a_command_that_succeeds() {
+        for (line, holds) in [
+            ("omits 'wasp|ant' echo bee", true),
+            ("omits . true", true),
+            ("omits bee eval 'echo bee >&2'", true),
+            ("omits 'wasp|bee' echo bee", false),
+            ("omits wasp false", false),
+            ("omits wasp sh -c 'kill -SEGV $$'", false),
+            ("omits wasp no-such-program", false),
+            ("omits '(' echo bee", false),
+        ] {
+            let ran = Run::program("bash").args(["-c", &format!("{FUNCTIONS}{line}")]).ends();
+            assert_eq!(ran.code == Some(0), holds, "{line}: {ran}");
         }
     }
 }

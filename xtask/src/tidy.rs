@@ -11,6 +11,7 @@ mod documents;
 mod features;
 mod hosts;
 mod links;
+mod negations;
 mod optional;
 mod packages;
 mod reading;
@@ -67,6 +68,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     findings.extend(circles::check(&tree));
     findings.extend(docs::check(&tree));
     findings.extend(features::check(work).await?);
+    findings.extend(negations::check(&tree));
     findings.extend(optional::check(&tree));
     findings.extend(sources::check(&tree));
     findings.extend(thin::check(&tree));

@@ -140,7 +140,7 @@ const GUARDS: [Guard; 7] = [
             ),
             ("ui", Keys("d", "still locked by carl", None)),
         ],
-        finish: "! ann node ls | grep Drain && visit_blog | grep 81 && release_lock && ann up",
+        finish: "omits Drain ann node ls && visit_blog | grep 81 && release_lock && ann up",
     },
     Guard {
         name: "data",
@@ -180,7 +180,7 @@ const GUARDS: [Guard; 7] = [
             ("ui", Keys("r", "Continue?", Some("await 'visit_blog | grep 81'"))),
             ("service", Shell("ann service rollback blog_app && visit_blog", "82")),
         ],
-        finish: "ann stack rm blog && ! visit_blog | grep 82 && cd $ANN/shop && ann plan | grep -v blog && curl -f https://shop.example",
+        finish: "ann stack rm blog && ! visit_blog | grep 82 && cd $ANN/shop && omits blog ann plan && curl -f https://shop.example",
     },
 ];
 
@@ -196,7 +196,7 @@ $ visit_blog && curl https://shop.example && ann node ls
 81
 <h1>Wax for sale</h1>
 … web3 Ready Active …
-$ cd $ANN/shop && ! ann plan | grep -e blog -e proxy
+$ cd $ANN/shop && omits 'blog|proxy' ann plan
 ```";
 
 pub(crate) fn play_all(lab: &Lab, session: &Session<'_>) {

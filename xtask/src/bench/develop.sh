@@ -60,7 +60,10 @@ is_served() {
     done <addresses
 }
 
-is_settled() { [ ! -e deploying ] && ! skep service inspect app_web | grep '"updating"'; }
+is_settled() {
+    local service
+    [ ! -e deploying ] && service=$(skep service inspect app_web) && [[ $service != *'"updating"'* ]]
+}
 
 await_updates() { await is_settled; }
 
