@@ -2,7 +2,7 @@
 
 use skep_service::stack::{LoadOptions, StackError, Workflow};
 
-use crate::load_workflow;
+use super::load_workflow;
 
 fn load(services: &str, dockerfile: &str, builds_all: bool) -> Result<Workflow, StackError> {
     let mut options = LoadOptions::default();

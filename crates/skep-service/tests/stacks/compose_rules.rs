@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skep_service::stack::{LoadOptions, Project, Rules, Unsupported};
 
-use crate::load_workflow;
+use super::load_workflow;
 
 fn compose() -> LoadOptions {
     let mut options = LoadOptions::default();

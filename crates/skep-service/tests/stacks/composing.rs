@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs};
 use serde_json::{Value, json};
 use skep_service::stack::{Project, StackError, collect_variables};
 
-use crate::{load, load_with};
+use super::{load, load_with};
 
 fn find_container<'p>(project: &'p Project, name: &str) -> &'p Value {
     let service = project.services.iter().find(|service| service.name == name).unwrap();

@@ -173,9 +173,9 @@ fn only_variables_that_remain_from_the_default_env_file_get_a_warning() {
             ];
             let mut options = LoadOptions::default();
             options.rules = rules;
-            assert_eq!(crate::load_workflow(&files, options).unwrap().0.warnings, [""; 0]);
+            assert_eq!(super::load_workflow(&files, options).unwrap().0.warnings, [""; 0]);
             options.warns_of_default_env = true;
-            let text = crate::load_workflow(&files, options).unwrap().0.warnings.concat();
+            let text = super::load_workflow(&files, options).unwrap().0.warnings.concat();
             let names =
                 text.split_once("the hosts get ").and_then(|(_, rest)| rest.split(" from").next());
             assert_eq!(names, expected, "{first}, {later}, {rules:?}");

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::Path};
 use serde_json::json;
 use skep_service::stack::{ComposeFile, Variables, config};
 
-use crate::{load, load_with};
+use super::{load, load_with};
 
 #[test]
 fn tags_remove_and_replace_what_earlier_files_have() {

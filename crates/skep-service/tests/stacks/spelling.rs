@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::Path};
 
 use skep_service::stack::{ComposeFile, LoadOptions, Rules, StackError, Variables, config};
 
-use crate::load_workflow;
+use super::load_workflow;
 
 fn describe(error: StackError) -> String {
     let StackError::Files { faults } = error else { panic!("{error}") };

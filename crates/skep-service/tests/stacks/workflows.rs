@@ -110,7 +110,7 @@ fn an_extended_build_without_a_context_starts_where_its_dockerfile_is() {
         files.extend(dockerfiles.iter().map(|name| (*name, "FROM scratch")));
         let mut options = LoadOptions::default();
         options.rules = rules;
-        let (project, workflow) = crate::load_workflow(&files, options).unwrap();
+        let (project, workflow) = super::load_workflow(&files, options).unwrap();
         let found =
             (workflow.builds["s_web"].context.ends_with("/web"), !project.warnings.is_empty());
         assert_eq!(found, (is_beside_base, warns), "{files:?}: {:?}", project.warnings);

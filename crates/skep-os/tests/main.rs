@@ -1,0 +1,6 @@
+//! Tests of the public interface.
+
+mod build;
+mod image_store;
+mod template;
+mod vm;

@@ -1,0 +1,7 @@
+//! Tests of the public interface.
+
+mod making;
+mod probe;
+#[cfg(feature = "stacks")]
+mod stacks;
+mod watching;
