@@ -203,8 +203,6 @@ async fn every_variable_is_gone_after_unset() {
 /// special characters in skep's own path.
 #[tokio::test]
 async fn dminit_does_what_env_does() {
-    use std::os::unix::fs::PermissionsExt;
-
     let mut missing = Vec::new();
     for reader in &READERS {
         for place in ["bin", "it's $HOME  `id` \"q\" \\!x"] {
@@ -221,8 +219,7 @@ async fn dminit_does_what_env_does() {
                  exit 0\n",
                 reader.shell
             );
-            std::fs::write(&skep, fake).unwrap();
-            std::fs::set_permissions(&skep, std::fs::Permissions::from_mode(0o755)).unwrap();
+            skep_process::script::write_script(&skep, fake).unwrap();
             let init = shell_init(reader.shell, skep.to_str().unwrap());
             let init_command = printed(directory.path(), "init-text", &init);
             let script = reader.dminit.replace("{init}", &init_command).replace("{env}", ENV);

@@ -210,9 +210,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let old = home.path().join("timeout");
         let text = "#!/bin/sh\ncase $1 in -*) echo usage; exit 1 ;; esac\nshift\nexec \"$@\"\n";
-        std::fs::write(&old, text).unwrap();
-        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-        std::fs::set_permissions(&old, mode).unwrap();
+        skep_process::script::write_script(&old, text).unwrap();
         let line = Command::script("leaving", "echo here; exit 7").line("root");
         let path = format!("{}:/usr/bin:/bin", home.path().display());
         let program = Program::new("sh").arg("-c").arg(line).env("PATH", path);

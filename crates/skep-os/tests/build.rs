@@ -1,7 +1,6 @@
 //! Builds with a scripted mmdebstrap: results, cleanup and messages.
 
 use std::{
-    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
 };
@@ -44,8 +43,7 @@ impl Host {
 
     fn script(&self, script: &str) {
         let program = self.path("mmdebstrap");
-        fs::write(&program, format!("{PREAMBLE}{script}")).unwrap();
-        fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+        skep_process::script::write_script(&program, format!("{PREAMBLE}{script}")).unwrap();
     }
 
     fn path(&self, name: &str) -> PathBuf {

@@ -2,7 +2,6 @@
 //! it noticed.
 
 use std::{
-    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
 };
@@ -40,9 +39,7 @@ impl Host {
             fs::create_dir_all(host.path(file).parent().unwrap()).unwrap();
             fs::write(host.path(file), format!("{id}:100000:65536\n")).unwrap();
         }
-        fs::write(host.path("mmdebstrap"), MMDEBSTRAP).unwrap();
-        fs::set_permissions(host.path("mmdebstrap"), std::fs::Permissions::from_mode(0o755))
-            .unwrap();
+        skep_process::script::write_script(host.path("mmdebstrap"), MMDEBSTRAP).unwrap();
         host.tar("rootfs.tar", &[("./usr/sbin/skep-init", "#!/bin/sh\n")]);
         let modules = "./usr/lib/modules/6.12";
         host.tar(

@@ -29,6 +29,8 @@
 //! **Start reading** at [`Program::run`].
 
 pub mod platform;
+#[doc(hidden)]
+pub mod script;
 mod terminal;
 
 use std::{

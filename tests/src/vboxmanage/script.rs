@@ -1,9 +1,6 @@
 //! A fake VirtualBox for one test.
 
-use std::{
-    os::unix::fs::PermissionsExt as _,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
@@ -38,9 +35,7 @@ impl Script {
         );
         let wrapper = script.program();
         fs_err::create_dir_all(script.path()).expect("a directory can be made");
-        fs_err::write(&wrapper, text).expect("a program can be written");
-        let executable = std::fs::Permissions::from_mode(0o755);
-        fs_err::set_permissions(&wrapper, executable).expect("it can be made executable");
+        skep_process::script::write_script(&wrapper, text).expect("a program can be written");
         script
     }
 

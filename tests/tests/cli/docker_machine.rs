@@ -1,6 +1,6 @@
 //! Commands under the name `docker-machine` that its recordings do not cover.
 
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::symlink;
 
 use serde_json::{Value, json};
 use skep_tests::{Lab, Run, run};
@@ -26,8 +26,7 @@ fn program(lab: &Lab, name: &str) {
     let programs = lab.files().join("bin");
     fs_err::create_dir_all(&programs).unwrap();
     let path = programs.join(name);
-    fs_err::write(&path, "#!/bin/sh\nprintf '%s\\n' \"$@\"\n").unwrap();
-    fs_err::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    skep_process::script::write_script(&path, "#!/bin/sh\nprintf '%s\\n' \"$@\"\n").unwrap();
 }
 
 /// A lab with machines whose engines do not respond.

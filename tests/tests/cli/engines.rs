@@ -81,7 +81,8 @@ fn one_that_may_not_be_used() {
     open(lab.runtime(), 0o777);
     open(lab.files(), 0o777);
     let skep = lab.files().join("skep");
-    fs_err::copy(run::skep(), &skep).unwrap();
+    // No other thread may inherit the copy while it is open, or it could not be run.
+    Run::program("cp").args([&run::skep(), &skep]).succeeds();
     let root = rustix::process::getuid().is_root();
     let unprivileged = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"];
     let (program, words): (&str, &[&str]) =

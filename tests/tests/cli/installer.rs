@@ -1,7 +1,7 @@
 //! `install.sh`, with a release whose `skep` is a script, from a server on loopback.
 
 use std::{
-    os::unix::fs::{PermissionsExt, symlink},
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
 
@@ -154,8 +154,7 @@ fn program(name: &str) -> PathBuf {
 
 fn executable(file: &Path, text: &str) {
     fs_err::create_dir_all(file.parent().unwrap()).unwrap();
-    fs_err::write(file, text).unwrap();
-    fs_err::set_permissions(file, PermissionsExt::from_mode(0o755)).unwrap();
+    skep_process::script::write_script(file, text).unwrap();
 }
 
 /// Bytes that gzip cannot shorten.

@@ -117,14 +117,12 @@ fn a_virtual_machine_has_bounds() {
 
 /// A directory with a fake QEMU.
 fn qemu(lab: &Lab) -> String {
-    use std::os::unix::fs::PermissionsExt as _;
     let directory = lab.files().join("bin");
     fs_err::create_dir_all(&directory).unwrap();
     let text = "#!/bin/sh\ncase $1 in\n--version) echo 'QEMU emulator version 9.2.0' ;;\n\
                 *) printf 'Available netdev backend types:\\nsocket\\nuser\\n' ;;\nesac\n";
     let program = directory.join(format!("qemu-system-{}", std::env::consts::ARCH));
-    fs_err::write(&program, text).unwrap();
-    fs_err::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+    skep_process::script::write_script(&program, text).unwrap();
     format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", directory.display())
 }
 

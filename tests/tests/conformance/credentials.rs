@@ -39,9 +39,8 @@ impl Stage {
             ("POST /services/create".to_owned(), answer(201, json!({"ID": "new"}))),
         ];
         let engine = Replay::serve(&lab.runtime().join("e.sock"), Answers(answers.into()));
-        lab.file("docker-credential-hive", HELPER);
-        let helper = lab.files().join("docker-credential-hive");
-        fs_err::set_permissions(helper, PermissionsExt::from_mode(0o755)).unwrap();
+        skep_process::script::write_script(lab.files().join("docker-credential-hive"), HELPER)
+            .unwrap();
         lab.file("config.json", config.to_string());
         Self { lab, engine }
     }

@@ -9,7 +9,7 @@
 
 use std::{
     net::TcpListener,
-    os::unix::fs::{PermissionsExt as _, symlink},
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
 
@@ -278,8 +278,7 @@ impl Stage {
         symlink(run::skep(), programs.join("docker-machine")).unwrap();
         // The recording host had scp, but not rsync, sshfs or fusermount.
         let scp = programs.join("scp");
-        fs_err::write(&scp, "#!/bin/sh\nexit 0\n").unwrap();
-        fs_err::set_permissions(&scp, std::fs::Permissions::from_mode(0o755)).unwrap();
+        skep_process::script::write_script(&scp, "#!/bin/sh\nexit 0\n").unwrap();
         (Self { lab, port, programs }, listener)
     }
 

@@ -1,7 +1,6 @@
 //! The driver's choice of an accelerator, with a script as QEMU.
 
 use std::{
-    os::unix::fs::PermissionsExt as _,
     path::Path,
     sync::{
         Arc, Mutex as Told,
@@ -39,8 +38,7 @@ impl Scene {
              . {0}/plays\n",
             scene.home.path().display()
         );
-        fs_err::write(scene.binary(), text).unwrap();
-        fs_err::set_permissions(scene.binary(), std::fs::Permissions::from_mode(0o755)).unwrap();
+        skep_process::script::write_script(scene.binary(), text).unwrap();
         scene.plays(kernel);
         scene
     }

@@ -206,14 +206,13 @@ fn first_complaint(stderr: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::{os::unix::fs::PermissionsExt, path::PathBuf};
+    use std::path::PathBuf;
 
     use super::{super::fake::guest_system, *};
 
     fn program(home: &Path, text: &str) -> PathBuf {
         let path = home.join("qemu");
-        fs_err::write(&path, format!("#!/bin/sh\n{text}\n")).unwrap();
-        fs_err::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+        skep_process::script::write_script(&path, format!("#!/bin/sh\n{text}\n")).unwrap();
         path
     }
 

@@ -1,7 +1,6 @@
 //! Guest systems as archives: exported, changed in every way that should be noticed, and imported.
 
 use std::{
-    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -37,8 +36,7 @@ impl Host {
             tar --sort=name --mtime=\"@$SOURCE_DATE_EPOCH\" -cf \"$out\" ./var\n\
             rm -r \"$TMPDIR/root\"\n";
         let program = host.path("mmdebstrap");
-        fs::write(&program, script).unwrap();
-        fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+        skep_process::script::write_script(&program, script).unwrap();
         fs::create_dir(host.path("scratch")).unwrap();
         let id = rustix::process::geteuid().as_raw();
         for file in ["host/etc/subuid", "host/etc/subgid", "host/usr/bin/newuidmap"] {

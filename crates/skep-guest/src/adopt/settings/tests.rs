@@ -200,12 +200,9 @@ fn systemd_host(command: &str) -> TempDir {
          echo 'ExecStart={command}'\nfile=/etc/systemd/system/docker.service.d/90-skep.conf\n\
          if [ -f \"$root$file\" ]; then echo \"# $file\"; cat \"$root$file\"; fi\n"
     );
-    let root = host(&[
-        ("etc/os-release", "ID=fedora\n"),
-        ("run/systemd/system/x", ""),
-        ("bin/systemctl", &systemctl),
-    ]);
-    set_mode(root.path(), "bin/systemctl", 0o755);
+    let root = host(&[("etc/os-release", "ID=fedora\n"), ("run/systemd/system/x", "")]);
+    std::fs::create_dir_all(root.path().join("bin")).unwrap();
+    skep_process::script::write_script(root.path().join("bin/systemctl"), systemctl).unwrap();
     root
 }
 

@@ -99,11 +99,9 @@ done
 "#;
 
 fn program(root: &std::path::Path, name: &str, text: &str) {
-    use std::os::unix::fs::PermissionsExt;
     std::fs::create_dir_all(root.join("bin")).unwrap();
     let path = root.join("bin").join(name);
-    std::fs::write(&path, text).unwrap();
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    skep_process::script::write_script(&path, text).unwrap();
 }
 
 fn gathers(root: &std::path::Path, directory: &str, bundle: &str) {
