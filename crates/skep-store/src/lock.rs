@@ -18,8 +18,14 @@ const HOLDER: u64 = 64 * 1024;
 /// A held lock; dropping it releases it.
 #[derive(Debug)]
 pub struct Lock {
-    // Dropping it closes the file, which releases the lock.
-    _file: File,
+    file: File,
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing is not enough: a program that another thread is just starting has a copy of the descriptor.
+        let _ = self.file.unlock();
+    }
 }
 
 impl Lock {
@@ -120,7 +126,7 @@ fn write_holder(mut file: File, holder: &str) -> Lock {
     };
     // Ignore errors, for example of a full disk: the holder's name is optional.
     let _ = write(&mut file);
-    Lock { _file: file }
+    Lock { file }
 }
 
 fn read_holder(file: &mut File) -> String {
@@ -131,6 +137,16 @@ fn read_holder(file: &mut File) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_of_the_descriptor_does_not_keep_the_lock() {
+        let home = tempfile::tempdir().unwrap();
+        let path = home.path().join("lock");
+        let held = Lock::try_acquire(&path, "it", "first").unwrap();
+        let _inherited = held.file.try_clone().unwrap();
+        drop(held);
+        Lock::try_acquire(&path, "it", "second").unwrap();
+    }
 
     #[test]
     fn the_second_is_told_who_is_first() {
