@@ -5,8 +5,6 @@ use std::path::Path;
 use serde_json::Value;
 use skep_tests::Lab;
 
-use crate::nothing_was_touched;
-
 /// The part of an image that skep checks: a header for a volume of 17 blocks.
 fn image() -> Vec<u8> {
     let mut image = vec![0; 17 * 2048];
@@ -87,7 +85,8 @@ fn a_guest_system_that_is_needed_stays() {
 
     let listed = lab.bare(["os", "ls"]).succeeds();
     let states: Vec<_> = listed.lines()[1..].iter().map(|line| line.split_once("vm ")).collect();
-    let state = |at: usize| states[at].unwrap().1.trim();
+    // A host that cannot build a guest system makes one of these its current one.
+    let state = |at: usize| states[at].unwrap().1.trim().trim_start_matches("current, ");
     assert_eq!(state(0), "in use by lab/web1, lab/web2, lab/web3 and 1 more");
     assert_eq!(state(1), "in use by snapshot before of gone");
     let json = lab.bare(["os", "ls", "--format", "json"]).succeeds();
@@ -139,5 +138,5 @@ fn what_makes_no_sense_is_refused_before_anything_is_touched() {
         let words = ["os", "import"].into_iter().chain(words.split(' '));
         lab.bare(words).exits(2).prints_nothing().says(reason);
     }
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
