@@ -57,7 +57,8 @@ impl State {
     pub(super) fn schedule(&mut self, place: usize, now: Instant) {
         let mut workload = std::mem::take(&mut self.swarms[place].workload);
         let nodes = &self.swarms[place].nodes;
-        for service in &workload.list("services").to_vec() {
+        let services = std::mem::take(workload.list_mut("services"));
+        for service in &services {
             let own = workload.tasks.iter_mut().filter(|task| task.is_of(service));
             let mut own: Vec<_> = own.filter(|task| task.is_desired()).collect();
             for task in own.iter_mut().filter(|task| task.node.is_some()) {
@@ -83,6 +84,7 @@ impl State {
             workload.fill_slots(service, now);
             self.assign_tasks(nodes, &mut workload.tasks, service, now);
         }
+        *workload.list_mut("services") = services;
         self.swarms[place].workload = workload;
     }
 

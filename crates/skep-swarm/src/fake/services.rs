@@ -25,6 +25,10 @@ impl Workload {
         self.objects.get(kind).map_or(&[], Vec::as_slice)
     }
 
+    pub(super) fn list_mut(&mut self, kind: &str) -> &mut Vec<Value> {
+        self.objects.entry(kind.to_owned()).or_default()
+    }
+
     /// Answers a request about tasks, services, networks or secrets; `None` for other requests.
     pub(super) fn answer(&mut self, words: &[&str], query: &str, body: &Value) -> Option<Reply> {
         Some(match *words {
@@ -49,7 +53,7 @@ impl Workload {
                 self.create("networks", network)
             }
             [method @ ("GET" | "DELETE"), kind @ ("services" | "networks"), name] => {
-                let objects = self.objects.entry(kind.to_owned()).or_default();
+                let objects = self.list_mut(kind);
                 let is_meant = |one: &Value| id_of(one) == name || spec_of(one)["Name"] == name;
                 let Some(at) = objects.iter().position(is_meant) else {
                     let kind = kind.trim_end_matches('s');
@@ -67,7 +71,7 @@ impl Workload {
     }
 
     fn create(&mut self, kind: &str, object: Value) -> Reply {
-        let objects = self.objects.entry(kind.to_owned()).or_default();
+        let objects = self.list_mut(kind);
         let name = spec_of(&object)["Name"].as_str().unwrap_or_default();
         if objects.iter().any(|other| spec_of(other)["Name"] == name) {
             let kind = kind.trim_end_matches('s');

@@ -1,5 +1,7 @@
 //! A task of a simulated swarm.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -45,11 +47,10 @@ impl Task {
 
     /// Whether an update replaces it. It stays for a placement that its node satisfies.
     pub(super) fn is_outdated(&self, service: &Value) -> bool {
-        let fields = |one: &Value| {
-            let mut fields = one["Spec"]["TaskTemplate"].as_object().cloned().unwrap_or_default();
-            fields.remove("Placement");
-            fields
-        };
+        fn fields(one: &Value) -> BTreeMap<&String, &Value> {
+            let all = one["Spec"]["TaskTemplate"].as_object().into_iter().flatten();
+            all.filter(|(name, _)| *name != "Placement").collect()
+        }
         self.service["Version"] != service["Version"] && fields(&self.service) != fields(service)
     }
 
