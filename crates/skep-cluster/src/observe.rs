@@ -14,7 +14,7 @@ use std::{
     sync::Arc,
 };
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use skep_access::{
     Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
     certificates::{tls, trust},
@@ -90,7 +90,17 @@ impl Observed {
 /// # Errors
 /// [`ClusterError::Conflict`], [`ClusterError::Preflight`], [`ClusterError::SeveralSwarms`] and
 /// [`ClusterError::NoSwarm`] if it cannot.
-pub(crate) async fn observe_cluster(
+pub(crate) fn observe_cluster<'a>(
+    home: &'a Home,
+    name: &'a ClusterName,
+    spec: &'a mut ClusterSpec,
+    context: Context<'a>,
+) -> BoxFuture<'a, Result<Observed, ClusterError>> {
+    // Without the box, each crate that awaits a plan would compile all queries again.
+    Box::pin(query_cluster(home, name, spec, context))
+}
+
+async fn query_cluster(
     home: &Home,
     name: &ClusterName,
     spec: &mut ClusterSpec,

@@ -174,11 +174,12 @@ impl Engine {
         let ask = WireRequest::new(Method::GET, path, query);
         let name = ask.name();
         let answer = self.send(ask, cancel).await?;
+        // A corrected response becomes text again, because a second parser for each `T` is much code.
         let parsed = match &self.correction {
             Some((corrected, correct)) if Path::new(path).starts_with(corrected) => {
                 serde_json::from_slice(&answer.body).and_then(|mut body: Value| {
                     correct(&mut body);
-                    serde_json::from_value(body)
+                    serde_json::from_slice(body.to_string().as_bytes())
                 })
             }
             _ => serde_json::from_slice(&answer.body),

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::Stream;
+use futures_util::{Stream, future::BoxFuture};
 use http_body_util::{BodyExt, Either, Full, LengthLimitError, Limited, StreamBody};
 use hyper::{
     Method, Request, Response, Uri,
@@ -183,15 +183,17 @@ impl Wire {
         ended
     }
 
-    /// Sends a request and reads the response's head.
-    async fn begin(
-        &self,
+    /// Sends a request and reads the response's head. With the box, no other crate compiles hyper's client.
+    fn begin<'a>(
+        &'a self,
         version: Option<ApiVersion>,
-        ask: WireRequest<'_>,
-        name: &str,
-    ) -> Result<Response<Incoming>, EngineError> {
-        let request = self.request(version, ask).map_err(|source| self.broken(name, source))?;
-        self.client.request(request).await.map_err(|error| self.failed(name, &error))
+        ask: WireRequest<'a>,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Response<Incoming>, EngineError>> {
+        Box::pin(async move {
+            let request = self.request(version, ask).map_err(|source| self.broken(name, source))?;
+            self.client.request(request).await.map_err(|error| self.failed(name, &error))
+        })
     }
 
     async fn read_body(

@@ -1,5 +1,6 @@
 //! Lists of services, tasks and nodes.
 
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use skep_engine::filters_json;
 use tokio_util::sync::CancellationToken;
@@ -16,8 +17,7 @@ impl Services {
     /// # Errors
     /// [`ServiceError::Engine`].
     pub async fn list(&self, cancel: &CancellationToken) -> Result<Vec<Service>, ServiceError> {
-        let list = self.engine.get_json("/services", &[("status", "true")], cancel).await;
-        list.map_err(ServiceError::of("list the services"))
+        fetch_services(self, cancel).await
     }
 
     /// The tasks that match `filters`, in the engine's order. Filters are the API's: `[("service",
@@ -30,7 +30,7 @@ impl Services {
         filters: &[(&str, &str)],
         cancel: &CancellationToken,
     ) -> Result<Vec<Task>, ServiceError> {
-        self.listed("/tasks", filters, "list the tasks", cancel).await
+        fetch_tasks(self, filters, cancel).await
     }
 
     /// All nodes, in the engine's order.
@@ -38,7 +38,7 @@ impl Services {
     /// # Errors
     /// [`ServiceError::Engine`].
     pub async fn nodes(&self, cancel: &CancellationToken) -> Result<Vec<Node>, ServiceError> {
-        self.listed("/nodes", &[], "list the nodes", cancel).await
+        fetch_nodes(self, cancel).await
     }
 
     /// The entries at `path` that match `filters`.
@@ -54,4 +54,29 @@ impl Services {
         let list = self.engine.get_json(path, query, cancel).await;
         list.map_err(ServiceError::of(action))
     }
+}
+
+/// A list that is being fetched. Without the box, each crate that awaits the list would compile its parser again.
+type Listing<'a, T> = BoxFuture<'a, Result<Vec<T>, ServiceError>>;
+
+fn fetch_services<'a>(
+    services: &'a Services,
+    cancel: &'a CancellationToken,
+) -> Listing<'a, Service> {
+    Box::pin(async move {
+        let list = services.engine.get_json("/services", &[("status", "true")], cancel).await;
+        list.map_err(ServiceError::of("list the services"))
+    })
+}
+
+fn fetch_tasks<'a>(
+    services: &'a Services,
+    filters: &'a [(&str, &str)],
+    cancel: &'a CancellationToken,
+) -> Listing<'a, Task> {
+    Box::pin(services.listed("/tasks", filters, "list the tasks", cancel))
+}
+
+fn fetch_nodes<'a>(services: &'a Services, cancel: &'a CancellationToken) -> Listing<'a, Node> {
+    Box::pin(services.listed("/nodes", &[], "list the nodes", cancel))
 }

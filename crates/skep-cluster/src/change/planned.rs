@@ -7,7 +7,7 @@ use skep_access::ClusterError;
 use super::request::Request;
 use crate::{
     consent::Consent,
-    executor::{ActionPlan, Claim, Executor, Pending},
+    executor::{ActionPlan, Claim, Executor, Observer, Pending},
     operation::{Operation, Phase},
 };
 
@@ -119,22 +119,7 @@ impl<'a, T> Change<'a, T> {
     ) -> Result<T, ClusterError> {
         let Self { executor, request, claim, take_result, .. } = self;
         executor.set_consent(consent);
-
-        request.attach(&executor).await?;
-        let _hosts = request.lock_hosts(&executor).await?;
-        let (mut plan, mut review) = request.plan(&executor, &claim).await?;
-        executor.check_ownership_and_protection(&review)?;
-        let warnings = executor.warn(&review).await;
-        if let Some(question) = executor.prepare_question(&review, warnings) {
-            (plan, review) = request.ask(&executor, &claim, plan, question).await?;
-            // Another command may have run while the user was deciding.
-            executor.check_ownership_and_protection(&review)?;
-        }
-        let routes = executor.prepare_routes(review.operations()).await;
-        let ended = plan.run(&executor, &on_done).await;
-        let ended = executor.update_routes(routes, ended).await;
-        executor.settle_firewall(review.operations(), ended).await?;
-
+        run_request(&request, &executor, &claim, &on_done).await?;
         take_result(&executor).ok_or_else(|| ClusterError::request("the change has no result"))
     }
 
@@ -156,6 +141,31 @@ impl<'a, T> Change<'a, T> {
     ) -> Result<T, ClusterError> {
         self.submit_with(Consent::given(), on_done).await
     }
+}
+
+/// Checks and runs a change. Unlike its caller, it is compiled once, and not for each result, observer and crate.
+fn run_request<'r>(
+    request: &'r Request<'_>,
+    executor: &'r Executor<'_>,
+    claim: &'r Claim,
+    on_done: Observer<'r>,
+) -> Pending<'r, ()> {
+    Box::pin(async move {
+        request.attach(executor).await?;
+        let _hosts = request.lock_hosts(executor).await?;
+        let (mut plan, mut review) = request.plan(executor, claim).await?;
+        executor.check_ownership_and_protection(&review)?;
+        let warnings = executor.warn(&review).await;
+        if let Some(question) = executor.prepare_question(&review, warnings) {
+            (plan, review) = request.ask(executor, claim, plan, question).await?;
+            // Another command may have run while the user was deciding.
+            executor.check_ownership_and_protection(&review)?;
+        }
+        let routes = executor.prepare_routes(review.operations()).await;
+        let ended = plan.run(executor, on_done).await;
+        let ended = executor.update_routes(routes, ended).await;
+        executor.settle_firewall(review.operations(), ended).await
+    })
 }
 
 impl<T> fmt::Debug for Change<'_, T> {

@@ -30,21 +30,20 @@ pub(super) enum Planned {
 }
 
 impl Request<'_> {
-    pub(super) async fn preview(
-        &self,
-        executor: &Executor<'_>,
-    ) -> Result<ActionPlan, ClusterError> {
-        let (plan, review) = match self {
-            Self::Phases(planner) => {
-                let phases = planner().await?;
-                let review = review_phases(executor, &phases).await?;
-                review.check_ownership()?;
-                (executor.preview(&phases).await?, review)
-            }
-            Self::State(state) => Box::pin(state.preview(executor)).await?,
-        };
-        executor.warn(&review).await;
-        Ok(plan)
+    pub(super) fn preview<'r>(&'r self, executor: &'r Executor<'_>) -> Pending<'r, ActionPlan> {
+        Box::pin(async move {
+            let (plan, review) = match self {
+                Self::Phases(planner) => {
+                    let phases = planner().await?;
+                    let review = review_phases(executor, &phases).await?;
+                    review.check_ownership()?;
+                    (executor.preview(&phases).await?, review)
+                }
+                Self::State(state) => Box::pin(state.preview(executor)).await?,
+            };
+            executor.warn(&review).await;
+            Ok(plan)
+        })
     }
 
     /// Adds a cluster that only its hosts know to the store.

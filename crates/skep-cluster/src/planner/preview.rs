@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::try_join_all;
+use futures_util::future::{BoxFuture, try_join_all};
 use skep_access::{
     Cluster, ClusterError, ClusterRecord, Home,
     connect::{answers::Scope, nodes::SwarmAccess},
@@ -86,7 +86,18 @@ fn is_shown_as_load(operation: &Operation, plan: &Plan) -> bool {
 }
 
 /// Returns the plan for an observed cluster.
-pub(crate) async fn preview_of(
+pub(crate) fn preview_of<'a>(
+    home: &'a Home,
+    name: &'a ClusterName,
+    spec: &'a ClusterSpec,
+    observed: &'a Observed,
+    context: Context<'a>,
+) -> BoxFuture<'a, Result<Preview, ClusterError>> {
+    // Without the box, each crate that awaits a plan would compile all planners again.
+    Box::pin(plan_observed(home, name, spec, observed, context))
+}
+
+async fn plan_observed(
     home: &Home,
     name: &ClusterName,
     spec: &ClusterSpec,
