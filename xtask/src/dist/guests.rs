@@ -97,20 +97,28 @@ fn shared_store(work: &Work) -> Result<PathBuf> {
 
 #[cfg(test)]
 mod tests {
+    use ruzstd::encoding::{CompressionLevel, compress_to_vec};
+
     use super::*;
 
-    #[tokio::test]
-    async fn only_a_debian_guest_is_released() {
-        let (home, work) = (tempfile::tempdir().unwrap(), Work::new().unwrap());
-        let check = async |release: &str| {
-            fs::write(home.path().join("manifest.json"), format!(r#"{{"release": "{release}"}}"#))
-                .unwrap();
-            let script = "tar -cf - manifest.json | zstd -qf --long=26 -o guest.tar.zst";
-            work.ask(Program::new("sh").args(["-c", script]).directory(home.path())).await.unwrap();
+    #[test]
+    fn only_a_debian_guest_is_released() {
+        let home = tempfile::tempdir().unwrap();
+        let check = |release: &str| {
+            let manifest = format!(r#"{{"release": "{release}"}}"#);
+            let mut header = tar::Header::new_gnu();
+            header.set_size(manifest.len() as u64);
+            let mut tar = tar::Builder::new(Vec::new());
+            tar.append_data(&mut header, "manifest.json", manifest.as_bytes()).unwrap();
+            let mut frame =
+                compress_to_vec(&tar.into_inner().unwrap()[..], CompressionLevel::Fastest);
+            // The window of an export, 2^26 bytes (RFC 8878, 3.1.1.1.2).
+            frame[5] = (26 - 10) << 3;
+            fs::write(home.path().join("guest.tar.zst"), frame).unwrap();
             require_debian(&home.path().join("guest.tar.zst"))
         };
-        check("Debian trixie").await.unwrap();
-        let error = check("Ubuntu noble").await.unwrap_err().to_string();
+        check("Debian trixie").unwrap();
+        let error = check("Ubuntu noble").unwrap_err().to_string();
         assert!(error.contains("contains Ubuntu noble") && error.contains("fix: "), "{error}");
     }
 }
