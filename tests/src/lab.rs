@@ -208,6 +208,21 @@ impl Lab {
         std::mem::forget(self);
     }
 
+    /// Checks that a command was refused before it touched anything: the store has no part of a cluster, and no
+    /// certificate authority.
+    ///
+    /// # Panics
+    /// If the store has such files.
+    #[track_caller]
+    pub fn is_untouched(&self) {
+        let Ok(entries) = std::fs::read_dir(self.store()) else { return };
+        let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
+        let others: Vec<_> = names
+            .filter(|name| ![".kept", "store.json", "lock"].contains(&name.as_str()))
+            .collect();
+        assert!(others.is_empty(), "the store has {others:?}");
+    }
+
     /// Checks that no objects of this lab exist.
     ///
     /// # Panics

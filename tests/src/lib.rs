@@ -26,6 +26,7 @@ pub mod run;
 pub mod server;
 pub mod session;
 pub mod ssh_offer;
+pub mod stores;
 pub mod vboxmanage;
 pub mod virtual_hosts;
 pub mod watch;

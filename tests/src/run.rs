@@ -53,8 +53,7 @@ pub fn skep() -> PathBuf {
     });
     assert!(
         path.is_file(),
-        "{} is not there: build it with `cargo build --package skep-cli --bin skep`, or name it \
-         with SKEP_BIN",
+        "{} is not there: run `cargo test` without `--package`, or name the program with SKEP_BIN",
         path.display()
     );
     path

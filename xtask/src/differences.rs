@@ -6,20 +6,19 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::{run::Work, setup::Tool, skep};
+use crate::{nextest, run::Work, skep};
 
 /// Time limit, also for a busy host.
 const RUN_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
 /// Runs the comparison with all commands.
 pub(crate) async fn perform(work: &Work) -> Result<()> {
-    Tool::Nextest.find(work)?;
     let binary = skep::build(work, skep::Profile::Dev).await?;
-    let test =
-        ["--package", "skep-tests", "--test", "conformance", "--no-capture", "-E", "test(flags::)"];
-    let program = work
-        .cargo([&["nextest", "run", "--locked", "--profile", "differences"][..], &test].concat())
+    let tests =
+        ["--test", "e2e", "--profile", "machines", "--no-capture", "-E", "test(/^flags::/)"];
+    let program = nextest::run(work, &tests)?
         .env("SKEP_BIN", binary)
+        .env("SKEP_STRICT", "1")
         .env("SKEP_EVERY_LINE", "1");
     work.shown(program, RUN_TIMEOUT, |_| {}).await
 }

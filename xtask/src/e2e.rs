@@ -1,5 +1,6 @@
 //! `cargo xtask e2e`: runs tests on real machines, or only the tutorial's commands.
 
+mod preparation;
 mod report;
 
 use std::{
@@ -9,6 +10,7 @@ use std::{
 
 use anyhow::{Result, bail};
 
+pub(crate) use self::preparation::Preparation;
 use crate::{
     counts::Runner,
     dist, images, leftovers, nextest,
@@ -27,7 +29,7 @@ const TARGETS: [&str; 6] = ["--test", "contract", "--test", "e2e", "--profile", 
 const LONG_SLOTS: usize = 5;
 
 /// Options to select tests.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, Default, Clone, clap::Args)]
 pub(crate) struct Options {
     /// Run only tests whose name contains this text, also long ones
     #[arg(value_name = "TEST")]
@@ -47,6 +49,9 @@ pub(crate) struct Options {
     /// Add the tests of tests/long.txt, and run all cases of the others
     #[arg(long)]
     pub(crate) long: bool,
+    /// Fail a test whose requirements this host lacks, instead of skipping it
+    #[arg(long)]
+    pub(crate) strict: bool,
     /// Run only one of several parts of the tests, such as 2/6
     #[arg(long, value_name = "N/M")]
     pub(crate) part: Option<String>,
@@ -112,7 +117,8 @@ impl Options {
         let keep = self.keep.then(|| ("SKEP_KEEP", "1".to_owned()));
         let long = self.long.then(|| ("SKEP_LONG", "1".to_owned()));
         let named = (!self.is_all()).then(|| ("SKEP_NAMED", "1".to_owned()));
-        chapter.chain(keep).chain(long).chain(named).collect()
+        let strict = self.strict.then(|| ("SKEP_STRICT", "1".to_owned()));
+        chapter.chain(keep).chain(long).chain(named).chain(strict).collect()
     }
 }
 
@@ -149,13 +155,7 @@ async fn prepare(work: &Work, options: &Options, binary: &Path) -> Result<Option
     // Named tests build the guest systems that they need.
     let guests =
         async { if options.is_all() { dist::guests::build(work, binary).await } else { Ok(()) } };
-    let images = async {
-        images::perform(work).await?;
-        images::stand_in_archives(work).await?;
-        images::redis_archive(work).await?;
-        images::tool_archives(work).await?;
-        images::caddy_archive(work).await
-    };
+    let images = images::build_all(work, |line| println!("   {line}"));
     let (release, ..) = tokio::try_join!(release, guests, images)?;
     Ok(release)
 }

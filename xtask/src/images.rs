@@ -122,6 +122,16 @@ pub(crate) async fn perform(work: &Work) -> Result<Vec<PathBuf>> {
     Ok(archives)
 }
 
+/// Builds the missing images of all tests, and passes a message about each to `line`.
+pub(crate) async fn build_all(work: &Work, line: impl Fn(&str)) -> Result<()> {
+    let others =
+        [stand_ins::PYTHON, stand_ins::POSTGRES, REDIS, tools::DOCKER, tools::RESTIC, CADDY];
+    for image in IMAGES.iter().chain(&others) {
+        ensure_archive(work, image, &line).await?;
+    }
+    Ok(())
+}
+
 /// Builds the missing images of the demo without output, and returns their archives.
 pub(crate) async fn demo_archives(work: &Work) -> Result<Vec<PathBuf>> {
     let [old, new, ping] = IMAGES;
@@ -156,11 +166,6 @@ async fn ensure_archive(work: &Work, image: &Image, mut line: impl FnMut(&str)) 
 /// Returns the archive of `localhost/caddy:2`, which is built if it is missing.
 pub(crate) async fn caddy_archive(work: &Work) -> Result<PathBuf> {
     ensure_archive(work, &CADDY, |line| println!("   {line}")).await
-}
-
-/// Returns the archive of `localhost/redis:8`, which is built if it is missing.
-pub(crate) async fn redis_archive(work: &Work) -> Result<PathBuf> {
-    ensure_archive(work, &REDIS, |line| println!("   {line}")).await
 }
 
 /// Returns the archives of `localhost/python:3.13` and `localhost/postgres:17`, which are built if they are missing.

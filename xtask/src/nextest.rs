@@ -31,7 +31,7 @@ pub(crate) fn list(work: &Work, args: &[&str]) -> Result<Program> {
 
 /// Selects the whole workspace, because fewer packages have other features and would compile again.
 fn program(work: &Work, command: &str, args: &[&str]) -> Result<Program> {
-    Tool::Nextest.find(work)?;
-    let cargo = work.cargo(["nextest", command, "--locked", "--workspace"]).args(args);
-    Ok(PERSONAL.iter().fold(cargo, Program::env_remove))
+    let nextest = work.like_cargo(Tool::Nextest.find(work)?);
+    let nextest = nextest.args(["nextest", command, "--locked", "--workspace"]).args(args);
+    Ok(PERSONAL.iter().fold(nextest, Program::env_remove))
 }

@@ -69,7 +69,12 @@ impl Work {
     /// The cargo that runs this program, in the checkout.
     pub(crate) fn cargo<'a>(&self, args: impl IntoIterator<Item = &'a str>) -> Program {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let program = without_package(Program::new(cargo)).args(args).directory(&self.root);
+        self.like_cargo(cargo).args(args)
+    }
+
+    /// Cargo or one of its external subcommands, in the checkout.
+    pub(crate) fn like_cargo(&self, program: impl AsRef<OsStr>) -> Program {
+        let program = without_package(Program::new(program.as_ref())).directory(&self.root);
         if on_terminal() {
             program.env("CARGO_TERM_COLOR", "always")
         } else {

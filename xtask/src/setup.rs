@@ -52,7 +52,7 @@ const QEMU: Need = if cfg!(target_arch = "aarch64") {
 };
 
 /// All requirements except Docker.
-const NEEDS: [Need; 27] = [
+const NEEDS: [Need; 30] = [
     to_run("mmdebstrap", "mmdebstrap"),
     // Images contain packages of Debian. On Ubuntu, mmdebstrap finds their keys with gpg.
     to_run("/usr/share/keyrings/debian-archive-keyring.gpg", "debian-archive-keyring"),
@@ -76,7 +76,10 @@ const NEEDS: [Need; 27] = [
     to_test("fish", "fish"),
     to_test("zsh", "zsh"),
     to_test("tcsh", "tcsh"),
+    to_test("emacs", "emacs-nox"),
     to_test("time", "time"),
+    to_test("ps", "procps"),
+    to_test("wget", "wget"),
     // Tests scan the ports of hosts, and connect virtual ones to a bridge.
     to_test("nmap", "nmap"),
     to_test("ip", "iproute2"),

@@ -11,7 +11,9 @@ use skep_process::Program;
 
 use crate::{
     counts::{Counts, Runner},
-    cross, e2e, nextest,
+    cross,
+    e2e::{self, Preparation},
+    nextest,
     run::{Work, human},
     scripts,
     setup::{self, Tool},
@@ -29,6 +31,9 @@ pub(crate) struct Options {
     /// Run the stages after a failed one as well
     #[arg(long)]
     keep_going: bool,
+    /// Fail where this host cannot check something, instead of skipping it
+    #[arg(long)]
+    strict: bool,
     /// The tests of the stage `unit`
     #[arg(skip)]
     unit: Selection,
@@ -45,7 +50,7 @@ impl Options {
 
     /// The stages of `cargo xtask check`.
     pub(crate) fn quick(unit: Selection) -> Self {
-        let stages = vec![Stage::Fmt, Stage::Typos, Stage::Clippy, Stage::Tidy, Stage::Unit];
+        let stages = vec![Stage::Fmt, Stage::Typos, Stage::Tidy, Stage::Clippy, Stage::Unit];
         Self { stages, unit, ..Self::default() }
     }
 }
@@ -67,10 +72,6 @@ enum Stage {
     Setup,
     /// The code is formatted
     Fmt,
-    /// The compiler and clippy have no warnings, also for examples
-    Clippy,
-    /// Clippy has no warnings for macOS and ARM Linux, if their targets are installed
-    Cross,
     /// ShellCheck, ESLint, ruff and mypy have no warnings
     Scripts,
     /// The project follows its own rules
@@ -79,6 +80,10 @@ enum Stage {
     Deny,
     /// There are no spelling mistakes
     Typos,
+    /// The compiler and clippy have no warnings, also for examples
+    Clippy,
+    /// Clippy has no warnings for macOS and ARM Linux, if their targets are installed
+    Cross,
     /// The tests that need no machine
     Unit,
     /// Parsers and the planner accept any input, for a minute
@@ -98,11 +103,23 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
     let all = Stage::value_variants();
     let stages = if options.stages.is_empty() { all } else { &options.stages };
     let mut rows = Vec::new();
-    for stage in stages {
+    let mut preparation = None;
+    for (at, stage) in stages.iter().enumerate() {
+        let is_early = *stage != Stage::Setup && stages[at + 1..].contains(&Stage::E2e);
+        if is_early && preparation.is_none() {
+            preparation = Some(Preparation::start(work));
+        }
         let started = Instant::now();
         println!("\n== {}: {}", stage.name(), stage.about());
         let mut done = Done::default();
-        let result = stage.run(work, options, &mut done).await;
+        let result = async {
+            if let Some(preparation) = preparation.take_if(|_| *stage == Stage::E2e) {
+                preparation.finish().await?;
+            }
+            stage.run(work, options, &mut done).await?;
+            if options.strict { done.require_all() } else { Ok(()) }
+        };
+        let result = result.await;
         let row =
             Row { stage: stage.name(), time: started.elapsed(), done, is_failed: result.is_err() };
         println!("== {}: {}, {}", row.stage, row.verdict(), human(row.time));
@@ -113,6 +130,9 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
                 break;
             }
         }
+    }
+    if let Some(preparation) = preparation {
+        preparation.abandon().await;
     }
     let not_run: Vec<_> = stages.iter().skip(rows.len()).map(|stage| stage.name()).collect();
     let distinct = rows.iter().filter(|row| !row.done.is_repetition);
@@ -135,6 +155,9 @@ impl std::error::Error for Failed {}
 
 const MINUTE: Duration = Duration::from_secs(60);
 
+/// Unlike `--tests`, this includes the tests with `test = false`, which need more than a plain `cargo test` may.
+const ALL_TESTS: [&str; 3] = ["--lib", "--bin=xtask", "--test=*"];
+
 impl Stage {
     fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
@@ -149,11 +172,7 @@ impl Stage {
         match self {
             Self::Setup => setup::perform(work, &setup::Options::default()).await,
             Self::Fmt => run_cargo(work, &["fmt", "--all", "--check"], MINUTE).await,
-            Self::Clippy => {
-                let args =
-                    ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
-                run_cargo(work, &args, 20 * MINUTE).await
-            }
+            Self::Clippy => run_clippy(work).await,
             Self::Cross => cross::lint_targets(work, done).await,
             Self::Scripts => scripts::lint_scripts(work).await,
             Self::Tidy => tidy::perform(work, &tidy::Options::default()).await,
@@ -167,16 +186,28 @@ impl Stage {
             Self::Snapshots => snapshots::check(work),
             Self::Docs => run_docs(work, done).await,
             Self::Package => run_package(work).await,
-            Self::E2e => e2e::perform(work, &options.e2e, done).await,
+            Self::E2e => {
+                let strict = options.strict || options.e2e.strict;
+                e2e::perform(work, &e2e::Options { strict, ..options.e2e.clone() }, done).await
+            }
         }
     }
+}
+
+async fn run_clippy(work: &Work) -> Result<()> {
+    // The first selection lacks the tests with `test = false`, and Cargo cannot combine the two.
+    for targets in ["--all-targets", "--test=*"] {
+        let args = ["clippy", "--workspace", targets, "--locked", "--", "-D", "warnings"];
+        run_cargo(work, &args, 20 * MINUTE).await?;
+    }
+    Ok(())
 }
 
 /// Runs tests without machines. A run of all records the snapshots that they read.
 async fn run_unit(work: &Work, selection: &Selection, done: &mut Done) -> Result<()> {
     // Many tests wait for a process or a timeout.
     let threads = 2 * thread::available_parallelism().map_or(1, usize::from);
-    let program = nextest::run(work, &["--tests", &format!("--test-threads={threads}")])?;
+    let program = nextest::run(work, &ALL_TESTS)?.arg(format!("--test-threads={threads}"));
     let program = match selection {
         Selection::All => snapshots::with_recording(work, program)?,
         Selection::Filter(filter) => program.args(["--filterset", filter]),
@@ -186,7 +217,7 @@ async fn run_unit(work: &Work, selection: &Selection, done: &mut Done) -> Result
             return Ok(());
         }
     };
-    // Cargo builds a binary only for tests of its own package.
+    // Some tests run examples, which nextest would not build.
     let program = program.env("SKEP_BIN", skep::build(work, skep::Profile::Tests).await?);
     run_counted(work, Runner::Nextest, program, 30 * MINUTE, done).await
 }
@@ -197,7 +228,8 @@ async fn run_fuzz(work: &Work, done: &mut Done) -> Result<()> {
     let begun = Instant::now();
     let tests = "test(/no_file_is_too_much|a_plan_leads|dotenv::tests::any_|any_version|any_log|any_objects|any_schedule/)";
     while begun.elapsed() < MINUTE {
-        let program = nextest::run(work, &["--tests", "-E", tests])?.env("PROPTEST_CASES", "5000");
+        let program =
+            nextest::run(work, &ALL_TESTS)?.args(["-E", tests]).env("PROPTEST_CASES", "5000");
         // Each round runs the same tests.
         done.counts = Counts::default();
         let round = run_counted(work, Runner::Nextest, program, 10 * MINUTE, done).await;

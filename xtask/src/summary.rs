@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use anyhow::{Result, bail};
+
 use crate::{
     counts::{Counts, Runner},
     run::human,
@@ -32,6 +34,14 @@ impl Done {
     pub(crate) fn skip(&mut self, part: &'static str, reason: &str) {
         println!("   skipped {part}: {reason}");
         self.skipped_parts.push(part);
+    }
+
+    /// Fails if a part was skipped.
+    pub(crate) fn require_all(&self) -> Result<()> {
+        if !self.skipped_parts.is_empty() {
+            bail!("--strict allows no skipped check: {}", self.skipped_parts.join(", "));
+        }
+        Ok(())
     }
 }
 
@@ -116,6 +126,8 @@ mod tests {
             row("fuzz", Done { is_repetition: true, ..counted(6, 0) }),
             row("docs", counted(3, 0)),
         ];
+        let is_whole = rows.each_ref().map(|row| row.done.require_all().is_ok());
+        assert_eq!(is_whole, [false, false, true, true, true]);
         let expected = [
             "",
             "cross      skipped       20.0 s   not checked: aarch64-apple-darwin",

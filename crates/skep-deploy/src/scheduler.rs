@@ -67,4 +67,26 @@ pub(crate) fn describe_obstacle(
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use std::path::Path;
+
+    use skep_service::stack::ComposeFile;
+
+    use super::*;
+
+    #[test]
+    fn jobs_that_nothing_would_start_get_a_warning() {
+        let text = "services: {a: {image: a, x-skep-schedule: '@daily'}}".into();
+        let files = [ComposeFile { name: "compose.yaml".into(), text }];
+        let jobs = Project::load("shop", &files, Path::new("/"), &BTreeMap::new()).unwrap();
+        let describe = |project: &Project, availability: &str, has_file| {
+            let node =
+                json!({"ID": "n", "Spec": {"Role": "manager", "Availability": availability}});
+            describe_obstacle(project, &[], &[serde_json::from_value(node).unwrap()], has_file)
+        };
+        assert_eq!(describe(&jobs, "active", true), None);
+        assert!(describe(&jobs, "active", false).unwrap().contains("no scheduler"));
+        assert!(describe(&jobs, "drain", true).unwrap().contains("no manager"));
+        assert_eq!(describe(&load_project(IMAGE).unwrap(), "drain", false), None);
+    }
+}

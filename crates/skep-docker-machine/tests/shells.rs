@@ -1,13 +1,12 @@
 //! What `skep env` prints, read by the real shells: each variable arrives byte for byte.
 //!
-//! Tests all installed shells; bash is required. Missing ones are listed on standard error.
 //! PowerShell, cmd and Nushell are only checked by snapshots (`src/shell/tests.rs`), because Debian
 //! does not package them.
 
-use std::{collections::BTreeMap, fmt::Write as _, io::Write as _, path::Path};
+use std::{collections::BTreeMap, path::Path};
 
 use skep_docker_machine::shell::{Endpoint, Setting, Shell, env, no_proxy, shell_init};
-use skep_process::{ProcessError, Program};
+use skep_process::Program;
 use tokio_util::sync::CancellationToken;
 
 const PATHS: [&str; 16] = [
@@ -96,31 +95,22 @@ const READERS: [Reader; 7] = [
 /// What `{env}` stands for.
 const ENV: &str = "env -0 > ./environment";
 
-/// Runs a script of the reader's language in `directory` and gives the environment it wrote down,
-/// or `None` if the shell is not installed.
-async fn environment(
-    reader: &Reader,
-    script: &str,
-    directory: &Path,
-) -> Option<BTreeMap<String, String>> {
+/// Runs a script of the reader's language in `directory` and gives the environment it wrote down.
+async fn environment(reader: &Reader, script: &str, directory: &Path) -> BTreeMap<String, String> {
     let mut program = Program::new(reader.program).args(reader.flags).arg(script);
     // Existing variables must not count as set, and must be gone after unsetting.
     for name in ["DOCKER_HOST", "DOCKER_CERT_PATH", "DOCKER_TLS_VERIFY", "NO_PROXY"] {
         program = program.env(name, "before");
     }
-    match program.directory(directory).run(&CancellationToken::new()).await {
-        Err(ProcessError::NotFound { .. }) => return None,
-        result => result.unwrap_or_else(|error| panic!("{}: {error}\n{script}", reader.program)),
-    };
+    let ran = program.directory(directory).run(&CancellationToken::new()).await;
+    ran.unwrap_or_else(|error| panic!("{}: {error}\n{script}", reader.program));
     let file = directory.join("environment");
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::remove_file(file).unwrap();
-    Some(
-        text.split('\0')
-            .filter_map(|line| line.split_once('='))
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect(),
-    )
+    text.split('\0')
+        .filter_map(|line| line.split_once('='))
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
 }
 
 /// Writes `text` to a file of `directory` and gives the command that prints it.
@@ -134,32 +124,17 @@ fn settings(path: &str) -> Vec<Setting> {
     endpoint.settings(Some(no_proxy(None, Some("*.example, 10.0.0.0/8"), "fd00::2")))
 }
 
-/// Says which shells were not there, and fails if bash, which every development machine has, was
-/// not: then nothing was proven.
-fn conclude(missing: &[&str]) {
-    if !missing.is_empty() {
-        let mut said = String::new();
-        writeln!(said, "NOT CHECKED, not installed: {}", missing.join(", ")).unwrap();
-        std::io::stderr().write_all(said.as_bytes()).unwrap();
-    }
-    assert!(!missing.contains(&"bash"), "bash is not installed: nothing was proven");
-}
-
 #[tokio::test]
 async fn every_value_arrives_byte_for_byte() {
-    let mut missing = Vec::new();
     for reader in &READERS {
-        'paths: for path in PATHS {
+        for path in PATHS {
             let directory = tempfile::tempdir().unwrap();
             let settings = settings(path);
             let text = env(reader.shell, &settings, "skep env web1").unwrap();
             let skep = printed(directory.path(), "printed", &text);
             for way in reader.ways {
                 let script = way.replace("{skep}", &skep).replace("{env}", ENV);
-                let Some(found) = environment(reader, &script, directory.path()).await else {
-                    missing.push(reader.program);
-                    break 'paths;
-                };
+                let found = environment(reader, &script, directory.path()).await;
                 for setting in &settings {
                     assert_eq!(
                         found.get(&setting.name),
@@ -171,12 +146,10 @@ async fn every_value_arrives_byte_for_byte() {
             }
         }
     }
-    conclude(&missing);
 }
 
 #[tokio::test]
 async fn every_variable_is_gone_after_unset() {
-    let mut missing = Vec::new();
     for reader in &READERS {
         let directory = tempfile::tempdir().unwrap();
         let settings = Endpoint::unset(Some(no_proxy(None, None, "")));
@@ -184,26 +157,19 @@ async fn every_variable_is_gone_after_unset() {
         let skep = printed(directory.path(), "printed", &text);
         for way in reader.ways {
             let script = way.replace("{skep}", &skep).replace("{env}", ENV);
-            match environment(reader, &script, directory.path()).await {
-                None => missing.push(reader.program),
-                Some(found) => {
-                    assert!(found.contains_key("PATH"), "{}: {script}", reader.program);
-                    for setting in &settings {
-                        assert!(!found.contains_key(&setting.name), "{}", reader.program);
-                    }
-                }
+            let found = environment(reader, &script, directory.path()).await;
+            assert!(found.contains_key("PATH"), "{}: {script}", reader.program);
+            for setting in &settings {
+                assert!(!found.contains_key(&setting.name), "{}", reader.program);
             }
         }
     }
-    missing.dedup();
-    conclude(&missing);
 }
 
 /// `dminit` passes its argument as one word and applies the output, and completions work; also with
 /// special characters in skep's own path.
 #[tokio::test]
 async fn dminit_does_what_env_does() {
-    let mut missing = Vec::new();
     for reader in &READERS {
         for place in ["bin", "it's $HOME  `id` \"q\" \\!x"] {
             let directory = tempfile::tempdir().unwrap();
@@ -223,10 +189,7 @@ async fn dminit_does_what_env_does() {
             let init = shell_init(reader.shell, skep.to_str().unwrap());
             let init_command = printed(directory.path(), "init-text", &init);
             let script = reader.dminit.replace("{init}", &init_command).replace("{env}", ENV);
-            let Some(found) = environment(reader, &script, directory.path()).await else {
-                missing.push(reader.program);
-                break;
-            };
+            let found = environment(reader, &script, directory.path()).await;
             let path = found.get("DOCKER_CERT_PATH").map(String::as_str);
             assert_eq!(path, Some(PATHS[6]), "{}: {script}\n{init}", reader.program);
             if matches!(reader.shell, Shell::Bash | Shell::Zsh | Shell::Fish) {
@@ -235,5 +198,4 @@ async fn dminit_does_what_env_does() {
             }
         }
     }
-    conclude(&missing);
 }

@@ -172,11 +172,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_silent_port_and_a_closed_one_differ() {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
-        let address = listener.local_addr().unwrap();
+        // The port is closed first, because the child of another test could keep a dropped listener open.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap();
         let patience = Duration::from_millis(50);
-        assert_eq!(probe_sshd(address, patience).await, Err(Obstacle::NoBanner));
-        drop(listener);
         assert_eq!(probe_sshd(address, patience).await, Err(Obstacle::Refused));
+        let _listener = socket.listen(1).unwrap();
+        assert_eq!(probe_sshd(address, patience).await, Err(Obstacle::NoBanner));
     }
 }

@@ -3,4 +3,3 @@
 mod build;
 mod image_store;
 mod template;
-mod vm;

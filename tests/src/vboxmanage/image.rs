@@ -28,3 +28,12 @@ pub fn guest_image(of: &Lab) -> String {
     host::docker(words).succeeds();
     image
 }
+
+/// Writes the parts of an ISO that are checked without booting it, and returns its path.
+pub fn write_iso(lab: &Lab) -> String {
+    let mut image = vec![0; 17 * 2048];
+    image[0x8000..0x8006].copy_from_slice(b"\x01CD001");
+    image[0x8050] = 17;
+    image[0x8081] = 8;
+    lab.file("boot2docker.iso", image).display().to_string()
+}

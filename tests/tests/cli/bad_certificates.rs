@@ -5,13 +5,11 @@ use std::path::Path;
 
 use skep_tests::{Lab, certificates::Root};
 
-use crate::nothing_was_touched;
-
 fn refused(lab: &Lab, file: &Path, answer: &str) {
     let file = file.to_str().unwrap();
     lab.bare(["up", "--ca-certificate", file]).exits(2).says(answer).says(file).prints_nothing();
     lab.bare(["cert", "install", file]).exits(2).says(answer).says(file).prints_nothing();
-    nothing_was_touched(lab);
+    lab.is_untouched();
 }
 
 #[test]
@@ -85,7 +83,7 @@ fn one_bad_file_among_good_ones_is_the_one_that_is_named() {
     let words = ["up", "--ca-certificate", good, "--ca-certificate", bad];
     let ran = lab.bare(words).exits(2).says(bad).prints_nothing();
     assert!(!ran.stderr.contains(good), "{ran}");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 #[test]
@@ -98,5 +96,5 @@ fn the_same_certificate_twice_is_said_and_no_error() {
     // The next error is the missing engine.
     let words = ["up", "--ca-certificate", pem, "--ca-certificate", der];
     lab.bare(words).exits(3).says("warning:").says("is a duplicate").says("no Docker Engine");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }

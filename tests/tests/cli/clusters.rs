@@ -1,8 +1,6 @@
 //! Clusters and machines that are not there.
 
-use skep_tests::Lab;
-
-use crate::store_files::store_with_a_cluster;
+use skep_tests::{Lab, stores::store_with_a_cluster};
 
 #[test]
 fn without_a_cluster_every_command_says_how_to_make_one() {

@@ -2,8 +2,6 @@
 
 use skep_tests::Lab;
 
-use crate::nothing_was_touched;
-
 #[test]
 fn each_bad_count_gets_an_answer_of_its_own() {
     let cases = [
@@ -21,7 +19,7 @@ fn each_bad_count_gets_an_answer_of_its_own() {
     for (words, answer) in cases {
         let lab = Lab::without_machines();
         lab.skep(&format!("up {words}")).exits(2).says(answer).prints_nothing();
-        nothing_was_touched(&lab);
+        lab.is_untouched();
     }
 }
 
@@ -46,5 +44,5 @@ fn a_driver_or_a_time_that_is_none_is_said() {
     lab.skep("up --driver bees").exits(2).says("`bees`").says("container");
     lab.skep("up --timeout soon").exits(2).says("use a form like 90s, 5m or 1h");
     lab.skep("up --subnet 300.0.0.0/8").exits(2).says("--subnet");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }

@@ -3,9 +3,9 @@
 use std::os::unix::fs::symlink;
 
 use serde_json::{Value, json};
-use skep_tests::{Lab, Run, run};
+use skep_tests::{Lab, Run, run, stores::store_with_a_cluster};
 
-use crate::{images::access, store_files::store_with_a_cluster};
+use crate::images::access;
 
 /// skep under the name `docker-machine`, with only the programs of `lab/bin`.
 fn docker_machine(lab: &Lab, words: &[&str]) -> Run {

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use skep_tests::{Lab, Run, run};
 
-use crate::{fake_engine::FakeEngine, nothing_was_touched};
+use crate::fake_engine::FakeEngine;
 
 #[test]
 fn none_at_all() {
@@ -13,7 +13,7 @@ fn none_at_all() {
     ran.says("nothing was changed").says("the socket does not exist").says("install Docker Engine");
     let looked = lab.skep("doctor").exits(3).says("driver container is unavailable");
     assert!(looked.stdout.contains("the socket does not exist"), "{looked}");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn a_socket_without_a_listener() {
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
     let host = format!("unix://{}", socket.display());
     lab.skep("up").env("DOCKER_HOST", host).exits(3).says("refused").prints_nothing();
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn one_on_another_host_that_does_not_respond() {
             .says("refused");
     }
     lab.skep("up").env("DOCKER_HOST", "bees://hive").exits(3).says("unknown scheme `bees`");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn one_that_is_too_old() {
     let old = FakeEngine::start(&lab, "200 OK", headers, "OK");
     let ran = lab.skep("up").env("DOCKER_HOST", old.docker_host()).exits(3).prints_nothing();
     ran.says("1.30").says("nothing was changed");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 #[test]

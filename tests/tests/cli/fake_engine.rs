@@ -52,9 +52,10 @@ impl FakeEngine {
 impl Drop for FakeEngine {
     fn drop(&mut self) {
         self.ended.store(true, Ordering::Relaxed);
-        // Wakes up the thread.
-        let _ = UnixStream::connect(&self.socket);
-        if let Some(thread) = self.thread.take() {
+        // The connection wakes up the thread, unless a test has revoked the access to the socket.
+        if UnixStream::connect(&self.socket).is_ok()
+            && let Some(thread) = self.thread.take()
+        {
             let _ = thread.join();
         }
     }

@@ -1,9 +1,7 @@
 //! Paths of devices, named pipes and huge files must be rejected immediately. Control characters
 //! must never reach the terminal.
 
-use skep_tests::{Lab, Run};
-
-use crate::nothing_was_touched;
+use skep_tests::{Lab, Run, stores::store_with_a_cluster};
 
 /// Special files that never end, with their descriptions.
 fn no_files(lab: &Lab) -> Vec<(String, &'static str)> {
@@ -71,7 +69,7 @@ fn files_over_the_limit_are_rejected_with_both_sizes() {
     let run = lab.skep("machine create -d generic --generic-ip-address 192.0.2.1 h");
     let run = run.args(["--generic-ssh-key", &key.display().to_string()]);
     run.exits(3).says("has 70000 bytes; the limit is 65536 bytes (64 KiB)");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 #[test]
@@ -87,7 +85,7 @@ fn ports_and_empty_objects_are_refused_before_anything_is_made() {
     lab.skep("stack deploy -c - web").stdin(text).exits(2).says("is empty").says("stdin:2");
     let text = "services: {a: {image: a}}\nconfigs: {c: {content: ''}}\n";
     lab.skep("stack deploy -c - web").stdin(text).exits(2).says("is empty");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 #[test]
@@ -108,7 +106,7 @@ fn control_characters_are_escaped() {
     let lab = Lab::without_machines();
     const EVIL: &str = "x\u{1b}]0;owned\u{7}\u{9b}2J\u{202e}y";
     let key = "\"x\\u001b]0;owned\\u0007\\u009b2J\\u202ey\"";
-    let cluster = crate::store_files::store_with_a_cluster();
+    let cluster = store_with_a_cluster();
     let runs = [
         lab.skep("stack deploy -c - web")
             .stdin(format!("services: {{a: {{image: a, {key}: 1}}}}\n")),

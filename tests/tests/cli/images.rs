@@ -6,9 +6,9 @@ use serde_json::json;
 use skep_guest::Access;
 use skep_machine::{Login, MachineId};
 use skep_store::{Layout, file::create_private_dir};
-use skep_tests::Lab;
+use skep_tests::{Lab, stores::store_with_a_cluster};
 
-use crate::{store_files::store_with_a_cluster, swarms::engine_at};
+use crate::swarms::engine_at;
 
 /// The login to a machine of [`store_with_a_cluster`].
 pub(crate) fn access(lab: &Lab, machine: &str) -> Access {

@@ -12,8 +12,6 @@ use skep_tests::{
     vboxmanage::{Script, Settings},
 };
 
-use crate::nothing_was_touched;
-
 /// Configurations written by docker-machine 0.16.2.
 const GENERIC: &str = include_str!("fixtures/docker-machine/generic.json");
 const NONE: &str = include_str!("fixtures/docker-machine/none.json");
@@ -131,7 +129,7 @@ fn a_rehearsal_touches_nothing() {
         .env("PATH", "/nowhere")
         .exits(5)
         .says("cut: its config.json is damaged");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 #[test]
@@ -149,7 +147,7 @@ fn invalid_stores_are_rejected() {
     lab.bare(["machine", "import"]).exits(2).says(".docker/machine is not a docker-machine store");
     let run = lab.bare(["machine", "import"]).env("MACHINE_STORAGE_PATH", &empty);
     run.succeeds().says("No machines found in");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 /// The machine belongs to VirtualBox: it is inspected and recorded, but not changed.
@@ -168,7 +166,7 @@ fn a_machine_of_virtualbox_is_taken_over_by_its_name() {
         lab.bare(words).env("PATH", script.search_path()).succeeds()
     };
     assert_eq!(import(&["--dry-run"]).stdout, "vb1\n");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
     assert_eq!(import(&[]).stdout, "vb1\n");
     let reads = ["--version", "list", "showvminfo", "getextradata", "guestproperty get"];
     let calls = script.calls();
@@ -240,7 +238,7 @@ fn only_a_private_key_of_the_store_is_copied() {
         let ran = lab.bare(["machine", "import", "--from", &store]).exits(1).prints_nothing();
         let ran = ran.says(said).says(&directory.display().to_string());
         assert!(!ran.stderr.contains("root:x:0"), "{ran}");
-        nothing_was_touched(&lab);
+        lab.is_untouched();
     }
     // A link within the store is valid.
     let inside = store_of(&lab, "inside", |_| {});
@@ -299,5 +297,5 @@ fn invalid_machines_are_reported_or_skipped() {
         assert!(ran.stderr.contains(&format!("({path})")), "{path}: {ran}");
     }
     assert!(!ran.stderr.contains(".hidden") && !ran.stderr.contains(".DS_Store"), "{ran}");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }

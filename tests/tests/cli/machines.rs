@@ -3,9 +3,7 @@
 use std::path::Path;
 
 use serde_json::Value;
-use skep_tests::{Lab, Run, run::skep};
-
-use crate::{nothing_was_touched, store_files::store_with_a_cluster};
+use skep_tests::{Lab, Run, run::skep, stores::store_with_a_cluster};
 
 /// An address without a listener.
 const UNREACHABLE: &str = "tcp://127.0.0.1:1";
@@ -159,7 +157,7 @@ fn what_a_driver_needs_is_asked_for_before_anything_is_touched() {
         let words =
             if words.starts_with("up") { words.to_owned() } else { format!("machine {words}") };
         lab.bare(words.split(' ')).exits(code).prints_nothing().says(said);
-        nothing_was_touched(&lab);
+        lab.is_untouched();
     }
 }
 

@@ -2,8 +2,6 @@
 
 use skep_tests::Lab;
 
-use crate::nothing_was_touched;
-
 #[test]
 fn each_bad_name_gets_an_answer_of_its_own() {
     let long = "a".repeat(64);
@@ -28,7 +26,7 @@ fn each_bad_name_gets_an_answer_of_its_own() {
         if !name.is_empty() {
             lab.bare(["up"]).env("SKEP_CLUSTER", name).exits(2).says(answer).prints_nothing();
         }
-        nothing_was_touched(&lab);
+        lab.is_untouched();
     }
 }
 
@@ -44,5 +42,5 @@ fn the_longest_name_is_one() {
 fn a_name_that_is_an_option_is_not_taken_for_one() {
     let lab = Lab::without_machines();
     lab.bare(["up", "--name", "--workers"]).exits(2).prints_nothing();
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }

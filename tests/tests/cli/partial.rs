@@ -1,11 +1,10 @@
 //! Commands for several items that fail at a later one: exit code 5, after printing the completed ones.
 
 use serde_json::{Value, json};
-use skep_tests::{Lab, replay::Replay};
+use skep_tests::{Lab, replay::Replay, stores::store_with_a_cluster};
 
 use crate::{
     images::socket,
-    store_files::store_with_a_cluster,
     swarms::{engine_at, info},
 };
 

@@ -1,8 +1,6 @@
 //! Which cluster a command deletes in: never one that only the environment names without a word.
 
-use skep_tests::{Lab, Run};
-
-use crate::store_files::store_with_a_cluster;
+use skep_tests::{Lab, Run, stores::store_with_a_cluster};
 
 /// Every command that deletes or replaces something, with the words that it needs.
 const DELETING: [&str; 25] = [

@@ -3,7 +3,7 @@
 use serde_json::json;
 use skep_tests::Lab;
 
-use crate::{nothing_was_touched, swarms::engine_at};
+use crate::swarms::engine_at;
 
 /// Deploys a stack from standard input.
 fn deploy(lab: &Lab, text: &str) -> skep_tests::Run {
@@ -22,7 +22,7 @@ fn every_mistake_is_named_with_its_line_and_what_to_do() {
         .says("Dockerfile not found")
         .says("fix: create it, or set `dockerfile`")
         .says("stdin:4: services.front.privileged:");
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn what_makes_no_sense_on_the_command_line_is_refused() {
     for words in ["stack ps a/b", "stack services a/b", "stack rm a/b", "stack deploy -c - a/b"] {
         lab.skep(words).stdin("").exits(2).says("invalid stack name `a/b`");
     }
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! Data goes to standard output and messages to standard error; colors are for terminals.
 
-use skep_tests::{Lab, Ran};
-
-use crate::store_files::store_with_a_cluster;
+use skep_tests::{Lab, Ran, stores::store_with_a_cluster};
 
 fn json(ran: &Ran) -> serde_json::Value {
     serde_json::from_str(&ran.stdout).unwrap_or_else(|error| panic!("{error} in {ran}"))

@@ -9,8 +9,6 @@ use skep_tests::{
     replay::{Answer, Answers, Replay},
 };
 
-use crate::nothing_was_touched;
-
 const KEY: &str = "SWMKEY-1-7c37Cc8654o6p38HnroywCi19pllOnGtbdZEgtKxZu8";
 
 fn engine(lab: &Lab, answers: &[(&str, u16, Value)]) -> Replay {
@@ -138,7 +136,7 @@ fn settings_that_make_no_sense_are_refused_before_anything_is_asked() {
         skep(&lab, &engine, words).exits(2).says(says).prints_nothing();
     }
     assert!(engine.asked().is_empty(), "{:?}", engine.asked());
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 #[test]

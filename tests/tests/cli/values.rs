@@ -5,7 +5,7 @@ use skep_tests::{
     vboxmanage::{Script, Settings},
 };
 
-use crate::{fake_engine::FakeEngine, machines::docker_machine, nothing_was_touched};
+use crate::{fake_engine::FakeEngine, machines::docker_machine};
 
 /// An engine's responses: two CPUs and 4 GB of memory.
 const ENGINE: &str = r#"{"Version":"28.2.2","ApiVersion":"1.50","ServerVersion":"28.2.2",
@@ -63,7 +63,7 @@ fn the_words_are_looked_at_before_anything_else() {
     ] {
         let ran = lab.bare(words.split(' ')).exits(2).prints_nothing();
         assert!(!ran.stderr.contains("panicked"), "{ran}");
-        nothing_was_touched(&lab);
+        lab.is_untouched();
     }
 }
 
@@ -89,7 +89,7 @@ fn a_container_has_bounds() {
         let words = words.split(' ').chain(["--driver", "container"]);
         let ran = lab.bare(words).env("DOCKER_HOST", engine.docker_host()).exits(3);
         assert!(format!("{}{}", ran.stdout, ran.stderr).contains(said), "{said}: {ran}");
-        nothing_was_touched(&lab);
+        lab.is_untouched();
     }
 }
 
@@ -111,7 +111,7 @@ fn a_virtual_machine_has_bounds() {
         let words = format!("up --driver qemu {words}");
         let ran = lab.bare(words.split(' ')).env("PATH", qemu(&lab)).exits(3);
         ran.says(said);
-        nothing_was_touched(&lab);
+        lab.is_untouched();
     }
 }
 
@@ -141,7 +141,7 @@ fn a_machine_of_virtualbox_has_bounds() {
         let words = format!("machine create -d virtualbox {words} a");
         let ran = lab.bare(words.split(' ')).env("PATH", script.search_path()).exits(3);
         ran.says(said);
-        nothing_was_touched(&lab);
+        lab.is_untouched();
     }
     let up = lab.bare(["up", "--driver", "virtualbox", "--memory", "5"]);
     up.env("PATH", script.search_path()).exits(3).says("use at least --memory 512");
@@ -180,7 +180,7 @@ fn a_service_has_one_name() {
     let lab = Lab::without_machines();
     let ran = lab.bare("service create --name lab --name web nginx".split(' ')).exits(2);
     ran.says("duplicate --name").says("use --cluster for the cluster").prints_nothing();
-    nothing_was_touched(&lab);
+    lab.is_untouched();
 }
 
 #[test]

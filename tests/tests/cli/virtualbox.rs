@@ -1,14 +1,10 @@
 //! `machine create -d virtualbox` with a fake VirtualBox must report problems with a fix, before
 //! anything is changed.
 
-use std::path::Path;
-
 use skep_tests::{
     Lab, Ran, Run, run,
-    vboxmanage::{Failure, Fault, Script, Settings},
+    vboxmanage::{Failure, Fault, Script, Settings, write_iso},
 };
-
-use crate::nothing_was_touched;
 
 /// A range that VirtualBox allows by default.
 const ALLOWED: [&str; 2] = ["--virtualbox-hostonly-cidr", "192.168.61.1/24"];
@@ -24,7 +20,7 @@ fn refused(settings: &Settings, words: &[&str]) -> Ran {
     let (lab, script) = (Lab::without_machines(), Script::new(settings));
     let words = [&ALLOWED, words, &["m1"]].concat();
     let ran = create(&lab, &script, &words).exits(3).prints_nothing();
-    nothing_was_touched(&lab);
+    lab.is_untouched();
     let state = script.state();
     assert_eq!((state.machines.len(), state.interfaces.len(), state.media.len()), (0, 0, 0));
     ran
@@ -79,55 +75,6 @@ fn an_iso_that_is_missing() {
 }
 
 #[test]
-fn none_at_all() {
-    // VirtualBox may be installed on this host, outside the PATH.
-    if Path::new("/usr/lib/virtualbox/VBoxManage").exists() {
-        return;
-    }
-    let lab = Lab::without_machines();
-    let empty = lab.files().join("empty");
-    fs_err::create_dir_all(&empty).unwrap();
-    let words = ["machine", "create", "-d", "virtualbox", "m1"];
-    let ran = lab.bare(words).env("PATH", &empty).exits(3).prints_nothing();
-    ran.says("VBoxManage not found");
-    nothing_was_touched(&lab);
-}
-
-/// Since 6.1.28, most ranges must be allowed in a file, including docker-machine's default. The
-/// message contains the line to add.
-#[test]
-fn a_range_that_is_not_allowed() {
-    if Path::new("/etc/vbox/networks.conf").exists() {
-        return;
-    }
-    let (lab, script) = (Lab::without_machines(), Script::new(&Settings::default()));
-    // A range that no other test uses.
-    let words = ["--virtualbox-hostonly-cidr", "192.168.213.1/24", "m1"];
-    let ran = create(&lab, &script, &words).exits(3).prints_nothing();
-    ran.says("* 192.168.213.0/24").says("/etc/vbox/networks.conf");
-    nothing_was_touched(&lab);
-}
-
-/// The walkthrough's first command names no range, and must work without root.
-#[test]
-fn without_a_range_an_allowed_one_is_chosen() {
-    if Path::new("/etc/vbox/networks.conf").exists() {
-        return;
-    }
-    let how = Fault::Says("VBoxManage: error: far enough".into());
-    let failures = vec![Failure { call: "createvm".into(), times: None, how }];
-    let script = Script::new(&Settings { failures, ..Settings::default() });
-    let lab = Lab::without_machines();
-    let iso = boot2docker(&lab);
-    let words = ["--virtualbox-boot2docker-url", &iso, "m1"];
-    let asked = [&["--virtualbox-hostonly-cidr", "192.168.99.1/24"], &words[..]].concat();
-    create(&lab, &script, &asked).exits(3).says("192.168.99.0/24");
-    create(&lab, &script, &words).ends().says("far enough");
-    let calls = script.calls();
-    assert!(calls.iter().any(|call| call.contains("--ip 192.168.6")), "{calls:?}");
-}
-
-#[test]
 fn doctor_checks_virtualbox_without_being_asked() {
     let (lab, script) = (Lab::without_machines(), Script::new(&Settings::default()));
     let ran = lab.bare(["doctor", "--driver", "auto"]).env("PATH", script.search_path()).ends();
@@ -140,15 +87,6 @@ fn the_timeout_variable_reaches_every_command() {
     lab.bare(["status"]).env("SKEP_TIMEOUT", "soon").exits(2).says("SKEP_TIMEOUT: ");
     let help = lab.bare(["machine", "ls", "--help"]).env("SKEP_TIMEOUT", "30m").succeeds();
     assert!(help.stdout.contains("[default: 60]"), "{help}");
-}
-
-/// Writes the parts of an ISO that are checked without booting it, and returns its path.
-fn boot2docker(lab: &Lab) -> String {
-    let mut image = vec![0; 17 * 2048];
-    image[0x8000..0x8006].copy_from_slice(b"\x01CD001");
-    image[0x8050] = 17;
-    image[0x8081] = 8;
-    lab.file("boot2docker.iso", image).display().to_string()
 }
 
 #[test]
@@ -168,7 +106,7 @@ fn a_name_that_virtualbox_has_and_the_store_has_not() {
     let (lab, script) = (Lab::without_machines(), Script::new(&Settings::default()));
     let folder = script.directory().join("theirs").display().to_string();
     script.call(["createvm", "--basefolder", &folder, "--name", "m1", "--register"]).succeeds();
-    let iso = boot2docker(&lab);
+    let iso = write_iso(&lab);
     let words = [&ALLOWED[..], &["--virtualbox-boot2docker-url", &iso, "m1"]].concat();
     let ran = create(&lab, &script, &words).ends();
     assert_ne!(ran.code, Some(0), "{ran}");

@@ -5,10 +5,8 @@
 //! see `docs/internals/testing.md`.
 
 mod addresses;
-mod credentials;
 mod docker_machine;
 mod engine;
-mod flags;
 mod programs;
 mod verbs;
 

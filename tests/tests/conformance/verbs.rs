@@ -46,3 +46,11 @@ fn has(command: &Command, words: &str) -> bool {
         None => false,
     }
 }
+
+#[test]
+fn differences_on_purpose_are_written_down() {
+    let written = include_str!("../../../docs/differences.md");
+    for (_, row) in skep_tests::flags::DIFFERENCES {
+        assert!(written.contains(&format!("\n| {row}")), "no row begins with {row}");
+    }
+}

@@ -1,7 +1,7 @@
-//! Tests with real machines. Each has its own store and cluster, and checks for leftovers at its
-//! end.
+//! Tests with real machines, and others that not every host can run. Each has its own store and cluster, and checks for
+//! leftovers at its end.
 //!
-//! Tests without their requirements are skipped with a reason; a run without any test fails in
+//! Tests without their requirements are skipped with a reason, or fail with `--strict`; a run without any test fails in
 //! `needs::something_runs`.
 
 mod advice;
@@ -16,12 +16,14 @@ mod copies;
 mod dashboard;
 mod desired;
 mod developing;
+mod disks;
 mod docker_cli;
 mod docker_machine;
 mod documented;
 mod exports;
 mod failing_services;
 mod faults;
+mod flags;
 mod guards;
 mod hosts;
 mod images;
@@ -48,10 +50,11 @@ mod stacks;
 mod virtual_machines;
 mod virtualbox;
 mod walkthrough;
+mod without_virtualbox;
 
 use std::process::ExitCode;
 
-use libtest_mimic::{Arguments, Trial};
+use libtest_mimic::Arguments;
 
 use self::needs::Need;
 
@@ -234,17 +237,19 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Qemu, Pc], iso::{a_disk_of_docker_machines_is_taken_over}));
     tests.extend(tests!(&[Debootstrap], exports::{two_builds_give_the_same_archives}));
     tests.extend(tests!(&[Engine, DockerCli], logs::{they_have_the_work_but_no_secret}));
+    tests.extend(tests!(&[Need::RecentDockerCli], flags::{
+        a_new_service_is_what_docker_would_make,
+        an_update_is_what_docker_would_send,
+    }));
+    tests.extend(
+        tests!(&[Need::Mounts], disks::{nothing_is_half_made_on_a_disk_that_takes_no_more}),
+    );
+    tests.extend(tests!(&[Need::Mounts], without_virtualbox::{
+        a_missing_virtualbox_is_named,
+        a_range_that_is_not_allowed,
+        without_a_range_an_allowed_one_is_chosen,
+    }));
     tests.extend(interrupted::tests());
     let trials = needs::trials(tests);
     libtest_mimic::run(&arguments, trials).exit_code()
-}
-
-/// The trial of a test, which may be skipped.
-fn trial(test: Test, skipped: bool) -> Trial {
-    let Test { name, run, .. } = test;
-    let run = move || {
-        run();
-        Ok(())
-    };
-    Trial::test(name, run).with_ignored_flag(skipped)
 }

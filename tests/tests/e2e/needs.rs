@@ -1,21 +1,25 @@
 //! Requirements of tests, and skipping of tests that lack them.
 
-use std::{io::Write as _, os::unix::net::UnixStream};
+use std::{collections::BTreeMap, io::Write as _, os::unix::net::UnixStream};
 
 use libtest_mimic::{Failed, Trial};
 use skep_tests::Run;
 
-use crate::{Test, trial};
+use crate::Test;
 
 const LONG_TESTS: &str = include_str!("../../long.txt");
 
 /// A requirement of a test.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
     /// A Docker Engine.
     Engine,
     /// The docker CLI.
     DockerCli,
+    /// A docker CLI with the flags that skep has.
+    RecentDockerCli,
+    /// The permission to mount file systems in a namespace.
+    Mounts,
     /// Docker Compose.
     Compose,
     /// An S3 server.
@@ -43,6 +47,11 @@ impl Need {
                 .then_some("no Docker Engine answers at /var/run/docker.sock"),
             Need::DockerCli => {
                 (!is_installed("docker")).then_some("the docker CLI is not installed")
+            }
+            Need::RecentDockerCli => (!is_installed("docker") || !crate::flags::is_cli_recent())
+                .then_some("the docker CLI is not installed, or older than 26"),
+            Need::Mounts => {
+                (!can_mount()).then_some("this user may mount nothing, even in a namespace")
             }
             Need::Compose => (!crate::compose::program().is_file())
                 .then_some("Compose is missing: `cargo xtask setup` installs it with micromamba"),
@@ -86,43 +95,40 @@ fn is_installed(program: &str) -> bool {
     !look.ends().stdout.is_empty()
 }
 
+fn can_mount() -> bool {
+    let mount = ["--mount", "--map-root-user", "mount", "-t", "tmpfs", "none", "/tmp"];
+    is_installed("unshare") && Run::program("unshare").args(mount).ends().code == Some(0)
+}
+
 /// All tests, and one that fails if all others are skipped. That one prints the reasons.
 pub(crate) fn trials(tests: Vec<Test>) -> Vec<Trial> {
-    let met: Vec<_> = [
-        Need::Engine,
-        Need::DockerCli,
-        Need::Compose,
-        Need::Seaweedfs,
-        Need::Qemu,
-        Need::Pc,
-        Need::Debootstrap,
-        Need::VirtualBox,
-        Need::Browser,
-        Need::Release,
-    ]
-    .map(|need| (need, need.missing()))
-    .into_iter()
-    .collect();
     let long = LONG_TESTS.lines().filter(|line| !line.starts_with('#'));
     let long = Vec::from_iter(long.filter_map(|line| line.split(' ').next()));
     for name in &long {
         assert!(tests.iter().any(|test| test.name == *name), "long.txt: unknown test {name}");
     }
-    let reason = |test: &Test| {
-        if long.contains(&test.name.as_str()) && !is_long() && !is_set("SKEP_NAMED") {
-            return Some("it runs by its name, or with `--long`");
-        }
-        let missing = met.iter().filter(|(need, _)| test.needs.contains(need));
-        missing.filter_map(|(_, reason)| *reason).next()
-    };
-    let reasons: Vec<_> = tests.iter().map(|test| (test.name.clone(), reason(test))).collect();
-    let mut trials: Vec<_> = tests
-        .into_iter()
-        .map(|test| {
-            let skipped = reason(&test).is_some();
-            trial(test, skipped)
-        })
-        .collect();
+    let mut missing = BTreeMap::new();
+    let mut reasons = Vec::new();
+    let mut trials = Vec::new();
+    for Test { name, needs, run } in tests {
+        let is_left_out = long.contains(&name.as_str()) && !is_long() && !is_set("SKEP_NAMED");
+        let lack =
+            needs.iter().find_map(|need| *missing.entry(*need).or_insert_with(|| need.missing()));
+        let reason = if is_left_out {
+            Some("it runs by its name, or with `--long`")
+        } else {
+            lack.filter(|_| !is_set("SKEP_STRICT"))
+        };
+        let run = move || match lack {
+            Some(lack) => Err(lack.into()),
+            None => {
+                run();
+                Ok(())
+            }
+        };
+        trials.push(Trial::test(&name, run).with_ignored_flag(reason.is_some()));
+        reasons.push((name, reason));
+    }
     trials.push(Trial::test("needs::something_runs", move || something_runs(&reasons)));
     trials
 }

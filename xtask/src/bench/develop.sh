@@ -61,8 +61,7 @@ is_served() {
 }
 
 is_settled() {
-    local service
-    [ ! -e deploying ] && service=$(skep service inspect app_web) && [[ $service != *'"updating"'* ]]
+    [ ! -e deploying ] && inspected=$(skep service inspect app_web) && ! echo "$inspected" | grep '"updating"'
 }
 
 await_updates() { await is_settled; }

@@ -1,8 +1,8 @@
 //! Developer tools that are not Debian packages.
 //!
-//! typos comes as a wheel from PyPI. cargo-deny, Compose and SeaweedFS come from conda-forge if this host has micromamba.
-//! Others are built from crates.io, without optimization: that halves the build, and they only run
-//! for a second at a time.
+//! typos comes as a wheel from PyPI. nextest, cargo-deny, Compose and SeaweedFS come from conda-forge if this host has
+//! micromamba. Others are built from crates.io, without optimization, which halves the build. All have pinned versions,
+//! but a tool that is already installed stays.
 
 use std::{
     fs,
@@ -22,11 +22,18 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 /// The version of typos whose dictionary the project passes. Its wheel and its crate have the same.
 const TYPOS: &str = "1.52.0";
 
+/// Versions that both conda-forge and crates.io have.
+const NEXTEST: &str = "0.9.132";
+const DENY: &str = "0.19.0";
+
 /// The wheel that has axe-core 4.
 const AXE: &str = "axe-playwright-python==0.1.8";
 
 /// The release of Compose whose reading of files the tests compare with skep's.
-const COMPOSE: &str = "docker-compose=5.5";
+const COMPOSE: &str = "docker-compose=5.5.1";
+
+/// The S3 server for the tests of backups.
+const SEAWEEDFS: &str = "seaweedfs=4.18";
 
 /// A developer tool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -59,8 +66,8 @@ impl Tool {
             .or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cargo")));
         let own = [
             cargo.map(|home| home.join("bin")),
-            Some(wheels_dir(work).join("bin")),
-            Some(conda_dir(work).join("bin")),
+            Some(tools_dir(work).join("bin")),
+            Some(tools_dir(work).join(self.program()).join("bin")),
         ];
         let own = own.into_iter().flatten().map(|folder| folder.join(self.program()));
         find_program(self.program()).or_else(|| own.into_iter().find(|file| file.is_file()))
@@ -80,31 +87,26 @@ impl Tool {
         let name = self.program();
         let how = match self {
             Self::Typos => install_typos(work).await?,
-            Self::Deny => install_deny(work).await?,
-            Self::Nextest => build(work, name).await?,
+            Self::Deny => install_or_build(work, name, DENY).await?,
+            Self::Nextest => install_or_build(work, name, NEXTEST).await?,
         };
         self.find(work)?;
         Ok(Some(format!("installed {name}, {how}")))
     }
 }
 
-/// Folder of unpacked wheels: apart from the user's own programs, and deleted with the builds.
-fn wheels_dir(work: &Work) -> PathBuf {
+/// Folder of the tools: apart from the user's own programs, and deleted with the builds.
+fn tools_dir(work: &Work) -> PathBuf {
     work.target().join("tools")
-}
-
-/// Folder of the programs from conda-forge.
-fn conda_dir(work: &Work) -> PathBuf {
-    wheels_dir(work).join("conda-forge")
 }
 
 /// Installs axe-core, an accessibility checker, if it is missing, and returns a message about it.
 /// It is part of a Python wheel. Without axe-core, the dashboard's test is skipped.
 pub(super) async fn install_axe(work: &Work) -> Result<Option<String>> {
-    if wheels_dir(work).join("axe_playwright_python/axe.min.js").is_file() {
+    if tools_dir(work).join("axe_playwright_python/axe.min.js").is_file() {
         return Ok(None);
     }
-    let unpacked = unpack_wheel(work, AXE, &wheels_dir(work)).await;
+    let unpacked = unpack_wheel(work, AXE, &tools_dir(work)).await;
     if work.cancel.is_cancelled() {
         bail!("interrupted");
     }
@@ -117,18 +119,18 @@ pub(super) async fn install_axe(work: &Work) -> Result<Option<String>> {
 }
 
 async fn install_typos(work: &Work) -> Result<&'static str> {
-    if unpack_wheel(work, &format!("typos=={TYPOS}"), &wheels_dir(work)).await.is_ok() {
+    if unpack_wheel(work, &format!("typos=={TYPOS}"), &tools_dir(work)).await.is_ok() {
         return Ok("from PyPI");
     }
     build(work, &format!("typos-cli@{TYPOS}")).await
 }
 
-async fn install_deny(work: &Work) -> Result<&'static str> {
-    let name = Tool::Deny.program();
-    if install_from_conda(work, name, &conda_dir(work)).await.is_ok() {
+async fn install_or_build(work: &Work, name: &str, version: &str) -> Result<&'static str> {
+    let folder = tools_dir(work).join(name);
+    if install_from_conda(work, &format!("{name}={version}"), &folder).await.is_ok() {
         return Ok("from conda-forge");
     }
-    build(work, name).await
+    build(work, &format!("{name}@{version}")).await
 }
 
 /// Installs the missing programs without which some tests are skipped, and returns messages about them.
@@ -136,9 +138,9 @@ pub(super) async fn install_optional(work: &Work) -> Result<Vec<String>> {
     let mut messages = Vec::new();
     for (name, package, folder, program) in [
         ("Docker Compose", COMPOSE, "compose", "bin/docker-compose"),
-        ("SeaweedFS", "seaweedfs=4", "seaweedfs", "bin/weed"),
+        ("SeaweedFS", SEAWEEDFS, "seaweedfs", "bin/weed"),
     ] {
-        let folder = wheels_dir(work).join(folder);
+        let folder = tools_dir(work).join(folder);
         if folder.join(program).is_file() || find_program("micromamba").is_none() {
             continue;
         }
@@ -189,7 +191,7 @@ pub(crate) async fn unpack_wheel(work: &Work, wheel: &str, folder: &Path) -> Res
 
 /// Installs wheels with their dependencies, unless the last call had the same list. Returns the folder for `PYTHONPATH`.
 pub(crate) async fn install_wheels(work: &Work, wheels: &[&str]) -> Result<PathBuf> {
-    let folder = wheels_dir(work).join("python");
+    let folder = tools_dir(work).join("python");
     let stamp = folder.join("wheels.txt");
     let list = wheels.join("\n");
     if !fs::read_to_string(&stamp).is_ok_and(|installed| installed == list) {

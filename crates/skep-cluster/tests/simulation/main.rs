@@ -3,7 +3,7 @@
 //! engines and time are simulated.
 //!
 //! A failure prints its seed and the shortest history that still fails. `SKEP_SEED=N` plays it again,
-//! with all events; `SKEP_HISTORIES=N` plays more.
+//! with all events; `SKEP_HISTORIES=N` plays more, and `SKEP_FIRST=N` others.
 
 #![expect(clippy::print_stderr, reason = "a failed history is shown with its events")]
 
@@ -34,10 +34,7 @@ mod sizes;
 mod volumes;
 mod world;
 
-use std::{
-    panic, thread,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{panic, thread};
 
 use crate::{
     history::{Event, history, history_with_data},
@@ -132,11 +129,4 @@ fn check_histories(histories: &[Vec<Event>]) {
 #[test]
 fn known_histories_end_well() {
     check_all(variable("SKEP_FIRST").unwrap_or(0));
-}
-
-#[test]
-#[expect(clippy::disallowed_methods, reason = "each run plays other histories")]
-fn new_histories_end_well() {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    check_all(now.as_secs() * HISTORIES);
 }

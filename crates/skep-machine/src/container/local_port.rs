@@ -162,9 +162,11 @@ mod tests {
         let journal = Journal::open(&home.path().join("journal")).unwrap();
         let fake = engine("skep-os:earlier").await;
         let (driver, id) = driver(&fake);
-        let free = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        // It never listens, so the port stays free even if the child of another test inherits it.
+        let free = tokio::net::TcpSocket::new_v4().unwrap();
+        free.set_reuseaddr(true).unwrap();
+        free.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
         let port = free.local_addr().unwrap().port();
-        drop(free);
         // The forwarding container listens once it has started.
         let listen = async {
             while !fake.requests().iter().any(|request| request.ends_with("/start")) {

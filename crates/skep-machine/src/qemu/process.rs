@@ -207,12 +207,13 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Locks a file as QEMU does, reports that, and keeps running.
-    const HOLDER: &str = "import fcntl, sys, time
-file = open(sys.argv[1], 'w')
-fcntl.lockf(file, fcntl.LOCK_EX)
-print('locked', flush=True)
-time.sleep(60)";
+    /// Locks a file as QEMU does, reports that, and keeps running. A `struct flock` begins with its type, and zeros
+    /// select the whole file. Perl comes with git.
+    const HOLDER: &str = r#"use Fcntl;
+open my $file, ">", $ARGV[0] or die;
+fcntl $file, F_SETLK, my $lock = pack "s x62", F_WRLCK or die;
+syswrite STDOUT, "locked\n";
+sleep 60"#;
 
     /// Starts a process that holds the lock on a process ID file, with further arguments, as QEMU would have them.
     pub(in super::super) async fn hold(
@@ -220,7 +221,7 @@ time.sleep(60)";
         arguments: &[&str],
     ) -> JoinHandle<Result<Output, ProcessError>> {
         let (locked, is_locked) = tokio::sync::oneshot::channel();
-        let holder = Program::new("python3").args(["-c", HOLDER]).arg(path).args(arguments);
+        let holder = Program::new("perl").args(["-e", HOLDER]).arg(path).args(arguments);
         let run = tokio::spawn(async move {
             let mut locked = Some(locked);
             let cancel = CancellationToken::new();

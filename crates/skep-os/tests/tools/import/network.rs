@@ -6,7 +6,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::{
+use super::{
     Bench, image,
     server::{Server, Site},
     sha256,

@@ -1,7 +1,7 @@
 //! For flags of `service create` and `service update`, the docker CLI and skep must send the same
 //! request, or both must refuse.
 //!
-//! `cargo xtask differences` runs all commands. `fixtures/refused.txt` lists services that the
+//! `cargo xtask differences` runs all commands. `conformance/fixtures/refused.txt` lists services that the
 //! engine rejects; a test on real machines verifies the list.
 
 use std::{collections::BTreeSet, path::Path};
@@ -9,36 +9,23 @@ use std::{collections::BTreeSet, path::Path};
 use skep_tests::{
     Lab, Run,
     conformance::{DockerCli, Recording},
-    flags::{self, DIFFERENCES, Verb, lines},
+    flags::{self, Verb, lines},
 };
 
 /// The oldest major version of the docker CLI with the same flags.
 const OLDEST: u32 = 26;
 
-#[test]
-fn a_new_service_is_what_docker_would_make() {
+pub(crate) fn a_new_service_is_what_docker_would_make() {
     compare(Verb::Create);
 }
 
-#[test]
-fn an_update_is_what_docker_would_send() {
+pub(crate) fn an_update_is_what_docker_would_send() {
     compare(Verb::Update);
-}
-
-#[test]
-fn differences_on_purpose_are_written_down() {
-    let written = include_str!("../../../docs/differences.md");
-    for (_, row) in DIFFERENCES {
-        assert!(written.contains(&format!("\n| {row}")), "no row begins with {row}");
-    }
 }
 
 #[expect(clippy::print_stdout, reason = "the counts are what `cargo xtask differences` shows")]
 fn compare(verb: Verb) {
-    let Some(help) = help(verb) else {
-        println!("skipped: this host has no docker CLI {OLDEST} or newer");
-        return;
-    };
+    let help = docker().args(["service", verb.name(), "--help"]).succeeds().stdout;
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/conformance/fixtures");
     let recording = Recording::read(&fixtures.join("recorded.json"));
     let lab = Lab::without_machines();
@@ -47,7 +34,7 @@ fn compare(verb: Verb) {
     let twins =
         flags::run(&docker, &lines(verb, &help, every_line()), &recording.answers, lab.files());
     let refused: BTreeSet<_> =
-        include_str!("fixtures/refused.txt").lines().map(str::to_owned).collect();
+        include_str!("../conformance/fixtures/refused.txt").lines().map(str::to_owned).collect();
     let counts = flags::count(&twins, &refused);
     println!("service {}: {counts}", verb.name());
     assert!(counts.undocumented.is_empty(), "{}", counts.undocumented.join("\n"));
@@ -58,16 +45,15 @@ fn every_line() -> bool {
     std::env::var_os("SKEP_EVERY_LINE").is_some()
 }
 
-/// The docker CLI's help for a verb; `None` if the CLI is missing or too old.
-fn help(verb: Verb) -> Option<String> {
-    skep_tests::run::search_path()
-        .split(':')
-        .find(|path| Path::new(path).join("docker").exists())?;
-    let docker = || Run::program("docker").env("DOCKER_API_VERSION", "1.45");
-    let version = docker().args(["--version"]).succeeds();
-    let version = version.text().strip_prefix("Docker version ")?.split('.').next()?.parse::<u32>();
-    version.ok().filter(|version| *version >= OLDEST)?;
-    Some(docker().args(["service", verb.name(), "--help"]).succeeds().stdout)
+fn docker() -> Run {
+    Run::program("docker").env("DOCKER_API_VERSION", "1.45")
+}
+
+/// Whether the installed docker CLI has the flags that skep has.
+pub(crate) fn is_cli_recent() -> bool {
+    let ran = docker().args(["--version"]).ends();
+    let major = ran.text().strip_prefix("Docker version ").and_then(|rest| rest.split('.').next());
+    major.and_then(|major| major.parse().ok()).is_some_and(|major: u32| major >= OLDEST)
 }
 
 /// Files for `--env-file`.

@@ -1,8 +1,6 @@
 //! `--with-registry-auth`: the docker CLI and skep must send the same credentials from any
 //! credential store.
 
-use std::{os::unix::fs::PermissionsExt, path::Path};
-
 use base64::{Engine as _, engine::general_purpose::URL_SAFE};
 use serde_json::{Value, json};
 use skep_tests::{
@@ -72,12 +70,7 @@ fn words(image: &str) -> String {
 }
 
 #[test]
-#[expect(clippy::print_stdout, reason = "what was left out is said")]
 fn credentials_are_those_that_docker_sends() {
-    let has_docker = search_path().split(':').any(|path| Path::new(path).join("docker").exists());
-    if !has_docker {
-        println!("compared with nothing: this host has no docker CLI");
-    }
     let plain = json!({"auths": {"https://index.docker.io/v1/": {"auth": "YmVlOmhvbmV5"}}});
     let store = json!({"credsStore": "hive", "auths": {"ghcr.io": {}}});
     let helpers = json!({"credHelpers": {"ghcr.io": "hive"}, "auths": plain["auths"]});
@@ -96,14 +89,12 @@ fn credentials_are_those_that_docker_sends() {
     for (config, image, expected) in cases {
         let stage = Stage::new(config);
         let mut sent = stage.ours(&words(image)).unwrap();
-        if has_docker {
-            let mut theirs = stage.theirs(&words(image)).unwrap();
-            // Without credentials, the registry's name does not matter.
-            if *expected == none {
-                theirs.as_object_mut().unwrap().remove("serveraddress");
-            }
-            assert_eq!(sent, theirs, "{image} with {config}");
+        let mut theirs = stage.theirs(&words(image)).unwrap();
+        // Without credentials, the registry's name does not matter.
+        if *expected == none {
+            theirs.as_object_mut().unwrap().remove("serveraddress");
         }
+        assert_eq!(sent, theirs, "{image} with {config}");
         sent.as_object_mut().unwrap().remove("serveraddress");
         assert_eq!(sent, *expected, "{image} with {config}");
     }

@@ -1,14 +1,12 @@
-//! Runs `due.sh` with BusyBox, and compares it with the times that skep computes.
+//! Runs the scheduler's `due.sh` with BusyBox, and compares it with the times that skep computes.
 
-use std::{collections::BTreeSet, path::Path};
+use std::collections::BTreeSet;
 
 use jiff::{Timestamp, ToSpan as _};
 use proptest::{prelude::*, test_runner::RngSeed};
 use skep_process::Program;
-use skep_service::{schedule::Schedule, stack::ComposeFile};
+use skep_service::schedule::Schedule;
 use tokio_util::sync::CancellationToken;
-
-use super::*;
 
 /// Changes of the clocks: by one hour, at midnight, by half an hour and by two hours. Then a leap day.
 const NIGHTS: [(&str, &str); 9] = [
@@ -25,7 +23,10 @@ const NIGHTS: [(&str, &str); 9] = [
 
 #[tokio::main(flavor = "current_thread")]
 async fn ask_script(schedule: &Schedule, now: Timestamp) -> Option<Timestamp> {
-    let script = concat!("awk() { busybox awk \"$@\"; }\n", include_str!("due.sh"));
+    let script = concat!(
+        "awk() { busybox awk \"$@\"; }\n",
+        include_str!("../../../crates/skep-deploy/src/scheduler/due.sh")
+    );
     let sh = Program::new("busybox").args(["sh", "-c", script, "sh", &now.as_second().to_string()]);
     let output = sh.args(schedule.to_rule().split(' ')).run(&CancellationToken::new()).await;
     let due: i64 = output.unwrap().text().trim().parse().unwrap();
@@ -58,19 +59,4 @@ proptest! {
         let expected = schedule.find_last_due(now).filter(|due| *due > now - 1.hour());
         prop_assert_eq!(ask_script(&schedule, now), expected);
     }
-}
-
-#[test]
-fn jobs_that_nothing_would_start_get_a_warning() {
-    let text = "services: {a: {image: a, x-skep-schedule: '@daily'}}".into();
-    let files = [ComposeFile { name: "compose.yaml".into(), text }];
-    let jobs = Project::load("shop", &files, Path::new("/"), &BTreeMap::new()).unwrap();
-    let describe = |project: &Project, availability: &str, has_file| {
-        let node = json!({"ID": "n", "Spec": {"Role": "manager", "Availability": availability}});
-        describe_obstacle(project, &[], &[serde_json::from_value(node).unwrap()], has_file)
-    };
-    assert_eq!(describe(&jobs, "active", true), None);
-    assert!(describe(&jobs, "active", false).unwrap().contains("no scheduler"));
-    assert!(describe(&jobs, "drain", true).unwrap().contains("no manager"));
-    assert_eq!(describe(&load_project(IMAGE).unwrap(), "drain", false), None);
 }

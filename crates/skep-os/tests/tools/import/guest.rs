@@ -18,7 +18,7 @@ use skep_os::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::server::{Server, Site};
+use super::server::{Server, Site};
 
 /// A host with a scripted mmdebstrap, whose result has one program and one package.
 struct Host {
@@ -281,7 +281,7 @@ async fn a_host_that_cannot_build_takes_the_releases_iso() {
     manifest["kind"] = json!("iso");
     manifest["digest"] = json!(maker.builder().iso_digest());
     manifest["kernel"] = json!("6.12");
-    manifest["files"] = json!([{"name": "skep.iso", "size": 4, "sha256": crate::sha256(b"disc")}]);
+    manifest["files"] = json!([{"name": "skep.iso", "size": 4, "sha256": super::sha256(b"disc")}]);
     let content = [
         ("manifest.json".into(), manifest.to_string().into()),
         ("skep.iso".into(), b"disc".into()),
