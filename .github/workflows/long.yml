@@ -20,12 +20,39 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: .github/in-debian sh -ec 'cargo xtask setup; cargo xtask e2e --long --part ${{ matrix.part }}/4'
+      - uses: ./.github/actions/debian
+        with:
+          cache: machines
+          run: |
+            cargo xtask setup
+            .github/virtualbox-root /srv/virtualbox
+            SKEP_VIRTUALBOX_ROOT=/srv/virtualbox cargo xtask e2e --strict --long --part ${{ matrix.part }}/4
       - if: ${{ !success() }}
         uses: actions/upload-artifact@v6
         with:
           name: logs-${{ matrix.part }}
           path: target/e2e/
+
+  # The README's steps on Ubuntu, as an ordinary user. All other jobs replace the public images with stand-ins.
+  default-images:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - run: sudo modprobe ip_vs
+      - run: cargo xtask setup --only-to-run
+      - run: cargo install --path crates/skep-cli --locked
+      - run: cp -r docs/examples/shop ~/shop && cd ~/shop && "$GITHUB_WORKSPACE/.github/default-images"
+      - if: ${{ failure() }}
+        run: cd ~/shop && skep support "$RUNNER_TEMP/support.tar.gz"
+      - if: ${{ failure() }}
+        uses: actions/upload-artifact@v6
+        with:
+          name: logs-default-images
+          path: ${{ runner.temp }}/support.tar.gz
 
   # The newest docker CLI, which Debian does not have.
   docker-cli:
@@ -35,10 +62,14 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: $CONDA/bin/conda create --yes --prefix target/docker-cli --override-channels --channel conda-forge docker-cli=29
-      - run: >-
-          .github/in-debian sh -ec 'cargo xtask setup; ln -s "$PWD/target/docker-cli/bin/docker" /usr/local/bin;
-          for test in docker_cli:: the_oldest_engine; do cargo xtask e2e --long $test; done'
+      - run: $CONDA/bin/conda create --yes --prefix target/docker-cli --override-channels --channel conda-forge docker-cli=29.5.2
+      - uses: ./.github/actions/debian
+        with:
+          cache: machines
+          run: |
+            cargo xtask setup
+            ln -s "$PWD/target/docker-cli/bin/docker" /usr/local/bin
+            for test in docker_cli:: the_oldest_engine; do cargo xtask e2e --strict --long $test; done
       - if: ${{ !success() }}
         uses: actions/upload-artifact@v6
         with:
@@ -57,7 +88,13 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: .github/in-debian sh -ec 'cargo xtask setup; cargo xtask lab ${{ matrix.host }}'
+      - uses: ./.github/actions/debian
+        with:
+          cache: lab
+          run: |
+            cargo xtask setup
+            [ ${{ matrix.host }} != arm64 ] || rustup target add aarch64-unknown-linux-gnu
+            cargo xtask lab ${{ matrix.host }}
 
   # Programs that use the crates get the newest dependencies, not those of Cargo.lock.
   newest-dependencies:
@@ -67,7 +104,10 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: .github/in-debian sh -ec 'cargo update; cargo xtask test setup clippy deny unit'
+      - uses: ./.github/actions/debian
+        with:
+          cache: newest
+          run: cargo update; cargo xtask test --strict setup clippy deny unit
 
   # Each driver compiles without the others.
   features:
@@ -81,6 +121,8 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
+        with:
+          cache: features
       - run: cargo clippy --locked -p skep-machine --no-default-features --features ${{ matrix.driver }} -- -D warnings
 
   # In a build of the workspace, a crate also gets the features that only other crates enable.
@@ -92,6 +134,8 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
+        with:
+          cache: alone
       - run: |
           cargo metadata --no-deps --format-version 1 |
             jq -r '.packages[] | select(.publish != []) | "\(.name) \("", (.features | keys[]))"' |
@@ -111,6 +155,8 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
+        with:
+          cache: single-${{ matrix.crate }}
       - run: cargo test --locked --package skep-${{ matrix.crate }}
 
   # New random histories of simulated clusters.
@@ -125,7 +171,11 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
-      - run: cargo test --locked --package skep-cluster --test simulation new_histories
+        with:
+          cache: histories
+      - run: |
+          export SKEP_FIRST=$((GITHUB_RUN_NUMBER * SKEP_HISTORIES))
+          cargo test --locked --package skep-cluster --test simulation known_histories
 
   # Programs for the last release must still compile. Ten crates are newer, and the library of `skep-cli` is internal.
   compatibility:
@@ -137,7 +187,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       # With the runner's Rust, because cargo-semver-checks needs a recent one.
-      - run: cargo install --locked cargo-semver-checks
+      - run: cargo install --locked cargo-semver-checks@0.51.0
       - run: >-
           cargo semver-checks --baseline-rev 5d01b9b --release-type minor
           --workspace --exclude skep --exclude skep-environment --exclude skep-terminal

@@ -1,4 +1,5 @@
 # Builds the files for Linux and macOS, on both architectures. The release stays a draft until it has all of them.
+# The jobs that build files use no cache.
 name: release
 
 on:
@@ -13,13 +14,7 @@ env:
 
 jobs:
   test:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          persist-credentials: false
-      - run: .github/in-debian .ci/run
+    uses: ./.github/workflows/ci.yml
 
   linux:
     strategy:
