@@ -62,7 +62,8 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: $CONDA/bin/conda create --yes --prefix target/docker-cli --override-channels --channel conda-forge docker-cli=29.5.2
+      - run: |
+          "$CONDA/bin/conda" create --yes --prefix target/docker-cli --override-channels --channel conda-forge docker-cli=29.5.2
       - uses: ./.github/actions/debian
         with:
           cache: machines
