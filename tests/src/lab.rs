@@ -118,11 +118,15 @@ impl Lab {
         let args: Vec<_> = args.into_iter().collect();
         let skep = Run::program(run::skep()).args(&args).args(driver(&args));
         let skep = self.select_in(skep);
-        if self.evidence.is_some() {
-            return skep;
-        }
-        let nowhere = format!("unix://{}", self.runtime().join("no-docker.sock").display());
-        skep.env("DOCKER_HOST", nowhere)
+        if self.evidence.is_some() { skep } else { self.hide_engine(skep) }
+    }
+
+    /// Gives `run` a `DOCKER_HOST` that does not exist.
+    pub fn hide_engine(&self, run: Run) -> Run {
+        run.env(
+            "DOCKER_HOST",
+            format!("unix://{}", self.runtime().join("no-docker.sock").display()),
+        )
     }
 
     /// As [`Lab::skep`], in a terminal of 80 columns and 24 lines, with these key presses.

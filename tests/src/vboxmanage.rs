@@ -36,7 +36,7 @@ use self::{
     state::{Directory, Machine},
 };
 pub use self::{
-    image::{guest_image, write_iso},
+    image::{guest_image, minimal_iso, write_iso},
     script::Script,
     settings::{Failure, Fault, Guests, Settings},
 };

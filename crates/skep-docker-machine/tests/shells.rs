@@ -96,7 +96,11 @@ const READERS: [Reader; 7] = [
 const ENV: &str = "env -0 > ./environment";
 
 /// Runs a script of the reader's language in `directory` and gives the environment it wrote down.
-async fn environment(reader: &Reader, script: &str, directory: &Path) -> BTreeMap<String, String> {
+async fn read_environment(
+    reader: &Reader,
+    script: &str,
+    directory: &Path,
+) -> BTreeMap<String, String> {
     let mut program = Program::new(reader.program).args(reader.flags).arg(script);
     // Existing variables must not count as set, and must be gone after unsetting.
     for name in ["DOCKER_HOST", "DOCKER_CERT_PATH", "DOCKER_TLS_VERIFY", "NO_PROXY"] {
@@ -134,7 +138,7 @@ async fn every_value_arrives_byte_for_byte() {
             let skep = printed(directory.path(), "printed", &text);
             for way in reader.ways {
                 let script = way.replace("{skep}", &skep).replace("{env}", ENV);
-                let found = environment(reader, &script, directory.path()).await;
+                let found = read_environment(reader, &script, directory.path()).await;
                 for setting in &settings {
                     assert_eq!(
                         found.get(&setting.name),
@@ -157,7 +161,7 @@ async fn every_variable_is_gone_after_unset() {
         let skep = printed(directory.path(), "printed", &text);
         for way in reader.ways {
             let script = way.replace("{skep}", &skep).replace("{env}", ENV);
-            let found = environment(reader, &script, directory.path()).await;
+            let found = read_environment(reader, &script, directory.path()).await;
             assert!(found.contains_key("PATH"), "{}: {script}", reader.program);
             for setting in &settings {
                 assert!(!found.contains_key(&setting.name), "{}", reader.program);
@@ -189,7 +193,7 @@ async fn dminit_does_what_env_does() {
             let init = shell_init(reader.shell, skep.to_str().unwrap());
             let init_command = printed(directory.path(), "init-text", &init);
             let script = reader.dminit.replace("{init}", &init_command).replace("{env}", ENV);
-            let found = environment(reader, &script, directory.path()).await;
+            let found = read_environment(reader, &script, directory.path()).await;
             let path = found.get("DOCKER_CERT_PATH").map(String::as_str);
             assert_eq!(path, Some(PATHS[6]), "{}: {script}\n{init}", reader.program);
             if matches!(reader.shell, Shell::Bash | Shell::Zsh | Shell::Fish) {

@@ -29,11 +29,16 @@ pub fn guest_image(of: &Lab) -> String {
     image
 }
 
-/// Writes the parts of an ISO that are checked without booting it, and returns its path.
-pub fn write_iso(lab: &Lab) -> String {
+/// The part of an ISO that skep checks without booting it: the header of a volume with 17 blocks.
+pub fn minimal_iso() -> Vec<u8> {
     let mut image = vec![0; 17 * 2048];
     image[0x8000..0x8006].copy_from_slice(b"\x01CD001");
     image[0x8050] = 17;
     image[0x8081] = 8;
-    lab.file("boot2docker.iso", image).display().to_string()
+    image
+}
+
+/// Writes [`minimal_iso`] to a file, and returns its path.
+pub fn write_iso(lab: &Lab) -> String {
+    lab.file("boot2docker.iso", minimal_iso()).display().to_string()
 }

@@ -16,9 +16,7 @@ fn docker_machine(lab: &Lab, words: &[&str]) -> Run {
         symlink(run::skep(), &link).unwrap();
     }
     let run = Run::program(link).args(words).env("PATH", programs);
-    let nowhere = format!("unix://{}", lab.runtime().join("no-docker.sock").display());
-    let run = lab.select_in(run);
-    run.env("DOCKER_HOST", nowhere)
+    lab.hide_engine(lab.select_in(run))
 }
 
 /// Creates a program that prints its arguments, one per line.

@@ -3,21 +3,15 @@
 use std::path::Path;
 
 use serde_json::Value;
-use skep_tests::Lab;
-
-/// The part of an image that skep checks: a header for a volume of 17 blocks.
-fn image() -> Vec<u8> {
-    let mut image = vec![0; 17 * 2048];
-    image[0x8000..0x8006].copy_from_slice(b"\x01CD001");
-    image[0x8050] = 17;
-    image[0x8081] = 8;
-    image
-}
+use skep_tests::{
+    Lab,
+    vboxmanage::{minimal_iso, write_iso},
+};
 
 #[test]
 fn an_image_is_taken_over_listed_and_removed() {
     let lab = Lab::without_machines();
-    let path = lab.file("boot2docker.iso", image()).display().to_string();
+    let path = write_iso(&lab);
     let ran = lab.bare(["os", "import", &path]).succeeds();
     let digest = ran.text().to_owned();
     assert_eq!(digest.len(), 64, "{ran}");
@@ -109,7 +103,7 @@ fn a_guest_system_that_is_needed_stays() {
 fn what_is_refused_says_why() {
     let lab = Lab::without_machines();
     let page = lab.file("page.iso", vec![b'<'; 40_000]).display().to_string();
-    let good = lab.file("good.iso", image()).display().to_string();
+    let good = lab.file("good.iso", minimal_iso()).display().to_string();
     let zeros = "0".repeat(64);
     let import =
         |words: &[&str]| lab.bare(["os", "import"].into_iter().chain(words.iter().copied()));

@@ -17,7 +17,7 @@ use skep_os::{Builder, Source};
 use skep_store::Layout;
 use skep_tests::{
     Lab, evidence, host, lab,
-    vboxmanage::{Failure, Fault, Script, Settings, guest_image},
+    vboxmanage::{Failure, Fault, Script, Settings, guest_image, minimal_iso},
 };
 
 use crate::{
@@ -69,10 +69,7 @@ impl FakeVirtualBox {
         // A fake interface has no route until a machine starts, so other tests would take a lower network.
         fs_err::write(root.join(conf), "* 192.168.240.0/21\n").unwrap();
         fs_err::os::unix::fs::symlink("/proc", root.join("proc")).unwrap();
-        // The parts of an ISO that are checked without booting it.
-        let mut iso = vec![0; 17 * 2048];
-        iso[0x8000..0x8006].copy_from_slice(b"\x01CD001");
-        fs_err::write(script.directory().join("guest.iso"), iso).unwrap();
+        fs_err::write(script.directory().join("guest.iso"), minimal_iso()).unwrap();
         let settings = Settings { networks_conf: root.join(conf), ..settings.clone() };
         match image {
             Some(image) => script.set(&script.guests(&settings, image)),

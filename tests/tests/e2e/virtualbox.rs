@@ -22,7 +22,7 @@ use skep_os::{Builder, Seed, Source};
 use skep_store::{Journal, Layout};
 use skep_tests::{
     Run, lab,
-    vboxmanage::{Script, Settings},
+    vboxmanage::{Script, Settings, minimal_iso},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -64,9 +64,7 @@ fn driver(directory: &Path, program: PathBuf) -> VirtualBoxDriver {
 pub(crate) fn the_real_vboxmanage_makes_and_removes_a_machine() {
     let script = Script::new(&Settings::default());
     let here = script.directory();
-    let mut iso = vec![0; 17 * 2048];
-    iso[0x8000..0x8006].copy_from_slice(b"\x01CD001");
-    fs_err::write(here.join("guest.iso"), iso).unwrap();
+    fs_err::write(here.join("guest.iso"), minimal_iso()).unwrap();
     fs_err::create_dir_all(here.join("shared")).unwrap();
     let program = real(here);
     let ask = |words: &[&str]| Run::program(&program).args(words);

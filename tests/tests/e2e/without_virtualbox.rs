@@ -16,9 +16,8 @@ PATH=$0 exec "$@"
 fn create(lab: &Lab, search_path: &str, words: &[&str]) -> Run {
     let hidden = Run::program("unshare").args(["--mount", "--map-root-user", "sh", "-c", HIDE]);
     let skep = hidden.args([search_path]).args([run::skep()]);
-    let nowhere = format!("unix://{}", lab.runtime().join("no-docker.sock").display());
-    lab.select_in(skep.args(["machine", "create", "-d", "virtualbox"]).args(words))
-        .env("DOCKER_HOST", nowhere)
+    let create = skep.args(["machine", "create", "-d", "virtualbox"]).args(words);
+    lab.hide_engine(lab.select_in(create))
 }
 
 pub(crate) fn a_missing_virtualbox_is_named() {
@@ -31,7 +30,8 @@ pub(crate) fn a_missing_virtualbox_is_named() {
 /// Since 6.1.28, most ranges must be allowed in a file, including docker-machine's default. The
 /// message contains the line to add.
 pub(crate) fn a_range_that_is_not_allowed() {
-    let (lab, script) = (Lab::without_machines(), Script::new(&Settings::default()));
+    let lab = Lab::without_machines();
+    let script = Script::new(&Settings::default());
     // A range that no other test uses.
     let words = ["--virtualbox-hostonly-cidr", "192.168.213.1/24", "m1"];
     let ran = create(&lab, &script.search_path(), &words).exits(3).prints_nothing();

@@ -33,7 +33,8 @@ async fn a_data_disk_is_sparse_labelled_and_made_once() {
 async fn a_copy_keeps_content_holes_mode_and_time() {
     use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
     let home = tempfile::tempdir().unwrap();
-    let (from, to) = (home.path().join("data"), home.path().join("copy"));
+    let from = home.path().join("data");
+    let to = home.path().join("copy");
     let file = File::create(&from).unwrap();
     file.set_len(4 * COPY_CHUNK).unwrap();
     file.write_all_at(b"first", 1 << 20).unwrap();
