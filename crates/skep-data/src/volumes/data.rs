@@ -84,7 +84,7 @@ pub struct VolumeFiles {
     /// The engine's data directory.
     root: String,
     /// The services whose tasks may keep it mounted while its files are replaced.
-    pub(super) shared_with: Vec<Id>,
+    shared_with: Vec<Id>,
 }
 
 impl VolumeFiles {
@@ -134,6 +134,13 @@ impl VolumeFiles {
         }
         let root = engine.info(cancel).await?.data_root;
         Ok(Self { place, engine, guest, root, shared_with: Vec::new() })
+    }
+
+    /// Lets the tasks of these services keep the volume mounted: they do not count as its users.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shared_with(self, services: &[Id]) -> Self {
+        Self { shared_with: services.to_vec(), ..self }
     }
 
     fn data_path(&self, name: &str) -> String {

@@ -235,13 +235,12 @@ impl VolumeMove {
         for name in &group.volumes {
             let [source, target] = [&self.from, &self.to]
                 .map(|node| VolumePlace { node: node.clone(), name: name.clone() });
-            let (mut source, mut target) = tokio::try_join!(
+            let (source, target) = tokio::try_join!(
                 VolumeFiles::open(access, &source, cancel),
                 VolumeFiles::open(access, &target, cancel)
             )?;
-            source.shared_with = self.agents.iter().map(|agent| agent.id.clone()).collect();
-            target.shared_with.clone_from(&source.shared_with);
-            pairs.push((source, target));
+            let agents = Vec::from_iter(self.agents.iter().map(|agent| agent.id.clone()));
+            pairs.push((source.shared_with(&agents), target.shared_with(&agents)));
         }
         if !is(to, HERE) {
             if !is(from, MOVING) {

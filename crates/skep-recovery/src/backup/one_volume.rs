@@ -84,15 +84,14 @@ impl VolumeRestoration {
             group.volumes.iter().any(|name| skep_service::pins::uses_volume(&service.spec, name))
         });
         let restoration = Self { place, index, origin, saved, group };
-        Box::pin(restoration.check_services(&access, &inventory, cancel)).await?;
+        Box::pin(restoration.check_services(&access, cancel)).await?;
         Ok(restoration)
     }
 
-    /// Refuses services that would not stop, and a dump that no service would load.
+    /// Refuses containers that would not stop, and a dump that no service would load.
     async fn check_services(
         &self,
         access: &SwarmAccess,
-        inventory: &Inventory,
         cancel: &CancellationToken,
     ) -> Result<(), ClusterError> {
         let stopped = BTreeSet::from_iter(self.group.services.iter().map(|one| &one.spec.name));
@@ -103,12 +102,12 @@ impl VolumeRestoration {
                 "deploy that service with one task first",
             ));
         }
-        let own = inventory
-            .list_data()
-            .filter(|data| data.node == self.place.node && self.group.volumes.contains(&data.name));
-        let mounts = Vec::from_iter(own.flat_map(|data| &data.mounts));
-        if mounts.is_empty() || mounts.iter().any(|mount| !stopped.contains(&mount.service)) {
-            VolumeFiles::open(access, &self.place, cancel).await?.check_unused(cancel).await?;
+        // A task of these services may start at any moment, for example after a move.
+        let ids = Vec::from_iter(self.group.services.iter().map(|one| one.id.clone()));
+        for name in &self.group.volumes {
+            let place = VolumePlace { node: self.place.node.clone(), name: name.clone() };
+            let files = VolumeFiles::open(access, &place, cancel).await?;
+            files.shared_with(&ids).check_unused(cancel).await?;
         }
         Ok(())
     }
