@@ -41,6 +41,11 @@ impl Container {
         self.labels.contains_key("com.docker.swarm.task.id")
     }
 
+    /// Returns the name of the project, if `docker compose` has created the container.
+    pub fn compose_project(&self) -> Option<&str> {
+        self.labels.get("com.docker.compose.project").map(String::as_str)
+    }
+
     /// Returns the name of its task's service.
     pub fn service(&self) -> Option<&str> {
         self.labels.get("com.docker.swarm.service.name").map(String::as_str)

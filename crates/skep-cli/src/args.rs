@@ -437,6 +437,11 @@ pub struct Up {
     /// The next `skep up` after a host's return sends it its images and files.
     #[arg(long)]
     pub skip_down_hosts: bool,
+    /// Allow a new writer of a volume beside an old one
+    ///
+    /// By default, skep refuses to start a service on a volume to which a Compose container or a removed stack still writes.
+    #[arg(long)]
+    pub allow_second_writer: bool,
 }
 
 /// `skep start`, `skep resume`

@@ -27,6 +27,7 @@ mod pruning;
 mod restoration;
 mod supplies;
 mod unreached;
+mod writers;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -50,6 +51,8 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::build::Builder;
+#[doc(hidden)]
+pub use self::pins::list_services;
 pub(crate) use self::previous_versions::record_deployment;
 pub(crate) use self::pruning::prune_nodes;
 pub(crate) use self::restoration::describe_migrations;
@@ -119,6 +122,11 @@ pub struct DeployOptions {
     /// Whether the cluster file gives an engine a logging driver or a log limit, which it may not have yet.
     #[doc(hidden)]
     pub has_engine_logging: bool,
+    /// Whether a service may start to write to a volume while an old writer keeps running.
+    pub allows_second_writer: bool,
+    /// The services that each stack of the cluster file will have. A stack that is removed has none.
+    #[doc(hidden)]
+    pub file_stacks: Arc<BTreeMap<String, Vec<Service>>>,
 }
 
 /// The parts of a cluster's desired state that concern its stacks.
@@ -160,6 +168,8 @@ pub struct Preparations {
     pub unanswered: Vec<String>,
     /// What the user may not expect to lose: the deployment or the secret of a colleague, or the data of a volume.
     pub risks: Vec<String>,
+    /// A sentence for each volume whose old writers are stopped first.
+    pub(crate) handovers: Vec<String>,
     /// The routes of the swarm's services, if the stack has any before or after the deployment.
     pub(crate) routes: Option<Vec<Route>>,
     /// The services whose nodes are all down. The rollout does not wait for them, because no other version would run either.
@@ -323,6 +333,7 @@ impl Deployment {
             Box::pin(images::plan_transfers(&choices, &plan, access, &mut warnings, cancel))
                 .await?;
         warnings.extend(self.plan_down_nodes(&desired, &current, &mut needs));
+        Box::pin(self.plan_handovers(&mut plan, &desired, &current, &mut needs, context)).await?;
         needs.gaps = Box::pin(data::find_gaps(&project, &plan, &current, cancel)).await?;
         if let Some((cluster, checkout)) =
             access.cluster.as_ref().zip(self.options.checkout.as_ref())
@@ -344,10 +355,8 @@ impl Deployment {
         current: &Current<'_>,
         needs: &mut Preparations,
     ) -> Result<Option<String>, ClusterError> {
-        let is_own =
-            |one: &Service| one.spec.labels.get(stack::NAMESPACE_LABEL) == Some(&project.stack);
         let had_routes =
-            current.services.iter().any(|one| is_own(one) && Route::of_service(one).is_some());
+            current.services.iter().any(|one| self.is_own(one) && Route::of_service(one).is_some());
         if had_routes
             || self.as_proxy().is_some()
             || !proxy::services::list_routes(project).is_empty()

@@ -161,6 +161,7 @@ impl Rollout {
         let mut changes: Vec<_> =
             self.plan.steps.iter().filter_map(StackChange::of_object).collect();
         if !changes.is_empty() {
+            changes.extend(self.needs.handovers.iter().map(StackChange::of_note));
             changes.extend(self.needs.gaps.iter().map(|gap| StackChange::of_note(&gap.effect)));
         }
         changes.extend(self.needs.unanswered.iter().map(StackChange::of_note));

@@ -37,7 +37,7 @@ pub fn forget_runs(spec: &mut Value) {
 }
 
 /// Returns whether a service is the temporary one of a one-off command.
-pub(crate) fn is_one_off(spec: &ServiceSpec) -> bool {
+pub fn is_one_off(spec: &ServiceSpec) -> bool {
     spec.labels.contains_key(RUN_LABEL)
 }
 

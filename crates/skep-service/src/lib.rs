@@ -68,6 +68,8 @@ pub mod spec;
 #[cfg(feature = "stacks")]
 pub mod stack;
 mod unreached;
+#[doc(hidden)]
+pub mod writers;
 
 use std::{collections::HashMap, sync::Arc};
 

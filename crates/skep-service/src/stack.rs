@@ -18,6 +18,7 @@ mod deploy;
 mod dotenv;
 mod fault;
 mod gossip;
+mod handover;
 mod hints;
 mod input;
 mod interpolate;
@@ -49,6 +50,7 @@ pub use self::service::backup::{DUMP_LABEL, RESTORE_LABEL};
 #[doc(hidden)]
 pub use self::{
     fault::DecryptionError,
+    handover::Handover,
     input::StackInput,
     secret_sources::{CommandOutputs, SecretSources, has_encrypted_name},
 };

@@ -57,4 +57,7 @@ pub struct Plan {
     /// Plan without existing hosts that are down
     #[arg(long)]
     pub skip_down_hosts: bool,
+    /// Allow a new writer of a volume beside an old one
+    #[arg(long)]
+    pub allow_second_writer: bool,
 }

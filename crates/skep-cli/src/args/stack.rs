@@ -117,6 +117,11 @@ pub struct DeployArgs {
     /// Once the others have converged; immediately with --detach.
     #[arg(long)]
     pub prune: bool,
+    /// Allow a new writer of a volume beside an old one
+    ///
+    /// By default, skep refuses to start a service on a volume to which an unpruned service or a Compose container still writes.
+    #[arg(long)]
+    pub allow_second_writer: bool,
     /// Also build the services that have an image
     #[arg(long)]
     pub build: bool,

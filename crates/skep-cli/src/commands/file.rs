@@ -146,6 +146,9 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     let notes = without_known_notes(&context.events, &home, &name, &found.file);
     let adjust = |spec: &mut ClusterSpec| {
         spec.skips_down_hosts = args.skip_down_hosts;
+        for deployment in &mut spec.deployments {
+            deployment.options.allows_second_writer = args.allow_second_writer;
+        }
         Ok(())
     };
     let mut options = FileOptions::default();
@@ -294,6 +297,9 @@ impl<'a> FileUp<'a> {
             self.args.build && spec.deployments.iter().all(|one| one.workflow().builds.is_empty());
         spec.replace_swarm = self.args.new_swarm;
         spec.skips_down_hosts = self.args.skip_down_hosts;
+        for deployment in &mut spec.deployments {
+            deployment.options.allows_second_writer = self.args.allow_second_writer;
+        }
         spec.remove_failed = !self.args.keep_failed;
         spec.qemu = self.of_flags.qemu.clone();
         if let Some(driver) = self.known_driver() {

@@ -1,7 +1,12 @@
 //! Leaves out of a plan what other projects have on the same cluster.
 
+use std::{collections::BTreeMap, sync::Arc};
+
 use skep_access::{Cluster, ClusterError};
-use skep_deploy::ownership::{Checkout, Ownership};
+use skep_deploy::{
+    deployment::list_services,
+    ownership::{Checkout, Ownership},
+};
 use skep_machine::DriverOptions;
 use skep_model::Check;
 use skep_spec::{
@@ -35,8 +40,15 @@ pub(crate) fn keep_others(
     cluster: &Cluster,
     ownership: &Ownership,
 ) -> Vec<Check> {
+    let kept = ownership.list_kept_stacks();
+    let replaced = cluster.record().stacks.iter().filter(|stack| !kept.contains(*stack));
+    let mut file_stacks = BTreeMap::from_iter(replaced.map(|stack| (stack.clone(), Vec::new())));
+    file_stacks
+        .extend(spec.stacks.iter().flatten().map(|one| (one.stack.clone(), list_services(one))));
+    let file_stacks = Arc::new(file_stacks);
     for deployment in &mut spec.deployments {
-        deployment.options.kept_stacks = ownership.list_kept_stacks();
+        deployment.options.kept_stacks.clone_from(&kept);
+        deployment.options.file_stacks = file_stacks.clone();
     }
     let Nodes::Exactly(nodes) = &mut spec.nodes else { return Vec::new() };
     let mut warnings = Vec::new();

@@ -47,6 +47,11 @@ impl VolumePin {
     }
 }
 
+/// Returns the services of a stack, without IDs.
+pub fn list_services(project: &Project) -> Vec<Service> {
+    list_desired(project, None)
+}
+
 /// Returns the desired services, with the IDs of those that exist.
 pub(super) fn list_desired(project: &Project, current: Option<&Current<'_>>) -> Vec<Service> {
     let services = project.services.iter().filter_map(|wanted| {

@@ -34,7 +34,7 @@ pub(crate) struct Restoration {
     /// The services that were down before the deployment that it undoes, and which that deployment has not changed.
     pub(crate) down_before: BTreeSet<String>,
     /// The jobs, which are neither run, nor removed, nor waited for.
-    spared: BTreeSet<String>,
+    pub(super) spared: BTreeSet<String>,
     migration_note: Option<String>,
 }
 
@@ -88,7 +88,9 @@ impl Deployment {
         match target.cloned() {
             Some(target) if is_whole => Ok(Some(Self::of_revision(stack, target, &running))),
             None if is_whole => Err(refuse_missing(stack, to, &history)),
-            Some(mut target) if history.has_replaced_a_failure() => {
+            Some(mut target)
+                if history.has_replaced_a_failure() || target.release.needs_handover(&running) =>
+            {
                 target.release.services.retain(|name, _| running.services.contains_key(name));
                 let mut deployment = Self::of_revision(stack, target, &running);
                 deployment.options.prunes = false;

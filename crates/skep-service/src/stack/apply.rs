@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
 use serde_json::Value;
-use skep_context::{Polled, break_if, deadline_after, poll_for, scaled};
+use skep_context::{Context, Polled, break_if, deadline_after, poll_for, scaled};
 use skep_engine::{Engine, EngineError, filters_json};
+use skep_model::Events;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -41,13 +42,33 @@ impl Stacks {
     pub async fn apply(
         &self,
         plan: &Plan,
-        mut tell: impl FnMut(&Step) + Send,
-        mut warn: impl FnMut(String) + Send,
+        tell: impl FnMut(&Step) + Send,
+        warn: impl FnMut(String) + Send,
         cancel: &CancellationToken,
     ) -> Result<Vec<Deployed>, StackError> {
+        self.apply_steps(plan, tell, warn, Context::new(&Events::none(), cancel)).await
+    }
+
+    /// As [`Stacks::apply`], with events for its waits.
+    pub(super) async fn apply_steps(
+        &self,
+        plan: &Plan,
+        mut tell: impl FnMut(&Step) + Send,
+        mut warn: impl FnMut(String) + Send,
+        context: Context<'_>,
+    ) -> Result<Vec<Deployed>, StackError> {
+        let cancel = context.cancel;
         let mut deployed = Vec::new();
         let is_now = |step: &&Step| step.action != Action::Prune || step.frees_port;
         for step in plan.steps.iter().filter(is_now) {
+            for handover in &step.handovers {
+                Box::pin(self.hand_over(handover, context)).await?;
+            }
+            if let Desired::Service(spec) = &step.desired {
+                for holder in &step.port_holders {
+                    Box::pin(self.free_ports(holder, spec, cancel)).await?;
+                }
+            }
             tell(step);
             let id = match (&step.action, &step.id) {
                 (Action::Prune, _) => {

@@ -150,7 +150,7 @@ impl Stacks {
             let steps = plan.steps.iter().filter(is_due).cloned().collect();
             let part = Plan { stack: plan.stack.clone(), steps, warnings: Vec::new() };
             let warn = |text: String| context.events.warn("", text);
-            deployed.extend(self.apply(&part, &mut tell, warn, context.cancel).await?);
+            deployed.extend(self.apply_steps(&part, &mut tell, warn, context).await?);
         }
         Ok(deployed)
     }

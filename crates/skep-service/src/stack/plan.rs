@@ -21,6 +21,7 @@ pub use self::{effect::TaskEffect, images::LocalImage, release::Release};
 use super::{
     NAMESPACE_LABEL, Stacks,
     fault::{Obstacle, StackError},
+    handover::Handover,
     objects::{Network, Object},
     project::Project,
     service::StackService,
@@ -76,6 +77,10 @@ pub struct Step {
     /// Whether an obsolete service must be removed first, because a new one publishes its port.
     pub(super) frees_port: bool,
     pub(super) keeps_credentials: bool,
+    /// The data that the service takes over or gives up.
+    pub(super) handovers: Vec<Handover>,
+    /// The services of the stack that publish a port which this service gets.
+    pub(super) port_holders: Vec<Id>,
 }
 
 #[derive(Debug, Clone)]
@@ -112,6 +117,12 @@ impl Step {
     #[doc(hidden)]
     pub fn keep_credentials(&mut self) {
         self.keeps_credentials = true;
+    }
+
+    /// Lets a handover precede the change of the service.
+    #[doc(hidden)]
+    pub fn add_handover(&mut self, handover: Handover) {
+        self.handovers.push(handover);
     }
 
     /// Whether it removes an unused version of a secret or config: see [`Stacks::remove_old_versions`].
@@ -230,7 +241,10 @@ impl Stacks {
                 .iter()
                 .for_each(|(name, step)| versions::use_version(&mut spec, name, step));
             match service_step(stack, wanted, spec, &found) {
-                Ok(step) => steps.push(step),
+                Ok(step) => {
+                    let port_holders = ports::list_holders(stack, wanted, &found);
+                    steps.push(Step { port_holders, ..step });
+                }
                 Err(obstacle) => obstacles.push(obstacle),
             }
         }
@@ -298,6 +312,8 @@ fn new_step(
         desired,
         frees_port: false,
         keeps_credentials: false,
+        handovers: Vec::new(),
+        port_holders: Vec::new(),
     }
 }
 

@@ -92,6 +92,7 @@ async fn read_deployment(context: &Context, args: &DeployArgs) -> Result<Deploym
     deployment.resolve = args.resolve_image.into();
     deployment.pins_volumes = args.pin_volumes;
     deployment.options.prunes = args.prune;
+    deployment.options.allows_second_writer = args.allow_second_writer;
     deployment.options.detaches = args.wait.detach;
     deployment.options.is_quiet = args.wait.quiet;
     deployment.options.timeout = Some(args.wait.timeout);

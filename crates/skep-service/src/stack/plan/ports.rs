@@ -6,9 +6,10 @@ use serde_json::Value;
 
 use super::{ExistingObjects, is_of, new_obstacle, text_at};
 use crate::{
-    api::PublishedPort,
+    api::{Id, PublishedPort},
+    routes::Route,
     spec::port::Claims,
-    stack::{fault::Obstacle, project::Project},
+    stack::{fault::Obstacle, project::Project, service::StackService},
 };
 
 /// Ports that are in use.
@@ -20,28 +21,44 @@ pub(super) struct Conflicts {
     pub(super) holders: BTreeSet<String>,
 }
 
+fn read_ports(value: &Value) -> Vec<PublishedPort> {
+    serde_json::from_value(value.clone()).unwrap_or_default()
+}
+
+/// Returns the other services of the stack that have a port of `wanted` now.
+pub(super) fn list_holders(stack: &str, wanted: &StackService, found: &ExistingObjects) -> Vec<Id> {
+    let ports = read_ports(&wanted.spec["EndpointSpec"]["Ports"]);
+    let claims: Claims = ports.iter().collect();
+    let holders = found.services.iter().filter(|service| {
+        !ports.is_empty()
+            && is_of(stack, &service["Spec"]["Labels"])
+            && text_at(service, "/Spec/Name") != wanted.name
+            && read_ports(&service["Endpoint"]["Ports"]).iter().any(|port| claims.collides(port))
+    });
+    holders.map(|service| Id::new(text_at(service, "/ID"))).collect()
+}
+
 /// Finds the conflicts. `prunes`: obsolete services of the stack will be removed.
 pub(super) fn find_conflicts(
     project: &Project,
     found: &ExistingObjects,
     prunes: bool,
 ) -> Conflicts {
-    let ports = |value: &Value| -> Vec<PublishedPort> {
-        serde_json::from_value(value.clone()).unwrap_or_default()
-    };
     let mut all: Vec<(&str, Vec<PublishedPort>)> = project
         .services
         .iter()
-        .map(|wanted| (wanted.name.as_str(), ports(&wanted.spec["EndpointSpec"]["Ports"])))
+        .map(|wanted| (wanted.name.as_str(), read_ports(&wanted.spec["EndpointSpec"]["Ports"])))
         .collect();
     let own = all.len();
     let mut obsolete = BTreeSet::new();
+    let mut routed = BTreeSet::new();
     for service in &found.services {
         let name = text_at(service, "/Spec/Name");
         if !all.iter().any(|(known, _)| *known == name) {
-            all.push((name, ports(&service["Endpoint"]["Ports"])));
+            all.push((name, read_ports(&service["Endpoint"]["Ports"])));
             if is_of(&project.stack, &service["Spec"]["Labels"]) {
                 obsolete.insert(name);
+                routed.extend(Route::of_spec(&service["Spec"]).map(|_| name));
             }
         }
     }
@@ -53,7 +70,11 @@ pub(super) fn find_conflicts(
             if is_obsolete && prunes {
                 // The swarm accepts ports in host mode, but the new tasks would find no node while the
                 // old ones run.
-                if wanted.iter().any(|port| theirs.contains(port)) {
+                // A service with a host name only loses its port, and serves until its successor does.
+                let must_go = |port| {
+                    theirs.contains(port) && !(routed.contains(other) && theirs.collides(port))
+                };
+                if wanted.iter().any(must_go) {
                     conflicts.holders.insert((*other).to_owned());
                 }
             } else if let Some(port) = wanted.iter().find(|port| theirs.collides(port)) {

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Kind, ServiceError,
-    api::{Task, TaskState},
+    api::{ServiceSpec, Task, TaskState},
     change::{PREVIOUS_IMAGE_LABEL, diff_specs},
     job_labels::{forget_runs, has_schedule},
     pins::remove_constraints,
@@ -26,6 +26,7 @@ use crate::{
         service::StackService,
         workflow::{Condition, Workflow},
     },
+    writers::{has_given_up, list_written},
 };
 
 const IMAGE: &str = "/TaskTemplate/ContainerSpec/Image";
@@ -179,6 +180,20 @@ impl Release {
             release
         });
         left.list_differing(&right).is_subset(&(&self.jobs | &other.jobs))
+    }
+
+    /// Returns whether a service would get data back that another one has taken over in the `running` release. Swarm's
+    /// own rollback would then leave the service stopped, or start it beside that other one.
+    pub fn needs_handover(&self, running: &Self) -> bool {
+        let read = |spec: &Value| ServiceSpec::deserialize(spec).unwrap_or_default();
+        let present = Vec::from_iter(running.services.values().map(read));
+        self.list_servers().map(read).any(|wanted| {
+            let Some(own) = present.iter().find(|one| one.name == wanted.name) else {
+                return false;
+            };
+            let regained = &list_written(&wanted) - &list_written(own);
+            has_given_up(own) || present.iter().any(|one| !list_written(one).is_disjoint(&regained))
+        })
     }
 
     /// Returns the specifications of the services that are not jobs.

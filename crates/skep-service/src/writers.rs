@@ -1,0 +1,116 @@
+//! Which services and tasks write to which data. Data is named by its source: a volume, or a directory of the node.
+
+use std::{collections::BTreeSet, path::Path};
+
+use serde_json::{Value, json};
+
+pub use crate::job_labels::is_one_off;
+use crate::{
+    api::{Mode, ServiceSpec, Task, TaskSpec},
+    job_labels::{RULE_LABEL, is_scheduled},
+};
+
+/// The label of a service that a deployment has stopped. Its value is the data that the service has given up.
+const STOP_LABEL: &str = "skep.stopped-for";
+
+/// No node satisfies this constraint. It stops a global service, which has no replicas.
+const STOP_CONSTRAINT: &str = "node.id==stopped";
+
+/// Services share these paths without keeping data there, and files often omit `:ro` for them.
+const SYSTEM_PATHS: [&str; 7] =
+    ["/dev", "/etc/localtime", "/etc/timezone", "/proc", "/run", "/sys", "/var/run"];
+
+/// A named volume or a directory in a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DataMount<'a> {
+    pub source: &'a str,
+    /// The path in the container.
+    pub target: &'a str,
+    pub is_writable: bool,
+}
+
+/// Returns the mounts whose data outlasts a task.
+pub fn list_data_mounts(task: &TaskSpec) -> impl Iterator<Item = DataMount<'_>> {
+    let mounts = task.container_spec.rest.get("Mounts").and_then(Value::as_array);
+    mounts.into_iter().flatten().filter_map(|mount| {
+        let source = mount["Source"].as_str().filter(|source| !source.is_empty())?;
+        let is_system = SYSTEM_PATHS.iter().any(|path| Path::new(source).starts_with(path));
+        let target = mount["Target"].as_str().unwrap_or_default();
+        (!is_system).then_some(DataMount { source, target, is_writable: mount["ReadOnly"] != true })
+    })
+}
+
+/// Returns `volume shop_data` or `directory /srv/data`.
+pub fn describe_source(source: &str) -> String {
+    format!("{} {source}", if source.starts_with('/') { "directory" } else { "volume" })
+}
+
+/// Returns whether a deployment has stopped a service for a successor.
+pub fn has_given_up(spec: &ServiceSpec) -> bool {
+    spec.labels.contains_key(STOP_LABEL)
+}
+
+/// Returns whether a service starts no task. A scheduled job has no replicas either, but starts tasks later.
+pub fn is_stopped(spec: &ServiceSpec) -> bool {
+    match spec.mode {
+        Mode::Replicated { replicas } => replicas == Some(0) && !is_scheduled(spec),
+        _ => has_given_up(spec),
+    }
+}
+
+/// Returns the sources to which the new tasks of a service write.
+pub fn list_written(spec: &ServiceSpec) -> BTreeSet<&str> {
+    let mounts = list_data_mounts(&spec.task_template);
+    mounts
+        .filter(|mount| mount.is_writable && !is_stopped(spec))
+        .map(|mount| mount.source)
+        .collect()
+}
+
+/// Returns whether a task writes to a source, or is about to.
+pub fn is_writing(task: &Task, source: &str) -> bool {
+    // Swarm never reports the end of a task that it has given up before it had a node.
+    let is_abandoned = task.node_id.as_str().is_empty() && task.desired_state.is_over();
+    !task.status.state.is_over()
+        && !is_abandoned
+        && list_data_mounts(&task.spec).any(|mount| mount.is_writable && mount.source == source)
+}
+
+/// Changes a `ServiceSpec` so that its tasks end. The service stays, so a failed deployment leaves its logs and its routes.
+pub fn stop_writer(spec: &mut Value, source: &str) {
+    spec["Labels"][STOP_LABEL] = source.into();
+    spec["Labels"].as_object_mut().map(|labels| labels.remove(RULE_LABEL));
+    if spec["Mode"].get("Global").is_some() {
+        spec["TaskTemplate"]["Placement"]["Constraints"] = json!([STOP_CONSTRAINT]);
+    } else {
+        spec["Mode"] = json!({"Replicated": {"Replicas": 0}});
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stopped_service_of_any_mode_writes_nothing() {
+        let mounts = json!([
+            {"Type": "volume", "Source": "data"},
+            {"Type": "volume", "Source": "read", "ReadOnly": true},
+            {"Type": "volume", "Target": "/anonymous"},
+            {"Type": "bind", "Source": "/srv/data"},
+            {"Type": "bind", "Source": "/var/run/docker.sock"},
+        ]);
+        for (mode, labels) in [
+            (json!({"Replicated": {"Replicas": 2}}), json!({})),
+            (json!({"Global": {}}), json!({})),
+            (json!({"Replicated": {"Replicas": 0}}), json!({RULE_LABEL: "0 3 - * * UTC0"})),
+        ] {
+            let task = json!({"ContainerSpec": {"Mounts": mounts}});
+            let mut spec = json!({"Mode": mode, "Labels": labels, "TaskTemplate": task});
+            let read = |spec: &Value| serde_json::from_value::<ServiceSpec>(spec.clone()).unwrap();
+            assert_eq!(list_written(&read(&spec)), ["/srv/data", "data"].into(), "{spec}");
+            stop_writer(&mut spec, "data");
+            assert!(list_written(&read(&spec)).is_empty(), "{spec}");
+        }
+    }
+}
