@@ -15,6 +15,7 @@ mod build;
 mod credentials;
 mod data;
 mod down_nodes;
+mod empty_volumes;
 mod health_checks;
 mod images;
 mod log_limits;
@@ -335,6 +336,8 @@ impl Deployment {
         warnings.extend(self.plan_down_nodes(&desired, &current, &mut needs));
         Box::pin(self.plan_handovers(&mut plan, &desired, &current, &mut needs, context)).await?;
         needs.gaps = Box::pin(data::find_gaps(&project, &plan, &current, cancel)).await?;
+        let empty = self.plan_empty_volumes(&plan, &desired, &current, &mut needs, cancel);
+        warnings.extend(Box::pin(empty).await?);
         if let Some((cluster, checkout)) =
             access.cluster.as_ref().zip(self.options.checkout.as_ref())
         {

@@ -8,7 +8,7 @@ use skep_model::MachineName;
 use skep_service::{
     Services,
     api::{Id, Mode, Service},
-    pins::{VolumeGroup, is_pinned, list_local_volumes, uses_volume},
+    pins::{VolumeGroup, format_label, is_pinned, list_local_volumes, uses_volume},
 };
 use skep_swarm::Node;
 use tokio::time::timeout;
@@ -27,9 +27,16 @@ pub struct DataGap {
     remedy: String,
     /// Whether a pin would close it.
     pub lacks_pin: bool,
+    /// The pinned volume, if the gap is that its node does not have it.
+    #[doc(hidden)]
+    pub missing_volume: Option<String>,
 }
 
 impl DataGap {
+    fn new(effect: String, remedy: impl Into<String>) -> Self {
+        Self { effect, remedy: remedy.into(), lacks_pin: false, missing_volume: None }
+    }
+
     /// The gap of every task that replaces one with an anonymous volume.
     pub(crate) fn of_anonymous(TaskMount { service, target, .. }: &TaskMount) -> Self {
         // With the service's name, because the file may have a volume `data` already.
@@ -37,26 +44,33 @@ impl DataGap {
         let directory = target.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
         let directory: String = directory.chars().filter(char::is_ascii_alphanumeric).collect();
         let name = format!("{own}-{}", if directory.is_empty() { "data" } else { &directory });
-        Self {
-            effect: format!(
+        Self::new(
+            format!(
                 "{service} has an anonymous volume at {target}, so each new task starts with an empty one"
             ),
-            remedy: format!(
+            format!(
                 "to keep that data, add `- {name}:{target}` to the service's `volumes`, and `{name}:` to the file's"
             ),
-            lacks_pin: false,
-        }
+        )
     }
 
     /// The gap of a task on a node without `data`.
     fn of_other_node(service: &str, data: &str, holders: &str) -> Self {
-        Self {
-            effect: format!(
+        Self::new(
+            format!(
                 "{service} may start tasks on other nodes than {holders}, without the data of {data}"
             ),
-            remedy: "a placement constraint prevents that".into(),
-            lacks_pin: false,
-        }
+            "a placement constraint prevents that",
+        )
+    }
+
+    /// The gap of a task whose volume is missing on the node that has its pin.
+    fn of_empty_pin(service: &str, volume: String, node: &str) -> Self {
+        let effect = format!(
+            "{service} starts with an empty volume {volume}, because {node} does not have it"
+        );
+        let gap = Self::new(effect, "if the volume had data, restore it from a backup");
+        Self { missing_volume: Some(volume), ..gap }
     }
 }
 
@@ -94,13 +108,27 @@ impl Inventory {
             for silent in self.silent.iter().filter(|one| one.is_unexpected() && has_tasks(&one.id))
             {
                 let effect = format!("{} has unknown data on {}", spec.name, silent.name);
-                gaps.insert(DataGap { effect, remedy: silent.to_string(), lacks_pin: false });
+                gaps.insert(DataGap::new(effect, silent.to_string()));
             }
         }
         if !has_pin(service) {
             gaps.extend(self.list_gaps_of_placement(service, all));
         }
+        for volume in list_local_volumes(spec).into_iter().filter(|one| is_pinned(spec, one)) {
+            if let Some(node) = self.find_empty_pin(&volume) {
+                gaps.insert(DataGap::of_empty_pin(&spec.name, volume, node.called()));
+            }
+        }
         Vec::from_iter(gaps)
+    }
+
+    /// Returns the node to which a volume is pinned, if that node has answered, and does not have the volume.
+    #[doc(hidden)]
+    pub fn find_empty_pin(&self, volume: &str) -> Option<&Node> {
+        let label = format_label(volume);
+        let node = self.nodes.iter().find(|node| node.labels.contains_key(&label))?;
+        let has_it = self.data.iter().any(|(id, data)| *id == node.id && data.name == volume);
+        (!has_it && self.silent.iter().all(|silent| silent.id != node.id)).then_some(node)
     }
 
     /// Returns the anonymous volumes that the engines delete with the selected services.
@@ -108,10 +136,9 @@ impl Inventory {
         let names: Vec<_> =
             self.services.iter().filter(|one| is_removed(one)).map(|one| &one.spec.name).collect();
         let mounts = self.list_anonymous_mounts().filter(|mount| names.contains(&&mount.service));
-        let describe = |TaskMount { service, target }: &TaskMount| DataGap {
-            effect: format!("removing {service} deletes its anonymous volume at {target}"),
-            remedy: "only named volumes outlive their services".into(),
-            lacks_pin: false,
+        let describe = |TaskMount { service, target }: &TaskMount| {
+            let effect = format!("removing {service} deletes its anonymous volume at {target}");
+            DataGap::new(effect, "only named volumes outlive their services")
         };
         Vec::from_iter(mounts.map(describe).collect::<BTreeSet<_>>())
     }

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Current, Preparations, pins::list_desired};
 
 /// Returns the services that a plan creates or updates, each with whether it exists.
-fn list_changed(plan: &Plan) -> impl Iterator<Item = (&str, bool)> {
+pub(super) fn list_changed(plan: &Plan) -> impl Iterator<Item = (&str, bool)> {
     let services = plan.steps.iter().filter(|step| step.kind == Kind::Service);
     services.filter_map(|step| match step.action {
         Action::Create => Some((step.name.as_str(), false)),

@@ -212,13 +212,9 @@ impl Deployment {
     }
 }
 
-/// Describes those of the volumes that no node has, whose data was on a node that has left the swarm: a service is still
-/// pinned to that node, or requires it by name.
-fn describe_lost_data(
-    group: &VolumeGroup,
-    lacking: &BTreeSet<String>,
-    current: &Current<'_>,
-) -> Option<String> {
+/// Returns whether a volume without a pin was on a node that has left the swarm: a service is still pinned to that node,
+/// or requires it by name.
+pub(super) fn was_on_lost_node(volume: &str, current: &Current<'_>) -> bool {
     let names_lost_node = |constraint: &String| {
         let Some((key, name)) = constraint.split_once("==") else { return false };
         let is_named = |node: &Node| {
@@ -227,14 +223,21 @@ fn describe_lost_data(
         matches!(key.trim(), "node.hostname" | "node.id")
             && !current.access.nodes.iter().any(is_named)
     };
-    let was_elsewhere = |volume: &&String| {
-        current.services.iter().any(|Service { spec, .. }| {
-            is_pinned(spec, volume)
-                || list_local_volumes(spec).contains(*volume)
-                    && spec.task_template.placement.constraints.iter().any(names_lost_node)
-        })
-    };
-    let lost = Vec::from_iter(lacking.iter().filter(was_elsewhere).map(String::as_str));
+    current.services.iter().any(|Service { spec, .. }| {
+        is_pinned(spec, volume)
+            || list_local_volumes(spec).contains(volume)
+                && spec.task_template.placement.constraints.iter().any(names_lost_node)
+    })
+}
+
+/// Describes those of the `lacking` volumes whose data was on a node that has left the swarm.
+fn describe_lost_data(
+    group: &VolumeGroup,
+    lacking: &BTreeSet<String>,
+    current: &Current<'_>,
+) -> Option<String> {
+    let lost = lacking.iter().map(String::as_str).filter(|one| was_on_lost_node(one, current));
+    let lost = Vec::from_iter(lost);
     (!lost.is_empty()).then(|| {
         format!(
             "{} starts with an empty volume {}, because the node with its data is gone; to keep the data, import it \
