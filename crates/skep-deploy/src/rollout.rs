@@ -106,7 +106,7 @@ struct Progress {
     unsettled: Vec<Id>,
     /// The services that have not converged, or that the proxy does not reach; `None` until the wait has a result.
     broken: Option<BTreeSet<String>>,
-    /// Whether only a part of the objects could be applied.
+    /// Whether only a part of the objects could be applied, or the stack that takes over a host name has failed.
     is_aborted: bool,
     has_requested_routes: bool,
     is_pruned: bool,
@@ -284,7 +284,8 @@ impl Rollout {
     /// Returns whether the wait has ended, and no service has turned out to be broken.
     #[doc(hidden)]
     pub fn has_converged(&self) -> bool {
-        self.progress().broken.as_ref().is_some_and(BTreeSet::is_empty)
+        let progress = self.progress();
+        !progress.is_aborted && progress.broken.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
     /// Removes the services, secrets, configs, images and copied binds that neither the files nor a rollback need.

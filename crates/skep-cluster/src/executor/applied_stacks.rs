@@ -152,6 +152,14 @@ impl Run<'_> {
         let others = rollouts.iter().filter(|one| !is_proxy(one));
         let each = Vec::from_iter(others.map(|one| self.test_or_undo(one, can_request, &turn)));
         faults.collect(join_all(each).await.into_iter().flatten())?;
+        // A stack that has given a host name to a failed one must keep serving it.
+        let failed = Vec::from_iter(rollouts.iter().filter(|one| one.has_failed()));
+        for rollout in rollouts.iter().filter(|one| !one.has_failed()) {
+            if failed.iter().any(|other| rollout.gives_route_to(other)) {
+                rollout.abort();
+                faults.collect(Box::pin(self.test_or_undo(rollout, can_request, &turn)).await)?;
+            }
+        }
         Ok(faults)
     }
 

@@ -25,7 +25,7 @@ use skep_recovery::{backup::take_backup, rejoin::rejoin_node};
 use skep_service::Services;
 use tokio_util::sync::CancellationToken;
 
-use super::{Executor, Output, Pending, Run, assembly, services};
+use super::{Executor, Output, Pending, Run, assembly};
 use crate::operation::Operation;
 
 /// Boxes an operation, so that the executor's future is not as large as the largest one.
@@ -363,9 +363,7 @@ impl Run<'_> {
             Operation::PruneStack(rollout) => boxed(rollout.prune(executor.on_rollout, cancel)),
             Operation::RestartService(restart) => boxed(restart.run(cancel)),
             Operation::DeployStack { deployment, .. } => boxed(self.deploy_stack(deployment)),
-            Operation::RemoveStack { stack } => {
-                boxed(async move { services::remove_stack(&open()?, stack, context).await })
-            }
+            Operation::RemoveStack { stack } => boxed(self.replace_stack(stack)),
             Operation::RemoveStacks { stacks, wait } => boxed(self.remove_stacks(stacks, *wait)),
             Operation::ChangeService(change) => boxed(async move {
                 executor.prepare_service_ports(change).await?;

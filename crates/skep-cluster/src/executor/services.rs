@@ -25,6 +25,20 @@ pub struct StackRemoval {
 }
 
 impl Run<'_> {
+    /// Removes a stack that the file no longer has, once the stacks that may replace it work.
+    pub(super) async fn replace_stack(&self, stack: &str) -> Result<(), ClusterError> {
+        let context = self.executor.context;
+        let cluster = self.executor.open_cluster()?;
+        let services = Services::new(&cluster.manager(context.cancel).await?.0);
+        let mut own = services.list(context.cancel).await?;
+        own.retain(|one| one.spec.labels.get(NAMESPACE_LABEL).is_some_and(|own| own == stack));
+        // A successor could not start while the old tasks have the ports of their nodes.
+        if own.iter().flat_map(Service::ports).all(|port| port.is_mesh()) {
+            Box::pin(self.await_services(&[], &[], false)).await?;
+        }
+        remove_stack(&cluster, stack, context).await
+    }
+
     pub(super) async fn remove_stacks(
         &self,
         names: &[String],
@@ -116,7 +130,7 @@ pub(super) async fn settle_others(
 }
 
 /// Removes a stack, and waits until its tasks have ended.
-pub(super) async fn remove_stack(
+async fn remove_stack(
     cluster: &Cluster,
     stack: &str,
     context: Context<'_>,

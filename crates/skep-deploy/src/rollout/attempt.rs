@@ -221,7 +221,7 @@ impl Rollout {
         !is_unrelated && !self.deployment.workflow().is_optional_job(service)
     }
 
-    /// Notes that the rollout has failed before all its objects were applied.
+    /// Notes that the rollout has failed as a whole, for example before all its objects were applied.
     #[doc(hidden)]
     pub fn abort(&self) {
         self.progress().is_aborted = true;

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use skep_access::ClusterError;
 use skep_context::Context;
+use skep_service::routes::Route;
 
 use super::Rollout;
 use crate::{
@@ -28,6 +29,15 @@ impl Rollout {
             others.any(|old| old.find_shared_host(new).is_some())
         });
         (!coming.is_empty()).then(|| RouteUpdate::before_change(coming))
+    }
+
+    /// Returns whether a host name of this stack belongs to the stack of `other` in the new version.
+    #[doc(hidden)]
+    pub fn gives_route_to(&self, other: &Self) -> bool {
+        let is_own = |route: &&Route| self.plan.steps.iter().any(|step| step.name == route.service);
+        let taken = list_routes(&other.deployment.project);
+        let mut present = self.needs.routes.iter().flatten().filter(is_own);
+        present.any(|old| taken.iter().any(|new| old.find_shared_host(new).is_some()))
     }
 
     /// Returns the update that follows [`prune`](Self::prune), or a [`wait`](Self::wait) that has failed.
