@@ -46,7 +46,7 @@ use skep_model::{MachineName, Mount};
 use skep_service::{
     api::{Service, Task},
     routes::{PROXY_SERVICE, PROXY_STACK, Route},
-    stack::{self, Project, ResolveImage, Stacks, Workflow},
+    stack::{self, Project, ResolveImage, SecretFiles, Stacks, Workflow},
 };
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
@@ -125,6 +125,12 @@ pub struct DeployOptions {
     pub has_engine_logging: bool,
     /// Whether a service may start to write to a volume while an old writer keeps running.
     pub allows_second_writer: bool,
+    /// Whether a build that would copy a secret file is refused, instead of causing a warning.
+    #[doc(hidden)]
+    pub refuses_copied_secrets: bool,
+    /// The secret files of the whole cluster file.
+    #[doc(hidden)]
+    pub secret_files: Arc<SecretFiles>,
     /// The services that each stack of the cluster file will have. A stack that is removed has none.
     #[doc(hidden)]
     pub file_stacks: Arc<BTreeMap<String, Vec<Service>>>,

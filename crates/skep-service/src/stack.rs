@@ -52,7 +52,8 @@ pub use self::{
     fault::DecryptionError,
     handover::Handover,
     input::StackInput,
-    secret_sources::{CommandOutputs, SecretSources, has_encrypted_name},
+    secret_sources::{CommandOutputs, SecretFiles, SecretKind, SecretSources, has_encrypted_name},
+    workflow::CopiedPath,
 };
 pub use crate::{
     change::{Change, PAUSED, PREVIOUS_IMAGE_LABEL},

@@ -33,7 +33,7 @@ pub(crate) use self::host::ResolvedHost;
 pub(crate) use self::{
     backup::WrittenBackup,
     node::{DEFAULT_MANAGERS, DEFAULT_WORKERS},
-    production::{ProductionKeys, WrittenProxy},
+    production::{EDITION, ProductionKeys, WrittenProxy},
 };
 pub use self::{
     engine::Engine,

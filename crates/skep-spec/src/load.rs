@@ -7,6 +7,7 @@ pub(crate) mod encrypted;
 pub(crate) mod hosts;
 mod proxy;
 mod scheduler;
+mod secret_files;
 
 use std::{
     collections::BTreeMap,
@@ -252,6 +253,9 @@ impl ClusterFile {
             }
             resolve_mounts(self.directory(), node.mounts.iter_mut().flatten())?;
         }
+        if drivers.contains(&Some(DriverKind::Ssh)) {
+            self.check_build_secrets(&mut deployments, &nodes, environment, context.events)?;
+        }
         let user_ssh = self.resolve_hosts(&mut nodes, environment.home_directory, context).await?;
         checkout.source.machines = nodes.iter().map(|node| node.name.clone()).collect();
         let checkout = Arc::new(checkout);
@@ -290,6 +294,16 @@ impl ClusterFile {
 
     fn directory(&self) -> &Path {
         parent_directory(&self.path)
+    }
+
+    /// Returns the path of a key or a certificate, which is often outside of the project. `~/` is the user's home, unless
+    /// the project has such a directory.
+    fn locate_file(&self, path: &Path, user: UserEnvironment<'_>) -> PathBuf {
+        let beside = self.directory().join(path);
+        match user.home_directory.zip(path.strip_prefix("~").ok()) {
+            Some((home, below)) if !beside.exists() => home.join(below),
+            _ => beside,
+        }
     }
 
     /// Returns the path of an archive beside the file; other texts are names of images.

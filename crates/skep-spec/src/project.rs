@@ -5,10 +5,10 @@ use std::path::Path;
 use skep_access::{Cluster, ClusterError, Home};
 use skep_deploy::{images::short_digest, ownership::find_project_of_file};
 
-use crate::{ClusterFile, discover::name_after, origin::locate};
+use crate::{ClusterFile, discover::name_after, file::EDITION, origin::locate};
 
-/// Adds `project`, `confirm-risks`, `safe-deploy` and `secret-recipients` to the text of a new file at `path`, below its
-/// `name`. `entropy` must differ from call to call.
+/// Adds `edition`, `project`, `confirm-risks`, `safe-deploy` and `secret-recipients` to the text of a new file at `path`,
+/// below its `name`. `entropy` must differ from call to call.
 ///
 /// # Errors
 /// [`ClusterError::Local`].
@@ -32,9 +32,11 @@ pub fn add_project_keys(
     let stem = path.file_stem().unwrap_or_default().display();
     let recipients = toml::Value::from(format!("{stem}.recipients"));
     let keys = format!(
-        "\n# This file only changes the stacks of its own project. Give a copy for another project another value.\n\
+        "\n# Follow the defaults of this year. Later releases of skep keep them.\n\
+         edition = {EDITION}\n\n\
+         # This file only changes the stacks of its own project. Give a copy for another project another value.\n\
          project = {project}\n\n\
-         # Ask before a deployment undoes that of a colleague, or starts a service without its lost data.\n\
+         # Ask before a deployment undoes that of a colleague, or starts a service without its data.\n\
          confirm-risks = true\n\n\
          # Check that new tasks answer, roll back a deployment that fails, and limit the size of logs.\n\
          safe-deploy = true\n\n\

@@ -4,6 +4,7 @@
 //! is current, without building. The digest covers those of the builds that it is based on.
 
 mod run;
+mod secrets;
 #[cfg(test)]
 mod tests;
 

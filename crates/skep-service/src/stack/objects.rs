@@ -13,7 +13,9 @@ use super::{
     normalize::LoadContext,
     reader::{Cursor, no_explanation},
     scoped_name,
-    secret_sources::{COMMAND_KEY, ENABLE_DECRYPTION, has_encrypted_name, is_ciphertext},
+    secret_sources::{
+        COMMAND_KEY, ENABLE_DECRYPTION, SecretKind, has_encrypted_name, is_ciphertext,
+    },
     yaml::Content,
 };
 use crate::spec::{DriverConfig, VolumeOptions, Words};
@@ -338,7 +340,7 @@ pub(super) fn parse_object(
         // The swarm shows the content of configs, so they are never decrypted.
         is_memory_only = secret && context.secrets.decrypts(file);
         let read = if secret {
-            context.secrets.read_file(file, limit)
+            context.secrets.read_file(file, SecretKind::Secret, limit)
         } else {
             skep_read::bytes(file, limit)
         };

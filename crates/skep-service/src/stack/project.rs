@@ -196,6 +196,7 @@ fn parse_project(
         (workflow.dependencies, workflow.dependency_options) =
             resolve_dependencies(stack, specs.collect(), context.options.rules);
         (workflow.directory, workflow.paths) = (context.absolute(".").into(), context.paths.take());
+        workflow.secret_files = context.secrets.files.take();
     }
     let mut services: Vec<_> = parsed.into_iter().map(|(.., service)| service).collect();
     let is_empty = |name| whole.get(name).is_none();

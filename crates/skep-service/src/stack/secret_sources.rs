@@ -4,7 +4,7 @@ use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     fmt, io,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use skep_read::limit;
@@ -21,6 +21,17 @@ pub(super) const ENABLE_DECRYPTION: &str =
 /// The output of commands, by their words.
 pub type CommandOutputs = BTreeMap<Vec<String>, Vec<u8>>;
 
+/// Why a file must stay out of images. A file with both uses counts as the later kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SecretKind {
+    /// An env file often has secrets, but an application may also need it in its image.
+    EnvFile,
+    Secret,
+}
+
+/// Files by their paths.
+pub type SecretFiles = BTreeSet<(PathBuf, SecretKind)>;
+
 type Decrypt = dyn Fn(&Path) -> io::Result<Vec<u8>>;
 
 /// The sources for one reading of one stack. The default decrypts nothing, and refuses commands.
@@ -30,6 +41,8 @@ pub struct SecretSources {
     outputs: Option<CommandOutputs>,
     pending: RefCell<BTreeSet<Vec<String>>>,
     pub(super) values: SecretValues,
+    /// The unencrypted files that were read.
+    pub(super) files: RefCell<SecretFiles>,
 }
 
 impl fmt::Debug for SecretSources {
@@ -68,15 +81,24 @@ impl SecretSources {
     }
 
     /// Reads a file, and decrypts it if it is encrypted. The caller limits the size of decrypted content.
-    pub(super) fn read_file(&self, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
-        match &self.decrypt {
-            Some(decrypt) if has_encrypted_name(path) => decrypt(path),
-            _ => skep_read::bytes(path, limit),
+    pub(super) fn read_file(
+        &self,
+        path: &Path,
+        kind: SecretKind,
+        limit: u64,
+    ) -> io::Result<Vec<u8>> {
+        if let Some(decrypt) = self.decrypt.as_ref().filter(|_| has_encrypted_name(path)) {
+            return decrypt(path);
         }
+        let bytes = skep_read::bytes(path, limit)?;
+        if !is_ciphertext(&bytes) {
+            self.files.borrow_mut().insert((path.to_owned(), kind));
+        }
+        Ok(bytes)
     }
 
     pub(super) fn read_env_file(&self, path: &Path) -> io::Result<String> {
-        let bytes = self.read_file(path, limit::ENV_FILE)?;
+        let bytes = self.read_file(path, SecretKind::EnvFile, limit::ENV_FILE)?;
         if !is_ciphertext(&bytes) {
             return skep_read::utf8(bytes);
         }

@@ -2,6 +2,7 @@
 
 mod bases;
 mod build;
+mod copies;
 mod dependencies;
 mod dockerfile;
 mod graph;
@@ -18,12 +19,14 @@ pub(super) use self::{
 };
 pub use self::{
     build::{Build, ServiceImage},
+    copies::CopiedPath,
     dependencies::Condition,
     watch::{WatchAction, WatchRule},
 };
 use super::{
     normalize::{LoadContext, scalar_text},
     reader::{Cursor, Fields},
+    secret_sources::SecretFiles,
 };
 
 /// The registry in the names of images that skep sends to nodes. Nodes ask an image's registry before each task, and
@@ -42,6 +45,9 @@ pub struct Workflow {
     pub directory: PathBuf,
     /// The paths in the files that are relative or below `directory`, and so belong to this host. All are absolute.
     pub paths: BTreeSet<PathBuf>,
+    /// The unencrypted files that were read as secrets or env files.
+    #[doc(hidden)]
+    pub secret_files: SecretFiles,
     pub(super) dependency_options: dependencies::DependencyOptions,
 }
 

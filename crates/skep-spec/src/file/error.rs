@@ -18,7 +18,8 @@ pub enum FileError {
 }
 
 /// The keys of `ProductionKeys`.
-pub(super) const PRODUCTION_KEYS: [&str; 12] = [
+pub(super) const PRODUCTION_KEYS: [&str; 13] = [
+    "edition",
     "project",
     "protect",
     "confirm-risks",

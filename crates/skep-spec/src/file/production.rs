@@ -14,14 +14,20 @@ use super::{
     network::{self, WrittenNetwork},
 };
 
+/// The only value of `edition` so far. The defaults of a released edition never change.
+pub(crate) const EDITION: u32 = 2027;
+
 /// The keys at the top of a file that [`File`](super::File) does not have.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "kebab-case")]
 pub(crate) struct ProductionKeys {
+    /// The year whose defaults the file follows. Without it, a file keeps the defaults of the first releases.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) edition: Option<u32>,
     /// The identity of the project. A file only changes the stacks that files of its project have deployed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) project: Option<String>,
-    /// Whether a deployment asks before it undoes that of a colleague, or starts a service without its lost data.
+    /// Whether a deployment asks before it undoes that of a colleague, or starts a service without its data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) confirm_risks: Option<bool>,
     /// Whether services get a health check and a log limit, and a rollback restores the whole stack.
@@ -105,8 +111,17 @@ pub(crate) struct WrittenCertificate {
 
 impl ProductionKeys {
     pub(crate) fn parse(text: &str) -> Result<Self, FileError> {
-        let keys = toml::from_str(text).map_err(|error| FileError::of(text, &error))?;
+        let keys: Self = toml::from_str(text).map_err(|error| FileError::of(text, &error))?;
+        if let Some(other) = keys.edition.filter(|edition| *edition != EDITION) {
+            let upgrade = if other > EDITION { ", or upgrade skep" } else { "" };
+            let text = format!("unknown edition {other}: use `edition = {EDITION}`{upgrade}");
+            return Err(FileError::Whole(text));
+        }
         Ok(Self { addresses: network::parse_addresses(text)?, ..keys })
+    }
+
+    pub(crate) fn has_edition(&self) -> bool {
+        self.edition.is_some()
     }
 
     pub(crate) fn scheduler_image(&self) -> &str {

@@ -70,6 +70,10 @@ impl Keyring {
         Self { text, files, keys: Arc::default() }
     }
 
+    pub(crate) fn list_files(&self) -> &[PathBuf] {
+        &self.files
+    }
+
     /// Returns the names of the SSH keys that still need their passphrase.
     pub fn list_locked(&self) -> Vec<&str> {
         self.keys().iter().filter(|key| key.is_locked()).map(|key| key.name.as_str()).collect()

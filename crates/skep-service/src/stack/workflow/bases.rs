@@ -65,7 +65,7 @@ pub(in crate::stack) fn resolve_bases(
 }
 
 /// Returns an empty text for a Dockerfile that cannot be read, which the builder reports.
-fn read_dockerfile(build: &Build) -> String {
+pub(super) fn read_dockerfile(build: &Build) -> String {
     let read =
         || skep_read::text(build.directory()?.join(&build.dockerfile), limit::COMPOSE_FILE).ok();
     build.inline.clone().or_else(read).unwrap_or_default()
@@ -87,9 +87,7 @@ fn list_named_images(build: &Build, dockerfile: &str) -> Vec<(String, String)> {
 
 /// Returns the images that the build's target needs, among `named` and those of services that are not built.
 fn list_pulls(build: &Build, dockerfile: &str, named: Vec<(String, String)>) -> BTreeSet<String> {
-    let target = build.options.iter().find(|(option, _)| *option == "target");
-    let target = target.map(|(_, stage)| stage.as_str()).filter(|stage| !stage.is_empty());
-    let unneeded = find_unneeded_names(dockerfile, &build.arguments, target);
+    let unneeded = find_unneeded_names(dockerfile, &build.arguments, build.target());
     let unbuilt =
         build.service_contexts.iter().filter(|(_, one)| !build.bases.contains(&one.service));
     let unbuilt = unbuilt.map(|(name, one)| (with_tag(name), with_tag(&one.image)));

@@ -80,6 +80,12 @@ impl Build {
         (!is_url(&self.context)).then(|| Path::new(&self.context))
     }
 
+    /// Returns the stage that is built, unless that is the last one.
+    pub(super) fn target(&self) -> Option<&str> {
+        let target = self.options.iter().find(|(option, _)| *option == "target");
+        target.map(|(_, stage)| stage.as_str()).filter(|stage| !stage.is_empty())
+    }
+
     /// Returns the names and sources of its `additional_contexts`, except the [service contexts](Self::service_contexts).
     pub fn list_contexts(&self) -> impl Iterator<Item = (&str, &str)> {
         let contexts = self.options.iter().filter(|(option, _)| *option == "build-context");

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// A word with its position in the file.
-type Word<'t> = (usize, &'t str);
+pub(super) type Word<'t> = (usize, &'t str);
 
 /// An image or a stage that an instruction uses.
 pub(super) struct Reference {
@@ -48,25 +48,36 @@ pub(super) fn find_unneeded_names(
     arguments: &BTreeMap<String, String>,
     target: Option<&str>,
 ) -> BTreeSet<String> {
+    let needed = find_needed_stages(text, arguments, target);
+    let mut used = BTreeSet::new();
+    let mut unused = BTreeSet::new();
+    for (place, stage) in parse_stages(text, arguments).iter().enumerate() {
+        let names = if needed.contains(&place) { &mut used } else { &mut unused };
+        names.extend(stage.references.iter().map(|one| with_tag(&one.name)));
+    }
+    &unused - &used
+}
+
+/// Returns the numbers of the stages that `target`, or else the last stage, needs. The first stage is 0.
+pub(super) fn find_needed_stages(
+    text: &str,
+    arguments: &BTreeMap<String, String>,
+    target: Option<&str>,
+) -> BTreeSet<usize> {
     let stages = parse_stages(text, arguments);
     let last = stages.iter().rposition(|stage| target.is_none_or(|name| stage.is_called(name)));
     let mut needed = BTreeSet::from_iter(last);
-    let mut used = BTreeSet::new();
-    let mut unused = BTreeSet::new();
     // A stage only refers to earlier ones.
     for (place, stage) in stages.iter().enumerate().rev() {
-        let names = stage.references.iter().map(|one| with_tag(&one.name));
         if !needed.contains(&place) {
-            unused.extend(names);
             continue;
         }
-        used.extend(names);
         for Reference { name, .. } in &stage.references {
             let earlier = stages[..place].iter().rposition(|other| other.is_called(name));
             needed.extend(earlier.or_else(|| name.parse().ok()));
         }
     }
-    &unused - &used
+    needed
 }
 
 fn parse_stages(text: &str, arguments: &BTreeMap<String, String>) -> Vec<Stage> {
@@ -127,7 +138,7 @@ fn find_source<'t>(&(at, flag): &Word<'t>) -> Option<Word<'t>> {
 }
 
 /// Returns the words of each instruction, without comments and the contents of here-documents.
-fn split_instructions(text: &str) -> Vec<Vec<Word<'_>>> {
+pub(super) fn split_instructions(text: &str) -> Vec<Vec<Word<'_>>> {
     let place = |word: &str| word.as_ptr().addr() - text.as_ptr().addr();
     let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     let mut instructions = Vec::new();
