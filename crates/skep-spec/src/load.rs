@@ -143,7 +143,7 @@ impl ClusterFile {
     ) -> Result<ClusterSpec, ClusterError> {
         let mut nodes = self.content.nodes().map_err(|error| refuse(error.to_string()))?;
         for node in &mut nodes {
-            node.key = node.key.as_ref().map(|path| self.directory().join(path));
+            node.key = node.key.as_ref().map(|path| self.locate_file(path, environment));
         }
         let user_ssh = self.resolve_hosts(&mut nodes, environment.home_directory, context).await?;
         Ok(ClusterSpec {
@@ -206,7 +206,10 @@ impl ClusterFile {
         let keeps_nodes = file.node.is_empty() && record.as_ref().is_some_and(has_nodes);
         let certificates = match &file.ca_certificates {
             None => Certificates::default(),
-            Some(paths) => Certificates::Exactly(self.read_certificates(paths, home, context)?),
+            Some(paths) => {
+                let paths = paths.iter().map(|path| self.locate_file(path, environment));
+                Certificates::Exactly(read_certificates(paths, home, context)?)
+            }
         };
         let drivers = [file.driver, record.as_ref().map(|record| record.driver)];
         let mut deployments = Box::pin(self.read_stacks(drivers, environment, context)).await?;
@@ -215,7 +218,7 @@ impl ClusterFile {
                 credentials::add_credentials(deployment, environment, context).await?;
             }
         }
-        deployments.extend(self.read_backup_stack(environment)?);
+        deployments.extend(self.read_backup_stack(environment, context.events)?);
         let mut publish = file.publish.clone();
         let recorded = record.as_ref().map_or(&[][..], |record| &record.publish);
         let local = (!drivers.contains(&Some(DriverKind::Ssh)))
@@ -236,7 +239,8 @@ impl ClusterFile {
             _ => false,
         };
         if checkout.source.uses_proxy && !leaves_proxy {
-            proxy::add_proxy(&self.production, self.directory(), &mut deployments, local)?;
+            let locate = |path: &Path| self.locate_file(path, environment);
+            proxy::add_proxy(&self.production, &locate, &mut deployments, local)?;
         }
         let cluster = record.clone().map(|record| Cluster::new(home, record));
         Box::pin(self.add_scheduler(&mut deployments, &mut checkout, cluster, context.cancel))
@@ -245,7 +249,7 @@ impl ClusterFile {
             file.nodes_for(record.as_ref()).map_err(|error| refuse(error.to_string()))?;
         let mut scripts = BTreeMap::new();
         for node in &mut nodes {
-            node.key = node.key.as_ref().map(|path| self.directory().join(path));
+            node.key = node.key.as_ref().map(|path| self.locate_file(path, environment));
             node.script = node.script.as_ref().map(|path| self.directory().join(path));
             if let Some(path) = node.script.as_ref().filter(|path| !scripts.contains_key(*path)) {
                 let script = skep_read::bytes(path, MAX_SCRIPT).map_err(unreadable(path))?;
@@ -312,24 +316,6 @@ impl ClusterFile {
         if path.is_file() { path.display().to_string() } else { image.to_owned() }
     }
 
-    fn read_certificates(
-        &self,
-        paths: &[PathBuf],
-        home: &Home,
-        context: Context<'_>,
-    ) -> Result<Vec<CaCertificate>, ClusterError> {
-        let mut files = Vec::new();
-        for path in paths.iter().map(|path| self.directory().join(path)) {
-            let bytes = skep_read::bytes(&path, MAX_FILE).map_err(unreadable(&path))?;
-            files.push((path.display().to_string(), bytes));
-        }
-        let files = files.iter().map(|(name, bytes)| (name.as_str(), bytes.as_slice()));
-        let read = CaCertificates::read(files, Purpose::System, home.settings().now);
-        let read = read.map_err(ClusterError::Certificates)?;
-        read.notes.iter().for_each(|note| context.events.warn("", note.to_string()));
-        Ok(read.certificates)
-    }
-
     /// `drivers` are those of the file and of the existing cluster.
     async fn read_stacks(
         &self,
@@ -385,6 +371,23 @@ impl ClusterFile {
         input.options = options;
         Ok(input)
     }
+}
+
+fn read_certificates(
+    paths: impl Iterator<Item = PathBuf>,
+    home: &Home,
+    context: Context<'_>,
+) -> Result<Vec<CaCertificate>, ClusterError> {
+    let mut files = Vec::new();
+    for path in paths {
+        let bytes = skep_read::bytes(&path, MAX_FILE).map_err(unreadable(&path))?;
+        files.push((path.display().to_string(), bytes));
+    }
+    let files = files.iter().map(|(name, bytes)| (name.as_str(), bytes.as_slice()));
+    let read = CaCertificates::read(files, Purpose::System, home.settings().now);
+    let read = read.map_err(ClusterError::Certificates)?;
+    read.notes.iter().for_each(|note| context.events.warn("", note.to_string()));
+    Ok(read.certificates)
 }
 
 fn parent_directory(file: &Path) -> &Path {

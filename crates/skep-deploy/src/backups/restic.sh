@@ -8,13 +8,16 @@ read -r login
 set -a
 eval "$(echo "$login" | base64 -d)"
 set +a
+# A bundle of CAs is too long for the environment of a program.
+ca=${TARGET_CA:-}
+unset TARGET_CA
 umask 077
 # /dev/shm is in memory.
 printf '%s\n' "${SSH_KEY:-}" >/dev/shm/key
 printf 'target %s\n' "${SSH_HOST_KEY:-}" >/dev/shm/known_hosts
-if [ -n "${TARGET_CA:-}" ]; then
+if [ -n "$ca" ]; then
   export RESTIC_CACERT=/dev/shm/ca.pem
-  printf '%s\n' "$TARGET_CA" >"$RESTIC_CACERT"
+  printf '%s\n' "$ca" >"$RESTIC_CACERT"
 fi
 ssh='sftp.args=-i /dev/shm/key -oUserKnownHostsFile=/dev/shm/known_hosts -oHostKeyAlias=target'
 ssh="$ssh -oStrictHostKeyChecking=yes -oBatchMode=yes -oConnectTimeout=20 -oServerAliveInterval=20"

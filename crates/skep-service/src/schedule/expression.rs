@@ -103,6 +103,14 @@ fn parse_field(
     for item in text.split(',') {
         let (range, step) = item.split_once('/').unwrap_or((item, "1"));
         let range = match range.split_once('-') {
+            // Sunday is both 0 and 7, so it can end a range, as in `sat-sun`.
+            Some((first, last))
+                if last.eq_ignore_ascii_case("sun")
+                    && names == WEEKDAYS
+                    && parse_value(first)? > 0 =>
+            {
+                parse_value(first)?..=highest
+            }
             Some((first, last)) => parse_value(first)?..=parse_value(last)?,
             None if range == "*" => limits.clone(),
             None if range == item => parse_value(range).map(|value| value..=value)?,
@@ -135,6 +143,8 @@ mod tests {
             ("*/20\t9-17/4 * * *", "0,20,40 9,13,17 - * *"),
             ("05 0-23 */10 JAN,jun-jul *", "5 * 1,11,21,31 1,6,7 -"),
             ("0 3 13 * fri-7", "0 3 13 * 0,5,6"),
+            ("0 3 * * SAT-SUN", "0 3 - * 0,6"),
+            ("0 3 * * sun-sun", "0 3 - * 0"),
             ("@weekly\n", "0 0 - * 0"),
         ] {
             assert_eq!(Expression::parse(text).unwrap().to_string(), expected);

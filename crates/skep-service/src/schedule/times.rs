@@ -13,6 +13,9 @@ use crate::{
     job_labels::{CRON_LABEL, RULE_LABEL, ZONE_LABEL, forget_runs},
 };
 
+/// An expression that lists every value of every field has less than half of this.
+const MAX_LENGTH: usize = 1000;
+
 /// February 29 can be eight years away.
 const SEARCHED_DAYS: usize = 8 * 366 + 2;
 
@@ -36,6 +39,12 @@ impl Schedule {
     /// # Errors
     /// A message that names the invalid value.
     pub fn parse(cron: &str, timezone: Option<&str>) -> Result<Self, String> {
+        // The errors below quote both texts.
+        if cron.len().max(timezone.map_or(0, str::len)) > MAX_LENGTH {
+            return Err(format!(
+                "a cron expression or a time zone must have up to {MAX_LENGTH} bytes"
+            ));
+        }
         let expression = Expression::parse(cron)
             .map_err(|reason| format!("invalid cron expression `{cron}`: {reason}"))?;
         let name = timezone.unwrap_or("UTC");

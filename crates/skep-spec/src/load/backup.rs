@@ -10,6 +10,7 @@ use skep_deploy::{
     backups::{BACKUP_STACK, BackupSettings, DEFAULT_MAX_PAUSE, RESTIC_IMAGE, Repository},
     deployment::Deployment,
 };
+use skep_model::{Events, Reason};
 use skep_read::limit;
 use skep_service::{
     schedule::Schedule,
@@ -18,6 +19,9 @@ use skep_service::{
 
 use super::{ClusterFile, refuse, unreadable};
 use crate::{file::WrittenBackup, user::UserEnvironment};
+
+/// A system's bundle of CAs has about 220 kB. With the other logins and in Base64, it must fit into one secret.
+const MAX_BUNDLE: u64 = 300 * 1024;
 
 impl ClusterFile {
     /// Returns the repository of the table `[backup]`. Reads no Compose file.
@@ -29,12 +33,13 @@ impl ClusterFile {
         let missing = || refuse(format!("{} has no table [backup]", self.path.display()));
         let table = self.production.backup.as_ref().ok_or_else(missing)?;
         check_target(table).map_err(|problem| self.refuse_table(problem))?;
-        let read = |path: &PathBuf| self.read_login_file(path, user);
+        let read = |path: &PathBuf| self.read_login_file(path, limit::KEY, user);
+        let read_bundle = |path: &PathBuf| self.read_login_file(path, MAX_BUNDLE, user);
         let key = if table.host_key.is_some() { "SSH_KEY" } else { "AWS_SECRET_ACCESS_KEY" };
         let variables = [
             ("RESTIC_PASSWORD", Some(read(&table.password_file)?)),
             (key, table.key_file.as_ref().map(read).transpose()?),
-            ("TARGET_CA", table.ca.as_ref().map(read).transpose()?),
+            ("TARGET_CA", table.ca.as_ref().map(read_bundle).transpose()?),
             ("AWS_ACCESS_KEY_ID", table.access_key_id.clone()),
             ("AWS_DEFAULT_REGION", table.region.clone()),
             ("SSH_HOST_KEY", table.host_key.clone()),
@@ -76,6 +81,7 @@ impl ClusterFile {
     pub(super) fn read_backup_stack(
         &self,
         user: UserEnvironment<'_>,
+        events: &Events,
     ) -> Result<Option<Deployment>, ClusterError> {
         let Some(table) = &self.production.backup else { return Ok(None) };
         if self.stacks.contains_key(BACKUP_STACK) {
@@ -107,17 +113,32 @@ impl ClusterFile {
         if !table.heartbeat.as_deref().is_none_or(is_url) {
             return Err(self.refuse_table("`heartbeat` must be an http or https URL"));
         }
+        let password = self.read_login_bytes(&table.password_file, limit::KEY, user)?;
+        if has_inner_return(&password) {
+            let text = format!(
+                "{} has several lines with carriage returns, which skep removes from the password; restic alone would \
+                 not open the backups with that file",
+                table.password_file.display()
+            );
+            events.warn(
+                "",
+                Reason::new(
+                    text,
+                    "save the file with LF line endings; the password stays the same".into(),
+                ),
+            );
+        }
         let project = settings.to_project(self.production.scheduler_image())?;
         Ok(Some(Deployment::new(project, Workflow::default())))
     }
 
-    /// Returns the text without the white space around it, as restic reads a password file.
-    fn read_login_file(
+    fn read_login_bytes(
         &self,
         path: &Path,
+        limit: u64,
         user: UserEnvironment<'_>,
-    ) -> Result<String, ClusterError> {
-        let path = self.directory().join(path);
+    ) -> Result<Vec<u8>, ClusterError> {
+        let path = self.locate_file(path, user);
         let bytes = match (has_encrypted_name(&path), self.find_keyring(user)) {
             (true, Some(keyring)) => keyring.decrypt_file(&path),
             (true, None) => {
@@ -125,9 +146,22 @@ impl ClusterFile {
                     self.refuse_table(format!("{} needs `secret-recipients`", path.display()))
                 );
             }
-            (false, _) => skep_read::bytes(&path, limit::KEY),
+            (false, _) => skep_read::bytes(&path, limit),
         };
-        let text = bytes.and_then(skep_read::utf8).map_err(unreadable(&path))?;
+        bytes.map_err(unreadable(&path))
+    }
+
+    /// Returns the text without the white space around it, as restic reads a password file. Its lines end in LF, so that
+    /// colleagues on all systems have the same password.
+    fn read_login_file(
+        &self,
+        path: &Path,
+        limit: u64,
+        user: UserEnvironment<'_>,
+    ) -> Result<String, ClusterError> {
+        let bytes = self.read_login_bytes(path, limit, user)?;
+        let path = self.locate_file(path, user);
+        let text = skep_read::utf8(bytes).map_err(unreadable(&path))?;
         if text.trim().is_empty() || text.contains('\0') {
             return Err(self.refuse_table(format!("{} has no text", path.display())));
         }
@@ -137,6 +171,21 @@ impl ClusterFile {
     fn refuse_table(&self, problem: impl Display) -> ClusterError {
         refuse(format!("{}: [backup]: {problem}", self.path.display()))
     }
+}
+
+/// Returns whether a line other than the last one ends in a carriage return, in UTF-8 or UTF-16.
+fn has_inner_return(bytes: &[u8]) -> bool {
+    let text = skep_read::plain(bytes.to_vec());
+    let narrow = Vec::from_iter(bytes.iter().copied().filter(|byte| *byte != 0));
+    text.trim_ascii().contains(&b'\n') && narrow.trim_ascii().contains(&b'\r')
+}
+
+/// Returns whether the text after `s3:` has both a host and a bucket. restic takes the first name for the host.
+fn has_bucket(location: &str) -> bool {
+    let location = location.split_once("//").map_or(location, |(_, rest)| rest);
+    location
+        .split_once('/')
+        .is_some_and(|(host, path)| !host.is_empty() && !path.trim_matches('/').is_empty())
 }
 
 /// Swarm would expand braces as a template, and a mount's options cannot have quotation marks.
@@ -151,7 +200,8 @@ fn check_target(table: &WrittenBackup) -> Result<(), String> {
     let (needed, optional): (&[&str], &[&str]) = match target.split_once(':') {
         _ if !is_plain(target) => return Err("`target` must not have braces or quotation marks".into()),
         _ if target.starts_with('/') => (&[], &[]),
-        Some(("s3", rest)) if rest.contains('/') && !rest.contains('@') => (&["access-key-id", "key-file"], &["region", "ca"]),
+        Some(("s3", rest)) if !has_bucket(rest) => return Err("`target` needs a host and a bucket, as in s3:s3.eu-central-1.amazonaws.com/BUCKET".into()),
+        Some(("s3", rest)) if !rest.contains('@') => (&["access-key-id", "key-file"], &["region", "ca"]),
         Some(("sftp", rest)) if rest.split_once('@').is_some_and(|(user, _)| !user.contains(':')) => (&["key-file", "host-key"], &[]),
         _ => return Err("`target` must be s3:HOST/BUCKET, sftp:USER@HOST:PATH or an absolute path, without a password".into()),
     };
@@ -191,7 +241,7 @@ mod tests {
         // The expanded file must mean the same.
         fs::write(&path, ClusterFile::read(&path)?.to_expanded_text(None).unwrap()).unwrap();
         let user = UserEnvironment { variables: &BTreeMap::new(), home_directory: None };
-        Ok(ClusterFile::read(path)?.read_backup_stack(user)?.unwrap())
+        Ok(ClusterFile::read(path)?.read_backup_stack(user, &Events::none())?.unwrap())
     }
 
     #[test]
@@ -208,11 +258,40 @@ mod tests {
     }
 
     #[test]
+    fn only_returns_between_lines_make_restic_read_another_password() {
+        let wide = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        for same in [b"a\r\n".to_vec(), b"a\nb\n".to_vec(), wide("\u{feff}a\r\n")] {
+            assert!(!has_inner_return(&same), "{same:?}");
+        }
+        for other in [b"a\r\nb\r\n".to_vec(), b"a\rb".to_vec(), wide("\u{feff}a\r\nb")] {
+            assert!(has_inner_return(&other), "{other:?}");
+        }
+    }
+
+    #[test]
+    fn a_key_may_be_in_the_home_and_a_ca_may_be_a_bundle() {
+        let root = tempfile::tempdir().unwrap();
+        let home = root.path().join("home");
+        fs::create_dir(&home).unwrap();
+        fs::write(home.join("key"), "a").unwrap();
+        fs::write(root.path().join("ca"), "a".repeat(250_000)).unwrap();
+        let keys =
+            "target = 's3://s3.example/b'\naccess-key-id = 'a'\nkey-file = '~/key'\nca = 'ca'";
+        let path = root.path().join("skep.toml");
+        fs::write(&path, format!("[backup]\npassword-file = '~/key'\n{keys}")).unwrap();
+        let user = UserEnvironment { variables: &BTreeMap::new(), home_directory: Some(&home) };
+        let stack = ClusterFile::read(path).unwrap().read_backup_stack(user, &Events::none());
+        assert_eq!(stack.unwrap().unwrap().project.secrets.len(), 1);
+    }
+
+    #[test]
     fn an_invalid_table_is_refused_without_its_password() {
         for (keys, expected) in [
             ("target = 'backups'", "an absolute path"),
             ("target = 's3:https://ann:hunter@s3.example/b'", "without a password"),
             ("target = 'sftp://ann:hunter@host/b'", "without a password"),
+            ("target = 's3://shop-backups'", "a host and a bucket"),
+            ("target = 's3:https://s3.example/'", "a host and a bucket"),
             ("target = '/{{.Node.ID}}'", "braces"),
             ("target = 's3:s3.example/b'", "needs `access-key-id`"),
             ("target = 'sftp:ann@host:b'\nkey-file = 'password'", "needs `host-key`"),

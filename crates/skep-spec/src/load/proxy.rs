@@ -2,7 +2,7 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr, TcpListener},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use ipnet::IpNet;
@@ -35,12 +35,11 @@ pub(super) fn has_routes(deployments: &[Deployment]) -> bool {
 /// `local` is `None` for existing hosts.
 pub(super) fn add_proxy(
     keys: &ProductionKeys,
-    directory: &Path,
+    locate: &dyn Fn(&Path) -> PathBuf,
     deployments: &mut Vec<Deployment>,
     local: Option<LocalPorts<'_>>,
 ) -> Result<(), ClusterError> {
-    let mut proxy =
-        read_proxy(&keys.proxy.clone().unwrap_or_default(), directory, local.is_some())?;
+    let mut proxy = read_proxy(&keys.proxy.clone().unwrap_or_default(), locate, local.is_some())?;
     proxy.has_safeguards = keys.safe_deploy == Some(true);
     if let Some(mut local) = local {
         let [_, https_port] = PORTS.map(|(port, other)| local.publish(port, other));
@@ -58,11 +57,11 @@ pub(super) fn add_proxy(
 
 fn read_proxy(
     written: &WrittenProxy,
-    directory: &Path,
+    locate: &dyn Fn(&Path) -> PathBuf,
     is_local: bool,
 ) -> Result<Proxy, ClusterError> {
     let read = |path: &Path| {
-        let path = directory.join(path);
+        let path = locate(path);
         skep_read::text(&path, limit::CERTIFICATES).map_err(unreadable(&path))
     };
     let read_certificate = |path: &Path| {

@@ -28,6 +28,9 @@ pub const MAX_PLAINTEXT: u64 = limit::ENV_FILE;
 /// This leaves room for the recipients, for base64, and for UTF-16.
 const MAX_CIPHERTEXT: u64 = 4 * MAX_PLAINTEXT;
 
+/// The library parses the whole header again for each of its lines, so its time and memory grow with the square.
+const MAX_RECIPIENTS: usize = 500;
+
 type Identities = Vec<Box<dyn Identity + Send + Sync>>;
 
 /// The user's private keys. They are read when the first file needs them, and clones share them.
@@ -109,8 +112,18 @@ impl Keyring {
                 "restore it from version control",
             )
         };
-        let decryptor =
-            Decryptor::new_buffered(ArmoredReader::new(&bytes[..])).map_err(|_| damaged())?;
+        let bytes = skep_read::to_end(ArmoredReader::new(&bytes[..]), MAX_CIPHERTEXT)
+            .map_err(|_| damaged())?;
+        let header =
+            bytes.split(|byte| *byte == b'\n').take_while(|line| !line.starts_with(b"--- "));
+        // An RSA key of 4,096 bits takes 12 lines.
+        if header.clone().filter(|line| line.starts_with(b"-> ")).count() > MAX_RECIPIENTS
+            || header.count() > 12 * MAX_RECIPIENTS
+        {
+            let problem = format!("it has more than {MAX_RECIPIENTS} recipients");
+            return Err(DecryptionError::new(problem, "encrypt it for fewer keys").into());
+        }
+        let decryptor = Decryptor::new_buffered(&bytes[..]).map_err(|_| damaged())?;
         if decryptor.is_scrypt() {
             let fix = "encrypt it for public keys instead";
             return Err(DecryptionError::new("it is encrypted with a passphrase", fix).into());
