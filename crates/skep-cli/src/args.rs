@@ -411,6 +411,9 @@ pub struct Up {
     /// Without any service to build, the same as --build-guest.
     #[arg(long)]
     pub build: bool,
+    /// Deploy the tags that have moved in their registries
+    #[arg(long)]
+    pub pull: bool,
     /// Build the guest system instead of downloading it
     #[arg(long)]
     pub build_guest: bool,

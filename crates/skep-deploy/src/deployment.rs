@@ -46,7 +46,7 @@ use skep_model::{MachineName, Mount};
 use skep_service::{
     api::{Service, Task},
     routes::{PROXY_SERVICE, PROXY_STACK, Route},
-    stack::{self, Project, ResolveImage, SecretFiles, Stacks, Workflow},
+    stack::{self, LocalImage, Project, ResolveImage, SecretFiles, Stacks, Workflow},
 };
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
@@ -327,7 +327,10 @@ impl Deployment {
             Box::pin(proxy::entrance::check_free_ports(access, &current.services, node, cancel))
                 .await?;
         }
-        let local = choices.iter().map(images::ImageChoice::to_entry);
+        // A later entry of a service replaces an earlier one.
+        let pulled =
+            self.workflow.always_pulled.iter().map(|name| (name.clone(), LocalImage::Pushed));
+        let local = pulled.chain(choices.iter().map(images::ImageChoice::to_entry));
         let stacks =
             stacks.clone().with_local_images(local.chain(self.list_restored_images()).collect());
         let mut plan = Box::pin(stacks.plan(&project, self.resolve, cancel)).await?;

@@ -54,6 +54,9 @@ pub struct Plan {
     /// Exit with 4 if there are changes
     #[arg(long)]
     pub detailed_exitcode: bool,
+    /// Include the tags that have moved in their registries
+    #[arg(long)]
+    pub pull: bool,
     /// Plan without existing hosts that are down
     #[arg(long)]
     pub skip_down_hosts: bool,

@@ -140,7 +140,7 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
 pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Result<(), Failure> {
     context.selection.needs_no_engine()?;
     let mut found = context.selection.require_file(args.which.file.as_deref())?;
-    found.file = unlock_file(context, found.file).await?;
+    found.file = unlock_file(context, found.file.with_pulls(args.pull)).await?;
     let (home, name) = found.select_target()?;
     found.warn_of_origin(&home, &name)?;
     let notes = without_known_notes(&context.events, &home, &name, &found.file);
@@ -227,7 +227,8 @@ async fn apply_file(
     mut found: SelectedFile<'_>,
     watched: Option<&mut Watched>,
 ) -> Result<(), Failure> {
-    found.file = found.file.with_all_builds(args.build).with_watch_rules(args.watch);
+    found.file =
+        found.file.with_all_builds(args.build).with_pulls(args.pull).with_watch_rules(args.watch);
     let (home, name) = found.select_target()?;
     found.may_change(&home, &name)?;
     if let Some(flag) = conflicting_flag(args) {

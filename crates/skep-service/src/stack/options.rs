@@ -35,6 +35,9 @@ pub struct LoadOptions {
     pub has_private_nodes: bool,
     /// Whether a service whose `env_file` gives it variables from a file called `.env` causes a warning.
     pub warns_of_default_env: bool,
+    /// Whether `pull_policy: always` becomes part of the workflow, instead of causing a warning.
+    #[doc(hidden)]
+    pub reads_pull_policy: bool,
 }
 
 impl From<Unsupported> for LoadOptions {

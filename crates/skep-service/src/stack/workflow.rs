@@ -45,6 +45,9 @@ pub struct Workflow {
     pub directory: PathBuf,
     /// The paths in the files that are relative or below `directory`, and so belong to this host. All are absolute.
     pub paths: BTreeSet<PathBuf>,
+    /// The services whose tags are looked up in each deployment.
+    #[doc(hidden)]
+    pub always_pulled: BTreeSet<String>,
     /// The unencrypted files that were read as secrets or env files.
     #[doc(hidden)]
     pub secret_files: SecretFiles,
@@ -95,6 +98,11 @@ impl WorkflowReader {
             || is_demanded
             || context.options.builds_all
             || rules.iter().any(|rule| rule.action == WatchAction::Rebuild);
+        let is_pulled = !(is_built && build.is_some()) && written("pull_policy") == Some("always");
+        if is_pulled && context.options.reads_pull_policy {
+            fields.take("pull_policy");
+            self.workflow.always_pulled.insert(name.to_owned());
+        }
         self.workflow.watches.extend((!rules.is_empty()).then(|| (name.to_owned(), rules)));
         let Some(cursor) = build else { return };
         if !is_built {
