@@ -55,7 +55,7 @@ pub(crate) use self::build::Builder;
 #[doc(hidden)]
 pub use self::pins::list_services;
 pub(crate) use self::previous_versions::record_deployment;
-pub(crate) use self::pruning::prune_nodes;
+pub(crate) use self::pruning::{prune_nodes, remove_expired_images};
 pub(crate) use self::restoration::describe_migrations;
 #[doc(hidden)]
 pub use self::supplies::Supplies;
@@ -128,6 +128,9 @@ pub struct DeployOptions {
     /// Whether a build that would copy a secret file is refused, instead of causing a warning.
     #[doc(hidden)]
     pub refuses_copied_secrets: bool,
+    /// Whether the nodes lose the images from registries that only expired revisions name.
+    #[doc(hidden)]
+    pub removes_expired_images: bool,
     /// The secret files of the whole cluster file.
     #[doc(hidden)]
     pub secret_files: Arc<SecretFiles>,

@@ -38,7 +38,7 @@ pub use self::change::StackChange;
 use crate::{
     deployment::{
         Deployment, ImageBuilds, Preparations, VolumePin, prune_nodes, record_deployment,
-        warn_of_new_anonymous_volumes,
+        remove_expired_images, warn_of_new_anonymous_volumes,
     },
     images::{ImageSource, ImageTransfer},
     ownership::record_stack,
@@ -303,6 +303,10 @@ impl Rollout {
         }
         self.progress().is_pruned = true;
         self.stacks.remove_old_versions(&self.plan, tell, cancel).await?;
+        if self.deployment.options.removes_expired_images {
+            // The images only take space, and the deployment has warned of a history that cannot be read.
+            let _ = Box::pin(remove_expired_images(&self.access, &self.plan.stack, cancel)).await;
+        }
         prune_nodes(&self.access, &self.plan, self.deployment.options.copies_binds, cancel).await
     }
 

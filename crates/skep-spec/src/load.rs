@@ -359,6 +359,7 @@ impl ClusterFile {
             let mut deployment = Deployment::new(project, workflow);
             deployment.pins_volumes = stack.pin_volumes.unwrap_or(true);
             deployment.options.copies_binds = stack.copy_binds;
+            deployment.options.removes_expired_images = self.production.has_edition();
             deployments.push(deployment);
         }
         Ok(deployments)

@@ -4,11 +4,15 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
+use skep_engine::{Engine, EngineError};
 use skep_service::stack::{NO_REGISTRY, Plan, Release};
 use tokio_util::sync::CancellationToken;
 
 use super::bind_copies::remove_old_copies;
-use crate::{images::list_needed_images, revisions::list_kept_releases};
+use crate::{
+    images::list_needed_images,
+    revisions::{list_kept_releases, storage},
+};
 
 /// Removes the earlier builds of a plan's services that no rollback needs. One that a stopped container uses stays until a later call.
 ///
@@ -69,4 +73,69 @@ async fn remove_builds(
     });
     join_all(each).await;
     Ok(())
+}
+
+/// Removes the images from registries that only the expired revisions of a stack name. An image that cannot be removed
+/// now stays in the history's list until a later call.
+pub(crate) async fn remove_expired_images(
+    access: &SwarmAccess,
+    stack: &str,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let mut history = storage::read_history(access, stack, cancel).await?;
+    if history.expired_images.is_empty() {
+        return Ok(());
+    }
+    let kept = list_kept_releases(access, cancel).await?;
+    let mut needed = list_needed_images(&access.manager, &kept, cancel).await?;
+    needed.extend(kept.iter().flat_map(Release::list_all_images).map(str::to_owned));
+    // An image that is still needed expires again with its last revision.
+    let mut expired = history.expired_images.clone();
+    expired.retain(|name| !needed.contains(name));
+    if !expired.is_empty() {
+        let each = access
+            .reached
+            .iter()
+            .map(|node| remove_pulled(&node.engine, &expired, &needed, cancel));
+        let left = join_all(Vec::from_iter(each)).await;
+        if access.list_unreached().is_empty() {
+            let is_left =
+                |name| left.iter().any(|one| one.as_ref().map_or(true, |all| all.contains(&name)));
+            expired.retain(|name| is_left(name.clone()));
+        }
+    }
+    if expired == history.expired_images {
+        return Ok(());
+    }
+    history.expired_images = expired;
+    storage::write_history(access, history, cancel).await
+}
+
+/// Removes the `expired` images of one engine, unless they also have a `needed` name. Returns those that are in use.
+async fn remove_pulled(
+    engine: &Engine,
+    expired: &[String],
+    needed: &BTreeSet<String>,
+    cancel: &CancellationToken,
+) -> Result<Vec<String>, EngineError> {
+    let mut kept = BTreeSet::new();
+    for name in needed {
+        kept.extend(engine.image(name, cancel).await?.map(|image| image.id));
+    }
+    let mut left = Vec::new();
+    for name in expired {
+        let Some(image) = engine.image(name, cancel).await? else { continue };
+        // A node pulls by the digest, so another program has set any other tag.
+        let is_tagged = image
+            .repo_tags
+            .iter()
+            .any(|tag| !tag.contains('@') && !name.starts_with(&format!("{tag}@")));
+        if is_tagged || kept.contains(&image.id) {
+            continue;
+        }
+        if engine.remove_image(&image.id, false, cancel).await.is_err() {
+            left.push(name.clone());
+        }
+    }
+    Ok(left)
 }

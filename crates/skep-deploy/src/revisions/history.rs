@@ -10,6 +10,9 @@ use super::revision::{Outcome, Revision};
 /// The number of revisions that are kept, besides an older one that was the last to work.
 const KEPT: usize = 10;
 
+/// Limits the list of a stack whose deployments do not remove expired images.
+const MAX_EXPIRED_IMAGES: usize = 200;
+
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct History {
     pub(super) schema: u64,
@@ -20,6 +23,9 @@ pub(crate) struct History {
     pub(crate) restores_whole_stack: bool,
     /// The oldest comes first.
     pub(crate) revisions: Vec<Revision>,
+    /// The images from registries that expired revisions have named, and that nodes may still have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) expired_images: Vec<String>,
 }
 
 impl History {
@@ -38,7 +44,16 @@ impl History {
         self.revisions.push(revision);
         let oldest = self.revisions[self.revisions.len().saturating_sub(KEPT)].number;
         let last_good = self.find_last_good().map(|one| one.number);
-        self.revisions.retain(|one| one.number >= oldest || Some(one.number) == last_good);
+        let expired = self
+            .revisions
+            .extract_if(.., |one| one.number < oldest && Some(one.number) != last_good);
+        for revision in Vec::from_iter(expired) {
+            for image in revision.release.list_all_images().filter(|image| image.contains('@')) {
+                self.expired_images.retain(|known| known != image);
+                self.expired_images.push(image.into());
+            }
+        }
+        self.expired_images.drain(..self.expired_images.len().saturating_sub(MAX_EXPIRED_IMAGES));
         number
     }
 
@@ -165,6 +180,20 @@ mod tests {
         let history = history(&format!("good good {}", "failed ".repeat(12)));
         let numbers = Vec::from_iter(history.revisions.iter().map(|one| one.number));
         assert_eq!(numbers, [2, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14]);
+    }
+
+    #[test]
+    fn only_expired_revisions_leave_their_images_from_registries() {
+        let mut history = History::default();
+        for number in 1..=13 {
+            let image = if number == 2 { "local:2".into() } else { format!("app@sha256:{number}") };
+            let mut release = Release::default();
+            release
+                .services
+                .insert("web".into(), json!({"TaskTemplate": {"ContainerSpec": {"Image": image}}}));
+            history.push(Revision::new(release, &[], UNIX_EPOCH));
+        }
+        assert_eq!(history.expired_images, ["app@sha256:1", "app@sha256:3"]);
     }
 
     #[test]

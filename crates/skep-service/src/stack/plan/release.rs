@@ -206,6 +206,11 @@ impl Release {
         self.list_servers().map(|spec| text_at(spec, IMAGE))
     }
 
+    /// Returns the images of all services, including jobs.
+    pub fn list_all_images(&self) -> impl Iterator<Item = &str> {
+        self.services.values().map(|spec| text_at(spec, IMAGE))
+    }
+
     /// Returns the names of the secrets or the configs of the services that are not jobs.
     pub fn list_objects(&self, kind: Kind) -> BTreeSet<&str> {
         let (path, key) = locate_references(kind);
