@@ -25,6 +25,8 @@ use ipnet::IpNet;
 use secrecy::SecretString;
 use skep_service::routes::Route;
 
+#[doc(hidden)]
+pub use self::requests::request_health;
 pub use self::{
     certificates::{HostCertificate, list_certificates, read_local_root},
     preview::ProxyPreview,

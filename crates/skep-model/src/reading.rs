@@ -35,7 +35,7 @@ pub enum ReadingKind {
     Unanswered,
     /// Days left for one host name of the proxy.
     HttpsCertificate,
-    /// URLs for which the proxy reaches no task.
+    /// URLs for which the proxy reaches no task, or that answer with a server error.
     HttpsRoutes,
     /// The public ports of a host whose rules are current.
     Firewall,
@@ -105,6 +105,9 @@ pub struct Reading {
     /// The volumes that its problem is about.
     #[serde(skip)]
     pub volumes: Vec<String>,
+    /// What the user should know, although it is not a problem.
+    #[serde(skip)]
+    pub notes: Vec<String>,
 }
 
 impl Reading {
@@ -116,6 +119,14 @@ impl Reading {
         text: String,
         is_problem: bool,
     ) -> Self {
-        Self { kind, machine: machine.into(), value, text, is_problem, volumes: Vec::new() }
+        Self {
+            kind,
+            machine: machine.into(),
+            value,
+            text,
+            is_problem,
+            volumes: Vec::new(),
+            notes: Vec::new(),
+        }
     }
 }

@@ -26,6 +26,14 @@ const PATH_LABEL: &str = "skep.https.path";
 
 const REDIRECTS_LABEL: &str = "skep.https.redirect-from";
 
+/// The path and query that health checks request.
+#[doc(hidden)]
+pub const HEALTH_PATH_LABEL: &str = "skep.https.health-path";
+
+/// Marks a service whose server errors are a problem for monitoring. It is a label, because a monitor needs no cluster file.
+#[doc(hidden)]
+pub const MONITORED_LABEL: &str = "skep.https.monitored";
+
 /// The host names of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

@@ -24,7 +24,7 @@ use skep_model::{ClusterName, Reason};
 use skep_pki::{CaCertificate, CaCertificates, MAX_FILE, Purpose};
 use skep_read::limit;
 use skep_service::{
-    routes::PROXY_STACK,
+    routes::{MONITORED_LABEL, PROXY_STACK},
     stack::{ComposeFile, LoadOptions, Rules, StackInput, Unsupported, Variables},
 };
 
@@ -342,7 +342,12 @@ impl ClusterFile {
             options.warns_of_default_env = drivers.contains(&Some(DriverKind::Ssh))
                 && !stack.env_file.iter().any(|path| path.ends_with(".env"));
             options.reads_pull_policy = true;
-            let (project, mut workflow) = access.load_stack(name, &input, context).await?;
+            let (mut project, mut workflow) = access.load_stack(name, &input, context).await?;
+            for service in project.services.iter_mut().filter(|_| self.production.has_edition()) {
+                if service.find_served_route().is_some() {
+                    service.spec["Labels"][MONITORED_LABEL] = "true".into();
+                }
+            }
             if self.pulls {
                 workflow.always_pulled =
                     project.services.iter().map(|one| one.name.clone()).collect();

@@ -11,7 +11,7 @@ use skep_context::{Context, scaled};
 use skep_service::{
     api::{Mode, Service},
     converge::Shortfall,
-    routes::{PROXY_SERVICE, Route},
+    routes::{HEALTH_PATH_LABEL, PROXY_SERVICE, Route},
 };
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -33,6 +33,8 @@ pub struct RouteAnswer {
     host: String,
     /// Whether visitors must have the route by now.
     is_public: bool,
+    /// The path and query of the request.
+    path: String,
     pub outcome: RouteOutcome,
 }
 
@@ -99,7 +101,13 @@ impl RouteOutcome {
 
 impl RouteAnswer {
     fn url(&self) -> String {
-        format!("https://{}{}", self.host, self.route.path)
+        format!("https://{}{}", self.host, self.path)
+    }
+
+    /// Returns the service, if it has answered with a server error.
+    #[doc(hidden)]
+    pub fn find_failing_service(&self) -> Option<&str> {
+        matches!(self.outcome, RouteOutcome::Answered(500..)).then_some(&self.route.service)
     }
 }
 
@@ -135,6 +143,32 @@ pub async fn request_routes(
     request_services(access, services, true, cancel).await
 }
 
+/// Returns the `answers` that say whether their applications work. For a service with a health path, that takes another
+/// request.
+///
+/// # Errors
+/// [`ClusterError::Cancelled`].
+pub async fn request_health(
+    access: &SwarmAccess,
+    services: &[Service],
+    answers: &[RouteAnswer],
+    cancel: &CancellationToken,
+) -> Result<Vec<RouteAnswer>, ClusterError> {
+    let mut answers =
+        Vec::from_iter(answers.iter().filter(|one| !one.outcome.is_failure()).cloned());
+    let due = Vec::from_iter(answers.iter_mut().filter_map(|answer| {
+        let service = services.iter().find(|one| one.spec.name == answer.route.service)?;
+        let path =
+            service.spec.labels.get(HEALTH_PATH_LABEL).filter(|path| path.starts_with('/'))?;
+        answer.path.clone_from(path);
+        Some(answer)
+    }));
+    if !due.is_empty() {
+        send_requests(access, due, cancel).await?;
+    }
+    Ok(answers)
+}
+
 async fn request_services(
     access: &SwarmAccess,
     services: &[Service],
@@ -150,6 +184,7 @@ async fn request_services(
                 route: route.clone(),
                 host: host.clone(),
                 is_public,
+                path: route.path.clone(),
                 outcome: RouteOutcome::Unknown(String::new()),
             }));
         }
@@ -320,7 +355,7 @@ async fn send_requests(
 
 impl Caddy {
     async fn request(&self, answer: &RouteAnswer, cancel: &CancellationToken) -> RouteOutcome {
-        let RouteAnswer { route, host, is_public, .. } = answer;
+        let RouteAnswer { route, host, is_public, path, .. } = answer;
         let Some(config) = &self.config else { return RouteOutcome::Unrouted };
         if *is_public && !config.list_routes().serves(route, host) {
             return RouteOutcome::Unrouted;
@@ -331,7 +366,7 @@ impl Caddy {
             );
         }
         let agent = concat!("skep/", env!("CARGO_PKG_VERSION"));
-        let url = format!("http://{CHECK_ADDRESS}{}", route.path);
+        let url = format!("http://{CHECK_ADDRESS}{path}");
         let upstream =
             format!("{UPSTREAM_HEADER}: {}", format_upstream(&route.service, route.port));
         let wget = json!({

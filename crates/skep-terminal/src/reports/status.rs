@@ -237,7 +237,7 @@ pub async fn list_recommendations(
     readings: &[Reading],
     asks_registry: bool,
 ) -> Vec<String> {
-    let mut notes = Vec::new();
+    let mut notes = Vec::from_iter(readings.iter().flat_map(|reading| reading.notes.clone()));
     // The checks need neither a valid file nor a registry, so an error only omits a note.
     if let Ok((_, Some(file))) = session.selection.cluster_with_file(None)
         && !file.content().stack.is_empty()
@@ -283,7 +283,8 @@ fn describe_fix(Reading { kind, text, machine, volumes, .. }: &Reading, option: 
             format!("check its DNS name or its file; `skep up{option}` orders a missing one again")
         }
         ReadingKind::HttpsRoutes => format!(
-            "check that the service listens on 0.0.0.0 at the `port` of `x-skep-https`, and run `skep up{option}`"
+            "after a server error, read `skep service logs{option} SERVICE`; otherwise check that the service listens on \
+             0.0.0.0 at the `port` of `x-skep-https`, and run `skep up{option}`"
         ),
         ReadingKind::Encryption => {
             "see the manual (encryption.md#encrypt-a-running-cluster)".into()

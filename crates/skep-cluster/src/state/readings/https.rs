@@ -3,9 +3,11 @@
 use std::time::SystemTime;
 
 use skep_access::connect::nodes::SwarmAccess;
-use skep_deploy::proxy::{HostCertificate, RouteAnswer, list_certificates, request_routes};
+use skep_deploy::proxy::{
+    HostCertificate, RouteAnswer, list_certificates, request_health, request_routes,
+};
 use skep_model::{Reading, ReadingKind as Kind};
-use skep_service::api::Service;
+use skep_service::{api::Service, routes::MONITORED_LABEL};
 use tokio_util::sync::CancellationToken;
 
 use super::{DAY, judge_certificate};
@@ -26,22 +28,38 @@ pub(super) async fn read_proxy(
         Box::pin(request_routes(access, services, cancel))
     )
     .ok()?;
+    let health = Box::pin(request_health(access, services, &answers, cancel)).await.ok()?;
     Some(
         certificates
             .iter()
             .map(|one| judge_host(one, now))
-            .chain([judge_routes(&answers)])
+            .chain([judge_routes(&answers, &health, services)])
             .collect(),
     )
 }
 
-/// Names the routes that fail, or else all.
-fn judge_routes(answers: &[RouteAnswer]) -> Reading {
-    let failures = answers.iter().filter(|one| one.outcome.is_failure()).count();
-    let named = answers.iter().filter(|one| failures == 0 || one.outcome.is_failure());
-    let named = Vec::from_iter(named.map(ToString::to_string));
+/// Names the routes that fail, or else all. A server error among the `health` answers only fails for a monitored service.
+fn judge_routes(answers: &[RouteAnswer], health: &[RouteAnswer], services: &[Service]) -> Reading {
+    let mut failures = Vec::from_iter(answers.iter().filter(|one| one.outcome.is_failure()));
+    let mut notes = Vec::new();
+    for answer in health {
+        let Some(name) = answer.find_failing_service() else { continue };
+        let service = services.iter().find(|one| one.spec.name == name);
+        if service.is_some_and(|one| one.spec.labels.contains_key(MONITORED_LABEL)) {
+            failures.push(answer);
+        } else {
+            notes.push(format!(
+                "{answer}; with `edition = 2027` in the cluster file, that fails the check"
+            ));
+        }
+    }
+    let named = if failures.is_empty() { Vec::from_iter(answers) } else { failures.clone() };
+    let named = Vec::from_iter(named.iter().map(ToString::to_string));
     let text = if named.is_empty() { "none".into() } else { named.join(", ") };
-    Reading::new(Kind::HttpsRoutes, "", failures.try_into().ok(), text, failures > 0)
+    let count = failures.len().try_into().ok();
+    let mut reading = Reading::new(Kind::HttpsRoutes, "", count, text, !failures.is_empty());
+    reading.notes = notes;
+    reading
 }
 
 fn judge_host(one: &HostCertificate, now: SystemTime) -> Reading {

@@ -3,16 +3,13 @@
 use serde_json::{Value, json};
 
 use crate::{
-    routes::{Route, is_host_name, parse_prefix},
+    routes::{HEALTH_PATH_LABEL, Route, is_host_name, parse_prefix},
     stack::{
         overlap::can_overlap,
         reader::{Cursor, Fields, no_explanation},
         yaml::Content,
     },
 };
-
-/// The path and query that the automatic health check requests.
-const HEALTH_PATH_LABEL: &str = "skep.https.health-path";
 
 /// Writes the route to a service's specification. Without update settings of its own, new tasks start first if they can,
 /// so that no request waits for one.
