@@ -10,7 +10,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Services,
-    api::{Id, Mode, Node, Service, Task, TaskState},
+    api::{Id, Mode, Node, Service, Task, TaskState, UpdateState},
+    converge::PRESENT,
     error::ServiceError,
     logs::{LogQuery, Silence},
     placement::{Obstacle, Site, evaluate_nodes},
@@ -255,7 +256,22 @@ impl Services {
         is_new: impl Fn(&Task) -> bool,
         cancel: &CancellationToken,
     ) -> Result<Option<Cause>, ServiceError> {
-        if let Some(task) = most_informative_task(tasks, is_new) {
+        // A task of another version only explains the rollback that it has caused.
+        let state = service.update_status.as_ref().map(|update| &update.state);
+        let is_undone = matches!(
+            state,
+            Some(
+                UpdateState::RollbackStarted
+                    | UpdateState::RollbackPaused
+                    | UpdateState::RollbackCompleted
+            )
+        );
+        let present = self.tasks(&[("service", service.id.as_str()), PRESENT], cancel).await?;
+        let mut tasks = tasks.to_vec();
+        tasks.retain(|task| {
+            is_undone && is_new(task) || present.iter().any(|one| one.id == task.id)
+        });
+        if let Some(task) = most_informative_task(&tasks, is_new) {
             return self.describe(service, task, nodes, cancel).await.map(Some);
         }
         let is_global = matches!(service.spec.mode, Mode::Global {} | Mode::GlobalJob {});
