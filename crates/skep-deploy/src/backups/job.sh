@@ -13,8 +13,8 @@ COORDINATOR=$NODE
 inspect_container_spec() { docker service inspect --format "{{with .Spec.TaskTemplate.ContainerSpec}}$2{{end}}" "$1"; }
 DOCKER_IMAGE=$(inspect_container_spec skep-backup_job '{{.Image}}')
 RESTIC_IMAGE=$(inspect_container_spec skep-backup_restic '{{.Image}}')
-VARIABLES='TARGET MAX_PAUSE STARTED COORDINATOR DOCKER_IMAGE RESTIC_IMAGE STATE_SNAPSHOT IMAGES SAVED_IMAGES HAS_BINDS WRITERS SKIPPED_DUMPS'
-export STARTED COORDINATOR DOCKER_IMAGE RESTIC_IMAGE STATE_SNAPSHOT IMAGES SAVED_IMAGES HAS_BINDS WRITERS SKIPPED_DUMPS
+VARIABLES='TARGET MAX_PAUSE STARTED COORDINATOR DOCKER_IMAGE RESTIC_IMAGE STATE_SNAPSHOT IMAGES SAVED_IMAGES HAS_BINDS MOUNTS SKIPPED_DUMPS'
+export STARTED COORDINATOR DOCKER_IMAGE RESTIC_IMAGE STATE_SNAPSHOT IMAGES SAVED_IMAGES HAS_BINDS MOUNTS SKIPPED_DUMPS
 
 has_errors() { grep -q '^{"error"' "$RECORDS"; }
 
@@ -75,7 +75,7 @@ save_state() {
   for kind in service secret config; do docker $kind ls --format "{\"object\":[\"$kind\",{{json .Name}}]}"; done >>"$WORK/objects"
   # shellcheck disable=SC2016
   inspect_all service '{{range .Spec.TaskTemplate.ContainerSpec.Mounts}}{{println $.Spec.Name .Type .ReadOnly .Source}}{{end}}' >"$WORK/mounts"
-  WRITERS=$(awk '$2 == "volume" && $3 == "false" && $4 ~ /^[^{]+$/ { print $1, $4 }' "$WORK/mounts")
+  MOUNTS=$(awk '$2 == "volume" && $4 ~ /^[^{]+$/ { print $1, $4, ($3 == "true" ? "ro" : "rw") }' "$WORK/mounts")
   # After a restore, the tasks of these services may end before they have loaded a dump.
   inspect_all service '{{with .Spec}}{{.Name}} {{json .Mode}} {{json .TaskTemplate.RestartPolicy}}{{end}}' |
     awk '/Job":|"Condition":"none"/ { print $1 }' >"$WORK/unrestarted"
@@ -142,6 +142,27 @@ check_pins() {
   if grep -q ' moving$' "$WORK/pins"; then fail "the move of a volume is unfinished"; fi
 }
 
+# A restore of the whole swarm takes the newest complete backup, so that must have the data for which a service waits.
+check_volumes() {
+  local service volume
+  # shellcheck disable=SC2016
+  inspect_all service '{{$name := .Spec.Name}}{{with .Spec.TaskTemplate.Placement}}{{range .Constraints}}{{println $name .}}{{end}}{{end}}' \
+    >"$WORK/constraints"
+  echo "$MOUNTS" | while read -r service volume _; do
+    if [ -z "$volume" ] || has_record "$volume" "$RECORDS"; then continue; fi
+    if grep -Fxq "$service node.labels.skep.volume.$volume==here" "$WORK/constraints" &&
+      ! grep -Fq " skep.volume.$volume " "$WORK/pins"; then
+      fail "$service waits for volume $volume, which no node has: restore that volume"
+    fi
+    if has_record "$volume" "$WORK/earlier" && ! grep -Fxq "$service" "$WORK/unrestarted"; then
+      fail "volume $volume of $service has disappeared: restore it, or start the service with an empty one"
+    fi
+  done
+}
+
+# Usage: has_record VOLUME FILE
+has_record() { sed -En '/^\{"(volume|omitted)"/p' "$2" | grep -F "\"name\":\"$1\"" >/dev/null; }
+
 # The index is the last snapshot of a backup, and its tags name the others. Without it, they do not count.
 save_index() {
   local tags
@@ -190,6 +211,7 @@ take_backup() {
     remove_node_service
   done <"$WORK/nodes"
   attempt "place the volumes" check_pins
+  has_errors || attempt "save all volumes" check_volumes
   save_index
   printf '{"index":{"snapshot":"%s"}}\n' "$(cat "$WORK/index")"
   attempt "remove expired backups" remove_expired

@@ -47,15 +47,19 @@ select_volumes() {
     while read -r name; do record_omitted "$name" "it is a directory of the node"; done
 }
 
-# Prints a line for each group of volumes that services connect. A volume whose writers all have a dump is in no group.
+# Prints a line for each group of volumes. A service that writes to one of them connects all that it mounts. A volume whose
+# writers all have a dump is in no group.
 group_volumes() {
-  { awk '{ print $4, $6 }' "$WORK/mounts" && echo "$WRITERS"; } | awk -v dumping=" $(cut -d ' ' -f 2 "$WORK/dumps" | xargs) " '
+  { awk '{ print $4, $6 }' "$WORK/mounts" && echo "$MOUNTS"; } | awk -v dumping=" $(cut -d ' ' -f 2 "$WORK/dumps" | xargs) " '
     function root(name) { while (name in parent) name = parent[name]; return name }
+    function connect(service, name) { if (root(name) != root("service " service)) parent[root(name)] = root("service " service) }
     NF == 1 { volumes[++count] = $1; known[$1]; next }
     !($2 in known) { next }
+    $3 == "ro" { readers[++reads] = $1; sources[reads] = $2; next }
     index(dumping, " " $1 " ") { dumped[$2]; next }
-    { copied[$2]; own = root($2); other = root("service " $1); if (own != other) parent[own] = other }
+    { copied[$2]; writers[$1]; connect($1, $2) }
     END {
+      for (place = 1; place <= reads; place++) if (readers[place] in writers) connect(readers[place], sources[place])
       for (place = 1; place <= count; place++) {
         name = volumes[place]
         if (!(name in dumped) || name in copied) groups[root(name)] = groups[root(name)] " " name
