@@ -15,6 +15,7 @@ pub mod objects;
 mod os;
 pub mod recovery;
 pub mod registry;
+pub(crate) mod repeated;
 pub mod service;
 pub mod snapshot;
 pub mod stack;

@@ -94,13 +94,15 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         }
     };
     let deprecated = args::deprecated::migrate_probe_requests(&mut cli, &args, cluster_exists);
+    let mut warnings = args::repeated::describe_dropped_values(&cli.global.typed.command, &args);
+    warnings.extend(deprecated);
     let terminal = io::stderr().is_terminal() && !context::is_dumb_terminal();
     let colors = use_colors(cli.global.color, terminal);
     let json = cli.global.progress == Progress::Json;
     let completed = scaled.and(logged).and_then(|()| cli.global.complete());
     let command_line = command_line(persona, &args);
     match completed
-        .and_then(|()| run_command(cli, persona, command_line, deprecated, terminal, colors))
+        .and_then(|()| run_command(cli, persona, command_line, warnings, terminal, colors))
     {
         Ok(code) => code,
         Err(failure) => {
@@ -235,7 +237,7 @@ fn run_command(
     cli: Cli,
     persona: Persona,
     command_line: String,
-    deprecated: Option<String>,
+    warnings: Vec<String>,
     terminal: bool,
     colors: bool,
 ) -> Result<ExitCode, Failure> {
@@ -263,7 +265,7 @@ fn run_command(
     let mut context =
         Context::new(persona, cli.global, events, cancel.clone(), command_line, Some(&cli.command));
     context.display = shown.control();
-    if let Some(text) = deprecated {
+    for text in warnings {
         context.events.warn("", text);
     }
     let ended = runtime.block_on(async {

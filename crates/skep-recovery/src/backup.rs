@@ -11,9 +11,9 @@ mod file;
 mod health;
 mod index;
 mod manifest;
-mod one_volume;
 mod schedules;
 mod services;
+mod single_volumes;
 mod take;
 #[cfg(test)]
 mod tests;
@@ -41,7 +41,7 @@ use tokio::io::{DuplexStream, duplex, sink};
 use tokio_util::sync::CancellationToken;
 
 #[doc(hidden)]
-pub use self::one_volume::VolumeRestoration;
+pub use self::single_volumes::VolumeRestoration;
 pub(crate) use self::{dumps::check_dumps_loaded, manifest::describe_objects};
 use self::{
     dumps::{EMPTY_ARCHIVE, load_dump},

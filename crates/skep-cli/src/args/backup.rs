@@ -28,7 +28,7 @@ pub enum Backup {
         #[command(flatten)]
         listing: TemplateListing,
     },
-    /// Restore the whole cluster, or one volume
+    /// Restore the whole cluster, or single volumes
     ///
     /// If the cluster does not exist, its machines are created first. Replaced data stays as NAME.old. On local machines
     /// or with --from, the whole cluster becomes a copy that orders no certificate, runs no scheduled job, and writes no
@@ -54,9 +54,9 @@ pub struct RestoreArgs {
     /// Use the newest backup as of a time, or an age such as 36h
     #[arg(long, value_name = "TIME", conflicts_with = "backup")]
     pub at: Option<String>,
-    /// Restore only this volume
+    /// Restore only this volume (repeatable)
     #[arg(long, value_name = "[NODE:]NAME")]
-    pub volume: Option<String>,
+    pub volume: Vec<String>,
     #[command(flatten)]
     pub source: Source,
     /// Continue as the original cluster, not as a copy

@@ -52,11 +52,9 @@ pub(super) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
                 _ => Selector::Newest,
             };
             let repository = read_repository(context, &args.source).await?;
-            match &args.volume {
-                Some(volume) => {
-                    Box::pin(restore_volume(context, &repository, &selector, volume, &args)).await
-                }
-                None => Box::pin(restore_cluster(context, &repository, &selector, &args)).await,
+            match args.volume.is_empty() {
+                false => Box::pin(restore_volumes(context, &repository, &selector, &args)).await,
+                true => Box::pin(restore_cluster(context, &repository, &selector, &args)).await,
             }
         }
     }
@@ -82,19 +80,23 @@ async fn read_repository(context: &Context, source: &Source) -> Result<Repositor
     Ok(unlock_file(context, file).await?.read_repository(context.selection.user())?)
 }
 
-async fn restore_volume(
+async fn restore_volumes(
     context: &Context,
     repository: &Repository,
     selector: &Selector,
-    volume: &str,
     args: &RestoreArgs,
 ) -> Result<(), Failure> {
     let cluster = context.cluster()?;
     let operation = context.operation().within(read_convergence_timeout());
-    let restoration =
-        Box::pin(VolumeRestoration::plan(&cluster, repository, selector, volume, operation))
-            .await?;
-    let place = restoration.place.clone();
+    let restoration = Box::pin(VolumeRestoration::plan_all(
+        &cluster,
+        repository,
+        selector,
+        &args.volume,
+        operation,
+    ))
+    .await?;
+    let places = restoration.list_places();
     let change = change::restore_volume(&cluster, restoration, operation);
     context.session().show_plan(&change.plan().await?)?;
     if args.dry.dry_run {
@@ -105,7 +107,9 @@ async fn restore_volume(
     restored.map_err(|error| {
         Failure::from(error).or_fix("correct the cause, and run the command again")
     })?;
-    context.say(&format!("Restored volume {place}."));
+    for place in places {
+        context.say(&format!("Restored volume {place}."));
+    }
     Ok(())
 }
 

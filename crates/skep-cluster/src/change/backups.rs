@@ -23,7 +23,7 @@ pub fn run_backup<'a>(
     })
 }
 
-/// Replaces one volume by that of a backup.
+/// Replaces single volumes by those of a backup.
 pub fn restore_volume<'a>(
     cluster: &'a Cluster,
     restoration: VolumeRestoration,

@@ -73,8 +73,8 @@ impl Description {
     }
 
     /// Locks the machines of nodes.
-    fn for_nodes<const N: usize>(self, nodes: [&String; N]) -> Self {
-        let machines = nodes.iter().filter_map(|name| name.parse().ok()).collect();
+    fn for_nodes<'a>(self, nodes: impl IntoIterator<Item = &'a String>) -> Self {
+        let machines = nodes.into_iter().filter_map(|name| name.parse().ok()).collect();
         Self { machines, locks: Locks::Machines, ..self }
     }
 
@@ -309,7 +309,9 @@ impl Operation {
                 Description::of_steps(super::backups::describe_run(*takes_over))
             }
             Self::RestoreVolume(volume) => {
-                Description::of_steps(volume.list_steps()).for_nodes([&volume.place.node])
+                let places = volume.list_places();
+                Description::of_steps(volume.list_steps())
+                    .for_nodes(places.iter().map(|place| &place.node))
             }
             Self::BackUpSwarm { manager, request } => {
                 Description::of_steps([backups::describe_backup(manager, request)])

@@ -1,0 +1,391 @@
+//! Restores single volumes from an off-site backup, while the other services keep running.
+//!
+//! ```text
+//! download ──► hold the schedules ──► stop their services ──► replace ──► start them ──► load a dump ──► release
+//! ```
+
+use std::collections::BTreeSet;
+
+use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess};
+use skep_context::Context;
+use skep_data::volumes::{BUFFER, Depth, Inventory, VolumeFiles, VolumePlace, label_node};
+use skep_deploy::backups::{BACKUP_JOB, Repository, Restic, Selector, VolumeRecord};
+use skep_service::{
+    api::{Node, RestartCondition, Service},
+    pins::{HERE, MOVING, VolumeGroup, uses_volume},
+};
+use tokio::io::{duplex, sink};
+use tokio_util::sync::CancellationToken;
+
+use super::{dumps::load_dump, index::Index, schedules::edit_held_volumes};
+
+/// The plan for some volumes of one backup. Their services stop once.
+#[derive(Debug, Clone)]
+pub struct VolumeRestoration {
+    /// Where the first volume is now, which need not be where it was.
+    pub place: VolumePlace,
+    index: Index,
+    /// The backup's ID and time.
+    origin: String,
+    parts: Vec<RestoredPart>,
+    /// The services that a pin can stop, with all these volumes.
+    group: VolumeGroup,
+}
+
+/// A volume, and any others that the same dump fills.
+#[derive(Debug, Clone)]
+struct RestoredPart {
+    /// The node that gets them.
+    node: String,
+    saved: Vec<VolumeRecord>,
+    /// Whether any service mounts them, so that they need a pin.
+    has_services: bool,
+}
+
+impl RestoredPart {
+    fn list_volumes(&self) -> BTreeSet<String> {
+        self.saved.iter().map(|one| one.name.clone()).collect()
+    }
+
+    fn find_dumped_service(&self) -> Option<&String> {
+        self.saved[0].dump_of.as_ref()
+    }
+}
+
+/// A volume that the user has named as `[NODE:]NAME`, and what the swarm has of it.
+struct RequestedVolume<'a> {
+    node: Option<&'a str>,
+    name: &'a str,
+    group: VolumeGroup,
+    holders: Vec<&'a Node>,
+}
+
+impl<'a> RequestedVolume<'a> {
+    fn find(text: &'a str, inventory: &'a Inventory) -> Result<Self, ClusterError> {
+        let (node, name) =
+            text.split_once(':').map_or((None, text), |(node, name)| (Some(node), name));
+        let mut groups = inventory.group_volumes(&inventory.services).into_iter();
+        let mut group = groups.find(|group| group.volumes.contains(name)).unwrap_or_default();
+        group.volumes.insert(name.into());
+        let holders = inventory
+            .locate(&group, &inventory.nodes)
+            .map_err(|silent| silent.refuse(&format!("find volume {name}")))?;
+        Ok(Self { node, name, group, holders })
+    }
+
+    /// Returns the node whose copy a backup must have. A volume may have moved since a backup, but copies on several
+    /// nodes have different data.
+    fn find_source(&self) -> Option<&str> {
+        self.node.filter(|_| self.holders.len() > 1)
+    }
+
+    fn is_in(&self, index: &Index) -> bool {
+        let is_source = |one: &VolumeRecord| {
+            self.find_source().is_none_or(|node| node.eq_ignore_ascii_case(&one.node))
+        };
+        index.volumes.iter().any(|one| one.name == self.name && is_source(one))
+    }
+
+    fn to_part(&self, index: &Index, access: &SwarmAccess) -> Result<RestoredPart, ClusterError> {
+        let Self { node: named, name, group, holders } = self;
+        let own = select_copy(index, *named, name)?;
+        let is_restored = |one: &&VolumeRecord| {
+            one.node == own.node
+                && (one.name == *name || own.dump_of.is_some() && one.dump_of == own.dump_of)
+        };
+        let saved = Vec::from_iter(index.volumes.iter().filter(is_restored).cloned());
+        let node = match (named, &holders[..]) {
+            (_, [holder]) if named.is_none() || !group.services.is_empty() => holder.id.as_str(),
+            (Some(named), _) => named,
+            (None, []) if access.find_node(&own.node).is_ok() => &own.node,
+            (None, _) => {
+                return Err(ClusterError::refusal(
+                    format!("cannot tell which node should get volume {name}"),
+                    format!("name the volume as NODE:{name}"),
+                ));
+            }
+        };
+        let has_services = group.services.iter().any(|service| mounts_any(service, &saved));
+        Ok(RestoredPart { node: access.find_node(node)?.name.clone(), saved, has_services })
+    }
+}
+
+fn mounts_any(service: &Service, volumes: &[VolumeRecord]) -> bool {
+    volumes.iter().any(|one| uses_volume(&service.spec, &one.name))
+}
+
+impl VolumeRestoration {
+    /// Finds the newest selected backup that has the volume `[NODE:]NAME`, and the node that gets it.
+    ///
+    /// # Errors
+    /// [`ClusterError::Request`] if no such backup has it; [`ClusterError::Guarded`] if its node is unknown, or if skep
+    /// cannot stop its services.
+    pub async fn plan(
+        cluster: &Cluster,
+        repository: &Repository,
+        selector: &Selector,
+        volume: &str,
+        context: Context<'_>,
+    ) -> Result<Self, ClusterError> {
+        Self::plan_all(cluster, repository, selector, &[volume.into()], context).await
+    }
+
+    /// As [`plan`](Self::plan), for the newest selected backup that has all these volumes.
+    ///
+    /// # Errors
+    /// As [`plan`](Self::plan).
+    pub async fn plan_all(
+        cluster: &Cluster,
+        repository: &Repository,
+        selector: &Selector,
+        volumes: &[String],
+        context: Context<'_>,
+    ) -> Result<Self, ClusterError> {
+        let cancel = context.cancel;
+        let access = SwarmAccess::of_cluster(cluster, cancel).await?;
+        let inventory = Inventory::take(&access, Depth::Names, cancel).await?;
+        let requested = volumes.iter().map(|text| RequestedVolume::find(text, &inventory));
+        let requested = requested.collect::<Result<Vec<_>, _>>()?;
+        let (index, origin) =
+            Box::pin(find_index(cluster, repository, selector, &requested, context)).await?;
+        let mut parts: Vec<RestoredPart> = Vec::new();
+        let mut group = VolumeGroup::default();
+        for volume in &requested {
+            let part = volume.to_part(&index, &access)?;
+            if parts
+                .iter()
+                .any(|other| other.node == part.node && other.list_volumes().contains(volume.name))
+            {
+                continue;
+            }
+            group.volumes.extend(part.list_volumes());
+            for service in volume.group.services.iter().filter(|one| mounts_any(one, &part.saved)) {
+                if group.services.iter().all(|known| known.id != service.id) {
+                    group.services.push(service.clone());
+                }
+            }
+            parts.push(part);
+        }
+        let first = parts.first().zip(requested.first());
+        let (part, volume) = first.ok_or_else(|| ClusterError::request("no volume is named"))?;
+        let place = VolumePlace { node: part.node.clone(), name: volume.name.into() };
+        let restoration = Self { place, index, origin, parts, group };
+        Box::pin(restoration.check_services(&access, cancel)).await?;
+        Ok(restoration)
+    }
+
+    /// Returns where the volumes are now.
+    pub fn list_places(&self) -> Vec<VolumePlace> {
+        let places = self.parts.iter().flat_map(|part| {
+            part.saved
+                .iter()
+                .map(|one| VolumePlace { node: part.node.clone(), name: one.name.clone() })
+        });
+        places.collect()
+    }
+
+    /// Refuses containers that would not stop, and a dump that no service would load.
+    async fn check_services(
+        &self,
+        access: &SwarmAccess,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        let stopped = BTreeSet::from_iter(self.group.services.iter().map(|one| &one.spec.name));
+        for part in &self.parts {
+            if let Some(service) = part.find_dumped_service().filter(|name| !stopped.contains(name))
+            {
+                let volumes = Vec::from_iter(part.list_volumes()).join(", ");
+                return Err(ClusterError::refusal(
+                    format!("the backup has a dump of {service} instead of volume {volumes}"),
+                    "deploy that service with one task first",
+                ));
+            }
+        }
+        // A task of these services may start at any moment, for example after a move.
+        let ids = Vec::from_iter(self.group.services.iter().map(|one| one.id.clone()));
+        for place in self.list_places() {
+            let files = VolumeFiles::open(access, &place, cancel).await?;
+            files.shared_with(&ids).check_unused(cancel).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns its lines in a plan, each with its consequence.
+    pub fn list_steps(&self) -> Vec<(String, &'static str)> {
+        let Self { origin, parts, group, .. } = self;
+        let mut steps = Vec::new();
+        for RestoredPart { node, saved, .. } in parts {
+            steps.extend(saved.iter().map(|one| {
+                let source = match one.node == *node {
+                    true => String::new(),
+                    false => format!("{}'s copy in ", one.node),
+                };
+                (
+                    format!("~ restore volume {node}:{} from {source}backup {origin}", one.name),
+                    "present data stays under another name",
+                )
+            }));
+        }
+        steps.extend(
+            group
+                .services
+                .iter()
+                .map(|one| (format!("~ restart {}", one.spec.name), "it stops briefly")),
+        );
+        steps.extend(parts.iter().filter_map(RestoredPart::find_dumped_service).map(|service| {
+            (format!("~ load the dump of {service}"), "the service is empty until then")
+        }));
+        steps
+    }
+
+    /// Restores the volumes, and waits for their services. Another run repairs an interrupted one.
+    ///
+    /// # Errors
+    /// Those of the target and of the nodes; [`ClusterError::SeveralNotConverged`].
+    pub async fn run(&self, cluster: &Cluster, context: Context<'_>) -> Result<(), ClusterError> {
+        let cancel = context.cancel;
+        let access = &SwarmAccess::of_cluster(cluster, cancel).await?;
+        let staged = Box::pin(self.stage_volumes(cluster, context)).await?;
+        for part in &self.parts {
+            let node = &access.find_node(&part.node)?.id;
+            edit_held_volumes(access, node, |held| held | &part.list_volumes(), cancel).await?;
+        }
+        // A backup that is in progress has the volume mounted, or would dump the emptied service.
+        let client = access.services();
+        if let Some(job) = client.list(cancel).await?.iter().find(|one| one.spec.name == BACKUP_JOB)
+        {
+            Box::pin(client.await_run(&job.id, BACKUP_JOB, context)).await?;
+        }
+        let lasting = &CancellationToken::new();
+        // Swarm stops the services while no node has their pin, as during a move.
+        self.set_pins(access, HERE).await?;
+        client.pin_volumes(&self.group, cancel).await?;
+        self.set_pins(access, MOVING).await?;
+        let replaced = Box::pin(replace_volumes(&staged, context)).await;
+        self.set_pins(access, HERE).await?;
+        let evicted = client.restart_evicted(&self.group, lasting).await;
+        replaced?;
+        let mut ids = evicted?;
+        for part in &self.parts {
+            if let Some(service) = part.find_dumped_service() {
+                let (output, input) = duplex(BUFFER);
+                let load = Box::pin(load_dump(access, service, &part.node, input, context));
+                tokio::try_join!(
+                    Box::pin(self.index.write_dump(service, cluster, output, context)),
+                    load
+                )?;
+            }
+        }
+        for part in &self.parts {
+            let node = &access.find_node(&part.node)?.id;
+            edit_held_volumes(access, node, |held| held - &part.list_volumes(), lasting).await?;
+        }
+        let restarted = self.group.services.iter().filter(|one| {
+            !one.spec.mode.is_job()
+                && one.spec.task_template.restart_policy.condition != RestartCondition::None
+        });
+        ids.extend(restarted.map(|one| one.id.clone()));
+        let broken = Box::pin(client.converge_all(&ids, context)).await?;
+        if broken.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(broken)) }
+    }
+
+    /// It cannot be cancelled, because the services must not stay stopped.
+    async fn set_pins(&self, access: &SwarmAccess, value: &str) -> Result<(), ClusterError> {
+        let lasting = &CancellationToken::new();
+        for part in self.parts.iter().filter(|part| part.has_services) {
+            let node = &access.find_node(&part.node)?.id;
+            label_node(&access.manager, node, &part.list_volumes(), Some(value), lasting).await?;
+        }
+        Ok(())
+    }
+
+    async fn stage_volumes(
+        &self,
+        cluster: &Cluster,
+        context: Context<'_>,
+    ) -> Result<Vec<StagedVolume<'_>>, ClusterError> {
+        let mut staged = Vec::new();
+        for part in &self.parts {
+            let machine = cluster.machine(&part.node)?;
+            if let Some(service) = part.find_dumped_service() {
+                // A dump that is unreadable must not cost the present data.
+                self.index.write_dump(service, cluster, sink(), context).await?;
+            }
+            for record in &part.saved {
+                let files = self.index.stage_volume(record, cluster, machine, context).await?;
+                staged.push(StagedVolume { node: &part.node, record, files });
+            }
+        }
+        Ok(staged)
+    }
+}
+
+/// A volume whose new files are on its node.
+struct StagedVolume<'a> {
+    node: &'a str,
+    record: &'a VolumeRecord,
+    files: VolumeFiles,
+}
+
+async fn replace_volumes(
+    staged: &[StagedVolume<'_>],
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    for StagedVolume { node, record, files } in staged {
+        let step = context.events.step(*node, format!("restoring volume {}", record.name));
+        let replace = async {
+            files.await_unused(context).await?;
+            files.commit(&record.labels, context).await
+        };
+        step.end_with(replace.await)?;
+    }
+    Ok(())
+}
+
+/// Returns the newest selected backup that has all `volumes`, with its ID and time.
+async fn find_index(
+    cluster: &Cluster,
+    repository: &Repository,
+    selector: &Selector,
+    volumes: &[RequestedVolume<'_>],
+    context: Context<'_>,
+) -> Result<(Index, String), ClusterError> {
+    let restic = Restic::connect_to_any(repository, cluster, context).await?;
+    let all = restic.list_backups(context.cancel).await?;
+    for listed in selector.list_matches(&all)? {
+        // Only an index says which volumes a dump replaces.
+        if volumes.iter().all(|one| listed.volumes.contains(one.name)) || !listed.dumps.is_empty() {
+            let index = Index::read(&restic, listed, context.cancel).await?;
+            if volumes.iter().all(|one| one.is_in(&index)) {
+                return Ok((index, format!("{:.8} of {}", listed.id, listed.time)));
+            }
+        }
+    }
+    let names = volumes.iter().map(|one| {
+        one.find_source().map_or(one.name.into(), |node| format!("{node}:{}", one.name))
+    });
+    Err(ClusterError::request(match &Vec::from_iter(names)[..] {
+        [name] => format!("volume {name} not found in the selected backups"),
+        names => {
+            format!("none of the selected backups has all of the volumes {}", names.join(", "))
+        }
+    }))
+}
+
+/// Returns a backup's only copy of a volume, or that of the `named` node.
+fn select_copy<'i>(
+    index: &'i Index,
+    named: Option<&str>,
+    name: &str,
+) -> Result<&'i VolumeRecord, ClusterError> {
+    let copies = Vec::from_iter(index.volumes.iter().filter(|one| one.name == name));
+    let is_named =
+        |one: &VolumeRecord| named.is_some_and(|node| node.eq_ignore_ascii_case(&one.node));
+    copies.iter().copied().find(|one| copies.len() == 1 || is_named(one)).ok_or_else(|| {
+        let places = Vec::from_iter(copies.iter().map(|one| format!("{}:{name}", one.node)));
+        ClusterError::request(format!(
+            "the backup has several copies of the volume: use one of {}",
+            places.join(", ")
+        ))
+    })
+}
