@@ -79,6 +79,20 @@ impl Preview {
             || self.plan.steps.iter().any(|step| matches!(step, Step::RemoveStack { .. }))
     }
 
+    /// Removes the steps that only update skep's own stacks to this release, and returns those stacks. They are no
+    /// difference between the cluster and its file.
+    #[doc(hidden)]
+    pub fn take_upkeep(&mut self) -> Vec<String> {
+        let upkeep =
+            self.changes.iter().filter(|(_, changes)| changes.iter().all(|one| one.is_upkeep));
+        let stacks = Vec::from_iter(upkeep.map(|(stack, _)| stack.clone()));
+        self.changes.retain(|stack, _| !stacks.contains(stack));
+        self.plan
+            .steps
+            .retain(|step| !matches!(step, Step::Stack { stack, .. } if stacks.contains(stack)));
+        stacks
+    }
+
     /// Returns the existing hosts that do not respond, and that the plan needs although the swarm works without them.
     #[doc(hidden)]
     pub fn list_awaited_hosts(&self) -> Vec<MachineName> {

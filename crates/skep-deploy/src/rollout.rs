@@ -27,6 +27,7 @@ use skep_service::{
     api::{Id, Service, UpdateState},
     converge::Shortfall,
     make::Resolve,
+    schedule::SCHEDULER_STACK,
     spec::ServiceUpdate,
     stack::{Action, Plan, StackError, Stacks, Step},
 };
@@ -36,12 +37,14 @@ use tokio_util::sync::CancellationToken;
 pub use self::attempt::WayBack;
 pub use self::change::StackChange;
 use crate::{
+    backups::BACKUP_STACK,
     deployment::{
         Deployment, ImageBuilds, Preparations, VolumePin, prune_nodes, record_deployment,
         remove_expired_images, warn_of_new_anonymous_volumes,
     },
     images::{ImageSource, ImageTransfer},
     ownership::record_stack,
+    scheduler::exclude_earlier_releases,
 };
 
 /// One phase of a deployment. Each skips what is so already.
@@ -160,6 +163,11 @@ impl Rollout {
     pub fn describe_changes(&self) -> Vec<StackChange> {
         let mut changes: Vec<_> =
             self.plan.steps.iter().filter_map(StackChange::of_object).collect();
+        if [SCHEDULER_STACK, BACKUP_STACK].contains(&self.plan.stack.as_str()) {
+            for change in &mut changes {
+                change.is_upkeep = change.only_changes_configs();
+            }
+        }
         if !changes.is_empty() {
             changes.extend(self.needs.handovers.iter().map(StackChange::of_note));
             changes.extend(self.needs.gaps.iter().map(|gap| StackChange::of_note(&gap.effect)));
@@ -193,6 +201,7 @@ impl Rollout {
         let Some(cluster) = &self.access.cluster else { return Ok(()) };
         let checkout = self.deployment.options.checkout.as_deref();
         let is_rollback = self.restores().is_some();
+        exclude_earlier_releases(cluster, &self.deployment.project)?;
         if !is_rollback {
             Box::pin(record_stack(cluster, checkout, &self.plan, cancel)).await?;
         }

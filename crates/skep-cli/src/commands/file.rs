@@ -155,7 +155,13 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     options.notes = Some(&notes);
     options.adjust = &adjust;
     let change = to_change(context, &found, (&home, &name), options, context.operation().timeout);
-    let preview = preview_change(context, change).await?;
+    let mut preview = preview_change(context, change).await?;
+    for stack in preview.take_upkeep() {
+        context.say(&format!(
+            "note: another release of skep has deployed its own stack {stack}; the next `skep up` updates that stack, and \
+             replaces none of your tasks"
+        ));
+    }
     let of_name = found.may_change(&home, &name).err().map(|error| Failure::from(error).message);
     if let Some(Reason { text, advice }) = of_name.or_else(|| preview.refusal.clone()) {
         context

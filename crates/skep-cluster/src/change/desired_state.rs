@@ -4,7 +4,10 @@ use std::fmt;
 
 use skep_access::{Cluster, ClusterError, ClusterRecord, Home, rebuild::rebuild, team};
 use skep_context::Context;
-use skep_deploy::{ownership::record_unchanged_stacks, rollout::RolloutObserver};
+use skep_deploy::{
+    ownership::record_unchanged_stacks, rollout::RolloutObserver,
+    scheduler::exclude_earlier_releases,
+};
 use skep_machine::DriverKind;
 use skep_model::Events;
 use skep_service::stack::Project;
@@ -235,14 +238,13 @@ impl UpPlan {
         else {
             return Ok(());
         };
-        let stacks = Vec::from_iter(self.list_unchanged().iter().map(|one| one.stack.clone()));
-        record_unchanged_stacks(
-            &Cluster::new(&self.home, record),
-            checkout,
-            &stacks,
-            context.cancel,
-        )
-        .await?;
+        let cluster = Cluster::new(&self.home, record);
+        let mut stacks = Vec::new();
+        for project in self.list_unchanged() {
+            exclude_earlier_releases(&cluster, project)?;
+            stacks.push(project.stack.clone());
+        }
+        record_unchanged_stacks(&cluster, checkout, &stacks, context.cancel).await?;
         team::publish_state(&self.home, name).await
     }
 

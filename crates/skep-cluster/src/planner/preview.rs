@@ -264,7 +264,11 @@ impl Preview {
             let stacks = spec.stacks.as_deref().unwrap_or_default();
             let preview =
                 Box::pin(preview_proxy(home, proxy, stacks, observed, context.cancel)).await?;
-            changes.extend(preview.changes.into_iter().map(StackChange::of_note));
+            changes.extend(preview.changes.into_iter().map(|text| {
+                let mut change = StackChange::of_note(text);
+                change.is_upkeep = preview.is_upkeep;
+                change
+            }));
             self.warnings.extend(preview.warnings.into_iter().map(Into::into));
         }
         let needs = Operation::of_preparations(&needs);

@@ -170,6 +170,18 @@ impl Config {
         self
     }
 
+    /// Returns whether `other` has the same values in the places that a cluster file decides.
+    pub(super) fn has_settings_of(&self, other: &Self) -> bool {
+        let places = [
+            CERTIFICATES,
+            HTTP_REDIRECT,
+            "/apps/tls/automation",
+            "/apps/http/servers/https/@id",
+            "/apps/http/servers/https/trusted_proxies",
+        ];
+        places.into_iter().all(|place| self.0.pointer(place) == other.0.pointer(place))
+    }
+
     /// Returns whether it serves the same as `other`, in any release of Caddy.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         self.clone().closing_streams() == other.clone().closing_streams()

@@ -24,6 +24,9 @@ pub struct ProxyPreview {
     pub changes: Vec<String>,
     /// Names that do not lead to the proxy, and ports that seem to be in use.
     pub warnings: Vec<String>,
+    /// Whether the only change is that another release of skep has written the configuration.
+    #[doc(hidden)]
+    pub is_upkeep: bool,
 }
 
 impl Proxy {
@@ -55,7 +58,7 @@ impl Proxy {
                     Ok(None) | Err(ClusterError::Guarded { .. }) => {
                         return Ok(ProxyPreview {
                             changes: vec!["check its routes once it runs".into()],
-                            warnings: Vec::new(),
+                            ..ProxyPreview::default()
                         });
                     }
                     Err(error) => return Err(error),
@@ -97,8 +100,17 @@ impl Proxy {
             lacking.iter().map(|host| format!("order a certificate for {host} from {issuer}")),
         );
         warnings.extend(check_hosts(&self.list_hosts(), &entrance, record).await);
-        Ok(ProxyPreview { changes, warnings })
+        let is_upkeep = changes.len() == 1
+            && running.is_some_and(|running| is_of_other_release(running, &wanted));
+        Ok(ProxyPreview { changes, warnings, is_upkeep })
     }
+}
+
+/// Returns whether two configurations differ, although their routes and the user's settings are the same.
+fn is_of_other_release(running: &Config, wanted: &Config) -> bool {
+    wanted.list_routes() == running.list_routes()
+        && wanted.has_settings_of(running)
+        && !wanted.is_same(running)
 }
 
 fn list_changes(running: Option<&Config>, wanted: &Config) -> Vec<String> {
@@ -122,5 +134,8 @@ mod tests {
         let earlier = String::from_utf8(wanted.to_bytes()).unwrap().replace("retry_match", "other");
         let earlier = Config::parse(earlier.as_bytes());
         assert_eq!(list_changes(earlier.as_ref(), &wanted), ["change the settings of the proxy"]);
+        let earlier = earlier.unwrap();
+        assert!(is_of_other_release(&earlier, &wanted));
+        assert!(!is_of_other_release(&earlier, &wanted.trusting(&["10.0.0.0/8".parse().unwrap()])));
     }
 }

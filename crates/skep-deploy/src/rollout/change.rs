@@ -15,6 +15,9 @@ pub struct StackChange {
     /// The object that is created, updated or removed. A note has none.
     pub object: Option<Step>,
     pub effect: TaskEffect,
+    /// Whether only another release of skep causes the change of one of its own stacks.
+    #[doc(hidden)]
+    pub is_upkeep: bool,
 }
 
 impl StackChange {
@@ -39,12 +42,12 @@ impl StackChange {
             Action::Prune => format!("remove {kind} {name}"),
             Action::Keep => return None,
         };
-        Some(Self { text, object: Some(step.clone()), effect })
+        Some(Self { text, object: Some(step.clone()), effect, is_upkeep: false })
     }
 
     #[doc(hidden)]
     pub fn of_note(text: impl Into<String>) -> Self {
-        Self { text: text.into(), object: None, effect: TaskEffect::Keeps }
+        Self { text: text.into(), object: None, effect: TaskEffect::Keeps, is_upkeep: false }
     }
 
     /// Reads a line again, for the functions that only get its text from a program. No guard depends on it.
@@ -69,7 +72,15 @@ impl StackChange {
         let kind = kinds.into_iter().find(|kind| kind.to_string() == word);
         let name = words.next().unwrap_or_default();
         let object = action.zip(kind).map(|(action, kind)| Step::new(kind, name, action));
-        Self { text: text.into(), object, effect }
+        Self { text: text.into(), object, effect, is_upkeep: false }
+    }
+
+    /// Returns whether it only concerns configs, which in skep's own stacks are its scripts.
+    pub(super) fn only_changes_configs(&self) -> bool {
+        let is_reference =
+            |change: &Change| change.field.starts_with("TaskTemplate.ContainerSpec.Configs");
+        self.object.as_ref().is_some_and(|object| object.kind == Kind::Config)
+            || self.list_fields().is_some_and(|fields| fields.iter().all(is_reference))
     }
 
     /// Returns whether it removes a service.
