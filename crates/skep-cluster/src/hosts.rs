@@ -144,8 +144,8 @@ pub async fn list_encryption_obstacles(
     let mut networks = BTreeMap::new();
     for (host, found) in hosts.iter().zip(try_join_all(Vec::from_iter(each)).await?) {
         match found {
-            Some(Ok(network)) if network.is_node => return Ok(in_use()),
-            Some(Ok(network)) => drop(networks.insert(host.name.clone(), network)),
+            Some(Ok(found)) if found.network.is_node => return Ok(in_use()),
+            Some(Ok(found)) => drop(networks.insert(host.name.clone(), found.network)),
             Some(Err(error)) => return Ok(vec![error.to_string()]),
             None => {
                 return Ok(vec![format!(

@@ -5,6 +5,7 @@ pub(crate) mod hosts;
 mod logins;
 mod lost_machines;
 mod network;
+mod occupants;
 pub(crate) mod ownership;
 
 pub(crate) mod refusal;

@@ -52,8 +52,6 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::build::Builder;
-#[doc(hidden)]
-pub use self::pins::list_services;
 pub(crate) use self::previous_versions::record_deployment;
 pub(crate) use self::pruning::{prune_nodes, remove_expired_images};
 pub(crate) use self::restoration::describe_migrations;
@@ -63,6 +61,12 @@ pub use self::{
     bind_copies::BindCopy, binds::list_host_binds, build::ImageBuilds,
     data::warn_of_new_anonymous_volumes, pins::VolumePin, previous_versions::plan_rollback,
     pruning::remove_old_images,
+};
+#[doc(hidden)]
+pub use self::{
+    networks::advise_on_network,
+    pins::list_services,
+    writers::{advise_compose_down, is_foreign_writer},
 };
 use crate::{
     health_program::HealthCheckInstall,
@@ -337,6 +341,7 @@ impl Deployment {
         let stacks =
             stacks.clone().with_local_images(local.chain(self.list_restored_images()).collect());
         let mut plan = Box::pin(stacks.plan(&project, self.resolve, cancel)).await?;
+        Box::pin(networks::check_names(&plan, access, cancel)).await?;
         plan.restart_dependents(&self.workflow);
         Box::pin(self.respect_revisions(&mut plan, access, cancel)).await?;
         Box::pin(self.plan_credentials(&mut plan, &current, cancel)).await?;

@@ -16,6 +16,8 @@ pub mod host_keys;
 mod incomplete;
 mod leave;
 pub mod maintenance;
+#[doc(hidden)]
+pub mod occupants;
 mod placement;
 pub mod provision;
 pub(crate) mod pruned;

@@ -5,13 +5,20 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use skep_access::{ClusterError, ClusterRecord, EngineOptions, Home};
 use skep_context::Context;
+use skep_guest::adopt::AdoptError;
 use skep_lifecycle::{
-    machines::{NewMachine, attach::inspect_new_host, create::can_take},
+    machines::{
+        NewMachine,
+        attach::{NewHost, inspect_new_host},
+        create::can_take,
+    },
     network::facts::{HostNetwork, Inspection},
 };
 use skep_machine::{DriverKind, DriverOptions};
 use skep_model::{Check, ClusterName, MachineName, Verdict};
 use skep_spec::{ClusterSpec, file::Address};
+
+use super::occupants::check_occupants;
 
 /// Checks whether all hosts that are not in the cluster yet can be adopted. Changes nothing.
 ///
@@ -57,7 +64,20 @@ pub(super) async fn inspect_hosts(
             }
             Err(error) => return Err(error),
             Ok(None) => {}
-            Ok(Some(Ok(network))) => drop(networks.insert(machine.name.clone(), network)),
+            Ok(Some(Ok(NewHost { network, occupants }))) => {
+                for check in check_occupants(&machine.name, &occupants, spec) {
+                    match check.verdict {
+                        Verdict::Fail => wrong.push(check),
+                        // The warnings also precede a refusal, so that one plan names all that the host needs.
+                        _ => context.events.warn("", check.reason()),
+                    }
+                }
+                networks.insert(machine.name.clone(), network);
+            }
+            Ok(Some(Err(AdoptError::Taken { machine, reason }))) => {
+                let fix = reason.advice.map_or_else(|| "".into(), |advice| *advice);
+                wrong.push(Check::fail(machine, format!("the host {}", reason.text), fix));
+            }
             Ok(Some(Err(obstacle))) => wrong.push(Check::fail(
                 format!("{}: engine", machine.name),
                 obstacle.to_string(),

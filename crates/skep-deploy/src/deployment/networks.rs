@@ -1,11 +1,15 @@
-//! Gives the overlay networks of a stack the encryption and the MTU of their cluster.
+//! Gives the overlay networks of a stack the encryption and the MTU of their cluster, and checks that their names are free.
 
+use serde_json::Value;
 use skep_access::{
     ClusterError,
-    connect::nodes::SwarmAccess,
+    connect::nodes::{NodeEngine, SwarmAccess},
     store::network::{ENCRYPTED_OPTION, MTU_OPTION, NetworkSettings},
 };
-use skep_service::stack::Project;
+use skep_service::{
+    Kind,
+    stack::{Action, Plan, Project},
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::overlay::list_overlays;
@@ -40,4 +44,50 @@ pub(super) async fn add_options(
         }
     }
     Ok(())
+}
+
+/// Refuses a new network if a node has a local one of that name, as Compose creates it. That node would reject each task.
+pub(super) async fn check_names(
+    plan: &Plan,
+    access: &SwarmAccess,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let new = plan
+        .steps
+        .iter()
+        .filter(|step| step.kind == Kind::Network && step.action == Action::Create);
+    let new = Vec::from_iter(new.map(|step| step.name.as_str()));
+    if new.is_empty() || access.nodes.len() < 2 {
+        return Ok(());
+    }
+    let list = async |node: &NodeEngine| {
+        Ok(node.engine.get_json::<Vec<Value>>("/networks", &[], cancel).await?)
+    };
+    // On a node that does not answer, the error of a task names the network.
+    for (node, networks) in access.ask_nodes(cancel, list).await?.answered {
+        for network in networks.iter().filter(|one| one["Scope"] == "local") {
+            let Some(name) = network["Name"].as_str().filter(|name| new.contains(name)) else {
+                continue;
+            };
+            let text = format!(
+                "{} has a local network {name}, whose name stack {} needs",
+                node.name, plan.stack
+            );
+            let compose = network["Labels"]["com.docker.compose.project"].as_str();
+            return Err(ClusterError::refusal(text, advise_on_network(name, compose, &node.name)));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the fix for a local network that is in the way. `compose` is its project, if Compose has created it.
+pub fn advise_on_network(name: &str, compose: Option<&str>, host: &str) -> String {
+    match compose {
+        Some(project) => {
+            format!("run `docker compose -p {project} down` on {host}, which keeps the volumes")
+        }
+        None => format!(
+            "run `docker network rm {name}` on {host}, or give the stack's network another `name`"
+        ),
+    }
 }

@@ -283,14 +283,15 @@ impl Deployment {
 }
 
 /// Returns whether a container writes to a volume, and is neither a task nor a helper of the backups.
-pub(super) fn is_foreign_writer(container: &Container, source: &str) -> bool {
+pub fn is_foreign_writer(container: &Container, source: &str) -> bool {
     let mut written = container.mounts.iter().filter(|mount| mount.is_writable);
     !container.is_task()
         && !container.labels.keys().any(|label| label.starts_with("skep.backup."))
         && written.any(|mount| mount.name.as_deref().unwrap_or(&mount.source) == source)
 }
 
-pub(super) fn advise_compose_down(project: &str, host: &str) -> String {
+/// Returns the fix for a container of Compose that writes to a volume.
+pub fn advise_compose_down(project: &str, host: &str) -> String {
     format!(
         "run `docker compose -p {project} down` on {host}, which keeps the volumes; {ALLOW_ADVICE}"
     )

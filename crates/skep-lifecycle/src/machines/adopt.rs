@@ -22,7 +22,7 @@ use skep_guest::{
     wait_until_ready,
 };
 use skep_machine::{System, first_sight};
-use skep_model::{Advice, Reason};
+use skep_model::{Advice, ClusterName, MachineName, Reason};
 use skep_pki::{Authority, needs_renewal};
 use skep_swarm::Swarm;
 use tokio_util::sync::CancellationToken;
@@ -286,6 +286,24 @@ pub fn without_force(error: ClusterError) -> ClusterError {
     }
 }
 
+/// Refuses a node of another cluster. The advice must not be to release the host, which may serve a site.
+pub(super) fn check_no_other_cluster(
+    cluster: &ClusterName,
+    machine: &MachineName,
+    found: &HostFacts,
+) -> Result<(), AdoptError> {
+    let owner = found.owner.as_ref().filter(|owner| owner.cluster != cluster.as_str());
+    let Some(Owner { cluster: other, .. }) = owner.filter(|_| found.swarm.is_some()) else {
+        return Ok(());
+    };
+    let text = format!("is a node of cluster {other}, and a host can only be in one cluster");
+    let fix = format!(
+        "to run a second copy there, add a second table [stack.NAME] to the file of cluster {other} \
+         (projects.md#run-a-staging-copy); otherwise use another host"
+    );
+    Err(AdoptError::Taken { machine: machine.to_string(), reason: Reason::new(text, fix.into()) })
+}
+
 /// Refuses a host that is another machine of this or another store, or a node of another swarm, and
 /// one whose engine settings exclude swarm mode.
 async fn check_adoptable(
@@ -299,6 +317,7 @@ async fn check_adoptable(
     if allowed.take_over || found.owner.as_ref() == Some(&ours) {
         return Ok(());
     }
+    check_no_other_cluster(&cluster.record().name, &machine.name, found)?;
     let taken = |text: String, recorded| {
         let reason = Reason::new(text, Advice::TakeOver(recorded));
         ClusterError::Host(AdoptError::Taken { machine: machine.name.to_string(), reason })

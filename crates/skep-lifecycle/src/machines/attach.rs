@@ -26,7 +26,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     NewMachine,
+    adopt::check_no_other_cluster,
     host_keys::HostKeys,
+    occupants::Occupants,
     ssh_routes::{prepare_access, stage_directory},
     visit::{copy_key, explain_other_key, visit_host},
 };
@@ -175,8 +177,16 @@ async fn ask_host(
     Ok((keys, read_state(&guest, context.cancel).await?))
 }
 
-/// Returns the network of a new host, or why it cannot get an engine; `None`, with a warning, if the login or a query
-/// fails. Only a host with a pinned key is asked.
+/// A host before it joins a cluster.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct NewHost {
+    pub network: HostNetwork,
+    pub occupants: Occupants,
+}
+
+/// Returns the state of a new host, or why it belongs to another cluster or cannot get an engine; `None`, with a
+/// warning, if the login or a query fails. Only a host with a pinned key is asked.
 ///
 /// # Errors
 /// [`ClusterError::Local`] if the login cannot be prepared; [`ClusterError::Cancelled`].
@@ -187,7 +197,7 @@ pub async fn inspect_new_host(
     host: &NewMachine,
     inspection: &Inspection,
     context: Context<'_>,
-) -> Result<Option<Result<HostNetwork, AdoptError>>, ClusterError> {
+) -> Result<Option<Result<NewHost, AdoptError>>, ClusterError> {
     if home.known_hosts().is_none() {
         return Ok(None);
     }
@@ -195,10 +205,17 @@ pub async fn inspect_new_host(
     let found = async {
         let (_, guest) = visit_host(home, name, host, staged.path(), None, context).await?;
         let facts = collect_facts(&guest, context.cancel).await?;
-        Ok::<_, ClusterError>(match check_installable(&guest, &facts) {
-            Ok(()) => Ok(inspection.run(&guest, context.cancel).await?),
-            Err(obstacle) => Err(obstacle),
-        })
+        let adoptable = check_no_other_cluster(name, &host.name, &facts)
+            .and_then(|()| check_installable(&guest, &facts));
+        if let Err(obstacle) = adoptable {
+            return Ok(Err(obstacle));
+        }
+        let network = inspection.run(&guest, context.cancel).await?;
+        let occupants = match facts.is_running {
+            true => Occupants::read(&guest, context.cancel).await?,
+            false => Occupants::default(),
+        };
+        Ok::<_, ClusterError>(Ok(NewHost { network, occupants }))
     };
     match found.await {
         // The adoption has more ways to log in, so it may still succeed.
