@@ -2,6 +2,7 @@
 
 mod backups;
 mod data;
+mod engines;
 mod https;
 mod jobs;
 mod network;
@@ -125,7 +126,9 @@ async fn read_swarm(
     let swarm = manager.get_json::<Value>("/swarm", &[], cancel).await?;
     let (nodes, unhealthy) =
         tokio::try_join!(services.nodes(cancel), services.unhealthy(|_| true, now, cancel))?;
-    let mut all = Vec::from(judge_nodes(&nodes));
+    let [quorum, mut versions] = judge_nodes(&nodes);
+    versions.notes.extend(engines::describe_cut_connections(manager, &nodes, cancel).await?);
+    let mut all = vec![quorum, versions];
     all.extend(
         swarm["TLSInfo"]["TrustRoot"]
             .as_str()

@@ -25,8 +25,8 @@ const APT: &str = r#"
 export DEBIAN_FRONTEND=noninteractive
 steadily apt-get update
 set -- docker.io iptables ca-certificates openssl
-# From Debian 13 on the client is a package of its own.
-if apt-cache show docker-cli >/dev/null 2>&1; then set -- "$@" docker-cli; fi
+# From Debian 13 on the client is a package of its own. On Debian 12, backports mention that name without having it.
+if LC_ALL=C apt-cache policy docker-cli | grep -q 'Candidate: [^(]'; then set -- "$@" docker-cli; fi
 steadily apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-confold "$@"
 "#;
 
@@ -161,6 +161,21 @@ mod tests {
         sh.run(&CancellationToken::new()).await.unwrap();
         let text = std::fs::read_to_string(&options).unwrap();
         assert_eq!(text, "OPTIONS=\"--selinux-enabled \\\n   \\\n\"\n");
+    }
+
+    #[tokio::test]
+    async fn the_client_is_only_installed_if_apt_has_a_candidate() {
+        let directory = tempfile::tempdir().unwrap();
+        let program = directory.path().join("apt-cache");
+        std::os::unix::fs::symlink("/bin/sh", program).unwrap();
+        for (candidate, has_client) in [("(none)", false), ("26.1.5+dfsg1-9", true)] {
+            let answer = format!("docker-cli:\\n  Installed: (none)\\n  Candidate: {candidate}\\n");
+            std::fs::write(directory.path().join("policy"), format!("printf '{answer}'")).unwrap();
+            let script = format!("PATH=.:$PATH\nsteadily() {{ echo \"$@\"; }}\n{APT}");
+            let sh = Program::new("sh").args(["-euc", &script]).directory(directory.path());
+            let output = sh.run(&CancellationToken::new()).await.unwrap();
+            assert_eq!(output.text().contains("docker-cli"), has_client, "{candidate}");
+        }
     }
 
     #[tokio::test]

@@ -10,7 +10,10 @@ use super::facts::HostNetwork;
 /// These engines number their security associations differently from all others (moby, commit 51664a25d7).
 fn has_other_associations(release: &str) -> bool {
     let numbers = release.split(|c: char| !c.is_ascii_digit()).map_while(|one| one.parse().ok());
-    matches!(Vec::<u32>::from_iter(numbers)[..], [28, 2, 2, ..] | [29, 0 | 1, ..] | [29, 2, 0, ..])
+    matches!(
+        Vec::<u32>::from_iter(numbers)[..],
+        [25, 0, 13 | 14, ..] | [28, 2, 2, ..] | [29, 0 | 1, ..] | [29, 2, 0, ..]
+    )
 }
 
 /// Returns whether engines of these versions exchange encrypted traffic.
@@ -37,7 +40,7 @@ pub fn list_obstacles(
     hosts: &BTreeMap<MachineName, HostNetwork>,
 ) -> Vec<Check> {
     let mut checks = Vec::new();
-    let mut engines = BTreeMap::new();
+    let mut engines = Vec::new();
     for machine in &record.machines {
         let name = &machine.name;
         let Some(host) = hosts.get(name) else { continue };
@@ -57,18 +60,45 @@ pub fn list_obstacles(
                 "set the `address` of each node to its address in a network that the hosts share";
             checks.push(Check::fail(name.as_str(), found, fix));
         }
-        if let Some(release) = &host.engine {
-            engines.insert(has_other_associations(release), (name, release));
-        }
+        engines
+            .extend(host.running_engine.iter().chain(&host.engine).map(|release| (name, release)));
     }
-    if let (Some((name, release)), Some((other, usual))) = (engines.get(&true), engines.get(&false))
+    let (other, usual): (Vec<_>, Vec<_>) =
+        engines.into_iter().partition(|(_, release)| has_other_associations(release));
+    let mut pairs = other.iter().flat_map(|one| usual.iter().map(move |peer| (one, peer)));
+    if let Some(((name, release), (peer, usual))) =
+        pairs.find(|((name, _), (peer, _))| name != peer)
     {
+        let is_pending =
+            hosts[*peer].running_engine.as_ref().is_some_and(|running| running != *usual);
+        let when = if is_pending { " after its next restart" } else { "" };
         let found = format!(
-            "Engine {release} cannot exchange encrypted traffic with Engine {usual} of {other}"
+            "Engine {release} cannot exchange encrypted traffic with Engine {usual} of {peer}{when}"
         );
-        checks.push(Check::fail(name.as_str(), found, "upgrade it to 29.2.1 or later"));
+        let fix = match is_pending {
+            true => "upgrade the package on all hosts, and restart all their engines",
+            false => {
+                "give all hosts the same system, or upgrade it to 29.2.1 or later; if Ubuntu has no such package, use \
+                 Docker's own (servers.md#know-the-faults-of-ubuntus-engine)"
+            }
+        };
+        checks.push(Check::fail(name.as_str(), found, fix));
     }
     checks
+}
+
+/// Returns a note if the hosts only exchange encrypted traffic because all their engines have the same fault.
+pub fn describe_shared_fault(hosts: &BTreeMap<MachineName, HostNetwork>) -> Option<String> {
+    let mut releases =
+        hosts.values().flat_map(|host| host.running_engine.iter().chain(&host.engine));
+    let first = releases.clone().next().filter(|_| hosts.len() > 1)?;
+    releases.all(|release| has_other_associations(release)).then(|| {
+        format!(
+            "Engine {first} cannot exchange encrypted traffic with 29.2.1 or later, so the upgrade of one host would cut \
+             it off; on Ubuntu, run `sudo apt-mark hold docker.io` on each host, and upgrade all of them together \
+             (servers.md#know-the-faults-of-ubuntus-engine)"
+        )
+    })
 }
 
 #[cfg(test)]
@@ -94,6 +124,9 @@ mod tests {
             ("esp\nengine Docker version 28.2.2, build a", Some("28.2.2 cannot")),
             ("esp\nengine Docker version 29.1.3+dfsg1, build a", Some("with Engine 26.1.5 of a")),
             ("esp\nengine Docker version 29.2.0, build a", Some("29.2.0 cannot")),
+            ("esp\nengine Docker version 25.0.14, build a", Some("25.0.14 cannot")),
+            ("esp\ncandidate 29.1.3-0ubuntu3~24.04.1", Some("29.1.3 cannot")),
+            ("esp\nrunning 29.1.3\nengine Docker version 29.2.1, build a", Some("29.1.3 cannot")),
         ] {
             let hosts = [("a", "esp\nengine Docker version 26.1.5, build a"), ("b", facts)];
             let hosts =
@@ -103,6 +136,24 @@ mod tests {
                 ([check], Some(words)) if check.found.contains(words) => {}
                 (checks, _) => panic!("{facts}: {checks:?}"),
             }
+        }
+    }
+
+    #[test]
+    fn only_hosts_that_share_the_fault_get_a_note() {
+        let ubuntu = "running 29.1.3\nengine Docker version 29.1.3, build 29.1.3-0ubuntu3~24.04.1";
+        let debian = "running 26.1.5+dfsg1\nengine Docker version 26.1.5+dfsg1, build a72d7cd";
+        for (facts, has_note) in [
+            (&[ubuntu, ubuntu][..], true),
+            (&[ubuntu], false),
+            (&[debian, debian], false),
+            (&[ubuntu, debian], false),
+        ] {
+            let hosts = facts
+                .iter()
+                .zip(["a", "b"])
+                .map(|(facts, name)| (name.parse().unwrap(), HostNetwork::parse(facts)));
+            assert_eq!(describe_shared_fault(&hosts.collect()).is_some(), has_note, "{facts:?}");
         }
     }
 }

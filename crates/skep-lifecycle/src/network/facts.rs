@@ -71,8 +71,10 @@ pub struct HostNetwork {
     /// The configuration of ufw and of firewalld; empty if they are off.
     pub(super) ufw: Vec<String>,
     pub(super) firewalld: Vec<String>,
-    /// These two are only known if the inspection has tested ESP.
+    /// The version with which its engine starts next, or that it would install. This and the following fields are only
+    /// known if the inspection has tested ESP.
     pub(super) engine: Option<String>,
+    pub(super) running_engine: Option<String>,
     pub(super) has_esp: bool,
 }
 
@@ -125,6 +127,8 @@ impl HostNetwork {
             "ufw" => self.ufw.push(text.into()),
             "firewalld" => self.firewalld.push(text.into()),
             "engine" => self.engine = Some(after("version")?.trim_end_matches(',').into()),
+            "candidate" => self.engine = Some(text.split('-').next()?.into()),
+            "running" => self.running_engine = Some((*words.first()?).into()),
             "esp" => self.has_esp = true,
             _ => return None,
         }

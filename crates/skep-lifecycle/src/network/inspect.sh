@@ -30,7 +30,13 @@ if command -v firewall-cmd >/dev/null && systemctl -q is-active firewalld; then
 fi
 
 if [ "$tests_esp" = true ]; then
-  dockerd --version | say engine
+  # An upgrade of Ubuntu's package does not restart the engine, and a new host gets the package's candidate.
+  docker version --format '{{.Server.Version}}' | say running
+  if command -v dockerd >/dev/null; then
+    dockerd --version | say engine
+  else
+    apt-cache policy docker.io | sed -n 's/^ *Candidate: \([0-9]*:\)\{0,1\}\([0-9]\)/\2/p' | say candidate
+  fi
   # Only an attempt shows whether modules exist and may be loaded. The association ends with its empty namespace.
   if unshare -n ip xfrm state add src 192.0.2.1 dst 192.0.2.2 proto esp spi 256 mode transport \
     aead 'rfc4106(gcm(aes))' 0x0123456789012345678901234567890123456789 64; then

@@ -7,7 +7,7 @@ use skep_access::{
 use skep_deploy::overlay::list_overlays;
 use skep_engine::Engine;
 use skep_lifecycle::network::{
-    encryption::list_obstacles,
+    encryption::{describe_shared_fault, list_obstacles},
     facts::Inspection,
     ports::{Exposure, HostPort, describe_ports},
     state::{NetworkState, SwarmNetwork, Upcoming},
@@ -56,13 +56,10 @@ pub(super) async fn read_network(
         let problems = Vec::from_iter(plain.chain(obstacles));
         let text =
             if problems.is_empty() { "all overlay networks".into() } else { problems.join(", ") };
-        all.push(Reading::new(
-            Kind::Encryption,
-            "",
-            problems.len().try_into().ok(),
-            text,
-            !problems.is_empty(),
-        ));
+        let count = problems.len().try_into().ok();
+        let mut reading = Reading::new(Kind::Encryption, "", count, text, !problems.is_empty());
+        reading.notes.extend(describe_shared_fault(&state.hosts));
+        all.push(reading);
     }
     Ok(all)
 }
