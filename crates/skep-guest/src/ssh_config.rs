@@ -1,6 +1,6 @@
 //! The user's SSH configuration for one host, as `ssh -G` evaluates it.
 
-use std::{net::Ipv4Addr, time::Duration};
+use std::{net::Ipv4Addr, path::Path, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ring::digest::{SHA256, digest};
@@ -8,7 +8,9 @@ use skep_context::scaled;
 use skep_process::{ProcessError, Program};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Access, Obstacle, Route, access::UNATTENDED, check_jump, command::for_login_shell};
+use crate::{
+    Access, KnownHosts, Obstacle, Route, access::UNATTENDED, check_jump, command::for_login_shell,
+};
 
 /// The configuration can run commands, with `Match exec`.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -80,6 +82,25 @@ impl SshConfig {
     /// Returns the jump hosts, if [`Access::jump`] can hold them. Others count as a proxy.
     pub fn jump(&self) -> Option<&str> {
         self.value("proxyjump").filter(|jump| check_jump(jump).is_ok())
+    }
+
+    /// Returns whether `ssh` would ask before it trusts the host, because its files have no key for it. `home` replaces
+    /// the `~` that older versions of `ssh` leave in their paths.
+    pub fn asks_for_key(&self, access: &Access, home: &Path) -> bool {
+        let hostname = self.value("hostname").unwrap_or(&self.alias);
+        let name = self
+            .value("hostkeyalias")
+            .map_or_else(|| KnownHosts::name_host(hostname, access.port), Into::into);
+        let names = [name];
+        let lists = self.values("userknownhostsfile").chain(self.values("globalknownhostsfile"));
+        let paths = lists
+            .flat_map(str::split_whitespace)
+            .map(|path| home.join(path.trim_start_matches("~/")));
+        let mut files = paths.filter_map(|path| KnownHosts::read(&path).ok());
+        matches!(self.value("stricthostkeychecking"), Some("ask" | "true"))
+            && self.value("knownhostscommand").is_none()
+            && !files
+                .any(|file| file.has_authority(&names) || !file.pin_keys(&names, access).is_empty())
     }
 
     /// Returns the route to the host.

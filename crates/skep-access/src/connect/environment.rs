@@ -1,10 +1,15 @@
 //! The docker CLI's access to engines: TCP with mutual TLS, as with docker-machine, or SSH for hosts without that port.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use skep_engine::tcp::{ClientFiles, Security, TcpEndpoint};
+use skep_guest::SshConfig;
 use skep_machine::{DriverOptions, System};
-use skep_model::{ClusterName, MachineName};
+use skep_model::{ClusterName, MachineName, Reason};
 use skep_pki::store::{AUTHORITY, CLIENT, CLIENT_KEY};
 use skep_process::Program;
 use tokio_util::sync::CancellationToken;
@@ -103,6 +108,26 @@ pub async fn refused_by_cli(
     // The text is in `client.go` of moby's client.
     let mut lines = said.lines().filter(|line| line.contains("is not supported by this client"));
     lines.next().map(|line| line.trim().to_owned())
+}
+
+/// Returns a warning if the docker CLI cannot connect over SSH, because only skep knows the host's key. `home` is the
+/// user's directory.
+#[doc(hidden)]
+pub async fn describe_unknown_key(
+    cluster: &Cluster,
+    machine: &MachineRecord,
+    home: &Path,
+    cancel: &CancellationToken,
+) -> Option<Reason> {
+    let access = cluster.access(machine).ok().filter(|_| !cluster.has_engine_port(machine))?;
+    let url = access.ssh_url();
+    // The docker CLI reports an `ssh` that is missing, or whose configuration is invalid.
+    let config = SshConfig::read(url.strip_prefix("ssh://")?, cancel).await.ok()?;
+    let text = "the docker CLI uses your ssh, whose known_hosts file lacks this host's key";
+    let fix = format!(
+        "run `ssh {url} true` once, and accept the key if it is the one that skep has pinned"
+    );
+    config.asks_for_key(&access, home).then(|| Reason::new(text, fix.into()))
 }
 
 /// Returns the URL of a machine's engine: `tcp://192.168.99.100:2376`, or `ssh://ann@web1` without a TLS port.

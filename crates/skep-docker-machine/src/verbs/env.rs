@@ -1,6 +1,6 @@
 //! `skep env` and `skep shell-init`.
 
-use skep_cluster::connect::environment::{make_context, refused_by_cli};
+use skep_cluster::connect::environment::{describe_unknown_key, make_context, refused_by_cli};
 use skep_environment::variable;
 use skep_terminal::{failure::Failure, session::Session};
 
@@ -18,6 +18,13 @@ pub async fn print_env(session: Session<'_>, args: &EnvArgs) -> Result<(), Failu
         true => None,
         false => Some(ClusterMachine::of(session, &named_one(session, &args.machine)?)?),
     };
+    if let Some((ClusterMachine { cluster, machine }, home)) =
+        found.as_ref().zip(session.selection.user().home_directory)
+        && let Some(warning) =
+            Box::pin(describe_unknown_key(cluster, machine, home, session.cancel)).await
+    {
+        session.events.warn(&machine.name, warning);
+    }
     if let (true, Some(ClusterMachine { cluster, machine })) = (args.context, &found) {
         let made = make_context(cluster, machine, session.cancel).await?;
         session.console.say(&format!("Use it:  docker --context {made} node ls"));
