@@ -113,7 +113,9 @@ pub mod file {
         name_environment, record_origin, record_protection,
     };
     #[doc(hidden)]
-    pub use skep_spec::{HostCache, add_project_keys, is_from_own_file, resolve_path, secrets};
+    pub use skep_spec::{
+        HostCache, add_project_keys, is_from_own_file, list_environments, resolve_path, secrets,
+    };
 }
 
 /// Plans: the steps that lead to the desired state, with their costs.

@@ -32,6 +32,17 @@ pub fn name_environment(cluster: &ClusterName) -> String {
     format!("skep.{cluster}.toml")
 }
 
+/// Returns the clusters that have their own file in a directory.
+pub fn list_environments(directory: &Path) -> Vec<ClusterName> {
+    let entries = directory.read_dir().into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| {
+        entry.file_name().to_str()?.strip_prefix("skep.")?.strip_suffix(".toml")?.parse().ok()
+    });
+    let mut names = Vec::from_iter(names);
+    names.sort();
+    names
+}
+
 /// Returns a cluster's own file as [`find_nearest`] does, unless it names another cluster, or a `skep.toml` is nearer.
 pub fn find_environment(directory: &Path, cluster: &ClusterName) -> Option<PathBuf> {
     let path = find_named(directory, &name_environment(cluster))?;

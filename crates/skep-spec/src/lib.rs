@@ -39,7 +39,7 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use self::{
-    environment::is_from_own_file,
+    environment::{is_from_own_file, list_environments},
     load::{encrypted::resolve_path, hosts::HostCache},
     origin::find_origin,
     project::add_project_keys,

@@ -14,7 +14,7 @@ use skep_cluster::{
     store::network::NetworkSettings,
 };
 use skep_machine::DriverKind;
-use skep_model::ClusterName;
+use skep_model::{ClusterName, Reason};
 use skep_pki::Purpose;
 use skep_swarm::quorum;
 use skep_terminal::cluster::plan::render_preview;
@@ -36,6 +36,14 @@ use crate::{
 };
 
 pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
+    // A mistyped name would create a local cluster, and a missing one would deploy nothing.
+    if let Some(Reason { text, advice }) =
+        context.selection.describe_other_files().filter(|_| args.which.file.is_none())
+    {
+        context
+            .events
+            .warn("", Reason { text: format!("{text}, which this command does not use"), advice });
+    }
     // A cluster file takes precedence over flags.
     if Box::pin(super::file::up(context, &args)).await? {
         return Ok(());

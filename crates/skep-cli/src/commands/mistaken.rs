@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_cluster::state::status::states;
 use skep_context::scaled;
-use skep_model::MachineState;
+use skep_model::{MachineState, Reason};
 use skep_service::Services;
 use skep_terminal::reports::mistaken::{KnownNames, is_called_missing};
 use tokio::time::timeout;
@@ -14,9 +14,19 @@ use crate::{args::typed::Typed, context::Context, failure::Failure, persona::Per
 /// An unresponsive manager must not delay the error for long. A busy one needs some seconds.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Adds the command that the user has probably meant. Without an answer of the swarm, the failure stays as it is.
+/// Adds the cluster or the command that the user has probably meant. Without an answer of the swarm, the failure stays as it is.
 pub(super) async fn explain_names(context: &Context, failure: Failure) -> Failure {
     let Typed { command, names, .. } = &context.global.typed;
+    if let Some(Reason { text, advice }) = context.selection.describe_other_files()
+        && context
+            .selection
+            .cluster()
+            .is_err_and(|error| Failure::from(error).message == failure.message)
+    {
+        let mut failure = Failure { fix: advice.map(|advice| *advice), ..failure };
+        failure.causes.push(text.into());
+        return failure;
+    }
     let missing = Vec::from_iter(names.iter().filter(|name| is_called_missing(&failure, name)));
     if missing.is_empty() || context.persona != Persona::Skep {
         return failure;

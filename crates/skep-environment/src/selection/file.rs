@@ -3,18 +3,21 @@
 use std::path::Path;
 
 use skep_cluster::{
-    Cluster, ClusterRecord, Home,
+    Cluster, ClusterError, ClusterRecord, Home,
     change::Consent,
-    file::{ClusterFile, find_other_origin, name_environment},
+    file::{ClusterFile, find_other_origin, list_environments, name_environment},
     recovery::unfinished::is_unfinished,
 };
 use skep_machine::DriverKind;
-use skep_model::ClusterName;
+use skep_model::{ClusterName, Reason};
 
 use super::{
     Notice, Selection, SelectionError,
     cluster::check_chosen,
-    defaults::{cluster_here, default_cluster, find_file, find_file_above, is_of_file, work_on},
+    defaults::{
+        cluster_here, cluster_of_file, default_cluster, find_file, find_file_above, is_of_file,
+        work_on,
+    },
 };
 
 /// The cluster file of a command.
@@ -44,9 +47,32 @@ impl Selection {
     /// As [`Selection::find_file`], for commands that need a file.
     ///
     /// # Errors
-    /// Also [`SelectionError::NoFile`].
+    /// Also [`SelectionError::NoFile`], or an error that names the files of other clusters.
     pub fn require_file(&self, typed: Option<&Path>) -> Result<SelectedFile<'_>, SelectionError> {
-        self.find_file(typed)?.ok_or(SelectionError::NoFile)
+        self.find_file(typed)?.ok_or_else(|| match self.describe_other_files() {
+            Some(Reason { text, advice }) => {
+                let text = format!("{}; {text}", SelectionError::NoFile);
+                ClusterError::Request { reason: Reason { text, advice } }.into()
+            }
+            None => SelectionError::NoFile,
+        })
+    }
+
+    /// Names the files of this directory that `--name` selects, unless the command has a file for its cluster.
+    #[doc(hidden)]
+    pub fn describe_other_files(&self) -> Option<Reason> {
+        let name = self.options.name.as_ref();
+        let has_file =
+            find_file().is_some() && (name.is_none() || cluster_of_file().as_ref() == name);
+        let clusters = list_environments(&std::env::current_dir().ok()?);
+        if has_file || clusters.is_empty() || name.is_some_and(|name| clusters.contains(name)) {
+            return None;
+        }
+        let files = Vec::from_iter(clusters.iter().map(name_environment)).join(", ");
+        let options =
+            Vec::from_iter(clusters.iter().map(|one| format!("--name {one}"))).join(" or ");
+        let fix = format!("select its cluster with {options}");
+        Some(Reason::new(format!("this directory has {files}"), fix.into()))
     }
 
     /// Whether the nearest file describes a cluster.
