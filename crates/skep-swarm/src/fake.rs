@@ -5,7 +5,7 @@
 //! the messages of engine 26.1. Time is tokio's, so tests can pause it. The contract tests compare
 //! it with real engines.
 //!
-//! Not simulated: certificates, traffic, the settings and the status of updates.
+//! Not simulated: certificates, traffic, the status of updates, and their settings except the order.
 
 mod autolock;
 mod copies;

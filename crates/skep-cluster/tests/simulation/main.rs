@@ -13,6 +13,7 @@ mod concurrency;
 mod coverage;
 mod data;
 mod data_commands;
+mod edits;
 mod effect;
 mod firewall;
 mod guest;
@@ -30,7 +31,9 @@ mod regressions;
 mod repair;
 mod repository;
 mod revisions;
+mod site;
 mod sizes;
+mod versions;
 mod volumes;
 mod world;
 

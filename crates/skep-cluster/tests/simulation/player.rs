@@ -73,7 +73,7 @@ pub(crate) struct Player {
     /// How a plan has differed from its execution.
     pub(crate) wrong_plan: Cell<Option<String>>,
     pub(crate) played: RefCell<Played>,
-    warnings: Arc<Mutex<Vec<String>>>,
+    pub(crate) warnings: Arc<Mutex<Vec<String>>>,
     events: Events,
     is_loud: bool,
 }

@@ -3,44 +3,29 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_cluster::{
-    Cluster, ClusterError,
-    change::{self, RollbackWait, SwarmServices},
+    ClusterError,
     connect::nodes::SwarmAccess,
     deployment::Deployment,
     machines::power::Power,
     revisions::{Outcome, list_revisions},
 };
 use skep_service::stack::{Condition, Workflow};
-use tokio_util::sync::CancellationToken;
 
 use crate::{
     commands::load_named_stack,
     history::{Change, Command},
     images::IMAGE,
-    planned::Runner,
-    player::{Player, kill_after},
+    player::kill_after,
+    site::Site,
 };
 
 /// The version whose web server crashes.
 const BROKEN: &str = "false";
 
-/// Enough seconds for a swarm to replace all tasks.
-const SETTLING_TIME: u32 = 30;
-
-struct Site {
-    player: Player,
-    cluster: Cluster,
-    cancel: CancellationToken,
-}
-
 impl Site {
     /// Creates a cluster, and deploys these versions.
     async fn launch(managers: usize, versions: &[&str]) -> Self {
-        let player = Player::new(false);
-        let cancel = CancellationToken::new();
-        let up = Command::Up { managers, workers: 1 };
-        Box::pin(player.run_command(&up, true, &cancel)).await.unwrap();
-        let site = Self { cluster: player.open_cluster().unwrap(), player, cancel };
+        let site = Self::create(managers, false).await;
         for version in versions {
             assert_eq!(site.deploy(version, true).await.is_err(), *version == BROKEN);
         }
@@ -53,54 +38,10 @@ impl Site {
         self.run_deployment(&deployment).await
     }
 
-    async fn run_deployment(&self, deployment: &Deployment) -> Result<(), ClusterError> {
-        let access = SwarmAccess::of_cluster(&self.cluster, &self.cancel).await?;
-        let home = self.cluster.home();
-        let context = self.player.context(&self.cancel);
-        let change =
-            change::deploy_stack(deployment, &access, home.engine(), home.now(), &|_| {}, context);
-        Box::pin(change.execute()).await
-    }
-
-    /// Runs `up` with a file that has these stacks.
-    async fn apply_file(&self, stacks: &[Deployment]) -> Result<(), ClusterError> {
-        let mut spec = self.player.spec([("manager", 1), ("worker", 1)]);
-        spec.stacks = Some(stacks.iter().map(|one| one.project.clone()).collect());
-        spec.deployments = stacks.into();
-        let context = self.player.context(&self.cancel);
-        Box::pin(Runner { player: &self.player, context, is_undisturbed: false }.apply(&spec)).await
-    }
-
-    async fn roll_back(&self, to: Option<u32>) -> Result<(), ClusterError> {
-        let access = SwarmAccess::of_cluster(&self.cluster, &self.cancel).await?;
-        let services = SwarmServices::new(access.services(), Some(self.cluster.clone()));
-        let context = self.player.context(&self.cancel);
-        Box::pin(
-            services.restore_stack("shop", to, RollbackWait::Quietly, &|_| {}, context).execute(),
-        )
-        .await
-    }
-
     async fn list_outcomes(&self) -> Vec<Outcome> {
         let access = SwarmAccess::of_cluster(&self.cluster, &self.cancel).await.unwrap();
         let revisions = list_revisions(&access, "shop", self.cluster.home().now(), &self.cancel);
         revisions.await.unwrap().iter().map(|one| one.outcome).collect()
-    }
-
-    /// Returns the commands of the tasks that run once the swarm has settled, in simulated time.
-    async fn list_running(&self) -> BTreeSet<String> {
-        let world = &self.player.bench.world;
-        for _ in 0..SETTLING_TIME {
-            world.follow_tasks();
-            tokio::time::advance(Duration::from_secs(1)).await;
-        }
-        self.player.check_data().unwrap();
-        let path = "/Spec/TaskTemplate/ContainerSpec/Args/0";
-        let tasks = world.follow_tasks();
-        tasks
-            .iter()
-            .map(|task| task.service.pointer(path).unwrap().as_str().unwrap().into())
-            .collect()
     }
 
     fn fill_disk(&self, machine: &str) {

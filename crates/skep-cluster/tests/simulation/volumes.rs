@@ -45,6 +45,12 @@ impl Volumes {
         self.directories.entry(data_path(name)).or_default()
     }
 
+    /// Deletes a volume, as a cleanup on its node does.
+    pub(crate) fn remove(&mut self, name: &str) {
+        self.names.remove(name);
+        self.directories.remove(&data_path(name));
+    }
+
     /// Whether any volume has all of a log.
     pub(crate) fn has(&self, log: &Log) -> bool {
         let mut contents =
@@ -84,8 +90,7 @@ impl Volumes {
                 if tasks.iter().flat_map(list_mounted).any(|mounted| mounted == name) {
                     return Some((409, json!({ "message": "volume is in use" })));
                 }
-                self.names.remove(name);
-                self.directories.remove(&data_path(name));
+                self.remove(name);
                 (204, Value::Null)
             }
         })

@@ -77,7 +77,10 @@ struct State {
     failing: Option<&'static str>,
     ledger: Ledger,
     manager_files: ManagerFiles,
+    observer: Option<TaskObserver>,
 }
+
+type TaskObserver = Box<dyn FnMut(&[RunningTask]) + Send>;
 
 struct Machine {
     id: MachineId,
@@ -185,10 +188,18 @@ impl World {
         all
     }
 
+    /// Passes the running tasks to `observer` before and after each request.
+    pub(crate) fn observe_tasks(&self, observer: impl FnMut(&[RunningTask]) + Send + 'static) {
+        self.lock().observer = Some(Box::new(observer));
+    }
+
     /// Lets the tasks that run write, and checks the data. Returns the tasks.
     pub(crate) fn follow_tasks(&self) -> Vec<RunningTask> {
         let tasks = self.swarms.running_tasks();
-        let State { machines, ledger, .. } = &mut *self.lock();
+        let State { machines, ledger, observer, .. } = &mut *self.lock();
+        if let Some(observer) = observer {
+            observer(&tasks);
+        }
         ledger.check_disks(
             &machines.values().map(|one| (one.id.machine.as_str(), &one.guest.volumes)),
         );
@@ -211,6 +222,15 @@ impl World {
     /// Returns how often engines have received a request, such as `GET /nodes`.
     pub(crate) fn count(&self, request: &str) -> usize {
         self.lock().requests.iter().filter(|one| *one == request).count()
+    }
+
+    /// Returns how many requests have begun with one of these texts.
+    pub(crate) fn count_all(&self, starts: &[&str]) -> usize {
+        self.lock()
+            .requests
+            .iter()
+            .filter(|one| starts.iter().any(|start| one.starts_with(start)))
+            .count()
     }
 
     /// Returns the name of the machine with this disk, if the disk exists.
@@ -375,6 +395,7 @@ impl Engines for World {
             "GET /info" => {
                 let (status, mut info) = self.ask_swarm(&host, &asked);
                 info["Architecture"] = "x86_64".into();
+                info["SystemTime"] = "2027-01-01T00:00:00Z".into();
                 (status, info)
             }
             request if request.contains(" /images/") => {

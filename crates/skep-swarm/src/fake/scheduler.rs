@@ -19,6 +19,14 @@ fn placement_of(service: &Value) -> &Value {
     &service["Spec"]["TaskTemplate"]["Placement"]
 }
 
+fn count_replicas(service: &Value) -> u64 {
+    service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1)
+}
+
+fn starts_first(service: &Value) -> bool {
+    service["Spec"]["UpdateConfig"]["Order"] == "start-first"
+}
+
 /// Whether a node satisfies the constraints of a service, which name its ID or a label.
 fn is_allowed(node: &Node, service: &Value) -> bool {
     let constraints = placement_of(service)["Constraints"].as_array().into_iter().flatten();
@@ -58,6 +66,21 @@ impl State {
         let mut workload = std::mem::take(&mut self.swarms[place].workload);
         let nodes = &self.swarms[place].nodes;
         let services = std::mem::take(workload.list_mut("services"));
+        for task in
+            workload.tasks.iter_mut().filter(|task| task.state == "stopping" && now >= task.due)
+        {
+            task.state = "shutdown";
+        }
+        // The tasks of a removed service or slot are listed until they have stopped.
+        let has_slot = |task: &Task| {
+            services.iter().any(|one| task.is_of(one) && task.slot <= count_replicas(one))
+        };
+        workload
+            .tasks
+            .iter_mut()
+            .filter(|task| task.is_desired() && !has_slot(task))
+            .for_each(|task| task.stop(now));
+        workload.tasks.retain(|task| task.state == "stopping" || has_slot(task));
         for service in &services {
             let own = workload.tasks.iter_mut().filter(|task| task.is_of(service));
             let mut own: Vec<_> = own.filter(|task| task.is_desired()).collect();
@@ -76,10 +99,16 @@ impl State {
             }
             // An update replaces one task at a time.
             own.retain(|task| task.is_desired());
+            let current = own.iter().filter(|task| !task.is_outdated(service));
+            let replaced = Vec::from_iter(current.map(|task| task.slot));
+            let is_due = |task: &&mut Task| {
+                task.is_outdated(service)
+                    && (!starts_first(service) || replaced.contains(&task.slot))
+            };
             if own.iter().all(|task| task.state == "running")
-                && let Some(task) = own.into_iter().find(|task| task.is_outdated(service))
+                && let Some(task) = own.into_iter().find(is_due)
             {
-                task.state = "shutdown";
+                task.stop(now);
             }
             workload.fill_slots(service, now);
             self.assign_tasks(nodes, &mut workload.tasks, service, now);
@@ -115,21 +144,30 @@ impl State {
 }
 
 impl Workload {
-    /// Creates a task for each slot without one. Each slot keeps one former task.
+    /// Creates a task for each slot that needs one. Each slot keeps one former task.
     fn fill_slots(&mut self, service: &Value, now: Instant) {
         let spec = &service["Spec"];
         let delay = spec["TaskTemplate"]["RestartPolicy"]["Delay"].as_u64();
         let delay = delay.map_or(RESTART_DELAY, Duration::from_nanos);
-        for slot in 1..=spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1) {
+        for slot in 1..=count_replicas(service) {
             let is_own = |task: &Task| task.slot == slot && task.is_of(service);
             let last = self.tasks.iter().rfind(|task| is_own(task));
-            if last.is_some_and(Task::is_desired) {
+            let is_taken = |task: &Task| match starts_first(service) {
+                true => {
+                    task.is_desired() && !(task.state == "running" && task.is_outdated(service))
+                }
+                false => task.is_desired() || task.state == "stopping",
+            };
+            if self.tasks.iter().any(|task| is_own(task) && is_taken(task)) {
                 continue;
             }
             let has_failed = last.is_some_and(|task| task.state == "failed");
             let due = now + START_TIME + if has_failed { delay } else { Duration::ZERO };
             if self.tasks.iter().filter(|task| is_own(task)).count() > 1 {
-                let oldest = self.tasks.iter().position(is_own);
+                let oldest = self
+                    .tasks
+                    .iter()
+                    .position(|task| is_own(task) && !task.is_desired() && !task.is_running());
                 oldest.map(|at| self.tasks.remove(at));
             }
             let id = self.issue('t');

@@ -32,19 +32,35 @@ impl Workload {
     /// Answers a request about tasks, services, networks or secrets; `None` for other requests.
     pub(super) fn answer(&mut self, words: &[&str], query: &str, body: &Value) -> Option<Reply> {
         Some(match *words {
-            ["GET", "tasks"] => (200, filter(self.tasks.iter().map(Task::json), query)),
+            ["GET", "tasks"] => {
+                let is_current = |task: &Task| {
+                    self.list("services")
+                        .iter()
+                        .any(|one| task.is_of(one) && !task.is_outdated(one))
+                };
+                let tasks = self
+                    .tasks
+                    .iter()
+                    .filter(|task| !query.contains("_up-to-date") || is_current(task));
+                (200, filter(tasks.map(Task::json), query))
+            }
+            ["POST", "services", id, ..] if self.has_port_of(body, id) => {
+                error_reply(400, "port is already in use")
+            }
             ["GET", kind @ ("services" | "networks" | "secrets")] => {
                 (200, filter(self.list(kind).iter().cloned(), query))
             }
             ["POST", kind @ ("services" | "secrets"), "create"] => {
                 let id = self.issue('v');
-                self.create(kind, json!({ "ID": id, "Version": { "Index": 1 }, "Spec": body }))
+                let endpoint = json!({ "Ports": body["EndpointSpec"]["Ports"] });
+                self.create(kind, json!({ "ID": id, "Version": { "Index": 1 }, "Spec": body, "Endpoint": endpoint }))
             }
             ["POST", "services", id, "update"] => {
                 let service =
                     self.objects.get_mut("services")?.iter_mut().find(|one| one["ID"] == id)?;
                 service["Version"]["Index"] = (service["Version"]["Index"].as_u64()? + 1).into();
                 service["Spec"] = body.clone();
+                service["Endpoint"]["Ports"] = body["EndpointSpec"]["Ports"].clone();
                 (200, json!({}))
             }
             ["POST", "networks", "create"] => {
@@ -62,12 +78,26 @@ impl Workload {
                 if method == "GET" {
                     return Some((200, objects[at].clone()));
                 }
-                let removed = objects.remove(at);
-                self.tasks.retain(|task| task.service["ID"] != *id_of(&removed));
+                objects.remove(at);
                 (200, Value::Null)
             }
             _ => return None,
         })
+    }
+
+    /// Returns whether a service other than `id` publishes a port of `spec`.
+    fn has_port_of(&self, spec: &Value, id: &str) -> bool {
+        fn list_ports(spec: &Value) -> impl Iterator<Item = u64> {
+            let ports = spec["EndpointSpec"]["Ports"].as_array().into_iter().flatten();
+            ports.filter_map(|port| port["PublishedPort"].as_u64())
+        }
+        let others = self
+            .list("services")
+            .iter()
+            .filter(|one| one["ID"] != id && one["Spec"]["Name"] != spec["Name"]);
+        others
+            .flat_map(|one| list_ports(&one["Spec"]))
+            .any(|port| list_ports(spec).any(|own| own == port))
     }
 
     fn create(&mut self, kind: &str, object: Value) -> Reply {

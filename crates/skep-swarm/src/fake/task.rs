@@ -1,6 +1,6 @@
 //! A task of a simulated swarm.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -14,9 +14,10 @@ pub(super) struct Task {
     pub(super) service: Value,
     pub(super) slot: u64,
     pub(super) node: Option<String>,
-    /// Its state as the managers know it. In its restart delay, it is `ready`.
+    /// Its state as the managers know it. In its restart delay, it is `ready`. While its container exits, it is
+    /// `stopping`, which engines report as `running`.
     pub(super) state: &'static str,
-    /// When it runs, if it has a node by then.
+    /// When it runs, if it has a node by then; or when it has stopped.
     pub(super) due: Instant,
     pub(super) has_run: bool,
     /// Whether its container has stopped, which the managers learn later.
@@ -25,11 +26,24 @@ pub(super) struct Task {
 
 impl Task {
     pub(super) fn is_desired(&self) -> bool {
-        !matches!(self.state, "shutdown" | "failed")
+        !matches!(self.state, "stopping" | "shutdown" | "failed")
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.state == "running" && !self.has_ended
+        matches!(self.state, "running" | "stopping") && !self.has_ended
+    }
+
+    /// Ends the task. A container with a grace period uses all of it.
+    pub(super) fn stop(&mut self, now: Instant) {
+        let grace =
+            self.service["Spec"]["TaskTemplate"]["ContainerSpec"]["StopGracePeriod"].as_u64();
+        match grace.filter(|_| self.is_running()) {
+            Some(grace) => {
+                self.state = "stopping";
+                self.due = now + Duration::from_nanos(grace);
+            }
+            None => self.state = "shutdown",
+        }
     }
 
     /// Whether its command is `false`.
@@ -66,7 +80,7 @@ impl Task {
             "Spec": self.service["Spec"]["TaskTemplate"],
             "Slot": self.slot,
             "NodeID": self.node.as_deref().unwrap_or_default(),
-            "Status": { "State": self.state },
+            "Status": { "State": if self.state == "stopping" { "running" } else { self.state } },
             "DesiredState": desired,
         });
         if self.has_run {
