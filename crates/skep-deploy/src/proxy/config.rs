@@ -175,7 +175,9 @@ impl Config {
         let places = [
             CERTIFICATES,
             HTTP_REDIRECT,
-            "/apps/tls/automation",
+            "/apps/tls/automation/policies/0/issuers/0/ca",
+            "/apps/tls/automation/policies/0/issuers/0/email",
+            "/apps/tls/automation/policies/0/issuers/0/trusted_roots_pem_files",
             "/apps/http/servers/https/@id",
             "/apps/http/servers/https/trusted_proxies",
         ];

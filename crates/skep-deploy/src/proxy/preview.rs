@@ -132,6 +132,8 @@ mod tests {
         let wanted = Config::of_proxy(&Proxy::default()).with_routes(&create_table(&["web a"]));
         assert!(list_changes(Some(&wanted), &wanted).is_empty());
         let earlier = String::from_utf8(wanted.to_bytes()).unwrap().replace("retry_match", "other");
+        let earlier =
+            earlier.replace(r#""module":"internal""#, r#""module":"internal","test_ca":"""#);
         let earlier = Config::parse(earlier.as_bytes());
         assert_eq!(list_changes(earlier.as_ref(), &wanted), ["change the settings of the proxy"]);
         let earlier = earlier.unwrap();
