@@ -177,6 +177,7 @@ jobs:
       - run: |
           export SKEP_FIRST=$((GITHUB_RUN_NUMBER * SKEP_HISTORIES))
           cargo test --locked --package skep-cluster --test simulation known_histories
+          SKEP_HISTORIES=500 cargo test --locked --package skep-cluster --test simulation no_edit
 
   # Programs for the last release must still compile. Ten crates are newer, and the library of `skep-cli` is internal.
   compatibility:

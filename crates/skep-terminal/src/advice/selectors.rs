@@ -21,8 +21,16 @@ const GROUPS: [&str; 16] = [
 const WITH_ENGINE: [&str; 6] = ["config", "network", "node", "secret", "service", "stack"];
 
 /// The options of `up` that a cluster file does not conflict with.
-const BESIDE_FILE: [&str; 6] =
-    ["--name", "--new-swarm", "--yes", "--dry-run", "--timeout", "--skip-down-hosts"];
+const BESIDE_FILE: [&str; 8] = [
+    "--name",
+    "--new-swarm",
+    "--yes",
+    "--dry-run",
+    "--timeout",
+    "--skip-down-hosts",
+    "--pull",
+    "--allow-second-writer",
+];
 
 /// ` --name NAME`, or an empty text for the default cluster.
 pub fn name_option(name: &ClusterName) -> String {
