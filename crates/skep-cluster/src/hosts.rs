@@ -16,6 +16,7 @@ pub use skep_lifecycle::machines::{
     attach::{ExistingCluster, list_foreign_logins},
     host_keys::{HostKeys, update_pins},
 };
+use skep_guest::adopt::AdoptError;
 use skep_lifecycle::{
     machines::{
         attach,
@@ -146,6 +147,11 @@ pub async fn list_encryption_obstacles(
         match found {
             Some(Ok(found)) if found.network.is_node => return Ok(in_use()),
             Some(Ok(found)) => drop(networks.insert(host.name.clone(), found.network)),
+            Some(Err(AdoptError::Taken { machine, mut reason })) => {
+                reason.text = format!("{machine} {}", reason.text);
+                context.events.warn("", reason);
+                return Ok(in_use());
+            }
             Some(Err(error)) => return Ok(vec![error.to_string()]),
             None => {
                 return Ok(vec![format!(

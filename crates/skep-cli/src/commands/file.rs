@@ -56,12 +56,28 @@ fn to_change<'a>(
     change::apply_file(home, name, &found.file, context.selection.user(), options, operation)
 }
 
+/// Replaces the advice to remove a machine of the same name if that machine is a host, which may serve a site.
+fn explain_refusal(home: &Home, error: ClusterError) -> Failure {
+    let has_hosts =
+        |name| Cluster::open(home, name).is_ok_and(|one| one.record().driver == DriverKind::Ssh);
+    match &error {
+        ClusterError::MachineExists { cluster, .. } if has_hosts(cluster) => {
+            Failure::failed(error.to_string()).with_fix(format!(
+                "to run a second copy on that host, add a second table [stack.NAME] to the file of cluster {cluster} \
+                 (projects.md#run-a-staging-copy); another host needs another name"
+            ))
+        }
+        _ => error.into(),
+    }
+}
+
 /// Returns the plan of `skep plan` and `skep up --dry-run`, and shows its warnings.
 async fn preview_change(
     context: &Context,
+    home: &Home,
     change: Change<'_, Option<Report>>,
 ) -> Result<Preview, Failure> {
-    let plan = change.plan().await?;
+    let plan = change.plan().await.map_err(|error| explain_refusal(home, error))?;
     let preview = plan.preview.ok_or_else(|| Failure::failed("the file has no plan"))?;
     preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
     if let Some(advice) = advise_skipping(&preview.list_awaited_hosts()) {
@@ -155,7 +171,7 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     options.notes = Some(&notes);
     options.adjust = &adjust;
     let change = to_change(context, &found, (&home, &name), options, context.operation().timeout);
-    let mut preview = preview_change(context, change).await?;
+    let mut preview = preview_change(context, &home, change).await?;
     for stack in preview.take_upkeep() {
         context.say(&format!(
             "note: another release of skep has deployed its own stack {stack}; the next `skep up` updates that stack, and \
@@ -322,7 +338,7 @@ impl<'a> FileUp<'a> {
         options.notes = Some(&self.notes);
         let change =
             to_change(self.context, self.found, (self.home, self.name), options, self.args.timeout);
-        let preview = preview_change(self.context, change).await?;
+        let preview = preview_change(self.context, self.home, change).await?;
         print_text(&describe_preview(&self.found.file, &preview))?;
         let Some(Reason { text, advice }) = preview.refusal else { return Ok(()) };
         Err(Failure { fix: advice.map(|advice| *advice), ..Failure::preflight(text) })
@@ -365,7 +381,7 @@ impl<'a> FileUp<'a> {
                 Some(fix) => Err(Failure::from(error).with_fix(fix)),
                 None => Err(not_applied(context.session(), home, name, &rollouts, error).await),
             },
-            Err(error) => Err(error.into()),
+            Err(error) => Err(explain_refusal(home, error)),
         }
     }
 
