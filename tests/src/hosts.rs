@@ -8,13 +8,21 @@ use std::{path::PathBuf, time::Duration};
 
 use crate::{Lab, Run, debian::Image, host as engine};
 
-/// The image. Change the tag if the same recipe builds a different one.
-const IMAGE: Image = Image {
+/// The usual image. Change the tag if the same recipe builds a different one.
+pub const IMAGE: Image = Image {
     name: "skep-test-host:3",
     suite: "trixie",
     packages: "openssh-server,sudo,iptables,iproute2,procps",
     offered: "docker.io docker-cli iptables ca-certificates openssl nftables ufw",
     customize: CUSTOMIZE,
+};
+
+/// Debian 12 as providers set it up, with backports. There, a package mentions `docker-cli`, which does not exist.
+pub const DEBIAN_12: Image = Image {
+    name: "skep-test-host-12:1",
+    suite: "bookworm",
+    offered: "docker.io iptables ca-certificates openssl",
+    ..IMAGE
 };
 
 /// The user for SSH.
@@ -29,6 +37,11 @@ echo force-unsafe-io >"$1/etc/dpkg/dpkg.cfg.d/unsafe-io"
 # A sandbox does not allow raising limits, as the script that starts the engine does.
 mkdir -p "$1/etc/default"
 echo "ulimit() { :; }" >"$1/etc/default/docker"
+if grep -q '^12' "$1/etc/debian_version"; then
+    mkdir -p "$1/tmp/backport/DEBIAN"
+    printf '%s\n' 'Package: backport' 'Version: 1' 'Architecture: all' 'Suggests: docker-cli' >"$1/tmp/backport/DEBIAN/control"
+    dpkg-deb --build "$1/tmp/backport" "$1/var/cache/apt/archives/backport.deb"
+fi
 "#;
 
 /// The container's command: prepares the container for an engine, and starts sshd.
@@ -80,6 +93,7 @@ pub const ALMOST_PRIVILEGED: [&str; 6] = [
 #[derive(Debug)]
 pub struct Host {
     name: String,
+    image: &'static str,
     /// Its address in its own network.
     pub address: String,
     /// The private key for its user.
@@ -96,13 +110,22 @@ impl Host {
     /// If the host cannot be created.
     #[track_caller]
     pub fn start(lab: &Lab) -> Self {
-        IMAGE.import();
+        Self::start_from(&IMAGE, lab)
+    }
+
+    /// Starts a host of another image.
+    ///
+    /// # Panics
+    /// If the host cannot be created.
+    #[track_caller]
+    pub fn start_from(image: &Image, lab: &Lab) -> Self {
+        image.import();
         let key = lab.files().join("host-key");
         let path = key.display().to_string();
         Run::program("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f", &path]).succeeds();
         let network = format!("{}-host", lab.cluster());
         let (name, address) = (network.clone(), String::new());
-        let host = Self { name, address, key, network, is_first: true };
+        let host = Self { name, image: image.name, address, key, network, is_first: true };
         let label = lab.label().expect("the store has a label");
         engine::docker(["network", "create", "--label", &label, &host.network]).succeeds();
         host.run(&label)
@@ -117,7 +140,7 @@ impl Host {
         let (name, address) = (format!("{}-too", self.name), String::new());
         let (key, network) = (self.key.clone(), self.network.clone());
         let label = lab.label().expect("the store has a label");
-        Self { name, address, key, network, is_first: false }.run(&label)
+        Self { name, image: self.image, address, key, network, is_first: false }.run(&label)
     }
 
     /// Deletes hosts with their disks, and starts new ones with the same names at other addresses.
@@ -151,7 +174,7 @@ impl Host {
                 .args(["--dns", "127.0.0.1"])
                 .args(labelled)
                 .args(privileges)
-                .args(["--env", &format!("KEY={}", public.trim()), IMAGE.name, "sh", "-c", START])
+                .args(["--env", &format!("KEY={}", public.trim()), self.image, "sh", "-c", START])
                 .within(Duration::from_secs(60))
                 .ends()
         };

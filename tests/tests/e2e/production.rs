@@ -3,7 +3,13 @@
 use std::path::PathBuf;
 
 use skep_tests::{
-    Lab, hosts::Host, lab::target, run, session::Session, virtual_hosts::VirtualHosts,
+    Lab,
+    debian::Image,
+    hosts::{self, Host},
+    lab::target,
+    run,
+    session::Session,
+    virtual_hosts::VirtualHosts,
 };
 
 use crate::{
@@ -33,11 +39,24 @@ const BACKUPS: &str = include_str!("../../fixtures/sessions/backups.md");
 const BACKUP_FAULTS: &str = include_str!("../../fixtures/sessions/backup-faults.md");
 const BACKUP_RESTORES: &str = include_str!("../../fixtures/sessions/backup-restores.md");
 const LOST_HOSTS: &str = include_str!("../../fixtures/sessions/lost-hosts.md");
+const BACKUP_VOLUMES: &str = include_str!("../../fixtures/sessions/backup-volumes.md");
+const RENAMED: &str = include_str!("../../fixtures/sessions/example-renamed.md");
+const EDITS: &str = include_str!("../../fixtures/sessions/edits.md");
+const TAGS: &str = include_str!("../../fixtures/sessions/tags.md");
+const DEBIAN_12: &str = include_str!("../../fixtures/sessions/debian-12.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
 /// The page has a table for S3, which no test can reach.
 const ADD_TARGET: &str = "## Add a target\n```console\n$ start_target && use_sftp shop\n```";
 const REMOVE_TARGET: &str = "## Remove it\n```console\n$ docker rm -f $NETWORK-target\n```";
+
+const REGISTRY: Image = Image {
+    name: "skep-test-registry:1",
+    suite: "trixie",
+    packages: "docker-registry",
+    offered: "",
+    customize: "",
+};
 
 pub(crate) fn the_page_is_followed_with_two_stores() {
     assert!(
@@ -47,7 +66,9 @@ pub(crate) fn the_page_is_followed_with_two_stores() {
     on_three_hosts(|lab, _, as_ann, as_bob, _| {
         let _stand_ins = copy_example(lab);
         let (alone, together) = PAGE.split_at(PAGE.find("## Add a colleague").unwrap());
+        give_web3_containerds_store(lab);
         as_ann.follow(alone);
+        as_ann.follow(RENAMED);
         as_ann.follow("## Share\n```console\n$ share && list_identities >../before\n```");
         as_ann.follow(READER);
         let (deployments, backups) = together.split_at(together.find("## Back up").unwrap());
@@ -95,6 +116,13 @@ pub(crate) fn backups_restore_volumes_swarms_and_copies() {
     });
 }
 
+pub(crate) fn backups_have_volumes_that_belong_together() {
+    on_three_hosts(|lab, _, as_ann, _, _| {
+        let _tools = import_tools(lab);
+        as_ann.follow(BACKUP_VOLUMES);
+    });
+}
+
 /// The S3 server that `cargo xtask setup` installs.
 pub(crate) fn locate_seaweedfs() -> PathBuf {
     target().join("tools/seaweedfs/bin/weed")
@@ -102,6 +130,11 @@ pub(crate) fn locate_seaweedfs() -> PathBuf {
 
 fn import_tools(lab: &Lab) -> [BaseImage; 2] {
     ["docker-cli", "restic-0.18"].map(|archive| BaseImage::import(lab, archive))
+}
+
+/// Ubuntu's engine has that image store. The prelude adds the setting to the cluster file.
+fn give_web3_containerds_store(lab: &Lab) {
+    lab.file("containerd", "");
 }
 
 /// Writes the file from which each chapter reads `HOSTS`.
@@ -120,6 +153,22 @@ pub(crate) fn rollbacks_restore_whole_stacks() {
     on_three_hosts(|_, base, as_ann, _, _| {
         as_ann.follow(describe_small_app(base).split_once("```console").unwrap().0);
         [SMALL_APP, ROLLBACKS, SECRETS].iter().for_each(|text| as_ann.follow(text));
+    });
+}
+
+pub(crate) fn edits_cost_no_data() {
+    REGISTRY.import();
+    on_three_hosts(|lab, _, as_ann, _, _| {
+        let _scheduler = BaseImage::import(lab, "docker-cli");
+        give_web3_containerds_store(lab);
+        [EDITS, TAGS].iter().for_each(|text| as_ann.follow(text));
+    });
+}
+
+pub(crate) fn debian_12_gets_its_engine() {
+    on_three_hosts_of(&hosts::DEBIAN_12, |_, base, as_ann, _, _| {
+        as_ann.follow(describe_small_app(base).split_once("```console").unwrap().0);
+        [SMALL_APP, DEBIAN_12].iter().for_each(|text| as_ann.follow(text));
     });
 }
 
@@ -153,19 +202,27 @@ pub(crate) fn virtual_hosts_encrypt_their_traffic() {
 
 /// Calls `play` with Ann's lab, BusyBox, the shells of Ann and Bob, and the hosts. Afterwards, Bob removes the cluster.
 fn on_three_hosts(play: impl FnOnce(&Lab, &BaseImage, &Session<'_>, &Session<'_>, &mut [Host])) {
+    on_three_hosts_of(&hosts::IMAGE, play);
+}
+
+fn on_three_hosts_of(
+    image: &Image,
+    play: impl FnOnce(&Lab, &BaseImage, &Session<'_>, &Session<'_>, &mut [Host]),
+) {
     let ann = Lab::with_machines("prod");
     let bob = ann.namesake();
     // The hosts get the label of a store, which any command creates.
     ann.skep("ls").succeeds();
     let base = BaseImage::import(&ann, "ping-latest");
     let caddy = BaseImage::import(&ann, "caddy-2");
-    let web1 = Host::start(&ann);
+    let web1 = Host::start_from(image, &ann);
     let web2 = web1.beside(&ann);
     let web3 = web2.beside(&ann);
     let mut hosts = [web1, web2, web3];
     write_addresses(&hosts, &ann);
     let prelude = format!(
-        "WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}",
+        "REGISTRY={} WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}",
+        REGISTRY.name,
         locate_seaweedfs().display(),
         hosts[0].network,
         ann.label().unwrap(),
