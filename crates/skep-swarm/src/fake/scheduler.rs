@@ -156,13 +156,18 @@ impl Workload {
                 true => {
                     task.is_desired() && !(task.state == "running" && task.is_outdated(service))
                 }
-                false => task.is_desired() || task.state == "stopping",
+                false => task.is_desired(),
             };
             if self.tasks.iter().any(|task| is_own(task) && is_taken(task)) {
                 continue;
             }
             let has_failed = last.is_some_and(|task| task.state == "failed");
-            let due = now + START_TIME + if has_failed { delay } else { Duration::ZERO };
+            // With stop-first, the new task exists at once, but starts after the old one has stopped.
+            let stopping =
+                self.tasks.iter().filter(|task| is_own(task) && task.state == "stopping");
+            let free = stopping.map(|task| task.due).max().filter(|_| !starts_first(service));
+            let due =
+                free.unwrap_or(now) + START_TIME + if has_failed { delay } else { Duration::ZERO };
             if self.tasks.iter().filter(|task| is_own(task)).count() > 1 {
                 let oldest = self
                     .tasks
