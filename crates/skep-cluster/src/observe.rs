@@ -168,7 +168,8 @@ async fn query_cluster(
         }
     };
     let network = NetworkComparison::new(cluster.as_ref(), &target, spec)?;
-    let new_hosts = inspect_hosts(home, name, spec, &network.inspection(), context).await?;
+    let (new_hosts, of_hosts) =
+        inspect_hosts(home, name, spec, &network.inspection(), context).await?;
     let network = Box::pin(network.plan(&survey, new_hosts, cancel));
     let states = states?;
     Box::pin(choose_engines(home, &before, &target, &spec.engine_versions, context)).await?;
@@ -177,7 +178,7 @@ async fn query_cluster(
     let returns = |machine: &MachineRecord| !survey.has_leader() || !is_omitted(spec, machine);
     let (lost, risks) =
         Box::pin(check_lost_machines(home, &target, &states, &survey, returns)).await?;
-    checks.extend(lost.into_iter().chain(of_others));
+    checks.extend(lost.into_iter().chain(of_others).chain(of_hosts));
     let Some(cluster) = &cluster else {
         let mut network = network.await?;
         checks.append(&mut network.warnings);

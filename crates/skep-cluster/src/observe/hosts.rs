@@ -33,17 +33,18 @@ pub async fn check_hosts(
     inspect_hosts(home, name, &spec.into(), &Inspection::default(), context).await.map(drop)
 }
 
-/// As [`check_hosts`], and returns the networks of the hosts that accept a login before their adoption.
+/// As [`check_hosts`], and returns the networks of the hosts that accept a login before their adoption, and the
+/// warnings about them.
 pub(super) async fn inspect_hosts(
     home: &Home,
     name: &ClusterName,
     spec: &ClusterSpec,
     inspection: &Inspection,
     context: Context<'_>,
-) -> Result<BTreeMap<MachineName, HostNetwork>, ClusterError> {
-    let mut networks = BTreeMap::new();
+) -> Result<(BTreeMap<MachineName, HostNetwork>, Vec<Check>), ClusterError> {
+    let (mut networks, mut warnings) = (BTreeMap::new(), Vec::new());
     if spec.driver != Some(DriverKind::Ssh) {
-        return Ok(networks);
+        return Ok((networks, warnings));
     }
     let home = &spec.configure_home(home);
     let new = new_hosts(home, name, spec)?;
@@ -68,8 +69,7 @@ pub(super) async fn inspect_hosts(
                 for check in check_occupants(&machine.name, &occupants, spec) {
                     match check.verdict {
                         Verdict::Fail => wrong.push(check),
-                        // The warnings also precede a refusal, so that one plan names all that the host needs.
-                        _ => context.events.warn("", check.reason()),
+                        _ => warnings.push(check),
                     }
                 }
                 networks.insert(machine.name.clone(), network);
@@ -86,8 +86,10 @@ pub(super) async fn inspect_hosts(
         }
     }
     match wrong.is_empty() {
-        true => Ok(networks),
+        true => Ok((networks, warnings)),
         false => {
+            // One plan must name all that the hosts need.
+            warnings.iter().for_each(|check| context.events.warn("", check.reason()));
             let driver = DriverKind::Ssh.to_string();
             Err(ClusterError::Preflight { driver, checks: wrong })
         }

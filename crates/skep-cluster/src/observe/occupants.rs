@@ -1,6 +1,6 @@
 //! Compares the stacks of a file with what a new host runs already.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use skep_deploy::deployment::{
     advise_compose_down, advise_on_network, is_foreign_writer, list_services,
@@ -8,6 +8,7 @@ use skep_deploy::deployment::{
 use skep_lifecycle::machines::occupants::Occupants;
 use skep_model::{Check, MachineName};
 use skep_service::{
+    api::PortProtocol,
     pins::list_local_volumes,
     writers::{describe_source, list_written},
 };
@@ -21,6 +22,7 @@ pub(super) fn check_occupants(
 ) -> Vec<Check> {
     let host = host.as_str();
     let mut checks = Vec::from_iter(check_restart(host, found));
+    checks.extend(check_ports(host, found, spec));
     let allows_writers = spec.deployments.iter().any(|one| one.options.allows_second_writer);
     for project in spec.stacks.iter().flatten() {
         let stack = &project.stack;
@@ -57,6 +59,25 @@ pub(super) fn check_occupants(
     checks
 }
 
+/// Only warns, because the proxy or a service with `mode: host` may run on another host.
+fn check_ports(host: &str, found: &Occupants, spec: &ClusterSpec) -> Vec<Check> {
+    let mut needed = BTreeMap::new();
+    for service in spec.stacks.iter().flatten().flat_map(list_services) {
+        let tcp = service.ports().into_iter().filter(|port| port.protocol == PortProtocol::Tcp);
+        needed.extend(tcp.map(|port| (port.published_port, service.spec.name.clone())));
+    }
+    let mut checks = Vec::new();
+    for running in found.running.iter().filter(|one| !one.container.is_task()) {
+        let name = running.container.name();
+        for port in running.list_ports() {
+            let Some(user) = needed.get(&port) else { continue };
+            let text = format!("its container {name} has port {port}, which {user} needs");
+            checks.push(Check::warn(host, text, "stop that container, or give it another port"));
+        }
+    }
+    checks
+}
+
 fn check_restart(host: &str, Occupants { running, .. }: &Occupants) -> Option<Check> {
     running.first()?;
     let text = "its engine restarts for the new host name and settings, and with it all containers";
@@ -74,8 +95,6 @@ fn check_restart(host: &str, Occupants { running, .. }: &Occupants) -> Option<Ch
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use skep_service::stack::{ComposeFile, Project};
 
     use super::*;
@@ -84,13 +103,13 @@ mod tests {
     fn a_project_that_runs_with_compose_is_named_whole() {
         let found = Occupants::parse(
             r#"container {"Names": ["/shop-db-1"], "Labels": {"com.docker.compose.project": "shop"}, "Mounts": [{"Type": "volume", "Name": "shop_data", "RW": true}], "Restart": "always" }
-container {"Names": ["/other"], "Labels": null, "Mounts": [], "Restart": "no" }
+container {"Names": ["/other"], "Labels": null, "Mounts": [], "Restart": "no", "Bindings": {"80/tcp": [{"HostPort": "81"}, {"HostPort": ""}], "53/udp": [{"HostPort": "82"}]} }
 network bridge
 network shop_default shop
 volume shop_data
 volume unrelated"#,
         );
-        let text = "services: {db: {image: a, volumes: ['data:/a']}}\nvolumes: {data: }".into();
+        let text = "services: {db: {image: a, ports: ['81:1', '82:2'], volumes: ['data:/a']}}\nvolumes: {data: }".into();
         let files = [ComposeFile { name: "c.yaml".into(), text }];
         let mut spec = ClusterSpec::default();
         spec.stacks =
@@ -101,6 +120,7 @@ volume unrelated"#,
             Vec::from_iter(checks.iter().map(|one| format!("{:?}: {}", one.verdict, one.found))),
             [
                 "Warn: its engine restarts for the new host name and settings, and with it all containers; these will not start again: other",
+                "Warn: its container other has port 81, which shop_db needs",
                 "Warn: stack shop takes over its volume shop_data, with the data in it",
                 "Fail: its container shop-db-1 writes to volume shop_data, as stack shop would",
                 "Fail: its local network shop_default has a name that stack shop needs",

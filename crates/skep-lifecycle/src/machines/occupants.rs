@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
+use serde_json::Value;
 use skep_guest::{Command, Guest, GuestError};
 use skep_service::api::Container;
 use tokio_util::sync::CancellationToken;
@@ -16,19 +17,29 @@ pub struct Occupants {
     pub volumes: BTreeSet<String>,
 }
 
-/// A container that runs, with its restart policy.
+/// A container that runs, with its restart policy and its ports.
 #[derive(Debug, Clone, Deserialize)]
 pub struct RunningContainer {
     #[serde(flatten)]
     pub container: Container,
     #[serde(rename = "Restart")]
     restart: String,
+    #[serde(rename = "Bindings", default)]
+    bindings: Value,
 }
 
 impl RunningContainer {
     /// Returns whether it runs again after its engine has restarted.
     pub fn returns(&self) -> bool {
         matches!(self.restart.as_str(), "always" | "unless-stopped") || self.container.is_task()
+    }
+
+    /// Returns the TCP ports of the host that it publishes.
+    pub fn list_ports(&self) -> BTreeSet<u16> {
+        let all = self.bindings.as_object().into_iter().flatten();
+        let tcp =
+            all.filter(|(port, _)| port.ends_with("/tcp")).filter_map(|(_, one)| one.as_array());
+        tcp.flatten().filter_map(|binding| binding["HostPort"].as_str()?.parse().ok()).collect()
     }
 }
 
