@@ -24,6 +24,8 @@ pub(super) async fn explain_names(context: &Context, failure: Failure) -> Failur
             .is_err_and(|error| Failure::from(error).message == failure.message)
     {
         let mut failure = Failure { fix: advice.map(|advice| *advice), ..failure };
+        // The usual advice is to create the cluster.
+        failure.message.advice = None;
         failure.causes.push(text.into());
         return failure;
     }
