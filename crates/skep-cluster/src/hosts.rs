@@ -12,11 +12,11 @@ use futures_util::future::try_join_all;
 pub use skep_access::team::forget_lost;
 use skep_access::{Cluster, ClusterError, ClusterRecord, Home, store::user_ssh::UserSsh, team};
 use skep_context::Context;
+use skep_guest::adopt::AdoptError;
 pub use skep_lifecycle::machines::{
     attach::{ExistingCluster, list_foreign_logins},
     host_keys::{HostKeys, update_pins},
 };
-use skep_guest::adopt::AdoptError;
 use skep_lifecycle::{
     machines::{
         attach,

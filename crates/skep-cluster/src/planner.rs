@@ -79,8 +79,8 @@ impl Preview {
             || self.plan.steps.iter().any(|step| matches!(step, Step::RemoveStack { .. }))
     }
 
-    /// Removes the steps that only update skep's own stacks to this release, and returns those stacks. They are no
-    /// difference between the cluster and its file.
+    /// Removes the steps that only update skep's own stacks to this release, and returns those stacks. These steps
+    /// do not count as a difference between the cluster and its file.
     #[doc(hidden)]
     pub fn take_upkeep(&mut self) -> Vec<String> {
         let upkeep =

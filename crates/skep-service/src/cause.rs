@@ -11,8 +11,8 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Services,
     api::{Id, Mode, Node, Service, Task, TaskState, UpdateState},
-    converge::PRESENT,
     error::ServiceError,
+    list::PRESENT,
     logs::{LogQuery, Silence},
     placement::{Obstacle, Site, evaluate_nodes},
     readiness::{Finding, is_automatic},

@@ -68,9 +68,6 @@ const MONITOR_WINDOW: Duration = Duration::from_secs(5);
 /// Interval between polls if responses are fast.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The docker CLI's filter for tasks of the current specification (`cli/command/service/progress`).
-pub(crate) const PRESENT: (&str, &str) = ("_up-to-date", "true");
-
 /// Maximum age of the cached nodes and of stopping tasks.
 const MAX_CACHE_AGE: Duration = Duration::from_secs(1);
 

@@ -15,7 +15,8 @@ use crate::{
     ServiceError, Services,
     api::{Id, Mode, TaskState},
     change::force_update,
-    converge::{PRESENT, Slot, judge},
+    converge::{Slot, judge},
+    list::PRESENT,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

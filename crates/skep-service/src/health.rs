@@ -13,9 +13,10 @@ use crate::{
     Services,
     api::{Id, Node, Service, Task, TaskState, UpdateState},
     cause::Cause,
-    converge::{PRESENT, Picture, RolloutState, Slot, is_refused, judge, monitor_window},
+    converge::{Picture, RolloutState, Slot, is_refused, judge, monitor_window},
     error::ServiceError,
     job_labels::is_one_off,
+    list::PRESENT,
 };
 
 /// An unhealthy service.

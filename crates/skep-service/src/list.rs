@@ -11,6 +11,9 @@ use crate::{
     error::ServiceError,
 };
 
+/// The docker CLI's filter for tasks of the current specification (`cli/command/service/progress`).
+pub(crate) const PRESENT: (&str, &str) = ("_up-to-date", "true");
+
 impl Services {
     /// All services with the number of their running tasks, in the engine's order.
     ///

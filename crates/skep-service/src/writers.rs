@@ -10,7 +10,7 @@ use crate::{
     job_labels::{RULE_LABEL, is_scheduled},
 };
 
-/// The label of a service that a deployment has stopped. Its value is the data that the service has given up.
+/// The label of a service that a deployment has stopped. Its value is the data that passes to a successor.
 const STOP_LABEL: &str = "skep.stopped-for";
 
 /// No node satisfies this constraint. It stops a global service, which has no replicas.
@@ -46,7 +46,7 @@ pub fn describe_source(source: &str) -> String {
 }
 
 /// Returns whether a deployment has stopped a service for a successor.
-pub fn has_given_up(spec: &ServiceSpec) -> bool {
+pub fn is_replaced(spec: &ServiceSpec) -> bool {
     spec.labels.contains_key(STOP_LABEL)
 }
 
@@ -54,7 +54,7 @@ pub fn has_given_up(spec: &ServiceSpec) -> bool {
 pub fn is_stopped(spec: &ServiceSpec) -> bool {
     match spec.mode {
         Mode::Replicated { replicas } => replicas == Some(0) && !is_scheduled(spec),
-        _ => has_given_up(spec),
+        _ => is_replaced(spec),
     }
 }
 
@@ -69,7 +69,7 @@ pub fn list_written(spec: &ServiceSpec) -> BTreeSet<&str> {
 
 /// Returns whether a task writes to a source, or is about to.
 pub fn is_writing(task: &Task, source: &str) -> bool {
-    // Swarm never reports the end of a task that it has given up before it had a node.
+    // Swarm never reports the end of a task that it has abandoned before the task had a node.
     let is_abandoned = task.node_id.as_str().is_empty() && task.desired_state.is_over();
     !task.status.state.is_over()
         && !is_abandoned

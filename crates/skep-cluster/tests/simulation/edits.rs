@@ -258,7 +258,7 @@ fn no_edit_costs_data_or_a_route() {
 #[test]
 fn common_edits_are_deployed_and_undone() {
     let old = Version::of_shop(false);
-    let edits: [fn(&mut [Service]); 6] = [
+    let edits: [fn(&mut [Service]); 7] = [
         |all| all[0].key = "postgres",
         |all| all[0].key = "postgres",
         |all| all[2].key = "app",
@@ -268,6 +268,7 @@ fn common_edits_are_deployed_and_undone() {
         },
         |all| (all[1].port, all[2].port) = (Some(82), Some(81)),
         |all| all[4].stack = "new",
+        |all| (all[0].key, all[3].key) = ("dump", "db"),
     ];
     for (edit, course) in
         edits.into_iter().zip([Course::Fails, Course::IsRolledBack].into_iter().cycle())
@@ -276,6 +277,14 @@ fn common_edits_are_deployed_and_undone() {
         edit(&mut new.services);
         assert!(run(&old, &new, course).unwrap_or_else(|error| panic!("{error}")), "{new}");
     }
+}
+
+#[test]
+fn a_writer_does_not_move_to_another_stack_while_it_runs() {
+    let old = Version::of_shop(true);
+    let mut new = old.clone();
+    new.services[0].stack = "new";
+    assert_eq!(run(&old, &new, Course::Succeeds), Ok(false));
 }
 
 #[tokio::test(start_paused = true)]
@@ -294,6 +303,16 @@ async fn an_unpruned_writer_is_refused_unless_it_is_allowed() {
     assert!(
         site.list_services().await.is_superset(&["shop_db".into(), "shop_postgres".into()].into())
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_stack_on_the_same_volume_gets_a_warning() {
+    let mut version = Version::of_shop(true);
+    let site = Site::with_version(&version).await;
+    assert!(!site.has_said("share their data"));
+    version.services.push(Service { stack: "staging", ..version.services[0].clone() });
+    site.up(&version).await.unwrap();
+    assert!(site.has_said("staging_db would write to volume named_data while shop_db still does"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,7 +7,7 @@
 //! | a service that also writes in the new version, or that another stack keeps | it keeps running |
 //! | a service of this stack that the deployment changes or removes | it is stopped first |
 //! | the task of a job, or of a service that is stopped or removed | the deployment waits for its end |
-//! | a service that is not pruned, one whose stack gives the volume up, a container of Compose | the deployment is refused |
+//! | a service that is not pruned, one of another stack that stops using the volume, a container of Compose | the deployment is refused |
 //!
 //! Directories of the nodes count as volumes.
 
@@ -19,13 +19,14 @@ use std::{
 use skep_access::{ClusterError, connect::nodes::NodeEngine};
 use skep_context::{Context, scaled};
 use skep_data::volumes::Inventory;
+use skep_model::Advice;
 use skep_service::{
     Kind,
     api::{Container, Mode, RestartCondition, Service, Task, TaskState},
     pins::format_label,
     schedule::is_scheduled,
     stack::{Handover, NAMESPACE_LABEL, Plan},
-    writers::{describe_source, has_given_up, is_one_off, is_stopped, is_writing, list_written},
+    writers::{describe_source, is_one_off, is_replaced, is_stopped, is_writing, list_written},
 };
 use skep_swarm::NodeState;
 use tokio_util::sync::CancellationToken;
@@ -65,7 +66,10 @@ impl Takeover<'_> {
 fn list_takeovers<'a>(desired: &'a [Service], current: &Current<'_>) -> Vec<Takeover<'a>> {
     let mut successors = BTreeMap::<_, Vec<_>>::new();
     for Service { spec, .. } in desired {
-        let known = current.find_service(&spec.name);
+        // A scheduled job that becomes a service is a new kind of writer.
+        let known = current
+            .find_service(&spec.name)
+            .filter(|one| is_scheduled(spec) || !is_scheduled(&one.spec));
         let before = known.map(|one| list_written(&one.spec)).unwrap_or_default();
         for source in list_written(spec).into_iter().filter(|source| !before.contains(source)) {
             successors.entry(source).or_default().push(spec.name.as_str());
@@ -76,6 +80,11 @@ fn list_takeovers<'a>(desired: &'a [Service], current: &Current<'_>) -> Vec<Take
 
 fn writes_to(service: &Service, source: &str) -> bool {
     list_written(&service.spec).contains(source)
+}
+
+/// Returns whether the next version of a writer writes too. One that becomes a scheduled job stops until its first run.
+fn keeps_writing(now: &Service, next: &Service, source: &str) -> bool {
+    writes_to(next, source) && (is_scheduled(&now.spec) || !is_scheduled(&next.spec))
 }
 
 /// Returns whether a service starts no further task, as a finished migration.
@@ -110,6 +119,7 @@ impl Deployment {
         let inventory = current.take_inventory(context.cancel).await?;
         let timeout = self.options.timeout.unwrap_or(context.timeout).max(scaled(EXIT_TIMEOUT));
         for takeover in &takeovers {
+            plan.warnings.extend(self.describe_sharing(takeover, current, inventory));
             let mut handover = self.plan_handover(takeover, desired, current, inventory)?;
             handover.timeout = timeout;
             if handover.stopped.is_empty() && handover.ending.is_empty() {
@@ -139,6 +149,28 @@ impl Deployment {
         Ok(())
     }
 
+    /// Warns when this stack first writes to a volume of another stack. A `name` in a file that production and staging
+    /// both use does that by accident.
+    fn describe_sharing(
+        &self,
+        takeover: &Takeover<'_>,
+        current: &Current<'_>,
+        inventory: &Inventory,
+    ) -> Option<String> {
+        let source = takeover.source;
+        let is_writer = |one: &&Service| writes_to(one, source) && !is_one_off(&one.spec);
+        let (own, others): (Vec<_>, Vec<_>) =
+            inventory.services.iter().filter(is_writer).partition(|one| self.is_own(one));
+        let is_sharing = |one: &&Service| !self.takes_from_other_stack(one, source, current);
+        let writer = others.into_iter().find(is_sharing)?;
+        (own.is_empty() && !source.starts_with('/')).then(|| {
+            let text = takeover.describe_conflict(&writer.spec.name);
+            format!(
+                "{text}; unless they are meant to share their data, give the volume another `name`"
+            )
+        })
+    }
+
     fn plan_handover(
         &self,
         takeover: &Takeover<'_>,
@@ -159,6 +191,9 @@ impl Deployment {
             let fix = match self.find_fate(service, source, desired, current) {
                 Fate::Stopped => {
                     handover.stopped.insert(service.id.clone(), name.clone());
+                    if desired.iter().any(|one| one.spec.name == *name && writes_to(one, source)) {
+                        handover.future_jobs.push(service.id.clone());
+                    }
                     continue;
                 }
                 Fate::Awaited => {
@@ -167,7 +202,7 @@ impl Deployment {
                 }
                 Fate::Unaffected => continue,
                 _ if self.options.allows_second_writer => continue,
-                Fate::Unpruned => format!("replace {name} with --prune; {ALLOW_ADVICE}"),
+                Fate::Unpruned => format!("replace {name} with --prune; {ALLOW_ADVICE}").into(),
                 Fate::InOtherStack => advise_stopping(service),
             };
             return Err(ClusterError::refusal(takeover.describe_conflict(name), fix));
@@ -199,7 +234,7 @@ impl Deployment {
         }
         let next = desired.iter().find(|one| one.spec.name == spec.name);
         let rollback = self.restoration.as_ref();
-        if next.is_some_and(|next| writes_to(next, source))
+        if next.is_some_and(|next| keeps_writing(service, next, source))
             || rollback.is_some_and(|one| one.spared.contains(&spec.name))
         {
             Fate::Unaffected
@@ -217,7 +252,7 @@ impl Deployment {
         service.spec.labels.get(NAMESPACE_LABEL) == Some(&self.project.stack)
     }
 
-    /// Returns whether a volume moves from the stack of `writer` to this one. Otherwise the two stacks share it.
+    /// Returns whether a volume moves from `writer`, in another stack, to this stack. Otherwise the two stacks share it.
     fn takes_from_other_stack(
         &self,
         writer: &Service,
@@ -226,7 +261,7 @@ impl Deployment {
     ) -> bool {
         let Some(stack) = writer.spec.labels.get(NAMESPACE_LABEL) else { return false };
         let mut own = current.services.iter().filter(|one| self.is_own(one));
-        if own.any(|one| writes_to(one, source) || has_given_up(&one.spec)) {
+        if own.any(|one| writes_to(one, source) || is_replaced(&one.spec)) {
             return false;
         }
         if let Some(rollback) = &self.restoration {
@@ -235,7 +270,9 @@ impl Deployment {
             return changed.is_none_or(|changed| changed > rollback.revision.created);
         }
         let next = self.options.file_stacks.get(stack);
-        next.is_some_and(|services| !services.iter().any(|one| writes_to(one, source)))
+        let stays =
+            |one: &Service| one.spec.name == writer.spec.name && keeps_writing(writer, one, source);
+        next.is_some_and(|services| !services.iter().any(stays))
     }
 
     /// Refuses the containers of Compose that write to the volumes. Returns warnings of other containers that do.
@@ -297,13 +334,13 @@ pub fn advise_compose_down(project: &str, host: &str) -> String {
     )
 }
 
-fn advise_stopping(Service { spec, .. }: &Service) -> String {
+fn advise_stopping(Service { spec, .. }: &Service) -> Advice {
     let name = &spec.name;
     match spec.mode {
         Mode::Replicated { .. } if !is_scheduled(spec) => {
-            format!("stop it first with `skep service scale {name}=0`")
+            format!("scale {name} to 0 replicas first (stacks.md#rename-a-stack)").into()
         }
-        _ => format!("remove it first with `skep service rm {name}`"),
+        _ => Advice::RemoveService(name.clone()),
     }
 }
 

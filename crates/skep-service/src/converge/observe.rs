@@ -5,11 +5,12 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::{sync::Mutex, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::{MAX_CACHE_AGE, PRESENT};
+use super::MAX_CACHE_AGE;
 use crate::{
     Services,
     api::{Id, Node, Service, Task},
     error::ServiceError,
+    list::PRESENT,
 };
 
 /// Up to this many services are polled individually, which is faster than listing all of a large swarm.

@@ -147,7 +147,7 @@ pub enum StackError {
         /// The services that were left unchanged.
         waiting: Vec<String>,
     },
-    /// A service has given up a volume or a directory, but has not exited. Its successor was not started.
+    /// The old writer of a volume or a directory has not exited. Its successor was not started.
     #[error("the old writer of {data} has not exited within {} s, so its successor was not started", .timeout.as_secs())]
     StillWritten { data: String, timeout: std::time::Duration },
     #[error(fmt = left_over)]

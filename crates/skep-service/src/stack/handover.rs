@@ -10,9 +10,10 @@ use tokio_util::sync::CancellationToken;
 use super::{Stacks, fault::StackError};
 use crate::{
     ServiceError,
-    api::{Id, PublishedPort},
+    api::{Id, PublishedPort, Service},
     converge::may_pass,
     drain::is_down,
+    schedule::is_scheduled,
     spec::port::Claims,
     writers::{describe_source, is_writing, list_written, stop_writer},
 };
@@ -28,6 +29,8 @@ pub struct Handover {
     pub source: String,
     /// The services that the deployment stops, with their names.
     pub stopped: BTreeMap<Id, String>,
+    /// Those of them that keep the source as scheduled jobs.
+    pub future_jobs: Vec<Id>,
     /// The services whose writing tasks end by themselves. They may have been removed already.
     pub ending: Vec<Id>,
     pub timeout: Duration,
@@ -40,13 +43,17 @@ impl Stacks {
         handover: &Handover,
         context: Context<'_>,
     ) -> Result<(), StackError> {
-        let Handover { source, stopped, timeout, .. } = handover;
+        let Handover { source, stopped, future_jobs, timeout, .. } = handover;
         let context = context.within(*timeout);
         let cancel = context.cancel;
         let services = self.services();
         for (id, name) in stopped {
             let service = services.existing(id, cancel).await?;
-            if service.is_some_and(|one| list_written(&one.spec).contains(source.as_str())) {
+            let is_old = |one: &Service| !future_jobs.contains(id) || !is_scheduled(&one.spec);
+            if service
+                .filter(is_old)
+                .is_some_and(|one| list_written(&one.spec).contains(source.as_str()))
+            {
                 Box::pin(services.await_run(id, name, context)).await?;
                 let mut stop = |spec: &mut Value| {
                     stop_writer(spec, source);
@@ -80,6 +87,7 @@ impl Stacks {
         let exited = exited.await;
         match &exited {
             Ok(()) => step.done(),
+            Err(_) if cancel.is_cancelled() => drop(step),
             Err(error) => step.failed(error.to_string()),
         }
         exited

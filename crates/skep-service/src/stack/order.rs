@@ -22,8 +22,9 @@ use crate::{
     Kind, ServiceError,
     api::{Id, Task, TaskState, UpdateState},
     change::{Change, force_update},
-    converge::{Convergence, PRESENT, Reason, Shortfall, judge, may_pass},
+    converge::{Convergence, Reason, Shortfall, judge, may_pass},
     job_labels::has_schedule,
+    list::PRESENT,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

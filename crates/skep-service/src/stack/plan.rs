@@ -77,7 +77,7 @@ pub struct Step {
     /// Whether an obsolete service must be removed first, because a new one publishes its port.
     pub(super) frees_port: bool,
     pub(super) keeps_credentials: bool,
-    /// The data that the service takes over or gives up.
+    /// The data that the service takes over or hands over.
     pub(super) handovers: Vec<Handover>,
     /// The services of the stack that publish a port which this service gets.
     pub(super) port_holders: Vec<Id>,

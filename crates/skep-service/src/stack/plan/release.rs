@@ -26,7 +26,7 @@ use crate::{
         service::StackService,
         workflow::{Condition, Workflow},
     },
-    writers::{has_given_up, list_written},
+    writers::{is_replaced, list_written},
 };
 
 const IMAGE: &str = "/TaskTemplate/ContainerSpec/Image";
@@ -192,7 +192,7 @@ impl Release {
                 return false;
             };
             let regained = &list_written(&wanted) - &list_written(own);
-            has_given_up(own) || present.iter().any(|one| !list_written(one).is_disjoint(&regained))
+            is_replaced(own) || present.iter().any(|one| !list_written(one).is_disjoint(&regained))
         })
     }
 
