@@ -135,3 +135,20 @@ fn a_cluster_of_another_directory_is_named_and_its_name_avoided() {
         assert!(!own.stderr.contains("belongs to"), "{own}");
     }
 }
+
+#[test]
+fn a_wrong_or_missing_name_names_the_cluster_file() {
+    let lab = Lab::without_machines();
+    let file = lab.file("skep.prod.toml", "name = 'prod'");
+    for command in ["plan", "status", "backup ls", "stack history", "stack rollback", "down -y"] {
+        for name in [&[][..], &["--name", "prd"]] {
+            let words = name.iter().copied().chain(command.split(' '));
+            let ended = lab.bare(words).directory(file.parent().unwrap()).ends();
+            ended.says("has skep.prod.toml").says("select its cluster with --name prod");
+        }
+    }
+    let lab = store_with_a_cluster();
+    let file = lab.file("skep.prod.toml", "name = 'prod'");
+    let existing = lab.bare(["--name", "lab", "stack", "rollback"]);
+    existing.directory(file.parent().unwrap()).exits(2).says("lists the stacks");
+}

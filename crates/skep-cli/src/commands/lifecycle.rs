@@ -35,14 +35,17 @@ use crate::{
     failure::Failure,
 };
 
+fn warn_of_other_files(context: &Context) {
+    if let Some(Reason { text, advice }) = context.selection.describe_other_files() {
+        let text = format!("{text}, which this command does not use");
+        context.events.warn("", Reason { text, advice });
+    }
+}
+
 pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
     // A mistyped name would create a local cluster, and a missing one would deploy nothing.
-    if let Some(Reason { text, advice }) =
-        context.selection.describe_other_files().filter(|_| args.which.file.is_none())
-    {
-        context
-            .events
-            .warn("", Reason { text: format!("{text}, which this command does not use"), advice });
+    if args.which.file.is_none() {
+        warn_of_other_files(context);
     }
     // A cluster file takes precedence over flags.
     if Box::pin(super::file::up(context, &args)).await? {
@@ -163,6 +166,10 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
     }
     let home = context.home()?;
     let name = context.selection.cluster_name(&home)?;
+    // A store that cannot be listed is reported by the removal itself.
+    if home.clusters().is_ok_and(|all| !all.contains(&name)) {
+        warn_of_other_files(context);
+    }
     if args.dry.dry_run && !home.clusters()?.contains(&name) {
         return print_lines([nothing_to_remove(&home, &name)]);
     }

@@ -4,12 +4,17 @@ use std::time::Duration;
 
 use skep_cluster::state::status::states;
 use skep_context::scaled;
-use skep_model::{MachineState, Reason};
+use skep_model::MachineState;
 use skep_service::Services;
 use skep_terminal::reports::mistaken::{KnownNames, is_called_missing};
 use tokio::time::timeout;
 
-use crate::{args::typed::Typed, context::Context, failure::Failure, persona::Persona};
+use crate::{
+    args::typed::Typed,
+    context::{Context, project::blame_other_files},
+    failure::Failure,
+    persona::Persona,
+};
 
 /// An unresponsive manager must not delay the error for long. A busy one needs some seconds.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -17,17 +22,13 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Adds the cluster or the command that the user has probably meant. Without an answer of the swarm, the failure stays as it is.
 pub(super) async fn explain_names(context: &Context, failure: Failure) -> Failure {
     let Typed { command, names, .. } = &context.global.typed;
-    if let Some(Reason { text, advice }) = context.selection.describe_other_files()
+    if let Some(files) = context.selection.describe_other_files()
         && context
             .selection
             .cluster()
             .is_err_and(|error| Failure::from(error).message == failure.message)
     {
-        let mut failure = Failure { fix: advice.map(|advice| *advice), ..failure };
-        // The usual advice is to create the cluster.
-        failure.message.advice = None;
-        failure.causes.push(text.into());
-        return failure;
+        return blame_other_files(failure, files);
     }
     let missing = Vec::from_iter(names.iter().filter(|name| is_called_missing(&failure, name)));
     if missing.is_empty() || context.persona != Persona::Skep {

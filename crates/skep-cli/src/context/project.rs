@@ -1,5 +1,6 @@
 //! The stacks of the nearest cluster file, which commands need no name for.
 
+use skep_model::Reason;
 use skep_service::{api::Service, stack::NAMESPACE_LABEL};
 
 use super::Context;
@@ -13,11 +14,23 @@ pub(crate) fn choose_stacks(
     let stacks =
         named.map_or_else(|| context.selection.list_project_stacks(), |stack| Ok(vec![stack]))?;
     if stacks.is_empty() {
-        return Err(
-            Failure::usage("missing stack name").with_fix("`skep stack ls` lists the stacks")
-        );
+        let failure =
+            Failure::usage("missing stack name").with_fix("`skep stack ls` lists the stacks");
+        let selection = &context.selection;
+        let names_cluster = selection.options().name.is_some() && selection.cluster().is_ok();
+        return Err(match selection.describe_other_files().filter(|_| !names_cluster) {
+            Some(files) => blame_other_files(failure, files),
+            None => failure,
+        });
     }
     Ok(stacks)
+}
+
+/// Replaces the advice of a failure with the cluster `files` that the command has overlooked.
+pub(crate) fn blame_other_files(mut failure: Failure, files: Reason) -> Failure {
+    failure.message.advice = None;
+    failure.causes.push(files.text.into());
+    Failure { fix: files.advice.map(|advice| *advice), ..failure }
 }
 
 /// The named stack, else the only one of the cluster file.
