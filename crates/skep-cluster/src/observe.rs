@@ -75,6 +75,8 @@ pub(crate) struct Observed {
     /// The pinned volumes whose data was deleted with the disks of machines that return.
     pub(crate) risks: Vec<String>,
     pub(crate) skipped_hosts: Vec<MachineName>,
+    /// The volumes that hosts have before they join the cluster.
+    pub(crate) adopted_volumes: BTreeSet<String>,
 }
 
 impl Observed {
@@ -168,9 +170,8 @@ async fn query_cluster(
         }
     };
     let network = NetworkComparison::new(cluster.as_ref(), &target, spec)?;
-    let (new_hosts, of_hosts) =
-        inspect_hosts(home, name, spec, &network.inspection(), context).await?;
-    let network = Box::pin(network.plan(&survey, new_hosts, cancel));
+    let new_hosts = inspect_hosts(home, name, spec, &network.inspection(), context).await?;
+    let network = Box::pin(network.plan(&survey, new_hosts.networks, cancel));
     let states = states?;
     Box::pin(choose_engines(home, &before, &target, &spec.engine_versions, context)).await?;
     let grows = target.machines.len() > before.machines.len();
@@ -178,7 +179,7 @@ async fn query_cluster(
     let returns = |machine: &MachineRecord| !survey.has_leader() || !is_omitted(spec, machine);
     let (lost, risks) =
         Box::pin(check_lost_machines(home, &target, &states, &survey, returns)).await?;
-    checks.extend(lost.into_iter().chain(of_others).chain(of_hosts));
+    checks.extend(lost.into_iter().chain(of_others).chain(new_hosts.warnings));
     let Some(cluster) = &cluster else {
         let mut network = network.await?;
         checks.append(&mut network.warnings);
@@ -194,6 +195,7 @@ async fn query_cluster(
             ownership,
             risks,
             skipped_hosts: Vec::new(),
+            adopted_volumes: new_hosts.volumes,
         });
     };
     let (network, looked, logins) = tokio::join!(
@@ -229,6 +231,7 @@ async fn query_cluster(
     }));
     Ok(Observed {
         skipped_hosts: list_skipped_hosts(spec, &target, &survey),
+        adopted_volumes: new_hosts.volumes,
         cluster: Some(cluster.clone()),
         network,
         survey: Arc::new(survey),

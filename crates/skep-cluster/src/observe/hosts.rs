@@ -1,6 +1,6 @@
 //! Checks existing hosts before they become machines of a cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use skep_access::{ClusterError, ClusterRecord, EngineOptions, Home};
@@ -33,18 +33,25 @@ pub async fn check_hosts(
     inspect_hosts(home, name, &spec.into(), &Inspection::default(), context).await.map(drop)
 }
 
-/// As [`check_hosts`], and returns the networks of the hosts that accept a login before their adoption, and the
-/// warnings about them.
+/// What was found on the hosts that accept a login before their adoption.
+#[derive(Default)]
+pub(super) struct NewHosts {
+    pub(super) networks: BTreeMap<MachineName, HostNetwork>,
+    pub(super) volumes: BTreeSet<String>,
+    pub(super) warnings: Vec<Check>,
+}
+
+/// As [`check_hosts`], and returns what the hosts have.
 pub(super) async fn inspect_hosts(
     home: &Home,
     name: &ClusterName,
     spec: &ClusterSpec,
     inspection: &Inspection,
     context: Context<'_>,
-) -> Result<(BTreeMap<MachineName, HostNetwork>, Vec<Check>), ClusterError> {
-    let (mut networks, mut warnings) = (BTreeMap::new(), Vec::new());
+) -> Result<NewHosts, ClusterError> {
+    let mut hosts = NewHosts::default();
     if spec.driver != Some(DriverKind::Ssh) {
-        return Ok((networks, warnings));
+        return Ok(hosts);
     }
     let home = &spec.configure_home(home);
     let new = new_hosts(home, name, spec)?;
@@ -69,10 +76,11 @@ pub(super) async fn inspect_hosts(
                 for check in check_occupants(&machine.name, &occupants, spec) {
                     match check.verdict {
                         Verdict::Fail => wrong.push(check),
-                        _ => warnings.push(check),
+                        _ => hosts.warnings.push(check),
                     }
                 }
-                networks.insert(machine.name.clone(), network);
+                hosts.volumes.extend(occupants.volumes);
+                hosts.networks.insert(machine.name.clone(), network);
             }
             Ok(Some(Err(AdoptError::Taken { machine, reason }))) => {
                 let fix = reason.advice.map_or_else(|| "".into(), |advice| *advice);
@@ -86,10 +94,10 @@ pub(super) async fn inspect_hosts(
         }
     }
     match wrong.is_empty() {
-        true => Ok((networks, warnings)),
+        true => Ok(hosts),
         false => {
             // One plan must name all that the hosts need.
-            warnings.iter().for_each(|check| context.events.warn("", check.reason()));
+            hosts.warnings.iter().for_each(|check| context.events.warn("", check.reason()));
             let driver = DriverKind::Ssh.to_string();
             Err(ClusterError::Preflight { driver, checks: wrong })
         }

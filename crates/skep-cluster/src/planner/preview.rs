@@ -469,8 +469,11 @@ async fn stack_changes(
                 ))
             })
             .collect();
-        let needs =
+        let mut needs =
             deployment.plan_for_new_cluster(&observed.target, home.engine(), context).await?;
+        for pin in &mut needs.pins {
+            pin.is_empty = pin.volumes.is_disjoint(&observed.adopted_volumes);
+        }
         return Ok(StackChanges { changes, needs, updated: Vec::new() });
     };
     let access = SwarmAccess::connect(engine, observed.cluster.as_ref(), context.cancel).await?;
