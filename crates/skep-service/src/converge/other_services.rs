@@ -67,7 +67,8 @@ fn are_starting(own: &Id, tasks: &[Task]) -> bool {
     let is_starting = |task: &Task| {
         let is_young = |since: Timestamp| now.duration_since(since) < YOUNG;
         match task.status.state {
-            TaskState::Running => task.status.timestamp.is_some_and(is_young),
+            // A task stays new as long as its network has no free address.
+            TaskState::New | TaskState::Running => task.status.timestamp.is_some_and(is_young),
             ref state => *state < TaskState::Running && !is_refused(task),
         }
     };
@@ -108,7 +109,9 @@ mod tests {
         let failed = "own shutdown failed 100";
         assert!(starting(&[failed, "db running running 50"]));
         assert!(starting(&[failed, "db running preparing 1"]));
-        // It runs for long, fails too, or ends.
+        assert!(starting(&[failed, "db running new 99"]));
+        // It gets no address, runs for long, fails too, or ends.
+        assert!(!starting(&[failed, "db running new 40"]));
         assert!(!starting(&[failed, "db running running 40"]));
         assert!(!starting(&[failed, "db shutdown failed 90", "db running running 95"]));
         assert!(!starting(&[failed, "db shutdown running 90"]));
