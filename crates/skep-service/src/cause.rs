@@ -30,6 +30,11 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 const PREFERS_REGISTRY: &str = " (Docker Engine 29.6 rejects a task if the registry refuses the image, \
     even one that was loaded: upgrade to 29.7, or set DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 for the engine)";
 
+/// Explanation for a task whose overlay interface exists already. An engine that ends while it removes the network
+/// leaves the interface behind (moby/libnetwork#1765).
+const STALE_INTERFACE: &str = " (an earlier engine has left that interface on the node: `ip link show type vxlan` \
+    lists it as vx-…, and `sudo ip link delete NAME` removes it)";
+
 /// The beginnings of the details that an error already has after [`Cause::add_details`].
 const DETAILS: [&str; 2] = ["; killed ", "; its health check "];
 
@@ -308,6 +313,8 @@ impl Services {
             cause.error.push_str(PREFERS_REGISTRY);
         } else if status.state == TaskState::Rejected && is_failed_pull(&cause.error) {
             cause.error += &format!("; No such image: {}", task.spec.container_spec.image);
+        } else if cause.error.contains("error creating vxlan interface: file exists") {
+            cause.error.push_str(STALE_INTERFACE);
         }
         if is_refused(task) {
             let tasks = self.tasks(&[], cancel).await?;

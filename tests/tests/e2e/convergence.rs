@@ -75,8 +75,21 @@ pub(crate) fn services_that_do_not_converge_have_a_reason() {
     );
     docker(&lab, "service inspect far").succeeds();
 
+    stale_interface(&lab);
     updates(&lab);
     lab.finish();
+}
+
+fn stale_interface(lab: &Lab) {
+    let ip = |words: &str| lab.skep("machine ssh worker1").args([format!("sudo ip link {words}")]);
+    let id = "com.docker.network.driver.overlay.vxlanid_list=8191";
+    docker(lab, &format!("network create --driver overlay --opt {id} left")).succeeds();
+    ip("add vx-001fff-stale type vxlan id 8191 dstport 4789").succeeds();
+    create(lab, "joins", "--network left --constraint node.hostname==worker1", "sleep 1000");
+    let joins = lab.skep("service watch joins").exits(4).says("its tasks keep failing");
+    joins.says("`sudo ip link delete NAME` removes it");
+    ip("delete vx-001fff-stale").succeeds();
+    lab.skep("service watch joins").succeeds();
 }
 
 fn updates(lab: &Lab) {
