@@ -166,11 +166,12 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
     }
     let home = context.home()?;
     let name = context.selection.cluster_name(&home)?;
-    // A store that cannot be listed is reported by the removal itself.
-    if home.clusters().is_ok_and(|all| !all.contains(&name)) {
+    // Without a dry run, the removal itself reports a store that cannot be listed.
+    let is_missing = home.clusters().map(|all| !all.contains(&name));
+    if matches!(is_missing, Ok(true)) {
         warn_of_other_files(context);
     }
-    if args.dry.dry_run && !home.clusters()?.contains(&name) {
+    if args.dry.dry_run && is_missing? {
         return print_lines([nothing_to_remove(&home, &name)]);
     }
     if args.keep_machines {
