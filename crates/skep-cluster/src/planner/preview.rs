@@ -256,8 +256,14 @@ impl Preview {
         deployment.outlook.runs_scripts = steps.iter().any(|step| matches!(step, Step::Run { .. }));
         deployment.outlook.changes_labels =
             steps.iter().any(|step| matches!(step, Step::Labels { .. }));
-        let StackChanges { mut changes, needs, updated } =
+        let StackChanges { mut changes, mut needs, updated } =
             Box::pin(stack_changes(home, &deployment, observed, loaded, context)).await?;
+        for pin in &mut needs.pins {
+            // The host that has the data has not joined yet.
+            if pin.is_empty && !pin.volumes.is_disjoint(&observed.adopted_volumes) {
+                (pin.is_empty, pin.node) = (false, None);
+            }
+        }
         self.updates.extend(updated);
         self.risks.extend(needs.risks.iter().cloned());
         if let Some(proxy) = deployment.as_proxy() {
@@ -469,11 +475,8 @@ async fn stack_changes(
                 ))
             })
             .collect();
-        let mut needs =
+        let needs =
             deployment.plan_for_new_cluster(&observed.target, home.engine(), context).await?;
-        for pin in &mut needs.pins {
-            pin.is_empty = pin.volumes.is_disjoint(&observed.adopted_volumes);
-        }
         return Ok(StackChanges { changes, needs, updated: Vec::new() });
     };
     let access = SwarmAccess::connect(engine, observed.cluster.as_ref(), context.cancel).await?;
