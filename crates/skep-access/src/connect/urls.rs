@@ -10,7 +10,7 @@ use skep_context::scaled;
 use skep_model::Protocol;
 use skep_service::{
     Services,
-    api::{PortProtocol, PublishedPort, Service, Task},
+    api::{PortProtocol, PublishedPort, Service, Task, TaskState},
     routes::{PROXY_SERVICE, Route, is_local},
     stack::NAMESPACE_LABEL,
 };
@@ -164,6 +164,9 @@ pub fn find_port_on(
 ) -> Option<u16> {
     let node = machine.node.as_ref()?;
     let own = tasks.iter().filter(|task| task.service_id == service.id && task.node_id == *node);
+    // An engine may report a running task without its ports.
+    let is_fixed =
+        port.published_port != 0 && own.clone().any(|task| task.status.state == TaskState::Running);
     let mut of_tasks = own.flat_map(|task| &task.status.port_status.ports);
     // Several ports can have the same target. The number 0 leaves the choice to the engine.
     let is_meant = |one: &&PublishedPort| {
@@ -171,7 +174,7 @@ pub fn find_port_on(
             && one.protocol == port.protocol
             && [0, one.published_port].contains(&port.published_port)
     };
-    Some(if port.is_mesh() { port } else { of_tasks.find(is_meant)? }.published_port)
+    Some(if port.is_mesh() || is_fixed { port } else { of_tasks.find(is_meant)? }.published_port)
 }
 
 /// Returns the URL of the first address that answers, else of the first one.
