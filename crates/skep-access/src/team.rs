@@ -22,6 +22,8 @@ use skep_model::ClusterName;
 use skep_store::StoreError;
 use tokio::time::timeout_at;
 
+#[doc(hidden)]
+pub use self::lock::admit_host;
 use self::state::lock_cache;
 pub use self::{
     lock::{SharedLock, check_lock, lock_hosts, publish_state},
@@ -116,4 +118,11 @@ async fn read_hosts(cluster: &Cluster, context: Context<'_>) -> Vec<SharedFacts>
 #[doc(hidden)]
 pub fn find_id(home: &Home, name: &ClusterName) -> Option<String> {
     Some(synced(home, name).get().ok()??.id)
+}
+
+/// Returns whether a state of the hosts is newer than the one that the store has last read or written.
+#[doc(hidden)]
+pub fn is_newer(cluster: &Cluster, state: &SharedState) -> bool {
+    let last = synced(cluster.home(), &cluster.record().name).get().ok().flatten();
+    last.is_none_or(|last| last.version < state.version)
 }

@@ -210,9 +210,20 @@ impl ManagerState {
         if !labels.is_empty() {
             let request =
                 self.read_objects()?.request_labels(labels).ok_or_else(unknown_objects)?;
-            let request = self.read_key()?.encrypt_entry(&request)?;
-            self.end.append_request(self.files.entry(self.log.clone()).or_default(), request);
+            self.append_request(&request)?;
         }
+        Ok(())
+    }
+
+    /// Pauses all nodes, so that the restarted swarm assigns no task. Commits all entries.
+    #[doc(hidden)]
+    pub fn pause_nodes(&mut self) -> Result<(), RecoveryError> {
+        self.append_request(&self.read_objects()?.request_pause().ok_or_else(unknown_objects)?)
+    }
+
+    fn append_request(&mut self, request: &[u8]) -> Result<(), RecoveryError> {
+        let request = self.read_key()?.encrypt_entry(request)?;
+        self.end.append_request(self.files.entry(self.log.clone()).or_default(), request);
         Ok(())
     }
 

@@ -26,7 +26,7 @@ pub use self::{
     records::{ImageRecord, Record, VolumeRecord, parse_records},
     report::Report,
     restic::Restic,
-    run::{find_job, run_backup},
+    run::{allow_take_over, find_job, run_backup},
     settings::{
         BACKUP_JOB, BACKUP_STACK, BackupSettings, DEFAULT_MAX_PAUSE, RESTIC_IMAGE, Repository,
     },

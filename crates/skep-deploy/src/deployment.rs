@@ -58,8 +58,12 @@ pub(crate) use self::restoration::describe_migrations;
 #[doc(hidden)]
 pub use self::supplies::Supplies;
 pub use self::{
-    bind_copies::BindCopy, binds::list_host_binds, build::ImageBuilds,
-    data::warn_of_new_anonymous_volumes, pins::VolumePin, previous_versions::plan_rollback,
+    bind_copies::{BindCopy, is_bind_copy, pass_bind_copies},
+    binds::list_host_binds,
+    build::ImageBuilds,
+    data::warn_of_new_anonymous_volumes,
+    pins::VolumePin,
+    previous_versions::plan_rollback,
     pruning::remove_old_images,
 };
 #[doc(hidden)]
@@ -211,6 +215,28 @@ impl Current<'_> {
 }
 
 impl Deployment {
+    /// Returns a deployment that only creates some of its services, with pins and without ports, and waits for none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn to_draft_of(&self, names: &BTreeSet<String>) -> Self {
+        let mut project = self.project.clone();
+        project.services.retain(|service| names.contains(&service.name));
+        for service in &mut project.services {
+            service.spec["EndpointSpec"]["Ports"] = serde_json::json!([]);
+        }
+        let mut workflow = self.workflow.clone();
+        workflow.builds.retain(|name, _| names.contains(name));
+        workflow.dependencies.clear();
+        let options = DeployOptions {
+            prunes: false,
+            detaches: true,
+            is_draft: true,
+            proxy: None,
+            ..self.options.clone()
+        };
+        Self { pins_volumes: true, resolve: self.resolve, options, ..Self::new(project, workflow) }
+    }
+
     /// Returns a deployment that pins no volumes, and only looks up changed images.
     pub fn new(project: Project, workflow: Workflow) -> Self {
         let builds = build::ImageBuild::list(&workflow.builds);

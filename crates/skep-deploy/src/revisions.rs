@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::history::History;
 pub use self::revision::{Outcome, Revision};
 #[doc(hidden)]
-pub use self::storage::refuse_without_logins;
+pub use self::storage::{refuse_without_logins, share_histories};
 use crate::proxy::requests::list_unreached;
 
 /// The history of a stack, beside what the stack runs.

@@ -43,7 +43,7 @@ use crate::{
         remove_expired_images, warn_of_new_anonymous_volumes,
     },
     images::{ImageSource, ImageTransfer},
-    ownership::record_stack,
+    ownership::{record_rollback, record_stack},
     scheduler::exclude_earlier_releases,
 };
 
@@ -202,7 +202,9 @@ impl Rollout {
         let checkout = self.deployment.options.checkout.as_deref();
         let is_rollback = self.restores().is_some();
         exclude_earlier_releases(cluster, &self.deployment.project)?;
-        if !is_rollback {
+        if is_rollback {
+            record_rollback(cluster, &self.plan)?;
+        } else {
             Box::pin(record_stack(cluster, checkout, &self.plan, cancel)).await?;
         }
         record_deployment(cluster, &self.access.manager, &self.plan, is_rollback, cancel).await

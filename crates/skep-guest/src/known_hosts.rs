@@ -93,6 +93,12 @@ impl KnownHosts {
         names.find_map(|name| name.parse().ok())
     }
 
+    /// Returns whether the first field of an entry, or one pattern of it, stands for a host.
+    #[doc(hidden)]
+    pub fn matches(patterns: &str, name: &str) -> bool {
+        Entry { marker: "", patterns, kind: "", key: "" }.matches(name)
+    }
+
     fn select_keys(&self, is_wanted: impl Fn(&Entry<'_>) -> bool) -> Vec<String> {
         let entries = self.entries().filter(|entry| {
             entry.marker.is_empty() && is_wanted(entry) && !self.revokes(entry.key)

@@ -67,6 +67,9 @@ pub mod schedule;
 pub mod spec;
 #[cfg(feature = "stacks")]
 pub mod stack;
+#[cfg(feature = "stacks")]
+#[doc(hidden)]
+pub mod stand_in;
 mod unreached;
 #[doc(hidden)]
 pub mod writers;

@@ -38,7 +38,9 @@ pub fn list_pinned_volumes(labels: &BTreeMap<String, String>) -> Vec<&str> {
     labels.keys().filter_map(|label| label.strip_prefix(LABEL_PREFIX)).collect()
 }
 
-fn format_constraint(volume: &str) -> String {
+/// Returns the constraint of the services that only run where a volume's data is.
+#[doc(hidden)]
+pub fn format_constraint(volume: &str) -> String {
     format!("node.labels.{LABEL_PREFIX}{volume}=={HERE}")
 }
 
@@ -266,6 +268,29 @@ impl Services {
             }
         }
         Ok(restarted)
+    }
+
+    /// Adds a constraint to a service, unless it has it.
+    ///
+    /// # Errors
+    /// [`ServiceError::Engine`], [`ServiceError::OutOfSequence`].
+    #[doc(hidden)]
+    pub async fn constrain(
+        &self,
+        service: &Service,
+        constraint: &str,
+        cancel: &CancellationToken,
+    ) -> Result<(), ServiceError> {
+        let mut all = service.spec.task_template.placement.constraints.clone();
+        if all.iter().any(|own| own == constraint) {
+            return Ok(());
+        }
+        all.push(constraint.into());
+        let mut constrain = |spec: &mut Value| {
+            spec["TaskTemplate"]["Placement"]["Constraints"] = all.clone().into();
+            Ok(())
+        };
+        self.change(&service.id, &mut constrain, cancel).await.map(drop)
     }
 
     /// Adds the missing constraints to the services of a group. Tasks on a node with the labels keep running. Skips jobs,

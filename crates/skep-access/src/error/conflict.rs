@@ -47,7 +47,7 @@ pub enum Conflict {
     Disk { machines: Vec<MachineName> },
     #[error("the driver of {} cannot mount directories of this host", format_names(.machines))]
     Mounts { machines: Vec<MachineName> },
-    #[error("{machine} is the host at {there}; the address of a node cannot change to {asked}")]
+    #[error("{machine} is the host at {there}, but its name now points to {asked}")]
     Moved { machine: MachineName, there: std::net::Ipv4Addr, asked: std::net::Ipv4Addr },
     /// An initial setting of a swarm, which cannot change later.
     #[error("the swarm of cluster {cluster} has {what} {there}, which cannot change to {asked}")]
@@ -93,11 +93,6 @@ impl Advise for Conflict {
                 "omit `disk`; a new size needs a new machine without the old data".into()
             }
             Self::Mounts { .. } => "use the driver container or qemu".into(),
-            Self::Moved { .. } => {
-                "restore the host's address, or add the new host as another node \
-                                   and then remove this one from the file"
-                    .into()
-            }
             Self::Founded { what, .. } => format!("omit `{what}`").into(),
             Self::NoManager => Advice::set_instead("use {} 1 or more", [Setting::Managers]),
             Self::Full { .. } => {
@@ -105,7 +100,7 @@ impl Advise for Conflict {
             }
             Self::Fewer { role, there, .. } => Advice::KeepMachines(*role, *there),
             Self::Removal { cluster } => Advice::GoOnRemoving(cluster.clone()),
-            Self::TooMany { .. } | Self::Published { .. } => return None,
+            Self::TooMany { .. } | Self::Published { .. } | Self::Moved { .. } => return None,
         })
     }
 }

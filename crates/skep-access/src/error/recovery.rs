@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use skep_model::{ClusterName, MachineName};
 
+use crate::swarms::format_names;
+
 /// A refusal before any change.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -45,6 +47,35 @@ pub enum RecoveryError {
         "the backup is from Docker {backup}, whose state the older Docker {engine} of {machine} would read only partly"
     )]
     OlderEngine { machine: MachineName, engine: String, backup: String },
+    #[error("no running machine is left for node {node} of the backup")]
+    #[doc(hidden)]
+    TooFewMachines { node: String },
+    #[error("{} {} unreachable", format_names(.machines), if .machines.len() == 1 { "is" } else { "are" })]
+    #[doc(hidden)]
+    Unreachable { machines: Vec<MachineName> },
+    /// Machines that do not respond are in the way of a replacement of the `named` ones.
+    #[error("the replacement also needs {}, but got no response", format_names(.silent))]
+    #[doc(hidden)]
+    NeedsMachines { named: Vec<MachineName>, silent: Vec<MachineName> },
+    #[error("the replacement of {} was interrupted", format_names(.machines))]
+    #[doc(hidden)]
+    ReplacementInterrupted { machines: Vec<MachineName>, with: Option<MachineName> },
+    #[error("{machine} is not running, but its disk with the newest data still exists")]
+    #[doc(hidden)]
+    HasDisk { machine: MachineName },
+    /// The host is the node of its machine.
+    #[error("{machine} shows the host key {key}, which skep does not know")]
+    #[doc(hidden)]
+    UnknownKey { machine: MachineName, key: String },
+    #[error("no backup has {}", .lost.join(", "))]
+    #[doc(hidden)]
+    NoBackup { lost: Vec<String> },
+    #[error(
+        "cannot tell whether the copy of volume {volume} on {} is newer than the backup",
+        format_names(.holders)
+    )]
+    #[doc(hidden)]
+    UncertainVolume { volume: String, holders: Vec<MachineName> },
     #[error("the backup is encrypted with a passphrase")]
     NeedsPassphrase,
     #[error("the backup is encrypted for a recipient's key")]

@@ -18,6 +18,7 @@
 //! | [`protection`] | deletions need the cluster's name; it stays | `spec::protection` |
 //! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
 //! | [`registry`] | the registry is being created or removed | `images::registry` |
+//! | `replacement` | machines are being replaced, with the place and the source of each volume | `recovery::replacement` |
 //! | [`restoration`] | the cluster was restored and has not run since | `snapshots` |
 //! | `sources` | the project, the commit and the person that each stack is from; it stays | `ownership` |
 //! | [`upgrade`] | the machine may be off or have its new system, and services may be held | `upgrade::node` |
@@ -330,6 +331,12 @@ pub fn gone(machine: &MachineLayout) -> Mark<Gone> {
 /// The mark of a recovery that has begun.
 pub fn recovery(home: &Home, cluster: &ClusterName) -> Mark<Recovering> {
     Mark::at(home.layout().cluster(cluster).directory().join("recovery.json"))
+}
+
+/// The mark of a replacement of machines that has begun.
+#[doc(hidden)]
+pub fn replacement<T>(home: &Home, cluster: &ClusterName) -> Mark<T> {
+    Mark::at(home.layout().cluster(cluster).directory().join("replacement.json"))
 }
 
 /// The engine version of a machine's guest system.

@@ -56,8 +56,21 @@ struct Held {
     /// Also orders the publications of parallel operations.
     hosts: tokio::sync::Mutex<Vec<HostLock>>,
     /// Each attempt to reach them would take seconds.
-    silent: BTreeSet<MachineName>,
+    silent: Mutex<BTreeSet<MachineName>>,
     _cache: Lock,
+}
+
+impl Held {
+    fn list_silent(&self) -> BTreeSet<MachineName> {
+        self.silent.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+/// Lets the holder of a cluster's lock publish to a host that has replaced a silent one.
+pub fn admit_host(home: &Home, name: &ClusterName, machine: &MachineName) {
+    if let Some(held) = find_held(home, name) {
+        held.silent.lock().unwrap_or_else(PoisonError::into_inner).remove(machine);
+    }
 }
 
 fn find_held(home: &Home, name: &ClusterName) -> Option<Arc<Held>> {
@@ -122,7 +135,7 @@ async fn lock_and_refresh(
     // Without any answer, an outdated store would overwrite the hosts' state.
     update_store(&current, &keep_successes(answers)?, context).await?;
     let Some(refreshed) = open_shared(home, name) else { return Ok(None) };
-    let held = Arc::new(Held { hosts: hosts.into(), silent, _cache: cache });
+    let held = Arc::new(Held { hosts: hosts.into(), silent: silent.into(), _cache: cache });
     HELD.lock()
         .unwrap_or_else(PoisonError::into_inner)
         .insert(home.layout().cluster(name).directory().into(), Arc::downgrade(&held));
@@ -253,7 +266,7 @@ async fn renew_sessions(
     if hosts.iter().any(HostLock::is_held) {
         return Ok(());
     }
-    let (guests, _) = connect_hosts(cluster, &held.silent, &CancellationToken::new()).await;
+    let (guests, _) = connect_hosts(cluster, &held.list_silent(), &CancellationToken::new()).await;
     let holder = describe_holder(cluster.home());
     let attempts = match try_hosts(&guests, &holder).await {
         Err(error @ GuestError::Failed { .. }) => return Err(error.into()),
@@ -294,7 +307,7 @@ pub async fn publish_state(home: &Home, name: &ClusterName) -> Result<(), Cluste
     let Some(state) = SharedState::of_changed(&cluster)? else { return Ok(()) };
     Box::pin(renew_sessions(&cluster, &held, &mut hosts)).await?;
     let uncancelled = CancellationToken::new();
-    let (guests, _) = Box::pin(connect_hosts(&cluster, &held.silent, &uncancelled)).await;
+    let (guests, _) = Box::pin(connect_hosts(&cluster, &held.list_silent(), &uncancelled)).await;
     let bytes = state.to_bytes();
     let writes = guests.iter().map(|guest| write_state(guest, &bytes, &uncancelled));
     // Without a host, the next command of this store publishes it.

@@ -25,8 +25,8 @@ use crate::{
 const SCHEMA: u64 = 1;
 
 /// The marks of a cluster that other stores need, besides those of its stacks. None has a key or a token.
-const CLUSTER_FILES: [&str; 4] =
-    ["last-backup.json", "network.json", "protected.json", "recovery.json"];
+const CLUSTER_FILES: [&str; 5] =
+    ["last-backup.json", "network.json", "protected.json", "recovery.json", "replacement.json"];
 
 /// The same for each machine.
 const MACHINE_FILES: [&str; 8] = [
@@ -52,7 +52,7 @@ pub struct SharedState {
     /// Tells the cluster from an earlier one of the same name.
     id: String,
     owner: String,
-    version: u64,
+    pub(super) version: u64,
     record: ClusterRecord,
     /// The marks, by their paths below the cluster's directory.
     files: BTreeMap<String, String>,

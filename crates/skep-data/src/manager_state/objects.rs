@@ -6,7 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
-use skep_swarm::NodeId;
+use skep_service::{
+    api::{Mode, Service, Task, TaskState},
+    pins::list_local_volumes,
+};
+use skep_swarm::{Availability, NodeId};
 
 /// The labels of each node.
 pub type NodeLabels = BTreeMap<NodeId, BTreeMap<String, String>>;
@@ -23,15 +27,42 @@ const SERVICE_NAME: [u32; 3] = [3, 1, 1];
 /// From a service to its specification, its task, its container, and its image.
 const IMAGE: [u32; 4] = [3, 2, 1, 1];
 
+/// From a service to its metadata, its version, and the index of that version.
+const VERSION: [u32; 3] = [2, 1, 1];
+
+/// From a service to its specification, its task, its placement, and each constraint.
+const CONSTRAINTS: [u32; 4] = [3, 2, 5, 1];
+
+/// From a service to its specification, its mode, and the number of replicas.
+const REPLICAS: [u32; 3] = [3, 3, 1];
+
+/// From a service to its specification, and to the modes of global services and of global jobs.
+const GLOBAL_MODES: [[u32; 2]; 2] = [[3, 4], [3, 11]];
+
+/// From a mount to its options as a volume, and its driver.
+const VOLUME_DRIVER: [u32; 2] = [6, 3];
+
+/// The type of a mount that is a volume.
+const VOLUME: u64 = 1;
+
+/// From a node to its specification, and its availability.
+const AVAILABILITY: [u32; 2] = [3, 4];
+
+/// The values of an availability, which is active otherwise.
+const PAUSE: u64 = 1;
+const DRAIN: u64 = 2;
+
 const IMAGE_LABEL: &str = "com.docker.stack.image";
+const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// The fields of a task.
 const TASK_SERVICE: u32 = 4;
+const TASK_NODE: u32 = 6;
 const TASK_STATE: [u32; 2] = [9, 2];
 const DESIRED_STATE: [u32; 1] = [10];
 
-/// The state of a running task: 512 as a varint.
-const RUNNING: [u8; 2] = [0x80, 0x04];
+/// The state of a running task. Those of ended tasks are greater.
+const RUNNING: u64 = 512;
 
 /// The kinds of a `StoreAction`.
 const UPDATE: u8 = 2;
@@ -55,6 +86,47 @@ pub struct StoredService {
     pub written_image: Option<String>,
     pub mount_sources: Vec<String>,
     pub running_tasks: u64,
+    pub stack: Option<String>,
+    /// The index of the Raft entry that has last changed it.
+    pub version: u64,
+    /// Its named volumes whose data is on a node.
+    pub volumes: BTreeSet<String>,
+    /// Whether it has at most one task, so that each of its volumes has one current copy.
+    pub is_single: bool,
+    pub constraints: Vec<String>,
+    /// The nodes on which the tasks of its history have run.
+    pub nodes: BTreeSet<NodeId>,
+}
+
+impl StoredService {
+    /// Describes a service of a working swarm, which has these `tasks`.
+    pub fn of_service(Service { id, version, spec, .. }: &Service, tasks: &[Task]) -> Self {
+        let own = tasks.iter().filter(|task| task.service_id == *id);
+        let runs = |task: &&Task| {
+            task.status.state == TaskState::Running && task.desired_state == TaskState::Running
+        };
+        let started = own.clone().filter(|task| task.status.state >= TaskState::Running);
+        let container = &spec.task_template.container_spec;
+        let mounts = container.rest.get("Mounts").and_then(|all| all.as_array());
+        let sources = mounts.into_iter().flatten().filter_map(|mount| mount["Source"].as_str());
+        Self {
+            name: spec.name.clone(),
+            image: container.image.clone(),
+            written_image: spec.labels.get(IMAGE_LABEL).cloned(),
+            mount_sources: sources.map(String::from).collect(),
+            running_tasks: own.filter(runs).count() as u64,
+            stack: spec.labels.get(STACK_LABEL).cloned(),
+            version: version.index,
+            volumes: list_local_volumes(spec),
+            is_single: match spec.mode {
+                Mode::Replicated { replicas } => replicas.unwrap_or(1) <= 1,
+                Mode::ReplicatedJob { .. } => true,
+                Mode::Global {} | Mode::GlobalJob {} => false,
+            },
+            constraints: spec.task_template.placement.constraints.clone(),
+            nodes: started.map(|task| task.node_id.clone()).collect(),
+        }
+    }
 }
 
 /// A field of a message.
@@ -119,43 +191,92 @@ impl StoredObjects {
     #[doc(hidden)]
     pub fn list_services(&self) -> Option<Vec<StoredService>> {
         let mut running = BTreeMap::<_, u64>::new();
+        let mut nodes = BTreeMap::<_, BTreeSet<_>>::new();
         for task in self.tasks.values() {
-            if select(task, &TASK_STATE)? == [RUNNING] && select(task, &DESIRED_STATE)? == [RUNNING]
-            {
-                *running.entry(read_text(task, TASK_SERVICE)?).or_default() += 1;
+            let service = read_text(task, TASK_SERVICE)?;
+            let state = read_number(task, &TASK_STATE)?;
+            if state == RUNNING && read_number(task, &DESIRED_STATE)? == RUNNING {
+                *running.entry(service.clone()).or_default() += 1;
+            }
+            if state >= RUNNING {
+                nodes.entry(service).or_default().insert(NodeId::new(read_text(task, TASK_NODE)?));
             }
         }
         let decode = |text: &[u8]| String::from_utf8_lossy(text).into_owned();
-        let is_image = |label: &&[u8]| read_text(label, 1).is_some_and(|key| key == IMAGE_LABEL);
         let services = self.services.iter().map(|(id, service)| {
-            let label = select(service, &LABELS)?.into_iter().find(is_image);
+            let labels = select(service, &LABELS)?;
+            let find_label = |key: &str| {
+                let is_meant = |label: &&&[u8]| read_text(label, 1).is_some_and(|own| own == key);
+                read_text(labels.iter().find(is_meant)?, 2)
+            };
+            let has_mode =
+                |path: &[u32; 2]| select(service, path).is_some_and(|all| !all.is_empty());
+            let mounts = select(service, &MOUNT_SOURCES[..4])?;
             Some(StoredService {
                 name: decode(&select(service, &SERVICE_NAME)?.concat()),
                 image: decode(&select(service, &IMAGE)?.concat()),
-                written_image: label.and_then(|label| read_text(label, 2)),
+                written_image: find_label(IMAGE_LABEL),
                 mount_sources: select(service, &MOUNT_SOURCES)?.into_iter().map(decode).collect(),
                 running_tasks: running.get(id).copied().unwrap_or_default(),
+                stack: find_label(STACK_LABEL),
+                version: read_number(service, &VERSION)?,
+                volumes: mounts.into_iter().filter_map(read_local_volume).collect(),
+                is_single: !GLOBAL_MODES.iter().any(has_mode)
+                    && read_number(service, &REPLICAS)? <= 1,
+                constraints: select(service, &CONSTRAINTS)?.into_iter().map(decode).collect(),
+                nodes: nodes.get(id).cloned().unwrap_or_default(),
             })
         });
         services.collect()
+    }
+
+    /// Returns the availability of each node; `None` if the nodes cannot be read.
+    #[doc(hidden)]
+    pub fn list_availability(&self) -> Option<BTreeMap<NodeId, Availability>> {
+        let read = |node| match read_number(node, &AVAILABILITY)? {
+            PAUSE => Some(Availability::Pause),
+            DRAIN => Some(Availability::Drain),
+            _ => Some(Availability::Active),
+        };
+        self.nodes.iter().map(|(id, node)| Some((NodeId::new(id), read(node)?))).collect()
     }
 
     /// Returns an `InternalRaftRequest` that replaces the labels of nodes.
     pub(super) fn request_labels(&self, labels: &NodeLabels) -> Option<Vec<u8>> {
         let mut request = Vec::new();
         for (id, labels) in labels {
-            let labels = labels.iter().map(|(key, value)| {
-                [encode_field(1, key.as_bytes()), encode_field(2, value.as_bytes())].concat()
+            let labels = labels.iter().flat_map(|(key, value)| {
+                let label = [encode_field(1, key.as_bytes()), encode_field(2, value.as_bytes())];
+                encode_field(LABELS[2], &label.concat())
             });
-            let node = replace(self.nodes.get(id.as_str())?, &LABELS, &Vec::from_iter(labels))?;
-            let mut action = Vec::new();
-            encode_key(1, WireType::Varint, &mut action);
-            action.push(UPDATE);
-            action.extend(encode_field(2, &node));
-            request.extend(encode_field(2, &action));
+            let node = self.nodes.get(id.as_str())?;
+            request.extend(request_update(&replace(node, &LABELS, &Vec::from_iter(labels))?));
         }
         Some(request)
     }
+
+    /// Returns an `InternalRaftRequest` that pauses all nodes.
+    pub(super) fn request_pause(&self) -> Option<Vec<u8>> {
+        let pause = encode_number(AVAILABILITY[1], PAUSE);
+        let nodes = self.nodes.values().map(|node| replace(node, &AVAILABILITY, &pause));
+        Some(
+            nodes.collect::<Option<Vec<_>>>()?.iter().flat_map(|one| request_update(one)).collect(),
+        )
+    }
+}
+
+/// Returns the field of an `InternalRaftRequest` that replaces a node.
+fn request_update(node: &[u8]) -> Vec<u8> {
+    encode_field(2, &[encode_number(1, UPDATE.into()), encode_field(2, node)].concat())
+}
+
+/// Returns the name of a mount's volume, under the conditions of [`list_local_volumes`].
+fn read_local_volume(mount: &[u8]) -> Option<String> {
+    let driver = select(mount, &VOLUME_DRIVER)?.concat();
+    let is_local = matches!(read_text(&driver, 1)?.as_str(), "" | "local")
+        && select(&driver, &[2])?.is_empty()
+        && read_number(mount, &[1])? == VOLUME;
+    read_text(mount, 2).filter(|name| is_local && !name.is_empty() && !name.contains("{{"))
 }
 
 /// Returns the index of the last entry in a snapshot file, and its encrypted data.
@@ -198,18 +319,30 @@ fn read_text(message: &[u8], number: u32) -> Option<String> {
     String::from_utf8(select(message, &[number])?.concat()).ok()
 }
 
-/// Returns a message with other values at the end of a path.
-fn replace(message: &[u8], path: &[u32], values: &[Vec<u8>]) -> Option<Vec<u8>> {
+/// Zero is not encoded.
+fn read_number(message: &[u8], path: &[u32]) -> Option<u64> {
+    select(message, path)?.pop().map_or(Some(0), |mut value| decode_varint(&mut value).ok())
+}
+
+/// Returns a message with other encoded `fields` at the end of a path.
+fn replace(message: &[u8], path: &[u32], fields: &[u8]) -> Option<Vec<u8>> {
     let (number, rest) = path.split_first()?;
     let others = split_fields(message)?.into_iter().filter(|field| field.number != *number);
     let mut changed: Vec<u8> = others.flat_map(|field| field.encoded).copied().collect();
     if rest.is_empty() {
-        changed.extend(values.iter().flat_map(|value| encode_field(*number, value)));
+        changed.extend(fields);
     } else {
-        let inner = replace(&select(message, &[*number])?.concat(), rest, values)?;
+        let inner = replace(&select(message, &[*number])?.concat(), rest, fields)?;
         changed.extend(encode_field(*number, &inner));
     }
     Some(changed)
+}
+
+fn encode_number(number: u32, value: u64) -> Vec<u8> {
+    let mut field = Vec::new();
+    encode_key(number, WireType::Varint, &mut field);
+    encode_varint(value, &mut field);
+    field
 }
 
 fn encode_field(number: u32, value: &[u8]) -> Vec<u8> {

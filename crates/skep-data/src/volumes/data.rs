@@ -264,16 +264,22 @@ impl VolumeFiles {
         Ok(self.guest.run(&rename, lasting).await.map(drop)?)
     }
 
+    /// Returns whether the volume exists, and is not empty.
+    #[doc(hidden)]
+    pub async fn has_files(&self, cancel: &CancellationToken) -> Result<bool, ClusterError> {
+        let list = self
+            .script("listing", r#"[ ! -d "$1" ] || find "$1" -mindepth 1 -print -quit"#)
+            .arg(self.data_path(&self.place.name));
+        Ok(!self.guest.run(&list, cancel).await?.stdout.is_empty())
+    }
+
     /// Moves the volume's files, if it has any, to a new volume that no service names.
     async fn set_aside(
         &self,
         Context { events, cancel, .. }: Context<'_>,
     ) -> Result<(), ClusterError> {
         let name = &self.place.name;
-        let list = self
-            .script("listing", r#"[ ! -d "$1" ] || find "$1" -mindepth 1 -print -quit"#)
-            .arg(self.data_path(name));
-        if self.guest.run(&list, cancel).await?.stdout.is_empty() {
+        if !self.has_files(cancel).await? {
             return Ok(());
         }
         let taken = list_of_engine(&self.engine, false, cancel).await?;
@@ -306,11 +312,8 @@ impl VolumeFiles {
     }
 
     /// Copies the volume if it exists, and verifies the copy.
-    pub(super) async fn copy_to(
-        &self,
-        target: &Self,
-        context: Context<'_>,
-    ) -> Result<(), ClusterError> {
+    #[doc(hidden)]
+    pub async fn copy_to(&self, target: &Self, context: Context<'_>) -> Result<(), ClusterError> {
         let cancel = context.cancel;
         let Some(details) = self.inspect(cancel).await? else { return Ok(()) };
         target.check_unused(cancel).await?;

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use secrecy::ExposeSecret as _;
 use serde_json::Value;
-use skep_access::{Cluster, ClusterError, MachineRecord, connect::nodes::NodeEngine};
+use skep_access::{Cluster, ClusterError, Home, MachineRecord, connect::nodes::NodeEngine};
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_guest::{Command, Guest, GuestError, command::quote};
@@ -27,6 +27,15 @@ const MAX_BYTES: u64 = skep_data::manager_state::MAX_BYTES;
 
 const DUMP: &str = r#"start_restic restic dump --no-lock "$1" "$2""#;
 
+/// Defines `restore` in restic's container. A host with SELinux refuses the labels of another, and to remove its own.
+/// restic 0.17 cannot leave them out.
+const RESTORE: &str = r#"
+restore() {
+  case $(command restic restore --help) in *--exclude-xattr*) set -- --exclude-xattr security.selinux "$@" ;; esac
+  restic restore --no-lock "$@"
+}
+"#;
+
 /// Removes what an earlier restore of the volume `$1` has left in `$2`. Its container outlives a killed command.
 const DISCARD: &str = r#"
 docker rm --force "skep-restore-$1" >/dev/null 2>&1 || true
@@ -37,7 +46,7 @@ rm -rf "$2"
 const RESTORE_VOLUME: &str = r#"
 mkdir -p "$2"
 start_restic "--name=skep-restore-$1" "--volume=$2:/volumes/$1" \
-    restic restore --no-lock --sparse "$3:/volumes" --include "/$1" --target /volumes
+    restore --sparse "$3:/volumes" --include "/$1" --target /volumes
 sync -f "$2"
 "#;
 
@@ -57,7 +66,7 @@ mkdir -p /var/lib/skep-binds
 cd /var/lib/skep-binds
 new=$(mktemp -d "$PWD/.new-XXXXXXXX")
 trap 'rm -rf "$new"' EXIT
-start_restic "--volume=$new:/binds" restic restore --no-lock "$1:/binds" --target /binds
+start_restic "--volume=$new:/binds" restore "$1:/binds" --target /binds
 for copy in "$new"/*; do [ ! -e "$copy" ] || [ -e "${copy##*/}" ] || mv "$copy" .; done
 "#;
 
@@ -82,21 +91,38 @@ impl<'a> Restic<'a> {
     ) -> Result<Self, ClusterError> {
         let cancel = context.cancel;
         let engine = Box::pin(cluster.engine(machine, cancel)).await?;
+        let guest = Box::pin(cluster.guest(machine, cancel)).await?;
+        Self::on_host(repository, cluster.home(), engine, guest, context).await
+    }
+
+    /// As [`connect`](Self::connect), for a host that need not be a machine.
+    ///
+    /// # Errors
+    /// If the host does not answer.
+    #[doc(hidden)]
+    pub async fn on_host(
+        repository: &'a Repository,
+        home: &Home,
+        engine: Engine,
+        guest: Guest,
+        context: Context<'_>,
+    ) -> Result<Self, ClusterError> {
+        let cancel = context.cancel;
         let name = with_tag(&repository.image);
         if !name.contains('@')
             && FoundImage::find(&engine, &name, cancel).await?.is_none()
-            && let Ok(Some(host)) = connect_to_host(cluster.home().engine(), cancel).await
+            && let Ok(Some(host)) = connect_to_host(home.engine(), cancel).await
             && let Some(image) = FoundImage::find(&host, &name, cancel).await?
         {
             let node = NodeEngine {
-                id: NodeId::new(machine.name.as_str()),
-                name: machine.name.to_string(),
+                id: NodeId::new(guest.machine()),
+                name: guest.machine().into(),
                 engine: engine.clone(),
             };
             let transfer = ImageTransfer { image, name, aliases: BTreeSet::new(), to: vec![node] };
             Box::pin(transfer.run(context)).await?;
         }
-        Ok(Self { repository, engine, guest: Box::pin(cluster.guest(machine, cancel)).await? })
+        Ok(Self { repository, engine, guest })
     }
 
     /// Connects to the first machine that answers.
@@ -122,7 +148,8 @@ impl<'a> Restic<'a> {
     /// Returns a script that can call `start_restic` once.
     fn build_command(&self, what: impl Into<String>, script: &str) -> Command {
         let Repository { target, image, .. } = self.repository;
-        let [target, image, inner] = [target, image, RESTIC_SCRIPT].map(quote);
+        let [target, image, inner] =
+            [target, image, &format!("{RESTORE}{RESTIC_SCRIPT}")].map(|text| quote(text));
         let script = format!(
             "TARGET={target} RESTIC_IMAGE={image} RESTIC_SCRIPT={inner}\n{CONTAINER_SCRIPT}{script}"
         );

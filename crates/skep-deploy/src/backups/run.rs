@@ -45,21 +45,33 @@ pub async fn run_backup(
 ) -> Result<Report, ClusterError> {
     let job = find_job(client, context.cancel).await?;
     if takes_over {
-        remove_consent(client).await?;
-        let consent = NewObject {
-            name: TAKE_OVER.into(),
-            labels: Vec::new(),
-            data: b"yes".to_vec().into(),
-            driver: None,
-            template_driver: None,
-        };
-        client.create_object(ObjectKind::Config, &consent, context.cancel).await?;
+        allow_take_over(client, context.cancel).await?;
     }
     let ended = Box::pin(start_and_follow(client, &job, context)).await;
     if takes_over {
         remove_consent(client).await?;
     }
     ended
+}
+
+/// Lets the next run continue the backups of another swarm.
+///
+/// # Errors
+/// [`ClusterError::Service`].
+#[doc(hidden)]
+pub async fn allow_take_over(
+    client: &Services,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    remove_consent(client).await?;
+    let consent = NewObject {
+        name: TAKE_OVER.into(),
+        labels: Vec::new(),
+        data: b"yes".to_vec().into(),
+        driver: None,
+        template_driver: None,
+    };
+    Ok(client.create_object(ObjectKind::Config, &consent, cancel).await.map(drop)?)
 }
 
 async fn remove_consent(client: &Services) -> Result<(), ClusterError> {

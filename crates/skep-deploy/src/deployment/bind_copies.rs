@@ -42,6 +42,22 @@ tar -xpf "$new/archive" -C "$new/copy"
 [ -e "$1/$2" ] || mv -- "$new/copy" "$1/$2"
 "#;
 
+/// Prints an archive of all complete copies in `$1`.
+const PACK_ALL: &str = r#"
+if [ -d "$1" ]; then tar -c -C "$1" --exclude './.*' .; else tar -c -T /dev/null; fi
+"#;
+
+/// Adds the copies in such an archive that `$1` lacks, each completely or not at all.
+const INSTALL_ALL: &str = r#"
+umask 077
+mkdir -p -- "$1"
+cd -- "$1"
+new=$(mktemp -d -- "$1/.new-XXXXXXXX")
+trap 'rm -rf -- "$new"' EXIT
+tar -xp -C "$new"
+for copy in "$new"/*; do [ ! -e "$copy" ] || [ -e "${copy##*/}" ] || mv -- "$copy" .; done
+"#;
+
 const LIST: &str = r#"[ ! -d "$1" ] || ls -A -- "$1""#;
 
 /// Removes the entries `$2…` of `$1`. Each is renamed first, so that a part never counts as a copy.
@@ -271,6 +287,33 @@ pub(super) async fn remove_old_copies(
     });
     // A node that does not answer keeps its copies until a later deployment.
     join_all(each).await;
+    Ok(())
+}
+
+/// Returns whether the source of a mount is a copy.
+#[doc(hidden)]
+pub fn is_bind_copy(source: &str) -> bool {
+    read_digest(source).is_some()
+}
+
+/// Gives a machine the copies that another one has.
+///
+/// # Errors
+/// [`ClusterError::Guest`].
+#[doc(hidden)]
+pub async fn pass_bind_copies(
+    from: &skep_guest::Guest,
+    to: &skep_guest::Guest,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let build = |what, script| Command::script(what, script).arg(DIRECTORY).as_root();
+    let pack = build("reading bound files", PACK_ALL);
+    let install = build("writing bound files", INSTALL_ALL);
+    let (output, input) = tokio::io::duplex(skep_data::volumes::BUFFER);
+    tokio::try_join!(
+        Box::pin(from.run_piped(&pack, tokio::io::empty(), output, cancel)),
+        Box::pin(to.run_piped(&install, input, tokio::io::sink(), cancel))
+    )?;
     Ok(())
 }
 

@@ -180,11 +180,13 @@ impl Deployment {
                 .iter()
                 .any(|label| node.labels.get(label).is_some_and(|value| value == MOVING))
             {
-                warnings.push(format!(
+                // A restore creates a service in this way before it loads the dump.
+                let is_intended = self.options.is_draft && self.options.detaches;
+                warnings.extend((!is_intended).then(|| format!(
                     "{} waits for the move of {volumes} from {}: repeat it if it was interrupted",
                     format_services(&group),
                     node.called()
-                ));
+                )));
             } else if !labels.iter().all(|label| node.labels.contains_key(label)) {
                 let mut lacking = group.volumes.clone();
                 lacking.retain(|volume| {

@@ -133,6 +133,14 @@ impl Supplies {
         self.findings.is_empty()
     }
 
+    /// Warns of what is unavailable or replaced, for a change whose plan does not have these lines.
+    #[doc(hidden)]
+    pub fn warn_of_missing(&self, events: &skep_model::Events) {
+        for (text, consequence) in &self.findings {
+            events.warn("", format!("{text}: {consequence}"));
+        }
+    }
+
     /// Returns the lines of a plan, with their consequences.
     pub fn list_steps(&self) -> Vec<(String, &'static str)> {
         let findings = self.findings.iter().map(|(text, effect)| (format!("! {text}"), *effect));

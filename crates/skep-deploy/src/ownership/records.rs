@@ -29,6 +29,8 @@ pub(super) struct StackRecord {
     directory: String,
     /// By the names that the files give them.
     pub(super) secrets: BTreeMap<String, SecretRecord>,
+    /// For each service, the version that its last deployment has replaced. A backup with that version is outdated.
+    replaced: BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -178,6 +180,7 @@ pub(crate) async fn record_stack(
         (step.declared_name().to_owned(), secret)
     };
     record.secrets = list_secrets(plan).map(describe).collect();
+    record.replaced.append(&mut list_replaced(plan));
     if let Some(checkout) = checkout {
         record.take_source(checkout, cancel).await;
         record.deployer = deployer;
@@ -211,4 +214,26 @@ pub async fn record_unchanged_stacks(
         }
     }
     write(cluster, records)
+}
+
+fn list_replaced(plan: &Plan) -> BTreeMap<String, u64> {
+    let changes = plan.steps.iter().filter(|step| {
+        step.kind == Kind::Service && matches!(step.action, Action::Update(_) | Action::Prune)
+    });
+    changes.map(|step| (step.name.clone(), step.replaced_version())).collect()
+}
+
+/// Records the versions that a rollback replaces, which changes nothing else about its stack's source.
+pub(crate) fn record_rollback(cluster: &Cluster, plan: &Plan) -> Result<(), ClusterError> {
+    let mut stacks = read(cluster)?;
+    if let Some(record) = stacks.get_mut(&plan.stack) {
+        record.replaced.append(&mut list_replaced(plan));
+    }
+    write(cluster, stacks)
+}
+
+/// Returns the newest version of each service that a deployment has replaced or removed.
+#[doc(hidden)]
+pub fn list_replaced_versions(cluster: &Cluster) -> Result<BTreeMap<String, u64>, ClusterError> {
+    Ok(read(cluster)?.into_values().flat_map(|record| record.replaced).collect())
 }

@@ -49,6 +49,12 @@ impl RouteUpdate {
         Self { coming, keeps_previous: true, ..Self::default() }
     }
 
+    /// Returns the update for a proxy that has moved to another node. A proxy that has lost its volume needs `settings`.
+    #[doc(hidden)]
+    pub fn after_move(settings: Option<Proxy>) -> Self {
+        Self { proxy: settings.map(Arc::new), ..Self::default() }
+    }
+
     /// Loads the configuration if it differs. Does nothing in a swarm without a proxy.
     ///
     /// # Errors

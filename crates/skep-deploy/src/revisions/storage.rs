@@ -137,6 +137,18 @@ pub(crate) async fn write_history(
     run_on_managers(access, "write the revisions", build, cancel).await.map(drop)
 }
 
+/// Gives every manager the newest histories, for example a new manager before the old one leaves.
+#[doc(hidden)]
+pub async fn share_histories(
+    access: &SwarmAccess,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    for history in read_histories(access, None, cancel).await? {
+        write_history(access, history, cancel).await?;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use std::{fs, os::unix::fs::PermissionsExt as _};

@@ -83,6 +83,14 @@ pub struct Step {
     pub(super) port_holders: Vec<Id>,
 }
 
+impl Step {
+    /// Returns the version of the object that it replaces, which is an index of the swarm's Raft log.
+    #[doc(hidden)]
+    pub fn replaced_version(&self) -> u64 {
+        self.version
+    }
+}
+
 #[derive(Debug, Clone)]
 pub(super) enum Desired {
     Network(Network),

@@ -24,6 +24,12 @@ use crate::{file::WrittenBackup, user::UserEnvironment};
 const MAX_BUNDLE: u64 = 300 * 1024;
 
 impl ClusterFile {
+    /// Returns whether it has the table `[backup]`.
+    #[doc(hidden)]
+    pub fn has_backups(&self) -> bool {
+        self.production.backup.is_some()
+    }
+
     /// Returns the repository of the table `[backup]`. Reads no Compose file.
     ///
     /// # Errors

@@ -17,6 +17,7 @@ use skep_service::routes::Route;
 
 use super::{refuse, unreadable};
 use crate::file::{ProductionKeys, WrittenProxy};
+use crate::{ClusterFile, UserEnvironment};
 
 /// The ports of the proxy, each with the first port of this host for it if that cannot have the same.
 const PORTS: [(u16, u16); 2] = [(80, 8880), (443, 8443)];
@@ -53,6 +54,28 @@ pub(super) fn add_proxy(
         }
     }
     proxy.add_to(deployments)
+}
+
+impl ClusterFile {
+    /// Returns the settings of the proxy, without routes, for a cluster that publishes these ports on this host. Reads no
+    /// Compose file.
+    ///
+    /// # Errors
+    /// [`ClusterError::Request`] for an invalid setting or an unreadable certificate.
+    #[doc(hidden)]
+    pub fn read_proxy(
+        &self,
+        published: &[Port],
+        user: UserEnvironment<'_>,
+    ) -> Result<Proxy, ClusterError> {
+        let written = self.production.proxy.clone().unwrap_or_default();
+        let is_local = self.content.driver != Some(skep_machine::DriverKind::Ssh);
+        let mut proxy = read_proxy(&written, &|path| self.locate_file(path, user), is_local)?;
+        proxy.has_safeguards = self.deploys_safely() == Some(true);
+        let https = published.iter().find(|port| port.machine == proxy.https_port);
+        proxy.https_port = https.map_or(proxy.https_port, |port| port.host);
+        Ok(proxy)
+    }
 }
 
 fn read_proxy(
