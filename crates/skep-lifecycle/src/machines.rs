@@ -14,8 +14,12 @@ pub mod engine_versions;
 pub mod gone;
 pub mod host_keys;
 mod incomplete;
+#[doc(hidden)]
+pub mod key_file;
 mod leave;
 pub mod maintenance;
+#[doc(hidden)]
+pub mod moved_hosts;
 #[doc(hidden)]
 pub mod occupants;
 mod placement;
@@ -23,6 +27,8 @@ pub mod provision;
 pub(crate) mod pruned;
 pub mod registry;
 pub mod remove;
+#[doc(hidden)]
+pub mod replace;
 mod request;
 pub mod reset;
 #[doc(hidden)]
@@ -30,6 +36,8 @@ pub mod ssh_routes;
 pub mod switch;
 pub mod switch_all;
 pub mod unfinished;
+#[doc(hidden)]
+pub mod unknown_host;
 mod visit;
 
 pub(crate) use self::placement::record_for;

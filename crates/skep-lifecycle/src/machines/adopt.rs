@@ -27,6 +27,7 @@ use skep_pki::{Authority, needs_renewal};
 use skep_swarm::Swarm;
 use tokio_util::sync::CancellationToken;
 
+use super::replace::SUFFIX;
 use crate::network::firewall::remove_rules;
 
 /// Timeout for releasing a host, which restarts its engine.
@@ -123,7 +124,12 @@ pub(crate) async fn release_host(
 ) -> Result<(), ClusterError> {
     let guest = cluster.guest(machine, cancel).await?;
     let found = adopt::collect_facts(&guest, cancel).await?;
-    if found.owner.as_ref() == Some(&owner_of(cluster, machine)) {
+    let mut ours = owner_of(cluster, machine);
+    // A host that was set aside for its successor still has its former name.
+    if found.owner.as_ref().is_some_and(|one| ours.machine == one.machine.clone() + SUFFIX) {
+        ours.machine.truncate(ours.machine.len() - SUFFIX.len());
+    }
+    if found.owner.as_ref() == Some(&ours) {
         // The firewall protects a node for as long as it is in a swarm.
         if found.swarm.is_none() {
             remove_rules(&guest, cancel).await?;

@@ -34,7 +34,7 @@ impl HostKeys {
 }
 
 /// Returns the names under which a file can list a host: its address, its `HostName` and its alias.
-fn list_names(access: &Access) -> Vec<String> {
+pub(super) fn list_names(access: &Access) -> Vec<String> {
     let mut names = vec![access.host.to_string()];
     if let Some(route) = access.route() {
         names.extend(route.hostname);
@@ -44,7 +44,11 @@ fn list_names(access: &Access) -> Vec<String> {
 }
 
 /// Returns a host's lines in a team's file.
-async fn look_up(file: &KnownHosts, access: &Access, cancel: &CancellationToken) -> String {
+pub(super) async fn look_up(
+    file: &KnownHosts,
+    access: &Access,
+    cancel: &CancellationToken,
+) -> String {
     let lines = file.pin_keys(&list_names(access), access);
     if !lines.is_empty() {
         return lines;
@@ -156,7 +160,7 @@ pub(super) async fn find_keys(
 
 /// Adds the alias to the lines of a host whose `HostName` is not its address, so that later commands find the address
 /// without a login.
-fn add_alias(lines: String, access: &Access) -> String {
+pub(super) fn add_alias(lines: String, access: &Access) -> String {
     let Some(Route { alias, hostname: Some(name), .. }) = access.route() else { return lines };
     if name == access.host.to_string() {
         return lines;

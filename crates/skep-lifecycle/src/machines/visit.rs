@@ -5,7 +5,7 @@ use std::path::Path;
 use skep_access::{ClusterError, Home};
 use skep_context::Context;
 use skep_guest::{
-    Guest, KnownHosts,
+    Access, Guest, KnownHosts,
     adopt::{self, AdoptError},
 };
 use skep_model::{ClusterName, Events};
@@ -34,13 +34,7 @@ pub(super) async fn visit_host(
     let silent = Events::none();
     let quiet = Context { events: &silent, ..context };
     let files = ClusterLayout::at(staged).machine(&host.name);
-    let mut access = prepare_access(home, name, host, staged)?;
-    if copy_key(host, &files)? {
-        access.key = files.ssh_key();
-    } else if let Some(key) = host.key.as_ref().filter(|_| access.route().is_some()) {
-        // A public or encrypted key selects one of the agent's keys.
-        access.key = key.canonicalize().unwrap_or_default();
-    }
+    let access = prepare_visit(home, name, host, staged)?;
     let mut keys = match require_keys(home, &access, cancel).await? {
         Some(lines) => HostKeys { machine: host.name.clone(), lines, is_first_sight: false },
         None => {
@@ -56,6 +50,24 @@ pub(super) async fn visit_host(
         Ok(guest) => Ok((keys, guest)),
         Err(error) => Err(adopt::explain(&access, &keys.lines, error, cancel).await.into()),
     }
+}
+
+/// Writes the route and the key of a host to `staged`, and returns its login.
+pub(super) fn prepare_visit(
+    home: &Home,
+    name: &ClusterName,
+    host: &NewMachine,
+    staged: &Path,
+) -> Result<Access, ClusterError> {
+    let files = ClusterLayout::at(staged).machine(&host.name);
+    let mut access = prepare_access(home, name, host, staged)?;
+    if copy_key(host, &files)? {
+        access.key = files.ssh_key();
+    } else if let Some(key) = host.key.as_ref().filter(|_| access.route().is_some()) {
+        // A public or encrypted key selects one of the agent's keys.
+        access.key = key.canonicalize().unwrap_or_default();
+    }
+    Ok(access)
 }
 
 /// Returns whether the host has a usable key. Otherwise the user's own `ssh` logs in: the file may name the key of a colleague.
