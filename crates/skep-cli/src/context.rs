@@ -25,6 +25,7 @@ pub(crate) use skep_environment::{docker_config, path as variable_path, variable
 use skep_model::Events;
 use skep_os::Prebuilt;
 use skep_service::Services;
+use skep_terminal::reports::replacement::explain_lost_hosts;
 use skep_terminal::session::Session;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
@@ -206,7 +207,10 @@ impl Context {
         match &self.global.engine {
             None => {
                 let cluster = self.cluster()?;
-                Ok(cluster.manager(&self.cancel).await?.0)
+                match cluster.manager(&self.cancel).await {
+                    Ok((engine, _)) => Ok(engine),
+                    Err(error) => Err(Box::pin(explain_lost_hosts(&cluster, error)).await),
+                }
             }
             Some(named) => {
                 self.selection.check_engine(named)?;

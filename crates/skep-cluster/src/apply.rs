@@ -131,6 +131,7 @@ pub(crate) async fn execute_plan(
     let observed = &observed;
     if spec.replace_swarm {
         marks::recovery(home, name).clear_with_attachment()?;
+        marks::replacement::<marks::Nothing>(home, name).clear()?;
     }
     // A spec that lists all nodes may remove some, so the services are waited for.
     let healthy = match &observed.cluster {

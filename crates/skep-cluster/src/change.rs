@@ -23,6 +23,7 @@ mod nodes;
 mod planned;
 mod recovery;
 mod registry;
+mod replacement;
 mod request;
 mod services;
 mod snapshots;
@@ -37,7 +38,7 @@ mod volumes;
 pub use skep_lifecycle::guard::enforce;
 
 #[doc(hidden)]
-pub use self::backups::{restore_volume, run_backup};
+pub use self::backups::{restore_data, restore_volume, run_backup};
 pub(crate) use self::machines::import_machine;
 #[doc(hidden)]
 pub use self::recovery::{needs_project, restore_with_project};
@@ -50,6 +51,7 @@ pub use self::{
     planned::Change,
     recovery::{back_up_swarm, recover_swarm, restore_swarm, verify_backup},
     registry::{create_registry, remove_registry},
+    replacement::replace_nodes,
     services::{RollbackWait, SwarmServices},
     snapshots::{clone_cluster, remove_snapshots, restore_snapshot, save_snapshot},
     stacks::{build_images, deploy_stack, prepare_stack, update_firewall, update_routes},

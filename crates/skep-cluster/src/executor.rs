@@ -24,6 +24,7 @@ mod membership;
 mod network;
 mod preview;
 mod readiness;
+mod replacement;
 mod review;
 mod routes;
 pub(crate) mod services;

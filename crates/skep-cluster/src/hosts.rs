@@ -1,6 +1,7 @@
 //! The existing hosts of a file: their keys, and the cluster that they may be already.
 
 mod identity;
+mod new_hosts;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,10 +18,13 @@ pub use skep_lifecycle::machines::{
     attach::{ExistingCluster, list_foreign_logins},
     host_keys::{HostKeys, update_pins},
 };
+#[doc(hidden)]
+pub use skep_lifecycle::machines::{key_file::replace_keys, unknown_host::VisitedHost};
 use skep_lifecycle::{
     machines::{
         attach,
         host_keys::{self, refresh_pins},
+        moved_hosts::follow_hosts,
         ssh_routes::update_routes,
     },
     network::{encryption::list_obstacles, facts::Inspection},
@@ -30,6 +34,8 @@ use skep_model::{Advice, ClusterName};
 use skep_spec::{ClusterFile, ClusterSpec, UserEnvironment};
 
 pub use self::identity::{find_replaced, find_store, select_store};
+#[doc(hidden)]
+pub use self::new_hosts::NewHosts;
 use crate::{
     consent::{Consent, Question},
     observe::hosts::list_hosts,
@@ -57,7 +63,9 @@ pub async fn attach(
     if let Some(Ok(spec)) = &hosts
         && let Ok(cluster) = Cluster::open(&spec.configure_home(home), name)
     {
-        Box::pin(update_routes(&cluster, &list_hosts(name, spec), context)).await?;
+        let hosts = list_hosts(name, spec);
+        Box::pin(update_routes(&cluster, &hosts, context)).await?;
+        Box::pin(follow_hosts(&cluster, &hosts, context)).await?;
     }
     if let Ok(cluster) = Cluster::open(home, name) {
         let team_file = file.and_then(ClusterFile::known_hosts);
@@ -198,7 +206,11 @@ pub(crate) async fn attach_hosts(
     if host_keys.is_empty()
         || consent.ask(Question { is_required: true, host_keys, ..Question::default() }).await
     {
-        return Box::pin(existing.attach(context)).await.map(|()| None);
+        Box::pin(existing.attach(context)).await?;
+        let Ok(cluster) = Cluster::open(&spec.configure_home(home), name) else { return Ok(None) };
+        return Box::pin(follow_hosts(&cluster, &list_hosts(name, spec), context))
+            .await
+            .map(|()| None);
     }
     existing.abandon().await?;
     let text = format!("the hosts are cluster {name}, but nothing confirms their keys:{keys}");

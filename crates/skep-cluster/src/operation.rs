@@ -8,6 +8,7 @@ mod description;
 mod goal;
 mod network;
 mod options;
+mod recovery;
 mod service_change;
 mod step;
 
@@ -40,7 +41,8 @@ use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName, MachineState, Mount, Role, Size};
 use skep_pki::{CaCertificate, Registry};
 use skep_recovery::{
-    backup::{Backup, BackupRequest, VolumeRestoration},
+    backup::{Backup, BackupRequest, DataRestoration, VolumeRestoration},
+    replacement::{Replacement, Stage},
     swarm::Recovery,
 };
 use skep_service::api::Id;
@@ -49,6 +51,7 @@ use skep_swarm::{CaRotation, InitOptions, Node, NodeId, NodeUpdate, Swarm, Swarm
 pub(crate) use self::{
     description::{Locks, Risk},
     goal::Goal,
+    recovery::list_recovery_phases,
     service_change::ServiceAction,
     step::{NEEDS_HOST, RELEASES_HOST},
 };
@@ -243,6 +246,12 @@ pub enum Operation {
     /// Replaces one volume by that of an off-site backup.
     #[doc(hidden)]
     RestoreVolume(Arc<VolumeRestoration>),
+    /// Replaces the volumes of a cluster file's stacks by those of an off-site backup, or then `loads_dumps`.
+    #[doc(hidden)]
+    RestoreData {
+        restoration: Arc<DataRestoration>,
+        loads_dumps: bool,
+    },
     /// Only shows what a recovery has found, and what it keeps or loses.
     ExplainRecovery(Arc<Recovery>),
     /// Unpacks the volumes of a backup, and records what another run needs to continue.
@@ -277,6 +286,13 @@ pub enum Operation {
     ResumeServices {
         backup: Arc<Backup>,
         machines: Option<BTreeMap<String, MachineName>>,
+    },
+
+    /// One stage of the replacement of nodes.
+    #[doc(hidden)]
+    ReplaceNodes {
+        replacement: Arc<Replacement>,
+        stage: Stage,
     },
 
     /// With a `registry`, engines trust the certificates only for it. With `drain`, tasks move before a restart.

@@ -104,6 +104,17 @@ impl Preview {
         hosts.collect()
     }
 
+    /// Returns the existing hosts that do not respond, and without which the swarm has no leader.
+    #[doc(hidden)]
+    pub fn list_missing_hosts(&self) -> Vec<MachineName> {
+        let steps = self.plan.steps.iter().filter(|_| self.has_hosts && !self.has_leader);
+        let hosts = steps.filter_map(|step| match step {
+            Step::Start { machine } => Some(machine.clone()),
+            _ => None,
+        });
+        hosts.collect()
+    }
+
     /// Returns the most that a step of the plan does to running tasks, if it changes a stack.
     fn find_effect(&self, step: &Step) -> Option<TaskEffect> {
         let Step::Stack { stack, .. } = step else { return None };

@@ -1,17 +1,26 @@
 //! Interrupted commands, lost records and lost swarms.
 
-use std::path::Path;
+use std::{net::Ipv4Addr, path::Path};
 
 pub use skep_access::rebuild;
-use skep_access::{Cluster, Home, store::marks};
+use skep_access::{
+    Cluster, ClusterError, Home, error::RecoveryError, state::survey::survey, store::marks,
+};
 pub use skep_lifecycle::machines::{gone::list_gone, unfinished};
-use skep_model::ClusterName;
+use skep_machine::DriverKind;
+use skep_model::{ClusterName, MachineName, MachineState};
+use skep_recovery::backup::PROXY_VOLUME;
+#[doc(hidden)]
+pub use skep_recovery::replacement::{check_replaced, describe_key, list_unfinished};
 pub use skep_recovery::{
     addresses::read_node_addresses,
     diagnosis::{RecoveryOptions, check_recovered},
+    replacement::{ReplacementOptions, ReplacementReport, ReplacementRequest},
     swarm::Recovery,
 };
+use skep_service::{Services, pins::format_label};
 use skep_spec::{ClusterFile, resolve_path};
+use tokio_util::sync::CancellationToken;
 
 /// Whether a restoration must first create its cluster.
 #[doc(hidden)]
@@ -45,4 +54,49 @@ pub fn becomes_copy(cluster: &Cluster, file: &ClusterFile, source: Option<&Path>
     record.driver.features().makes_machines
         || source.is_some_and(|path| resolve_path(path) != resolve_path(file.path()))
         || file.content().name.as_ref().is_some_and(|own| *own != record.name)
+}
+
+/// Returns the existing host that has the proxy, with its address; `None` also if no manager responds.
+#[doc(hidden)]
+pub async fn find_entrance(
+    cluster: &Cluster,
+    cancel: &CancellationToken,
+) -> Option<(MachineName, Ipv4Addr)> {
+    let manager = Box::pin(cluster.manager(cancel)).await.ok()?.0;
+    let nodes = Services::new(&manager).nodes(cancel).await.ok()?;
+    let label = format_label(PROXY_VOLUME);
+    let machine =
+        cluster.machine_of(nodes.iter().find(|node| node.labels.contains_key(&label))?)?;
+    Some(machine.name.clone()).zip(machine.ssh_address())
+}
+
+/// Returns the error of a host that the store has followed to another address, which its node does not have yet.
+#[doc(hidden)]
+pub async fn find_moved_host(
+    cluster: &Cluster,
+    cancel: &CancellationToken,
+) -> Option<RecoveryError> {
+    let mut hosts = cluster.record().machines.iter().filter(|one| one.ssh_address().is_some());
+    hosts.find(|one| marks::addresses(&cluster.files(&one.name)).is_set())?;
+    // The caller reports a cluster that cannot be asked.
+    let survey = Box::pin(survey(cluster, cancel)).await.ok()?;
+    match Box::pin(check_recovered(cluster, &survey, cancel)).await {
+        Err(ClusterError::Recovery(error)) => Some(error),
+        _ => None,
+    }
+}
+
+/// Returns the existing hosts that are nodes, and whose sshd does not respond.
+#[doc(hidden)]
+pub async fn list_unreachable_hosts(cluster: &Cluster) -> Vec<MachineName> {
+    let record = cluster.record();
+    if record.driver != DriverKind::Ssh {
+        return Vec::new();
+    }
+    // The caller only chooses its advice by them.
+    let states =
+        cluster.home().provider(record.driver).states(&record.name).await.unwrap_or_default();
+    let is_off = |name| states.get(name) == Some(&MachineState::Stopped);
+    let nodes = record.machines.iter().filter(|one| one.role.is_some() && is_off(&one.name));
+    nodes.map(|one| one.name.clone()).collect()
 }

@@ -3,9 +3,11 @@
 //! A backup is a file (`docs/backup-files.md`), or in a repository of restic (`docs/backups.md`). Encrypted files need
 //! the feature `encryption`.
 
+mod catalog;
 #[cfg(feature = "encryption")]
 mod cipher;
 mod contents;
+mod data_only;
 mod dumps;
 mod file;
 mod health;
@@ -13,13 +15,14 @@ mod index;
 mod manifest;
 mod schedules;
 mod services;
+mod short_names;
 mod single_volumes;
 mod take;
 #[cfg(test)]
 mod tests;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -36,19 +39,30 @@ use skep_data::{
 };
 use skep_deploy::backups::{Report, Restic, Selector};
 use skep_model::{EngineVersion, MachineName};
+use skep_service::pins::{MOVING, format_label};
 use skep_spec::{ClusterSpec, Nodes, file::Node};
 use tokio::io::{DuplexStream, duplex, sink};
 use tokio_util::sync::CancellationToken;
 
-#[doc(hidden)]
-pub use self::single_volumes::VolumeRestoration;
-pub(crate) use self::{dumps::check_dumps_loaded, manifest::describe_objects};
-use self::{
-    dumps::{EMPTY_ARCHIVE, load_dump},
-    file::{MANIFEST, Reader, STATE},
-    index::{Index, PROXY_VOLUME},
-    manifest::{SavedDump, name_volume_directory},
+pub(crate) use self::{
+    catalog::{Catalog, CatalogReader},
+    contents::CACHE_VOLUME,
+    dumps::{DumpWriter, check_dumps_loaded, load_dump},
+    index::Index,
+    manifest::describe_objects,
     services::AwaitedServices,
+    short_names::expand_volume_name,
+};
+#[doc(hidden)]
+pub use self::{
+    data_only::{DataRestoration, Permissions},
+    index::PROXY_VOLUME,
+    single_volumes::VolumeRestoration,
+};
+use self::{
+    dumps::EMPTY_ARCHIVE,
+    file::{MANIFEST, Reader, STATE},
+    manifest::{SavedDump, name_volume_directory},
 };
 pub use self::{
     manifest::{Manifest, list_objects},
@@ -57,6 +71,14 @@ pub use self::{
 
 /// The limit for each wait for restored services, unless the caller has one.
 const SERVICES_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// Returns the context with a limit for the waits for services.
+pub(crate) fn with_services_timeout(context: Context<'_>) -> Context<'_> {
+    match context.timeout {
+        Duration::MAX => context.within(scaled(SERVICES_TIMEOUT)),
+        _ => context,
+    }
+}
 
 /// What protects a backup.
 #[derive(Debug, Clone)]
@@ -177,6 +199,31 @@ impl Backup {
         schedules::hold_in_state(state, self.is_copy_in(cluster))
     }
 
+    /// Returns the volumes of one of its nodes that dumps fill.
+    fn list_dumped(&self, node: &str) -> BTreeSet<String> {
+        let own = self.manifest.volumes.iter().filter(|one| one.node == node);
+        // The proxy of a copy starts empty without a dump.
+        own.filter(|one| one.dumped && one.name != PROXY_VOLUME)
+            .map(|one| one.name.clone())
+            .collect()
+    }
+
+    /// Keeps services from starting on the volumes that dumps fill, in the `state` from which the swarm restarts.
+    pub(crate) fn hold_dumped(&self, state: &mut ManagerState) -> Result<(), ClusterError> {
+        if self.manifest.dumps.is_empty() {
+            return Ok(());
+        }
+        // The services of an unreadable state load their dumps while they run.
+        let mut nodes = schedules::read_labels(state).unwrap_or_default();
+        for node in &self.manifest.nodes {
+            let Some(labels) = nodes.get_mut(&node.id) else { continue };
+            for volume in self.list_dumped(&node.name) {
+                labels.entry(format_label(&volume)).and_modify(|value| *value = MOVING.into());
+            }
+        }
+        Ok(state.set_labels(&nodes)?)
+    }
+
     /// Returns its table of contents.
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
@@ -268,38 +315,24 @@ impl Backup {
         machines: Option<&BTreeMap<String, MachineName>>,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let context = match context.timeout {
-            Duration::MAX => context.within(scaled(SERVICES_TIMEOUT)),
-            _ => context,
-        };
+        let context = with_services_timeout(context);
         let access = SwarmAccess::of_cluster(cluster, context.cancel).await?;
-        Box::pin(schedules::reset_backups(&access, self.is_copy_in(cluster), context.cancel))
-            .await?;
-        if let Storage::Repository(index) = &self.storage
-            && !index.is_for_copy
-        {
-            let Index { repository, volumes, errors, .. } = &**index;
-            Report::write_restored(
-                &access.manager,
-                &repository.target,
-                self.manifest.created,
-                volumes,
-                errors,
-                context.cancel,
-            )
-            .await?;
-        }
-        let awaited = AwaitedServices::start(&access, self.list_services(), context).await?;
+        Box::pin(self.continue_backups(&access, self.is_copy_in(cluster), context.cancel)).await?;
+        let counts = self.list_services().map(|all| {
+            all.into_iter().map(|service| (service.name, service.running_tasks)).collect()
+        });
+        let awaited = AwaitedServices::start(&access, counts, context).await?;
         Box::pin(awaited.await_new_tasks(&access, context)).await?;
         if let Some(machines) = machines {
             // One bad dump must not keep the other services from their data.
             let mut loaded = Ok(());
             for dump in &self.manifest.dumps {
                 let machine = machines.get(&dump.node).map_or(&*dump.node, MachineName::as_str);
-                let (output, input) = duplex(BUFFER);
-                let load = Box::pin(load_dump(&access, &dump.service, machine, input, context));
-                let ended = tokio::try_join!(self.write_dump(cluster, dump, output, context), load);
-                loaded = loaded.and(ended.map(drop));
+                let volumes = &self.list_dumped(&dump.node);
+                let write: DumpWriter<'_> =
+                    &|output| Box::pin(self.write_dump(cluster, dump, output, context));
+                let load = load_dump(&access, &dump.service, machine, volumes, write, context);
+                loaded = loaded.and(Box::pin(load).await);
             }
             loaded?;
             marks::pending_dumps(cluster.home(), &cluster.record().name).clear()?;
@@ -310,6 +343,21 @@ impl Backup {
             Box::pin(awaited.request_routes(&access, context)).await?;
         }
         Ok(())
+    }
+
+    /// Prepares the backup job of a swarm that has restarted from this backup.
+    pub(crate) async fn continue_backups(
+        &self,
+        access: &SwarmAccess,
+        is_copy: bool,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        Box::pin(schedules::reset_backups(access, is_copy, cancel)).await?;
+        let (Storage::Repository(index), false) = (&self.storage, is_copy) else { return Ok(()) };
+        let Index { repository, volumes, errors, .. } = &**index;
+        let time = self.manifest.created;
+        Report::write_restored(&access.manager, &repository.target, time, volumes, errors, cancel)
+            .await
     }
 
     /// Gives machines the images and the bound files that it has. A file has none.

@@ -3,8 +3,15 @@
 mod effects;
 mod interruption;
 mod restoration;
+mod survivors;
 
-use std::{collections::BTreeMap, net::Ipv4Addr, ops::ControlFlow, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+    ops::ControlFlow,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use secrecy::SecretString;
@@ -26,8 +33,9 @@ use skep_swarm::{LocalNodeState, LocalState, Node, NodeState, quorum::needed};
 use tokio_util::sync::CancellationToken;
 
 pub use self::restoration::plan_restoration;
+pub(crate) use self::survivors::{find_leading_manager, read_surviving_state};
 use super::swarm::{Recovery, Source, clear_marks};
-use crate::backup::Backup;
+use crate::{backup::Backup, replacement::check_replaced};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -44,6 +52,8 @@ pub struct RecoveryOptions {
     pub backup: Option<Arc<Backup>>,
     /// The new addresses of machines among the nodes.
     pub addresses: BTreeMap<MachineName, Ipv4Addr>,
+    /// In the recovery of a replacement, the volumes whose pins that sets afterwards.
+    pub(crate) placed: Option<BTreeSet<String>>,
 }
 
 /// A manager with its state.
@@ -65,6 +75,7 @@ pub async fn check_recovered(
     survey: &Survey,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
+    check_replaced(cluster)?;
     check_interruption(cluster, survey)?;
     let examination = Examination { cluster, survey, cancel };
     if survey.swarms.iter().all(|swarm| swarm.managers.is_empty()) {
@@ -80,8 +91,11 @@ pub async fn check_recovered(
         }
     }
     let nodes = survey.swarm_of_cluster(cluster.record()).and_then(|swarm| swarm.nodes.as_ref());
-    if nodes.is_some_and(|nodes| nodes.iter().all(|node| node.state == NodeState::Ready))
-        || survey.parts.iter().any(|(_, part)| part.local().is_none())
+    let is_whole = nodes
+        .is_some_and(|nodes| nodes.iter().all(|node| node.state == NodeState::Ready))
+        || survey.parts.iter().any(|(_, part)| part.local().is_none());
+    if is_whole
+        && examination.list_members().iter().all(|one| examination.find_new_address(one).is_none())
     {
         return Ok(());
     }
@@ -175,7 +189,13 @@ pub async fn plan_recovery(
             let newest = Box::pin(examination.read_newest_state()).await?;
             let recovery = match mark.as_ref().filter(|mark| mark.stage != RecoveryStage::Joining) {
                 Some(mark) => examination.plan_continuation(mark, newest, options, &moved)?,
-                None => examination.plan_without_quorum(newest, true, options, &moved)?,
+                // After a restart in place, the manager's routing mesh needs another restart.
+                None => examination.plan_without_quorum(
+                    newest,
+                    options.placed.is_none(),
+                    options,
+                    &moved,
+                )?,
             };
             Recovery { gone, ..recovery }
         }
@@ -185,13 +205,14 @@ pub async fn plan_recovery(
         (RecoveryError::AddressChanged { machine, address }.to_string(), "")
     });
     recovery.findings.splice(..0, moves);
+    recovery.placed = options.placed.clone().unwrap_or_default();
     Box::pin(examination.add_effects(&mut recovery)).await?;
     Ok(Some(recovery))
 }
 
 /// Waits for the engines of all managers that accept a login, because such a manager is not gone, and may have the newest
 /// state. An engine blocks until it has noticed the loss of its leader.
-async fn survey_running(
+pub(crate) async fn survey_running(
     cluster: &Cluster,
     cancel: &CancellationToken,
 ) -> Result<Survey, ClusterError> {
@@ -247,6 +268,17 @@ impl<'a> Examination<'a> {
         }
     }
 
+    /// Returns the address to which the store has followed a host, unless its node advertises that already.
+    fn find_new_address(
+        &self,
+        (machine, local): &(&MachineRecord, &LocalState),
+    ) -> Option<Ipv4Addr> {
+        let marked =
+            marks::addresses(&self.cluster.files(&machine.name)).get().ok()??.advertise.ip();
+        let is_new = local.node.is_some() && local.address != marked.to_string();
+        machine.ssh_address().filter(|address| is_new && marked == *address)
+    }
+
     /// Returns the machines that advertise an address which they no longer have, with that address.
     async fn find_moved(
         &self,
@@ -256,7 +288,8 @@ impl<'a> Examination<'a> {
         let nodes = self.survey.swarms.iter().flat_map(|swarm| swarm.nodes.iter().flatten());
         let ready = nodes.filter(|node| node.state == NodeState::Ready).count();
         for (machine, local) in self.list_members() {
-            let given = new.get(&machine.name).copied();
+            let given =
+                new.get(&machine.name).copied().or(self.find_new_address(&(machine, local)));
             let Some(expected) =
                 given.or(self.cluster.record().address(machine)).map(|address| address.to_string())
             else {
@@ -282,7 +315,8 @@ impl<'a> Examination<'a> {
                 .await?
                 .text();
             let has = |address: &str| list.contains(&format!(" {address}/"));
-            if given.is_some() && !has(&expected) {
+            // A provider may translate the address at which a host is reached.
+            if given.is_some() && given != machine.ssh_address() && !has(&expected) {
                 return Err(ClusterError::request(format!(
                     "{} does not have the address {expected}",
                     machine.name

@@ -19,6 +19,7 @@
 //! | [`backup`] | a swarm's state and volumes in one file |
 //! | [`diagnosis`] | which state a broken swarm continues with, and what that loses |
 //! | [`swarm`], [`rejoin`] | the steps of a recovery |
+//! | `replacement` | new machines for nodes, with the newest data |
 //! | [`addresses`] | the addresses with which nodes have joined |
 //!
 //! **Never here:** the order of the steps and their locks. `skep_cluster::change` has them.
@@ -28,8 +29,12 @@
 pub mod addresses;
 pub mod backup;
 pub mod diagnosis;
+#[doc(hidden)]
+pub mod hosts;
 mod pins;
 #[doc(hidden)]
 pub mod redirect;
 pub mod rejoin;
+#[doc(hidden)]
+pub mod replacement;
 pub mod swarm;

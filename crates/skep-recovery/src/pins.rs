@@ -66,7 +66,7 @@ pub(super) async fn read_disks(
 }
 
 /// Returns the node of each pinned volume: the source of a move until the target has the data.
-pub(super) fn list_pins(labels: &NodeLabels) -> BTreeMap<&str, &NodeId> {
+pub(crate) fn list_pins(labels: &NodeLabels) -> BTreeMap<&str, &NodeId> {
     let mut pins = BTreeMap::new();
     for wanted in [MOVING, HERE] {
         for (node, labels) in labels {

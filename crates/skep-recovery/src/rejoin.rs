@@ -3,9 +3,9 @@
 use skep_access::{Cluster, ClusterError, state::survey::ELECTION_TIMEOUT};
 use skep_context::{Context, scaled};
 use skep_model::{MachineName, Role};
-use skep_swarm::{JoinOptions, NodeUpdate, Swarm};
+use skep_swarm::{Availability, JoinOptions, NodeUpdate, Swarm};
 
-use super::addresses;
+use super::{addresses, replacement::joins_paused};
 
 /// Joins a machine with the labels and the availability of the node in its record.
 pub async fn rejoin_node(
@@ -37,6 +37,9 @@ pub async fn rejoin_node(
     );
     options.addresses = addresses::load(cluster, machine)?;
     options.availability = former.map_or(options.availability, |node| node.availability.clone());
+    if joins_paused(cluster, &machine.name)? {
+        options.availability = Availability::Pause;
+    }
     let step = context.events.step(&machine.name, format!("joining as {role}"));
     let joined = step.end_with(
         Swarm::new(&cluster.engine(machine, cancel).await?).join(&options, cancel).await,

@@ -86,6 +86,8 @@ pub struct Recovery {
     pub replaced: Option<Replaced>,
     /// The state that a restoration replaces, unless the store has it already.
     pub(crate) replaced_state: Option<Arc<ManagerState>>,
+    /// The volumes whose pins the caller sets afterwards.
+    pub(crate) placed: BTreeSet<String>,
 }
 
 /// Where a manager gets the swarm's state from.
@@ -141,6 +143,7 @@ impl Recovery {
             raft: None,
             replaced: None,
             replaced_state: None,
+            placed: BTreeSet::new(),
         }
     }
 
@@ -191,6 +194,10 @@ impl Recovery {
             }
             source => (source.state(), None),
         };
+        if backup.is_some() {
+            // All volumes return to the backup, so no decision of a replacement holds any longer.
+            marks::replacement::<marks::Nothing>(home, &record.name).clear()?;
+        }
         if let Some(replaced) = self.replaced.as_ref().filter(|_| backup.is_none()) {
             replaced.apply_to(&mut record);
         }
@@ -266,6 +273,7 @@ impl Recovery {
                 state.set_labels(&self.pins.labels)?;
                 if let Source::Backup(backup, Some(_)) = &self.source {
                     backup.hold_schedules(cluster, &mut state)?;
+                    backup.hold_dumped(&mut state)?;
                 }
                 state.set_address(
                     &addresses::load_marked(cluster, machine)?.advertise.to_string(),

@@ -244,6 +244,11 @@ impl From<ClusterError> for Failure {
             error => error,
         };
         match &error {
+            ClusterError::Conflict(skep_cluster::error::conflict::Conflict::Moved { machine, .. }) => {
+                Failure::of(Exit::Usage, &error).with_fix(format!(
+                    "to let that server take over, run `skep node replace {machine}`; otherwise restore the address"
+                ))
+            }
             ClusterError::Request { .. }
             | ClusterError::Conflict(_)
             | ClusterError::Option(_)

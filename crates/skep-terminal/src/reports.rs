@@ -9,6 +9,8 @@ pub mod images;
 pub mod lifecycle;
 pub mod mistaken;
 pub mod quorum;
+#[doc(hidden)]
+pub mod replacement;
 pub mod revisions;
 pub mod rollouts;
 pub mod services;

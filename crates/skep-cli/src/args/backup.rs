@@ -32,13 +32,14 @@ pub enum Backup {
     ///
     /// If the cluster does not exist, its machines are created first. Replaced data stays as NAME.old. On local machines
     /// or with --from, the whole cluster becomes a copy that orders no certificate, runs no scheduled job, and writes no
-    /// backup. --volume only replaces data.
+    /// backup. --volume only replaces data. If some hosts have survived, it keeps their data as `node replace` does, unless
+    /// you add --force.
     #[command(arg = super::total_timeout())]
     Restore(RestoreArgs),
 }
 
 /// Whose backups are read.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct Source {
     /// Use the backups of another cluster file
     #[arg(long, value_name = "FILE")]
@@ -46,7 +47,7 @@ pub struct Source {
 }
 
 /// `skep backup restore`
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct RestoreArgs {
     /// Backup [default: the newest]
     #[arg(value_name = "ID")]
@@ -59,6 +60,9 @@ pub struct RestoreArgs {
     pub volume: Vec<String>,
     #[command(flatten)]
     pub source: Source,
+    /// Restore only the data, and deploy the cluster file onto it
+    #[arg(long, conflicts_with = "volume")]
+    pub data_only: bool,
     /// Continue as the original cluster, not as a copy
     #[arg(long, conflicts_with = "volume")]
     pub take_over: bool,

@@ -64,6 +64,12 @@ pub enum Node {
     /// Demote managers to workers
     #[command(arg = super::total_timeout())]
     Demote(Nodes),
+    /// Replace lost or old machines, with their data
+    ///
+    /// First point each name at its new server, in ~/.ssh/config or in the cluster file. Volumes move from a host that still
+    /// works, and otherwise come from the off-site backups. After an interruption, run the same command again.
+    #[command(arg = super::total_timeout())]
+    Replace(ReplaceArgs),
     /// Remove nodes from the swarm
     #[command(visible_alias = "remove")]
     #[command(mut_arg("force", |force| force.help("Allow removing a running node")))]
@@ -110,4 +116,35 @@ pub struct DrainArgs {
     /// Timeout for --wait
     #[arg(long, value_parser = parse_timeout, default_value = "10m", value_name = "TIME", env = super::TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,
+}
+
+/// `skep node replace`
+#[derive(Debug, Args)]
+pub struct ReplaceArgs {
+    /// Names of the machines
+    #[arg(required = true, value_name = "NAME")]
+    pub nodes: Vec<String>,
+    /// Let a surviving node take over, instead of new machines
+    #[arg(long, value_name = "NODE")]
+    pub with: Option<String>,
+    /// Keep this surviving copy of a volume (repeatable)
+    #[arg(long, value_name = "[NODE:]VOLUME")]
+    pub keep: Vec<String>,
+    /// Prefer the backup of this volume to a copy (repeatable)
+    #[arg(long, value_name = "VOLUME")]
+    pub restore: Vec<String>,
+    /// Start without the data that no backup has
+    #[arg(long)]
+    pub accept_data_loss: bool,
+    /// File with the swarm's unlock key; - for standard input
+    #[arg(long, value_name = "FILE")]
+    pub unlock_key_file: Option<std::path::PathBuf>,
+    /// Delete the disk of a local machine that does not run
+    #[arg(long, short)]
+    pub force: bool,
+    /// Skip confirmation
+    #[arg(long, short)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub dry: DryRun,
 }

@@ -1,23 +1,21 @@
 //! `skep backup …`: off-site backups.
 
-use std::sync::Arc;
+mod whole;
 
 use jiff::{Timestamp, tz::TimeZone};
 use skep_cluster::{
-    Cluster,
-    backup::{Backup, VolumeRestoration},
-    backups::{Repository, Restic, Selector},
-    change::{self, FileOptions},
+    backup::VolumeRestoration,
+    backups::{ListedBackup, Repository, Restic, Selector},
+    change,
     file::ClusterFile,
-    hosts::{find_replaced, forget_lost},
-    recovery::{becomes_copy, needs_machines},
+    hosts::NewHosts,
 };
 use skep_service::logs::since::since;
 use skep_terminal::cluster::backup_ls;
 
 use super::{
     confirmation::confirm_plan, dry_run, keys::unlock_file, print_list, print_text,
-    swarm::recovery::confirm_and_execute,
+    stack::say_all_urls, swarm::recovery::explain_error,
 };
 use crate::{
     args::backup::{Backup as Verb, RestoreArgs, Source},
@@ -39,10 +37,7 @@ pub(super) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
         }
         Verb::Ls { source, listing } => {
             let repository = read_repository(context, &source).await?;
-            let restic =
-                Restic::connect_to_any(&repository, &context.cluster()?, context.operation())
-                    .await?;
-            let all = restic.list_backups(&context.cancel).await?;
+            let all = Box::pin(list_backups(context, &repository)).await?;
             print_list(&backup_ls::LIST, &listing, &all, backup_ls::row_fields, backup_ls::row_json)
         }
         Verb::Restore(args) => {
@@ -54,7 +49,9 @@ pub(super) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
             let repository = read_repository(context, &args.source).await?;
             match args.volume.is_empty() {
                 false => Box::pin(restore_volumes(context, &repository, &selector, &args)).await,
-                true => Box::pin(restore_cluster(context, &repository, &selector, &args)).await,
+                true => {
+                    Box::pin(whole::restore_cluster(context, &repository, &selector, &args)).await
+                }
             }
         }
     }
@@ -104,60 +101,37 @@ async fn restore_volumes(
     }
     confirm_plan(context, args.yes).await?;
     let restored = change.execute().await;
-    restored.map_err(|error| {
-        Failure::from(error).or_fix("correct the cause, and run the command again")
-    })?;
+    if let Err(error) = restored {
+        let failure = Box::pin(explain_error(context, error)).await;
+        return Err(failure.or_fix("correct the cause, and run the command again"));
+    }
+    say_all_urls(context, &cluster).await;
     for place in places {
         context.say(&format!("Restored volume {place}."));
     }
     Ok(())
 }
 
-async fn restore_cluster(
+async fn list_backups(
     context: &Context,
     repository: &Repository,
-    selector: &Selector,
-    args: &RestoreArgs,
-) -> Result<(), Failure> {
-    let operation = context.operation().within(read_convergence_timeout());
-    let found = context.selection.require_file(None)?;
-    let (home, name) = found.select_target()?;
-    found.may_change(&home, &name)?;
-    let user = context.selection.user();
-    let restoring = format!("+ restore a backup from {}\n", repository.target);
-    if let Some(lost) = Box::pin(find_replaced(&home, &name, &found.file, user, operation)).await? {
-        if args.dry.dry_run {
-            return print_text(&format!(
-                "~ replace the lost hosts by those of the file\n{restoring}"
-            ));
-        }
-        Box::pin(forget_lost(&lost, operation)).await?;
-    }
-    let is_new = needs_machines(&home, &name);
-    if is_new {
-        let machines = found.file.clone().without_stacks();
-        let mut options = FileOptions::default();
-        options.is_attached = true;
-        let creation = change::apply_file(&home, &name, &machines, user, options, operation);
-        if dry_run::execute(context, args.dry, creation).await?.is_none() {
-            return print_text(&restoring);
-        }
-    }
-    let cluster = Cluster::open(&home, &name)?;
-    let is_copy =
-        !args.take_over && becomes_copy(&cluster, &found.file, args.source.from.as_deref());
-    let restic = Restic::connect_to_any(repository, &cluster, operation).await?;
-    let backup = Arc::new(Box::pin(Backup::fetch(&restic, selector, is_copy, operation)).await?);
-    let change = change::restore_swarm(&cluster, &backup, args.force, operation);
-    let plan = change.plan().await?;
-    confirm_and_execute(
-        context,
-        &cluster,
-        change,
-        &plan,
-        true,
-        args.dry,
-        args.yes || is_new && !args.force,
-    )
-    .await
+) -> Result<Vec<ListedBackup>, Failure> {
+    let Some(found) = context.selection.find_file(None)? else {
+        let restic =
+            Restic::connect_to_any(repository, &context.cluster()?, context.operation()).await?;
+        return Ok(restic.list_backups(&context.cancel).await?);
+    };
+    let home = context.home()?;
+    let name =
+        context.cluster().map_or_else(|_| found.cluster(&home), |one| one.record().name.clone());
+    let hosts =
+        NewHosts { home: &home, name: &name, file: &found.file, user: context.selection.user() };
+    Ok(hosts.list_backups(repository, context.operation()).await?)
+}
+
+/// Restores the newest backup on hosts that have no cluster, which the user has confirmed.
+pub(super) async fn restore_on_new_hosts(context: &Context) -> Result<(), Failure> {
+    let args = RestoreArgs { yes: true, ..RestoreArgs::default() };
+    let repository = read_repository(context, &args.source).await?;
+    whole::restore_cluster(context, &repository, &Selector::Newest, &args).await
 }

@@ -16,10 +16,14 @@ use skep_cluster::{
     rollout::RolloutEvent,
     watch::Watcher,
 };
+use skep_cluster::{
+    error::RecoveryError, file::ClusterFile, plan::ActionPlan, recovery::find_moved_host,
+};
 use skep_environment::selection::SelectedFile;
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, Events, Reason};
 use skep_terminal::cluster::plan::to_json;
+use skep_terminal::reports::replacement::{advise_replacing, explain_lost_hosts};
 use skep_terminal::reports::{
     rollouts::Rollouts,
     up::{
@@ -80,10 +84,13 @@ async fn preview_change(
     let plan = change.plan().await.map_err(|error| explain_refusal(home, error))?;
     let preview = plan.preview.ok_or_else(|| Failure::failed("the file has no plan"))?;
     preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
-    if let Some(advice) = advise_skipping(&preview.list_awaited_hosts()) {
+    let missing = Some(preview.list_missing_hosts()).filter(|hosts| !hosts.is_empty());
+    if let Some(advice) =
+        advise_skipping(&preview.list_awaited_hosts()).or(missing.as_deref().map(advise_replacing))
+    {
         context
             .events
-            .warn("", Reason::new("this plan needs hosts that do not respond", advice.into()));
+            .warn("", Reason::new("this plan needs hosts that are unreachable", advice.into()));
     }
     context.session().warn_of_interruptions(&plan.effects);
     Ok(preview)
@@ -216,6 +223,70 @@ pub(super) async fn up(context: &Context, args: &args::Up) -> Result<bool, Failu
         return Ok(false);
     };
     apply_file(context, args, found, None).await.map(|()| true)
+}
+
+/// The team's file that must get the key of a moved host under its new address, so that new stores find the host.
+pub(super) struct MovedKeys(Option<(ClusterFile, ClusterName)>);
+
+impl MovedKeys {
+    /// Adds its step to a plan, if a host has moved.
+    pub(super) async fn plan(context: &Context, plan: &mut ActionPlan) -> Self {
+        // A recovery also works beside a file that is being edited.
+        let Ok((cluster, file)) = context.selection.cluster_with_file(None) else {
+            return Self(None);
+        };
+        let Some((path, file)) = file.and_then(|file| Some((file.known_hosts()?, file))) else {
+            return Self(None);
+        };
+        let moved = find_moved_host(&cluster, &context.cancel).await;
+        if !matches!(moved, Some(RecoveryError::AddressChanged { .. })) {
+            return Self(None);
+        }
+        plan.steps
+            .push((format!("+ add the new address to {}", path.display()), "commit that file"));
+        Self(Some((file, cluster.record().name.clone())))
+    }
+
+    pub(super) async fn write(self, context: &Context) -> Result<(), Failure> {
+        let Some((file, name)) = self.0 else { return Ok(()) };
+        Box::pin(init::pin_hosts(context, &file, &name)).await
+    }
+}
+
+/// Applies a cluster file as the last step of a change that the user has confirmed.
+pub(super) async fn deploy_file(
+    context: &Context,
+    file: Option<&ClusterFile>,
+    replaces_swarm: bool,
+) -> Result<(), Failure> {
+    let cluster = context.cluster()?;
+    let home = cluster.home();
+    let name = &cluster.record().name;
+    let operation = context.operation().within(crate::timeouts::read_convergence_timeout());
+    let adjust = |spec: &mut ClusterSpec| {
+        spec.replace_swarm = replaces_swarm;
+        Ok(())
+    };
+    let rollouts = Rollouts::default();
+    let on_rollout = |event: RolloutEvent<'_>| rollouts.note(event);
+    let mut options = FileOptions::default();
+    options.is_attached = true;
+    options.adjust = &adjust;
+    options.on_rollout = &on_rollout;
+    let change = match file {
+        Some(file) => {
+            change::apply_file(home, name, file, context.selection.user(), options, operation)
+        }
+        None => {
+            let mut spec = ClusterSpec::default();
+            spec.replace_swarm = replaces_swarm;
+            change::apply_spec(home, name, spec, operation)
+        }
+    };
+    match change.execute().await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(not_applied(context.session(), home, name, &rollouts, error).await),
+    }
 }
 
 /// What `up --watch` follows.
@@ -377,6 +448,11 @@ impl<'a> FileUp<'a> {
         match ended {
             Ok(applied) => self.finish(report, applied.is_some()).await,
             Err(ClusterError::Unconfirmed { .. }) => Ok(()),
+            Err(error @ ClusterError::NoSwarm { .. })
+                if self.known_driver() == Some(DriverKind::Ssh) && self.before.is_some() =>
+            {
+                Err(explain_lost_hosts(&Cluster::open(home, name)?, error).await)
+            }
             Err(error) if report.has_plan() => match report.advise_on_hosts(&error) {
                 Some(fix) => Err(Failure::from(error).with_fix(fix)),
                 None => Err(not_applied(context.session(), home, name, &rollouts, error).await),

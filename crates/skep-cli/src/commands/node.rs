@@ -2,6 +2,7 @@
 
 mod change;
 mod drain;
+pub(super) mod replace;
 
 use skep_service::Services;
 use skep_swarm::{NodeId, NodeUpdate, Selector, Swarm, SwarmError};
@@ -45,6 +46,7 @@ pub(super) async fn run(context: &Context, command: Node) -> Result<(), Failure>
         Node::Demote(nodes) => {
             update_nodes(context, &nodes, &NodeUpdate::demote(), demoted_line).await
         }
+        Node::Replace(args) => Box::pin(replace::run(context, &args)).await,
         Node::Rm(nodes) => remove_nodes(context, &nodes).await,
     }
 }

@@ -168,6 +168,26 @@ pub(super) async fn say_urls(context: &Context, cluster: &Cluster, stacks: &[&st
     }
 }
 
+/// As [`say_urls`], for the stacks of all projects.
+pub(super) async fn say_all_urls(context: &Context, cluster: &Cluster) {
+    let Ok((manager, _)) = cluster.manager(&context.cancel).await else { return };
+    // `skep stack ls` shows the stacks later.
+    let stacks = Stacks::new(&manager).list(&context.cancel).await.unwrap_or_default();
+    let names =
+        stacks.keys().map(String::as_str).filter(|name| *name != skep_service::routes::PROXY_STACK);
+    say_urls(context, cluster, &Vec::from_iter(names)).await;
+}
+
+/// Says where DNS must point, if an existing host has a proxy.
+pub(super) async fn say_entrance(context: &Context) -> Result<(), Failure> {
+    if let Some(entrance) =
+        skep_cluster::recovery::find_entrance(&context.cluster()?, &context.cancel).await
+    {
+        context.say(&skep_terminal::reports::replacement::describe_entrance(&entrance));
+    }
+    Ok(())
+}
+
 async fn print_logs(
     context: &Context,
     stack: Option<String>,

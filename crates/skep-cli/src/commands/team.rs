@@ -15,6 +15,7 @@ use skep_environment::selection::{Attachment, SelectionError};
 use skep_model::ClusterName;
 
 use super::confirmation::{ask_yes_no, with_questions};
+use crate::args::node::Node;
 use crate::{
     advice::name_option,
     args::{Command, file::File, objects::Secret},
@@ -51,9 +52,12 @@ async fn attach_cluster(
     };
     // These check the hosts themselves, and list the problems of all.
     let checks_hosts = matches!(command, Command::Up(_) | Command::Plan(_) | Command::File(_));
-    if let Some(error) =
-        with_questions(Consent::default(), ask, attach).await??.filter(|_| !checks_hosts)
-    {
+    let attached = with_questions(Consent::default(), ask, attach).await?;
+    // A replacement asks again, without the hosts that it replaces.
+    if matches!(command, Command::Node(Node::Replace(_))) && !home.has_cluster(name) {
+        return Ok(());
+    }
+    if let Some(error) = attached?.filter(|_| !checks_hosts) {
         context
             .events
             .warn("", format!("cannot ask the hosts for cluster {name}: {}", one_line(&error)));

@@ -39,7 +39,7 @@ pub(super) fn is_destructive(command: &Command) -> bool {
         )
         | Command::Cert(Cert::Rm { .. } | Cert::Revoke { .. })
         | Command::Swarm(Swarm::Leave { .. } | Swarm::Restore(_) | Swarm::Recover(_))
-        | Command::Node(Node::Rm(_))
+        | Command::Node(Node::Rm(_) | Node::Replace(_))
         | Command::Service(Service::Rm { .. })
         | Command::Secret(Secret::Rm(_))
         | Command::Config(Config::Rm(_))

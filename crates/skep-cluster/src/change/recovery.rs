@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     executor::Executor,
-    operation::{Locks, Operation, Order, Phase},
+    operation::{Locks, Operation, list_recovery_phases},
 };
 
 /// Lets a machine and its containers answer, but not connect. The engine does not use this table on its own.
@@ -56,7 +56,7 @@ pub fn recover_swarm<'a>(
     Change::new(Executor::of_cluster(cluster, context), move || async move {
         Ok(plan_recovery(cluster, options, context.cancel)
             .await?
-            .map(list_phases)
+            .map(list_recovery_phases)
             .unwrap_or_default())
     })
     .claiming(Locks::Cluster { waits: false })
@@ -88,7 +88,7 @@ pub fn restore_with_project<'a>(
             Source::Backup(_, machines) => machines.clone(),
             _ => None,
         };
-        let mut phases = list_phases(recovery);
+        let mut phases = list_recovery_phases(recovery);
         // A build can fail, so it directly follows the findings, before anything is replaced.
         phases.insert(1, Operation::SupplyMachines(supplies.into()).into());
         phases.push(Operation::ResumeServices { backup: backup.clone(), machines }.into());
@@ -126,34 +126,6 @@ async fn plan_supplies(
     let mut machines = vec![recovery.manager.clone()];
     machines.extend(recovery.joining.iter().map(|(machine, ..)| machine.clone()));
     Box::pin(Supplies::plan(cluster, &machines, &services, project, context.cancel)).await
-}
-
-fn list_phases(recovery: Recovery) -> Vec<Phase> {
-    let recovery = Arc::new(recovery);
-    let saves = recovery.saved.iter().cloned().map(|machine| Operation::SaveSwarmState { machine });
-    let resets = recovery.leaving.iter().cloned().map(|machine| Operation::ResetNode { machine });
-    let volumes = match recovery.source.clone() {
-        Source::Backup(backup, Some(machines)) if !backup.manifest.volumes.is_empty() => {
-            Some(Operation::RestoreVolumes { backup, machines })
-        }
-        _ => None,
-    };
-    let restart = (!matches!(recovery.source, Source::Running))
-        .then(|| Operation::RestartSwarm(recovery.clone()));
-    let joins = recovery.joining.iter().cloned().map(|(machine, role, _)| Operation::RejoinNode {
-        machine,
-        role,
-        manager: recovery.manager.clone(),
-    });
-    vec![
-        Operation::ExplainRecovery(recovery.clone()).into(),
-        Phase::new(Order::Parallel, saves),
-        Operation::BeginRecovery(recovery.clone()).into(),
-        Phase::new(Order::Parallel, resets),
-        Phase::new(Order::Sequence, volumes.into_iter().chain(restart)),
-        Phase::new(Order::Parallel, joins),
-        Operation::FinishRecovery(recovery.clone()).into(),
-    ]
 }
 
 /// Restores a backup on a temporary machine that cannot open connections, compares its swarm with the backup's table of
@@ -196,7 +168,7 @@ async fn compare_restored(
     let mut recovery = Recovery::new(&machine.name, Source::Backup(backup.clone(), Some(machines)));
     recovery.leaving = vec![machine.name.clone()];
     Change::<()>::new(Executor::of_cluster(cluster, context), move || {
-        ready(Ok(list_phases(recovery.clone())))
+        ready(Ok(list_recovery_phases(recovery.clone())))
     })
     .execute()
     .await?;

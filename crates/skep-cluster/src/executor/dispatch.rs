@@ -231,6 +231,12 @@ impl Run<'_> {
             Operation::RestoreVolume(volume) => {
                 boxed(async move { volume.run(&open()?, context).await })
             }
+            Operation::RestoreData { restoration, loads_dumps } => boxed(async move {
+                match loads_dumps {
+                    false => restoration.restore_files(&open()?, context).await,
+                    true => restoration.load_dumps(&open()?, context).await,
+                }
+            }),
             Operation::ExplainRecovery(_) => boxed(async { Ok(()) }),
             Operation::BeginRecovery(recovery) => {
                 boxed(async move { recovery.begin(&open()?, context).await })
@@ -262,6 +268,9 @@ impl Run<'_> {
                 equip_machines(&cluster, &nodes, context).await;
                 Ok(())
             }),
+            Operation::ReplaceNodes { replacement, stage } => {
+                boxed(self.replace_nodes(replacement, *stage))
+            }
             Operation::SupplyMachines(supplies) => {
                 boxed(async move { supplies.run(&open()?, context).await })
             }

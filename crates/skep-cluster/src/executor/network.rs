@@ -26,6 +26,7 @@ use crate::operation::{Operation, ServiceAction, ServiceChange};
 fn affects_firewall(operation: &Operation) -> bool {
     match operation {
         Operation::ChangeService(change) => change.may_change_ports(),
+        Operation::ReplaceNodes { replacement, .. } => !replacement.report().is_preliminary,
         Operation::Assemble(_)
         | Operation::RemoveMachines { .. }
         | Operation::JoinSwarm { .. }

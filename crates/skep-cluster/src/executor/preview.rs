@@ -273,6 +273,7 @@ impl Executor<'_> {
             | Operation::BackUpSwarm { .. }
             | Operation::RunBackup { .. }
             | Operation::RestoreVolume(_)
+            | Operation::RestoreData { .. }
             | Operation::ExplainRecovery(_)
             | Operation::BeginUpgrade(_)
             | Operation::RemoveRegistry
@@ -314,6 +315,7 @@ impl Executor<'_> {
             | Operation::RejoinNode { .. }
             | Operation::FinishRecovery(_)
             | Operation::SupplyMachines(_)
+            | Operation::ReplaceNodes { .. }
             | Operation::ResumeServices { .. }
             | Operation::CopyImage { .. }
             | Operation::BuildImages(_)

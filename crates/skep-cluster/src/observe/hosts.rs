@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use skep_access::{ClusterError, ClusterRecord, EngineOptions, Home};
+use skep_access::{ClusterError, ClusterRecord, Home};
 use skep_context::Context;
 use skep_guest::adopt::AdoptError;
 use skep_lifecycle::{
@@ -14,9 +14,10 @@ use skep_lifecycle::{
     },
     network::facts::{HostNetwork, Inspection},
 };
-use skep_machine::{DriverKind, DriverOptions};
+use skep_machine::DriverKind;
 use skep_model::{Check, ClusterName, MachineName, Verdict};
-use skep_spec::{ClusterSpec, file::Address};
+pub(crate) use skep_recovery::hosts::list_hosts;
+use skep_spec::ClusterSpec;
 
 use super::occupants::check_occupants;
 
@@ -116,27 +117,6 @@ pub(crate) fn new_hosts(
         there.as_ref().is_none_or(|record| record.machine(host.name.as_str()).is_none())
     });
     Ok(hosts)
-}
-
-/// Returns the nodes of a spec as hosts to adopt.
-pub(crate) fn list_hosts(name: &ClusterName, spec: &ClusterSpec) -> Vec<NewMachine> {
-    let of = |node: &skep_spec::file::Node| NewMachine {
-        cluster: Some(name.clone()),
-        driver: Some(DriverOptions::Ssh(match &node.host {
-            Some(Address::At(host)) => Some(host.clone()),
-            _ => None,
-        })),
-        size: node.size,
-        engine: EngineOptions {
-            settings: node.engine.clone().unwrap_or_default().0,
-            ..EngineOptions::default()
-        },
-        ca_certificates: spec.certificates.named().to_vec(),
-        key: node.key.clone(),
-        install_engine: true,
-        ..NewMachine::new(node.name.clone(), name.clone())
-    };
-    spec.named().iter().map(of).collect()
 }
 
 /// Earlier name of [`check_hosts`].

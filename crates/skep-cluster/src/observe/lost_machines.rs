@@ -45,8 +45,8 @@ pub(super) async fn check_lost_machines(
         let pinned = list_pinned_volumes(&node.labels);
         (!pinned.is_empty() && !disks.contains(&machine.name)).then(|| {
             format!(
-                "services start with an empty volume {}, because the disk of {} was deleted; to keep the data, remove \
-                 that machine, and import the volume from a backup first",
+                "services start with an empty volume {}, because the disk of {} was deleted; to keep the data, replace \
+                 that node from a backup first",
                 pinned.join(", "),
                 machine.name
             )

@@ -27,7 +27,7 @@ pub(super) fn describe_volumes(manifest: &Manifest) -> impl Iterator<Item = Line
 
 pub(super) fn describe_dumps(manifest: &Manifest) -> impl Iterator<Item = Line> {
     let describe =
-        |service| (format!("~ load the dump of {service}"), "while the other services start");
+        |service| (format!("~ load the dump of {service}"), "a pinned service starts afterwards");
     manifest.dumps.iter().map(|dump| &dump.service).map(describe)
 }
 

@@ -313,6 +313,10 @@ impl Operation {
                 Description::of_steps(volume.list_steps())
                     .for_nodes(places.iter().map(|place| &place.node))
             }
+            Self::RestoreData { loads_dumps: true, .. } => Description::default(),
+            Self::RestoreData { restoration, .. } => {
+                Description::of_steps(restoration.list_steps()).deleting()
+            }
             Self::BackUpSwarm { manager, request } => {
                 Description::of_steps([backups::describe_backup(manager, request)])
             }
@@ -348,6 +352,9 @@ impl Operation {
             Self::RejoinNode { machine, role, .. } => {
                 step(format!("+ join {machine} as {role}"), "with its labels, and a new node ID")
                     .for_machine(machine, Locks::Machines)
+            }
+            Self::ReplaceNodes { replacement, stage } => {
+                Description::of_steps(replacement.list_steps(*stage)).deleting()
             }
             Self::FinishRecovery(_) => Description::default(),
             Self::SupplyMachines(supplies) => Description::of_steps(supplies.list_steps()),

@@ -91,7 +91,10 @@ impl Operation {
                 let own = Subject::Upgrade(upgrade.machine.clone(), upgrade.to.engine);
                 [own].into_iter().chain(findings.skip(1)).collect()
             }
-            Self::ExplainRecovery(_) | Self::SupplyMachines(_) => findings.collect(),
+            Self::ExplainRecovery(_)
+            | Self::SupplyMachines(_)
+            | Self::RestoreData { .. }
+            | Self::ReplaceNodes { .. } => findings.collect(),
             Self::RestartSwarm(recovery) => vec![Subject::Machine(recovery.manager.clone())],
             Self::BackUpSwarm { manager: machine, .. }
             | Self::AwaitLogin { machine }

@@ -22,7 +22,7 @@ use super::{
 };
 
 /// The cache of scheduled backups, which they fill again.
-const CACHE_VOLUME: &str = "skep-backup-cache";
+pub(crate) const CACHE_VOLUME: &str = "skep-backup-cache";
 
 /// The data of a backup.
 #[derive(Default)]

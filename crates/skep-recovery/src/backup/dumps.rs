@@ -2,20 +2,24 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use futures_util::future::BoxFuture;
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::marks};
 use skep_context::Context;
-use skep_data::volumes::Inventory;
+use skep_data::volumes::{BUFFER, Inventory, VolumeFiles, VolumePlace, label_node};
 use skep_guest::Command;
+use skep_model::Events;
 use skep_service::{
-    api::{Container, RestartCondition, Service, Task, TaskState},
+    api::{Container, Id, RestartCondition, Service, Task, TaskState},
+    pins::{HERE, MOVING, format_label, is_pinned, list_local_volumes},
     stack::{DUMP_LABEL, RESTORE_LABEL},
 };
-use tokio::io::{AsyncRead, AsyncWrite, empty, sink};
+use tokio::io::{AsyncWrite, DuplexStream, duplex, empty, sink};
+use tokio_util::sync::CancellationToken;
 
 use super::manifest::SavedDump;
 
 /// A tar archive without entries, for a volume that a dump fills.
-pub(super) const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
+pub(crate) const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
 
@@ -109,36 +113,116 @@ fn build_command(what: String, container: &str, label: &str) -> Command {
         .exact_deadline(COMMAND_TIMEOUT)
 }
 
-/// Waits until a service is healthy, and pipes `input` into the restore command of a task, preferably on `machine`. An
-/// incomplete `input` must end with an error.
-pub(super) async fn load_dump(
+/// Writes a dump, and ends with an error if the dump is incomplete.
+pub(crate) type DumpWriter<'a> =
+    &'a (dyn Fn(DuplexStream) -> BoxFuture<'a, Result<(), ClusterError>> + Sync);
+
+/// Loads the dump of a service, whose emptied `volumes` are on `machine`, and then gives them their pins.
+///
+/// While the pins say [`MOVING`], the service has no task. A [stand-in](skep_service::stand_in) then loads the dump, so that
+/// no client finds the database empty. After a failure, the pins stay as they are.
+pub(crate) async fn load_dump(
     access: &SwarmAccess,
     service: &str,
     machine: &str,
-    input: impl AsyncRead + Unpin + Send,
+    volumes: &BTreeSet<String>,
+    write: DumpWriter<'_>,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let cancel = context.cancel;
     let client = access.services();
-    let id = client.service(service, cancel).await?.id;
-    let broken = Box::pin(client.converge_all(std::slice::from_ref(&id), context)).await?;
-    let tasks = client.tasks(&[("service", id.as_str())], cancel).await?;
-    let running = tasks.iter().filter_map(|task| {
-        Some((access.find_node(task.node_id.as_str()).ok()?, task.slot, find_container(task)?))
-    });
-    let Some((node, _, container)) =
-        running.min_by_key(|(node, slot, _)| (node.name != machine, *slot))
-    else {
-        return Err(match broken.is_empty() {
-            true => ClusterError::request(format!("{service} has no task that can load its dump")),
-            false => ClusterError::SeveralNotConverged(broken),
+    let service = client.service(service, cancel).await?;
+    let node = access.find_node(machine)?;
+    let nodes = client.nodes(cancel).await?;
+    let labels = nodes.iter().filter(|one| one.id == node.id).flat_map(|one| &one.labels);
+    let waiting =
+        BTreeSet::from_iter(labels.filter(|label| label.1 == MOVING).map(|label| label.0));
+    let mut held = volumes & &list_local_volumes(&service.spec);
+    held.retain(|volume| waiting.contains(&format_label(volume)));
+    let mut is_loaded = false;
+    if held.iter().any(|volume| is_pinned(&service.spec, volume)) {
+        let stand_in = client.create_stand_in(&service.id, &node.id, cancel).await?;
+        let loaded =
+            pipe_dump(access, &stand_in, &service.spec.name, machine, write, context).await;
+        let tasks =
+            client.tasks(&[("service", stand_in.as_str())], &CancellationToken::new()).await?;
+        client.remove(&stand_in, &CancellationToken::new()).await?;
+        // Only the service itself has the login for the registry of a private image.
+        let is_rejected = |task: &Task| task.status.state == TaskState::Rejected;
+        if tasks.iter().any(|task| find_container(task).is_some()) || !tasks.iter().any(is_rejected)
+        {
+            loaded?;
+        }
+        let step = context.events.step(machine, "waiting for the database to stop");
+        is_loaded = step.end_with(has_closed_files(access, machine, &held, context).await)?;
+    }
+    if !held.is_empty() {
+        label_node(&access.manager, &node.id, &held, Some(HERE), cancel).await?;
+    }
+    // A database that keeps its data elsewhere, as in memory, can only load the dump in its own task.
+    if !is_loaded {
+        pipe_dump(access, &service.id, &service.spec.name, machine, write, context).await?;
+    }
+    Ok(())
+}
+
+/// Waits until no container uses the volumes, and returns whether any of them has files.
+async fn has_closed_files(
+    access: &SwarmAccess,
+    machine: &str,
+    volumes: &BTreeSet<String>,
+    context: Context<'_>,
+) -> Result<bool, ClusterError> {
+    let mut has_files = false;
+    // A global service may keep reading the volumes.
+    let others = access.services().list(context.cancel).await?;
+    let others = Vec::from_iter(others.into_iter().map(|one| one.id));
+    for name in volumes {
+        let place = VolumePlace { node: machine.into(), name: name.clone() };
+        let files = VolumeFiles::open(access, &place, context.cancel).await?.shared_with(&others);
+        files.await_unused(context).await?;
+        has_files |= files.has_files(context.cancel).await?;
+    }
+    Ok(has_files)
+}
+
+/// Waits until the service `id` is healthy, and pipes a dump into the restore command of a task, preferably on `machine`.
+/// Messages call the service `name`.
+async fn pipe_dump(
+    access: &SwarmAccess,
+    id: &Id,
+    name: &str,
+    machine: &str,
+    write: DumpWriter<'_>,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let cancel = context.cancel;
+    let client = access.services();
+    let silent = Events::none();
+    let step = context.events.step(machine, format!("starting {name} for its dump"));
+    let quiet = Context { events: &silent, ..context };
+    let started = async {
+        let mut broken = Box::pin(client.converge_all(std::slice::from_ref(id), quiet)).await?;
+        let tasks = client.tasks(&[("service", id.as_str())], cancel).await?;
+        let running = tasks.iter().filter_map(|task| {
+            let node = access.find_node(task.node_id.as_str()).ok()?;
+            Some((node, task.slot, find_container(task)?.to_owned()))
         });
+        broken.iter_mut().for_each(|short| short.service = name.into());
+        running.min_by_key(|(node, slot, _)| (node.name != machine, *slot)).ok_or_else(|| {
+            match broken.is_empty() {
+                true => ClusterError::request(format!("{name} has no task that can load its dump")),
+                false => ClusterError::SeveralNotConverged(broken),
+            }
+        })
     };
-    let command = build_command(format!("loading the dump of {service}"), container, RESTORE_LABEL);
+    let (node, _, container) = step.end_with(started.await)?;
+    let command = build_command(format!("loading the dump of {name}"), &container, RESTORE_LABEL);
     let guest = access.log_in(node, cancel).await?;
     let step = context.events.step(&node.name, command.what());
-    let loaded = Box::pin(guest.run_piped(&command, input, sink(), cancel)).await;
-    step.end_with(loaded.map_err(ClusterError::from))
+    let (output, input) = duplex(BUFFER);
+    let load = async { Ok(Box::pin(guest.run_piped(&command, input, sink(), cancel)).await?) };
+    step.end_with(tokio::try_join!(write(output), load).map(drop))
 }
 
 /// Refuses a cluster whose last restoration has left services without their data.

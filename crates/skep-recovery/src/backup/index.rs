@@ -1,6 +1,6 @@
 //! The contents of an off-site backup, and the snapshots that have them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
 use secrecy::SecretString;
@@ -26,17 +26,17 @@ use super::{
 const FORMAT: u64 = 1;
 
 /// The volume with the proxy's routes and certificates.
-pub(super) const PROXY_VOLUME: &str = "skep-proxy_data";
+pub const PROXY_VOLUME: &str = "skep-proxy_data";
 
 /// The index of a backup in a repository.
 #[derive(Debug, Clone)]
-pub(super) struct Index {
-    pub(super) repository: Repository,
-    pub(super) volumes: Vec<VolumeRecord>,
+pub(crate) struct Index {
+    pub(crate) repository: Repository,
+    pub(crate) volumes: Vec<VolumeRecord>,
     /// Whether the restored swarm is a copy.
-    pub(super) is_for_copy: bool,
+    pub(crate) is_for_copy: bool,
     /// What the run has failed to save.
-    pub(super) errors: Vec<String>,
+    pub(crate) errors: Vec<String>,
     /// It lacks the volumes, whose pins only the state has.
     manifest: Manifest,
     state: String,
@@ -48,7 +48,7 @@ pub(super) struct Index {
 }
 
 impl Index {
-    pub(super) async fn read(
+    pub(crate) async fn read(
         restic: &Restic<'_>,
         listed: &ListedBackup,
         cancel: &CancellationToken,
@@ -115,7 +115,7 @@ impl Index {
     }
 
     /// Returns the manager's files, unlocked, and the table of contents.
-    pub(super) async fn read_swarm(
+    pub(crate) async fn read_swarm(
         &self,
         restic: &Restic<'_>,
         cancel: &CancellationToken,
@@ -143,7 +143,7 @@ impl Index {
     }
 
     /// Removes the image and the bound files that the backup has from the needs of a service.
-    pub(super) fn remove_saved_needs(&self, service: &mut StoredService) {
+    pub(crate) fn remove_saved_needs(&self, service: &mut StoredService) {
         if self.images.iter().any(|image| image.name == service.image) {
             service.image.clear();
         }
@@ -153,7 +153,7 @@ impl Index {
     }
 
     /// Gives machines the images and the bound files.
-    pub(super) async fn supply_machines(
+    pub(crate) async fn supply_machines(
         &self,
         cluster: &Cluster,
         machines: &[MachineName],
@@ -175,8 +175,55 @@ impl Index {
         try_join_all(Vec::from_iter(each)).await.map(drop)
     }
 
+    /// Returns its time, in seconds since 1970.
+    pub(crate) fn created(&self) -> u32 {
+        self.manifest.created
+    }
+
+    pub(crate) fn has_image(&self, name: &str) -> bool {
+        self.images.iter().any(|image| image.name == name)
+    }
+
+    /// Gives a machine those of the `images` that the backup has, and `with_binds` the bound files.
+    pub(crate) async fn supply_some(
+        &self,
+        cluster: &Cluster,
+        machine: &MachineRecord,
+        images: &BTreeSet<String>,
+        with_binds: bool,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let restic = Restic::connect(&self.repository, cluster, machine, context).await?;
+        for snapshot in self.binds.iter().filter(|_| with_binds) {
+            restic.restore_binds(snapshot, context.cancel).await?;
+        }
+        let wanted = self.images.iter().filter(|image| images.contains(&image.name));
+        restic.load_images(&Vec::from_iter(wanted.cloned()), context).await
+    }
+
+    /// Describes the data of a node that a single volume cannot bring back.
+    pub(crate) fn list_unrestorable(&self, node: &str) -> Vec<String> {
+        let omitted = self
+            .manifest
+            .omitted
+            .iter()
+            .filter(|one| one.node == node && one.name.starts_with('/'));
+        let own = Vec::from_iter(self.volumes.iter().filter(|one| one.node == node));
+        let anonymous = own.iter().filter(|one| is_anonymous(&one.name));
+        let dumps = self.manifest.dumps.iter().filter(|dump| {
+            dump.node == node && own.iter().all(|one| one.dump_of.as_ref() != Some(&dump.service))
+        });
+        omitted
+            .map(|one| format!("directory {}", one.name))
+            .chain(anonymous.map(|one| format!("anonymous volume {:.12}", one.name)))
+            .chain(
+                dumps.map(|dump| format!("the data of {} outside of named volumes", dump.service)),
+            )
+            .collect()
+    }
+
     /// Downloads the volumes to the `machines` that replace the backup's nodes.
-    pub(super) async fn stage_all(
+    pub(crate) async fn stage_all(
         &self,
         cluster: &Cluster,
         machines: &BTreeMap<String, MachineName>,
@@ -194,7 +241,7 @@ impl Index {
     }
 
     /// Downloads a volume beside the files that it is going to replace, and returns those.
-    pub(super) async fn stage_volume(
+    pub(crate) async fn stage_volume(
         &self,
         volume: &VolumeRecord,
         cluster: &Cluster,
@@ -218,7 +265,7 @@ impl Index {
         volume.dump_of.is_some() || self.is_for_copy && volume.name == PROXY_VOLUME
     }
 
-    pub(super) async fn write_dump(
+    pub(crate) async fn write_dump(
         &self,
         service: &str,
         cluster: &Cluster,

@@ -106,3 +106,16 @@ pub(super) async fn reset_backups(
     }
     Ok(())
 }
+
+/// Keeps a swarm that only has the data of a backup from running jobs, and from writing backups.
+pub(super) async fn hold_copy(
+    access: &SwarmAccess,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let label_add = [(HOLD_LABEL.into(), COPY.into())].into();
+    let update = NodeUpdate { label_add, ..NodeUpdate::default() };
+    for node in &access.nodes {
+        Swarm::new(&access.manager).update(&node.id, &update, cancel).await?;
+    }
+    Ok(access.services().mark_as_copy(cancel).await?)
+}

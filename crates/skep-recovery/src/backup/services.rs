@@ -1,10 +1,13 @@
 //! Waits for the services of a restored swarm.
 
-use std::{collections::BTreeSet, ops::ControlFlow, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    time::Duration,
+};
 
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::{Context, Polled, poll_for};
-use skep_data::manager_state::StoredService;
 use skep_deploy::proxy::await_routes;
 use skep_service::{
     api::{Container, RestartCondition, Service},
@@ -19,22 +22,21 @@ use super::dumps::find_container;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The services that ran at the time of a backup, each with its number of tasks then.
-pub(super) struct AwaitedServices(Vec<(Service, u64)>);
+pub(crate) struct AwaitedServices(Vec<(Service, u64)>);
 
 impl AwaitedServices {
-    /// Selects them, and restarts those that Swarm does not start again.
-    pub(super) async fn start(
+    /// Selects them by the `stored` numbers of their tasks, and restarts those that Swarm does not start again.
+    pub(crate) async fn start(
         access: &SwarmAccess,
-        stored: Option<Vec<StoredService>>,
+        stored: Option<BTreeMap<String, u64>>,
         context: Context<'_>,
     ) -> Result<Self, ClusterError> {
         let mut awaited = Vec::new();
         for service in access.services().list(context.cancel).await? {
             let name = &service.spec.name;
             // If the state is unreadable, any service may have run.
-            let running = stored.as_ref().map_or(u64::MAX, |stored| {
-                stored.iter().find(|one| one.name == *name).map_or(0, |one| one.running_tasks)
-            });
+            let running =
+                stored.as_ref().map_or(u64::MAX, |stored| stored.get(name).copied().unwrap_or(0));
             if running == 0 || is_any_job(&service.spec) {
                 continue;
             }
@@ -54,7 +56,7 @@ impl AwaitedServices {
     }
 
     /// Waits until the swarm has noticed that the tasks of the backup have ended. It lists them as running at first.
-    pub(super) async fn await_new_tasks(
+    pub(crate) async fn await_new_tasks(
         &self,
         access: &SwarmAccess,
         context: Context<'_>,
@@ -100,7 +102,7 @@ impl AwaitedServices {
     }
 
     /// Waits until the proxy reaches those that have host names.
-    pub(super) async fn request_routes(
+    pub(crate) async fn request_routes(
         &self,
         access: &SwarmAccess,
         context: Context<'_>,
@@ -111,7 +113,7 @@ impl AwaitedServices {
     }
 
     /// Waits until they converge. A service that lacked tasks before may lack them again.
-    pub(super) async fn converge(
+    pub(crate) async fn converge(
         &self,
         access: &SwarmAccess,
         context: Context<'_>,

@@ -1,23 +1,29 @@
 //! Restores single volumes from an off-site backup, while the other services keep running.
 //!
 //! ```text
-//! download ──► hold the schedules ──► stop their services ──► replace ──► start them ──► load a dump ──► release
+//! download ──► hold the schedules ──► stop their services ──► replace ──► load a dump ──► start them ──► release
 //! ```
 
 use std::collections::BTreeSet;
 
-use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess};
+use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, error::RecoveryError};
 use skep_context::Context;
-use skep_data::volumes::{BUFFER, Depth, Inventory, VolumeFiles, VolumePlace, label_node};
+use skep_data::volumes::{Depth, Inventory, VolumeFiles, VolumePlace, label_node};
 use skep_deploy::backups::{BACKUP_JOB, Repository, Restic, Selector, VolumeRecord};
 use skep_service::{
     api::{Node, RestartCondition, Service},
-    pins::{HERE, MOVING, VolumeGroup, uses_volume},
+    pins::{HERE, MOVING, VolumeGroup, format_label, list_local_volumes, uses_volume},
+    stand_in::is_stand_in,
 };
-use tokio::io::{duplex, sink};
+use tokio::io::sink;
 use tokio_util::sync::CancellationToken;
 
-use super::{dumps::load_dump, index::Index, schedules::edit_held_volumes};
+use super::{
+    dumps::{DumpWriter, load_dump},
+    index::Index,
+    schedules::edit_held_volumes,
+    short_names::expand_volume_name,
+};
 
 /// The plan for some volumes of one backup. Their services stop once.
 #[derive(Debug, Clone)]
@@ -49,6 +55,13 @@ impl RestoredPart {
 
     fn find_dumped_service(&self) -> Option<&String> {
         self.saved[0].dump_of.as_ref()
+    }
+
+    /// Returns whether its services wait for a dump that an earlier run has not loaded.
+    fn is_held(&self, access: &SwarmAccess) -> bool {
+        let label = format_label(&self.saved[0].name);
+        let mut values = access.nodes.iter().filter_map(|node| node.labels.get(&label));
+        self.find_dumped_service().is_some() && values.any(|value| value == MOVING)
     }
 }
 
@@ -94,6 +107,12 @@ impl<'a> RequestedVolume<'a> {
                 && (one.name == *name || own.dump_of.is_some() && one.dump_of == own.dump_of)
         };
         let saved = Vec::from_iter(index.volumes.iter().filter(is_restored).cloned());
+        if let [holder] = &holders[..]
+            && access.find_node(holder.id.as_str()).is_err()
+            && let Some(machine) = access.cluster.as_ref().and_then(|one| one.machine_of(holder))
+        {
+            return Err(RecoveryError::Unreachable { machines: vec![machine.name.clone()] }.into());
+        }
         let node = match (named, &holders[..]) {
             (_, [holder]) if named.is_none() || !group.services.is_empty() => holder.id.as_str(),
             (Some(named), _) => named,
@@ -144,6 +163,10 @@ impl VolumeRestoration {
         let cancel = context.cancel;
         let access = SwarmAccess::of_cluster(cluster, cancel).await?;
         let inventory = Inventory::take(&access, Depth::Names, cancel).await?;
+        let mounted = inventory.services.iter().flat_map(|one| list_local_volumes(&one.spec));
+        let known = mounted.chain(inventory.list_data().map(|data| data.name.clone())).collect();
+        let volumes = volumes.iter().map(|text| expand_volume_name(text, &known));
+        let volumes = volumes.collect::<Result<Vec<_>, _>>()?;
         let requested = volumes.iter().map(|text| RequestedVolume::find(text, &inventory));
         let requested = requested.collect::<Result<Vec<_>, _>>()?;
         let (index, origin) =
@@ -202,7 +225,9 @@ impl VolumeRestoration {
             }
         }
         // A task of these services may start at any moment, for example after a move.
-        let ids = Vec::from_iter(self.group.services.iter().map(|one| one.id.clone()));
+        let mut ids = Vec::from_iter(self.group.services.iter().map(|one| one.id.clone()));
+        let all = access.services().list(cancel).await?;
+        ids.extend(all.into_iter().filter(is_stand_in).map(|one| one.id));
         for place in self.list_places() {
             let files = VolumeFiles::open(access, &place, cancel).await?;
             files.shared_with(&ids).check_unused(cancel).await?;
@@ -233,7 +258,7 @@ impl VolumeRestoration {
                 .map(|one| (format!("~ restart {}", one.spec.name), "it stops briefly")),
         );
         steps.extend(parts.iter().filter_map(RestoredPart::find_dumped_service).map(|service| {
-            (format!("~ load the dump of {service}"), "the service is empty until then")
+            (format!("~ load the dump of {service}"), "the service starts afterwards")
         }));
         steps
     }
@@ -258,22 +283,26 @@ impl VolumeRestoration {
         }
         let lasting = &CancellationToken::new();
         // Swarm stops the services while no node has their pin, as during a move.
-        self.set_pins(access, HERE).await?;
+        client.remove_stand_ins(cancel).await?;
+        let mut unpinned = Vec::from_iter(&self.parts);
+        // The emptied volumes of an interrupted run must not start their services.
+        unpinned.retain(|part| !part.is_held(access));
+        set_pins(access, unpinned.clone(), HERE).await?;
         client.pin_volumes(&self.group, cancel).await?;
-        self.set_pins(access, MOVING).await?;
+        set_pins(access, Vec::from_iter(&self.parts), MOVING).await?;
         let replaced = Box::pin(replace_volumes(&staged, context)).await;
-        self.set_pins(access, HERE).await?;
+        let mut ready = Vec::from_iter(&self.parts);
+        ready.retain(|part| part.find_dumped_service().is_none());
+        set_pins(access, if replaced.is_ok() { ready } else { unpinned }, HERE).await?;
         let evicted = client.restart_evicted(&self.group, lasting).await;
         replaced?;
         let mut ids = evicted?;
         for part in &self.parts {
             if let Some(service) = part.find_dumped_service() {
-                let (output, input) = duplex(BUFFER);
-                let load = Box::pin(load_dump(access, service, &part.node, input, context));
-                tokio::try_join!(
-                    Box::pin(self.index.write_dump(service, cluster, output, context)),
-                    load
-                )?;
+                let write: DumpWriter<'_> =
+                    &|output| Box::pin(self.index.write_dump(service, cluster, output, context));
+                let volumes = &part.list_volumes();
+                Box::pin(load_dump(access, service, &part.node, volumes, write, context)).await?;
             }
         }
         for part in &self.parts {
@@ -287,16 +316,6 @@ impl VolumeRestoration {
         ids.extend(restarted.map(|one| one.id.clone()));
         let broken = Box::pin(client.converge_all(&ids, context)).await?;
         if broken.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(broken)) }
-    }
-
-    /// It cannot be cancelled, because the services must not stay stopped.
-    async fn set_pins(&self, access: &SwarmAccess, value: &str) -> Result<(), ClusterError> {
-        let lasting = &CancellationToken::new();
-        for part in self.parts.iter().filter(|part| part.has_services) {
-            let node = &access.find_node(&part.node)?.id;
-            label_node(&access.manager, node, &part.list_volumes(), Some(value), lasting).await?;
-        }
-        Ok(())
     }
 
     async fn stage_volumes(
@@ -318,6 +337,20 @@ impl VolumeRestoration {
         }
         Ok(staged)
     }
+}
+
+/// It cannot be cancelled, because the services must not stay stopped.
+async fn set_pins(
+    access: &SwarmAccess,
+    parts: Vec<&RestoredPart>,
+    value: &str,
+) -> Result<(), ClusterError> {
+    let lasting = &CancellationToken::new();
+    for part in parts.into_iter().filter(|part| part.has_services) {
+        let node = &access.find_node(&part.node)?.id;
+        label_node(&access.manager, node, &part.list_volumes(), Some(value), lasting).await?;
+    }
+    Ok(())
 }
 
 /// A volume whose new files are on its node.

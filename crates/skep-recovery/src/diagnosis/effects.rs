@@ -62,7 +62,9 @@ impl Examination<'_> {
                 }
             }
         }
-        let restored: BTreeSet<_> = restored.iter().map(|(_, name)| name.as_str()).collect();
+        let placed = recovery.placed.clone();
+        let restored = restored.iter().map(|(_, name)| name).chain(&placed);
+        let restored: BTreeSet<_> = restored.map(String::as_str).collect();
         let pins = list_pins(&labels);
         if labels.is_empty() {
             let unchecked = list_local(&disks).filter(|(_, name)| !restored.contains(name));

@@ -149,12 +149,7 @@ impl Examination<'_> {
         }
         let volumes = manifest.volumes.iter().filter(|_| with_volumes);
         let find = |node: &str| {
-            machines.get(node).ok_or_else(|| {
-                ClusterError::refusal(
-                    format!("no running machine is left for node {node} of the backup"),
-                    "start or add machines",
-                )
-            })
+            machines.get(node).ok_or_else(|| RecoveryError::TooFewMachines { node: node.into() })
         };
         let first = nodes.iter().copied().find(|node| machines.contains_key(&node.name));
         let manager = find(first.or(nodes.first().copied()).map_or("", |node| &node.name))?;

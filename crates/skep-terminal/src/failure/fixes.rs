@@ -19,6 +19,7 @@ use skep_service::stack::StackError;
 use skep_swarm::{Cause, LocalNodeState, LocalState};
 
 use super::{Exit, Failure, causes::find_in_causes};
+use crate::reports::replacement::{advise_replacing, join_names};
 
 /// The fix for an internal error.
 pub const REPORT: &str =
@@ -146,6 +147,44 @@ pub fn of_recovery(error: &RecoveryError) -> String {
                  `skep machine start {names}` resets the old nodes and keeps the volumes, or \
                  `skep machine rm {names}` removes the machines, with any disks that skep has created"
             );
+        }
+        RecoveryError::Unreachable { machines } => return advise_replacing(machines),
+        RecoveryError::NeedsMachines { named, silent } => {
+            return format!(
+                "bring {} back, or replace all of them with `skep node replace {} {}`",
+                join_names(silent, ", "),
+                join_names(named, " "),
+                join_names(silent, " ")
+            );
+        }
+        RecoveryError::ReplacementInterrupted { machines, with } => {
+            let with = with.as_ref().map(|other| format!(" --with {other}")).unwrap_or_default();
+            return format!(
+                "continue it with `skep node replace {}{with}`",
+                join_names(machines, " ")
+            );
+        }
+        RecoveryError::HasDisk { machine } => {
+            return format!(
+                "`skep up` starts {machine} with its data; if the disk is damaged, delete it with --force"
+            );
+        }
+        RecoveryError::UncertainVolume { volume, holders } => {
+            let keep = holders.iter().map(|holder| format!("--keep {holder}:{volume}"));
+            return format!("add {}, or --restore {volume}", Vec::from_iter(keep).join(" or "));
+        }
+        RecoveryError::UnknownKey { .. } => {
+            "compare the key on the host, delete any old lines of that host from the known-hosts file, and run \
+             `skep file pin`"
+        }
+        RecoveryError::NoBackup { .. } => "add --accept-data-loss to continue without that data",
+        RecoveryError::OlderEngine { .. } => {
+            "use that version of Docker, or restore only the data of an off-site backup with \
+             `skep backup restore --data-only`"
+        }
+        RecoveryError::TooFewMachines { .. } => {
+            "start or add machines, or restore only the data of an off-site backup with \
+             `skep backup restore --data-only`"
         }
         RecoveryError::NotAVolume { path, is_encrypted, volume } => {
             return describe_extraction(path, *is_encrypted, volume);

@@ -21,6 +21,7 @@ use skep_cluster::{
 use skep_model::{MachineName, MachineState, Reading, ReadingKind, Reason, Role};
 use skep_swarm::LocalNodeState;
 
+use super::replacement::advise_replacing;
 use crate::{
     advice::name_option,
     cluster::status::FailedNodes,
@@ -30,6 +31,8 @@ use crate::{
     },
     session::Session,
 };
+use skep_cluster::recovery::{check_replaced, find_moved_host};
+use skep_machine::DriverKind;
 
 /// Fails unless the cluster is as desired. `problems` are those of its readings.
 pub async fn explain_status(
@@ -40,6 +43,16 @@ pub async fn explain_status(
     problems: Option<Failure>,
 ) -> Result<(), Failure> {
     let behind = outdated_machines(cluster.home(), cluster.record());
+    if let Err(ClusterError::Recovery(error)) = check_replaced(cluster) {
+        return Err(
+            Failure::new(Exit::NotConverged, error.to_string()).with_fix(of_recovery(&error))
+        );
+    }
+    if let Some(error) = Box::pin(find_moved_host(cluster, session.cancel)).await {
+        return Err(
+            Failure::new(Exit::NotConverged, error.to_string()).with_fix(of_recovery(&error))
+        );
+    }
     if status.is_as_desired() && behind.is_empty() {
         return problems.map_or(Ok(()), Err);
     }
@@ -52,6 +65,10 @@ pub async fn explain_status(
     let mut failure = not_as_desired(cluster, status, failed, are_own);
     if let Some(fix) = way_out_of_lost_quorum(session, cluster, status).await {
         failure = failure.with_fix(fix);
+    }
+    let unreachable = list_unreachable(cluster, status);
+    if !unreachable.is_empty() && removal(cluster.home(), &cluster.record().name).is_none() {
+        failure = failure.with_fix(advise_replacing(&unreachable));
     }
     let gone = list_gone(cluster)?;
     if !gone.is_empty() && status.swarm.is_ok() {
@@ -70,6 +87,17 @@ pub async fn explain_status(
         failure = failure.with_fix(of_recovery(&error));
     }
     Err(failure)
+}
+
+/// Returns the existing hosts that are nodes, and accept no login.
+fn list_unreachable(cluster: &Cluster, status: &Status) -> Vec<MachineName> {
+    let is_unreachable = |one: &&MachineStatus| {
+        one.role.is_some()
+            && cluster.record().driver == DriverKind::Ssh
+            && (one.state != MachineState::Running
+                || matches!(&one.engine, Err(ClusterError::Guest(_) | ClusterError::Host(_))))
+    };
+    status.machines.iter().filter(is_unreachable).map(|one| one.name.clone()).collect()
 }
 
 /// The problems with their reasons.
@@ -118,7 +146,11 @@ fn not_as_desired(
             }
         }
         if let Err(error) = &machine.engine {
-            let line = line_of(error);
+            let is_host = cluster.record().driver == DriverKind::Ssh;
+            let line = match error {
+                ClusterError::Off { .. } if is_host => "the host is unreachable".into(),
+                error => line_of(error),
+            };
             failure.fix = of_cause(error).map(Into::into).or(failure.fix);
             failure.causes.push(Reason { text: format!("{name}: {}", line.text), ..line });
         } else if let Some(local) = failed.get(name) {

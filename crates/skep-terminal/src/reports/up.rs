@@ -179,9 +179,11 @@ impl Drop for UpReport<'_> {
 /// Returns how to deploy although `hosts` do not respond, if there are any.
 #[doc(hidden)]
 pub fn advise_skipping(hosts: &[MachineName]) -> Option<String> {
-    let names = Vec::from_iter(hosts.iter().map(MachineName::as_str)).join(", ");
     (!hosts.is_empty()).then(|| {
-        format!("bring {names} back, or deploy without the hosts that `skep node ls` lists as down: `skep up --skip-down-hosts`")
+        format!(
+            "{}; to deploy without the hosts that are down, run `skep up --skip-down-hosts`",
+            super::replacement::advise_replacing(hosts)
+        )
     })
 }
 

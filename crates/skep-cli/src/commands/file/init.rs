@@ -11,7 +11,7 @@ use skep_cluster::{
         Address, ClusterFile, File, NAME, STARTER, add_project_keys, describe_hosts,
         find_other_origin, inspect_directory, name_environment,
     },
-    hosts::{list_encryption_obstacles, list_unpinned_keys},
+    hosts::{list_encryption_obstacles, list_unpinned_keys, replace_keys},
 };
 use skep_model::ClusterName;
 
@@ -127,28 +127,12 @@ pub(super) async fn pin_hosts(
         context.say(&format!("{} has the keys of all hosts.", path.display()));
         return Ok(());
     }
-    let old = skep_read::bytes(&path, skep_read::limit::RECORD).unwrap_or_default();
-    let lines = String::from_iter(missing.iter().map(|keys| keys.lines.as_str()));
-    let opened = fs::OpenOptions::new().append(true).create(true).open(&path);
-    opened
-        .and_then(|mut opened| opened.write_all(&encode_addition(&old, &lines)))
-        .map_err(|error| Failure::failed(format!("cannot write {}: {error}", path.display())))?;
+    replace_keys(&path, &[], &String::from_iter(missing.iter().map(|keys| keys.lines.as_str())))?;
     for keys in &missing {
         let note = if keys.is_first_sight { " (first sight: compare it on the host)" } else { "" };
         context.say(&format!("Pinned {}: {}{note}", keys.machine, keys.fingerprint()));
     }
     Ok(())
-}
-
-/// Returns the bytes that append `lines` to a file with the content `old`, in that file's encoding.
-fn encode_addition(old: &[u8], lines: &str) -> Vec<u8> {
-    let is_ended = skep_read::plain(old.to_vec()).last().is_none_or(|byte| *byte == b'\n');
-    let text = if is_ended { lines.to_owned() } else { format!("\n{lines}") };
-    match old {
-        [0xff, 0xfe, ..] => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        [0xfe, 0xff, ..] => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        _ => text.into_bytes(),
-    }
 }
 
 /// Returns the text of a new file, for the Compose files beside it.

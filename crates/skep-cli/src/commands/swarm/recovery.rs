@@ -34,7 +34,10 @@ use crate::{
         DryRun,
         recovery::{BackupArgs, KeyArgs, NewMachineArgs, RecoverArgs, RestoreArgs},
     },
-    commands::{confirmation::confirm_plan, dry_run, keys::unlock_file, print_text},
+    commands::{
+        confirmation::confirm_plan, dry_run, file::MovedKeys, keys::unlock_file, print_text,
+        stack::say_all_urls,
+    },
     context::Context,
     failure::{Exit, Failure},
     input,
@@ -157,10 +160,11 @@ pub(super) async fn recover_swarm(context: &Context, args: &RecoverArgs) -> Resu
                 backup = Some(last);
             }
             plan => {
-                return confirm_and_execute(
-                    context, &cluster, change, &plan?, false, args.dry, args.yes,
-                )
-                .await;
+                let mut plan = plan?;
+                let moved = MovedKeys::plan(context, &mut plan).await;
+                confirm_and_execute(context, &cluster, change, &plan, false, args.dry, args.yes)
+                    .await?;
+                return if args.dry.dry_run { Ok(()) } else { moved.write(context).await };
             }
         }
     }
@@ -214,12 +218,15 @@ pub(crate) async fn confirm_and_execute(
         }
         return Err(Failure::partly(failure, 1).with_fix(fix));
     }
+    if replaces_swarm {
+        say_all_urls(context, &Cluster::open(cluster.home(), &cluster.record().name)?).await;
+    }
     context.say(&format!("The swarm is back. `skep status{option}` shows missing machines, and services that do not run yet."));
     Ok(())
 }
 
 /// Adds the reasons of services that do not run, if a manager responds.
-async fn explain_error(context: &Context, error: ClusterError) -> Failure {
+pub(crate) async fn explain_error(context: &Context, error: ClusterError) -> Failure {
     if let ClusterError::SeveralNotConverged(all) = &error
         && let Ok(manager) = context.manager().await
         && let Err(failure) =
@@ -284,7 +291,7 @@ async fn choose_passphrase(context: &Context) -> Result<SecretString, Failure> {
 }
 
 /// Reads a text file, without its last line ends.
-async fn read_secret(context: &Context, path: &Path) -> Result<SecretString, Failure> {
+pub(crate) async fn read_secret(context: &Context, path: &Path) -> Result<SecretString, Failure> {
     let text = skep_read::utf8(input::read(path, limit::KEY, &context.cancel).await?)
         .map_err(|error| input::read_error(path, &error))?;
     match text.trim_end_matches(['\r', '\n']) {

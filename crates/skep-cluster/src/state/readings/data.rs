@@ -7,6 +7,7 @@ use skep_data::volumes::{Depth, Inventory};
 use skep_deploy::backups::{BACKUP_JOB, Report};
 use skep_engine::Engine;
 use skep_model::{Reading, ReadingKind as Kind};
+use skep_service::schedule::{HOLD_LABEL, RESTORING};
 use skep_service::{
     pins::{LABEL_PREFIX, MOVING, is_held},
     routes::PROXY_SERVICE,
@@ -53,7 +54,15 @@ pub(super) async fn read_data(
         );
         (left.node.clone(), left.name.clone(), text)
     });
-    let moves = inventory.nodes.iter().flat_map(|node| {
+    // A restore also holds the pins of volumes until it has loaded their dumps, and is reported itself.
+    let is_restoring = crate::recovery::lacks_dumps(cluster)
+        || crate::recovery::check_replaced(cluster).is_err()
+        || inventory
+            .nodes
+            .iter()
+            .filter_map(|node| node.labels.get(HOLD_LABEL))
+            .any(|value| value.starts_with(RESTORING));
+    let moves = inventory.nodes.iter().filter(|_| !is_restoring).flat_map(|node| {
         let moving = node.labels.iter().filter(|(_, value)| *value == MOVING);
         let volumes = moving.filter_map(|(label, _)| label.strip_prefix(LABEL_PREFIX));
         volumes.map(|volume| (node.called().to_owned(), volume.to_owned(), volume.to_owned()))

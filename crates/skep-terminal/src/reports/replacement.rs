@@ -1,0 +1,89 @@
+//! The words for lost hosts, and for the end of their replacement.
+
+use std::path::Path;
+
+use skep_cluster::{
+    Cluster, ClusterError,
+    error::RecoveryError,
+    recovery::{ReplacementReport, check_replaced, list_unreachable_hosts},
+};
+use skep_model::MachineName;
+
+use crate::{
+    advice::name_option,
+    failure::{Exit, Failure},
+};
+
+pub(crate) fn join_names(machines: &[MachineName], separator: &str) -> String {
+    Vec::from_iter(machines.iter().map(MachineName::as_str)).join(separator)
+}
+
+/// Returns the advice for existing hosts that are unreachable.
+pub fn advise_replacing(hosts: &[MachineName]) -> String {
+    format!(
+        "bring {} back; if a host is lost or has moved, point its name at the new server in ~/.ssh/config or the \
+         cluster file, and run `skep node replace {}`",
+        join_names(hosts, ", "),
+        join_names(hosts, " ")
+    )
+}
+
+/// Converts an error. If existing hosts are unreachable, they are its likely cause, and the advice is about them.
+pub async fn explain_lost_hosts(cluster: &Cluster, error: ClusterError) -> Failure {
+    let may_be_lost = matches!(
+        error,
+        ClusterError::NoManager { .. }
+            | ClusterError::NoSwarm { .. }
+            | ClusterError::Recovery(
+                RecoveryError::ManagersMayRun { .. }
+                    | RecoveryError::TooFewMachines { .. }
+                    | RecoveryError::SwarmRuns { .. }
+            )
+    );
+    let hosts = if may_be_lost { list_unreachable_hosts(cluster).await } else { Vec::new() };
+    let mut failure = Failure::from(error);
+    if !hosts.is_empty() {
+        failure.fix = Some(advise_replacing(&hosts).into());
+    }
+    failure
+}
+
+/// Completes the failure of a replacement with what has happened, and how to continue.
+pub fn repeat_replacement(cluster: &Cluster, failure: Failure) -> Failure {
+    if check_replaced(cluster).is_ok() {
+        return failure.or_fix("`skep status` shows what is left to repair");
+    }
+    let exit = if failure.exit == Exit::Interrupted { failure.exit } else { Exit::Partly };
+    Failure { exit, ..failure.or_fix("correct the cause, and run the command again to continue") }
+}
+
+/// Returns the last lines of a replacement.
+pub fn describe_replacement(
+    cluster: &Cluster,
+    report: &ReplacementReport,
+    file: Option<&Path>,
+) -> Vec<String> {
+    let option = name_option(&cluster.record().name);
+    let mut lines = vec!["The replacement is complete.".to_owned()];
+    if let Some(file) = file.map(Path::display) {
+        lines.extend(
+            report.removed.iter().map(|name| format!("Remove the node {name} from {file}.")),
+        );
+        lines.extend(
+            report
+                .promoted
+                .iter()
+                .map(|name| format!("Give {name} `role = \"manager\"` in {file}.")),
+        );
+    }
+    if !report.waiting.is_empty() {
+        let names = Vec::from_iter(report.waiting.iter().map(String::as_str)).join(", ");
+        lines.push(format!("Run `skep up{option}` to start {names}."));
+    }
+    lines
+}
+
+/// Returns the line with the address of the proxy's host.
+pub fn describe_entrance((name, address): &(MachineName, std::net::Ipv4Addr)) -> String {
+    format!("The proxy is on {name}: point your DNS records to {address}")
+}
