@@ -250,7 +250,6 @@ impl FakeSwarms {
                     ["GET", "swarm", "unlockkey"] => {
                         (200, json!({ "UnlockKey": state.swarms[place].unlock_key() }))
                     }
-                    ["GET", "configs"] => (200, json!([])),
                     _ => (state.swarms[place].workload.answer(&words, query, body))
                         .unwrap_or_else(|| error_reply(404, "page not found")),
                 }

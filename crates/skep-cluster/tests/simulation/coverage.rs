@@ -14,7 +14,8 @@ use crate::{
 };
 
 /// The kinds that need real hosts, disks or a streamed response, each with the end-to-end test that covers it.
-const NOT_SIMULATED: [(&str, &str); 16] = [
+const NOT_SIMULATED: [(&str, &str); 17] = [
+    ("RestoreData", "production::hosts_are_replaced"),
     ("RunBackup", "production::backups_survive_their_faults"),
     ("SetEnginePort", "production::strangers_reach_only_public_ports"),
     ("ConfigureOverlay", "production::virtual_hosts_encrypt_their_traffic"),
@@ -39,6 +40,9 @@ const PARTS: [(&str, &str); 3] = [
     ("AwaitStack", "AwaitServices"),
     ("PruneStack", "AwaitServices"),
 ];
+
+/// The kinds that have simulations of their own, each with its module.
+const PLAYED_APART: [(&str, &str); 1] = [("ReplaceNodes", "losses")];
 
 /// Returns the names of the variants of `Operation`, from its source.
 fn list_kinds() -> BTreeSet<&'static str> {
@@ -180,7 +184,7 @@ fn every_kind_of_operation_occurs() {
     }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     let mut kinds = list_kinds();
-    for (kind, test) in NOT_SIMULATED {
+    for (kind, test) in NOT_SIMULATED.into_iter().chain(PLAYED_APART) {
         assert!(kinds.remove(kind), "{kind}, which {test} covers, is not an operation");
     }
     let mut played: BTreeSet<_> = played.iter().map(String::as_str).collect();

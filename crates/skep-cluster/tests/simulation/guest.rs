@@ -10,7 +10,7 @@ use skep_guest::{
 use skep_model::Role;
 use skep_pki::CaCertificate;
 
-use crate::{repository::read_repository, volumes::Volumes};
+use crate::volumes::Volumes;
 
 /// The time at which the simulation begins, in seconds since 1970.
 pub(crate) const NOW: u64 = 1_700_000_000;
@@ -80,9 +80,6 @@ impl Guest {
         }
         if let Some(output) = self.volumes.run(command) {
             return output;
-        }
-        if let Some(stdout) = read_repository(command.what()) {
-            return Output { stdout, ..Output::default() };
         }
         let mut output = Output::default();
         let restart = if self.is_restart_due { "@ restart\n" } else { "" };

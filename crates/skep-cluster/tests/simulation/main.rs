@@ -21,6 +21,7 @@ mod history;
 mod images;
 mod invariants;
 mod ledger;
+mod losses;
 mod maintenance;
 mod manager_files;
 mod planned;

@@ -59,7 +59,9 @@ impl ManagerFiles {
         while let Some((&[a, b, c, d, ..], body)) = rest.split_first_chunk::<8>() {
             let size = u32::from_le_bytes([a, b, c, d]) as usize;
             for sealed in select(&body[..size], &[3, 4]) {
-                copy.append(&read_labels(sealed));
+                let request = decrypt(sealed);
+                copy.append(&read_labels(&request));
+                copy.pause(&list_paused(&request));
             }
             rest = &body[size.next_multiple_of(8)..];
         }
@@ -74,14 +76,23 @@ fn write_log(copy: &StateCopy) -> Vec<u8> {
         let labels = spec["Labels"].as_object().into_iter().flatten().flat_map(|(key, value)| {
             nest(&[2], [nest(&[1], key), nest(&[2], text(value))].concat())
         });
-        nest(&[2, 2], [nest(&[1], id), nest(&[3, 1], Vec::from_iter(labels))].concat())
+        let availability =
+            ["active", "pause", "drain"].iter().position(|one| spec["Availability"] == *one);
+        let spec =
+            [nest(&[1], Vec::from_iter(labels)), encode_number(4, availability.unwrap() as u64)];
+        nest(&[2, 2], [nest(&[1], id), nest(&[3], spec.concat())].concat())
     });
     let services = copy.services().iter().map(|service| {
-        let mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array();
-        let mounts =
-            mounts.into_iter().flatten().flat_map(|one| nest(&[8, 2], text(&one["Source"])));
-        let spec = nest(&[3, 2, 1], Vec::from_iter(mounts));
-        nest(&[2, 3], [nest(&[1], text(&service["ID"])), spec].concat())
+        let task = &service["Spec"]["TaskTemplate"];
+        let mounts = task["ContainerSpec"]["Mounts"].as_array().into_iter().flatten();
+        let mounts = mounts.flat_map(|one| {
+            let is_volume = encode_number(1, (one["Type"] == "volume").into());
+            nest(&[8], [is_volume, nest(&[2], text(&one["Source"]))].concat())
+        });
+        let container =
+            [nest(&[1], text(&task["ContainerSpec"]["Image"])), mounts.collect()].concat();
+        let spec = [nest(&[1, 1], text(&service["Spec"]["Name"])), nest(&[2, 1], container)];
+        nest(&[2, 3], [nest(&[1], text(&service["ID"])), nest(&[3], spec.concat())].concat())
     });
     let request = Vec::from_iter(nodes.chain(services).flatten());
     let entry = [encode_number(2, 1), encode_number(3, copy.index()), nest(&[4, 2], request)];
@@ -96,17 +107,27 @@ fn write_log(copy: &StateCopy) -> Vec<u8> {
     log
 }
 
-/// Returns the labels of the nodes that an encrypted entry changes.
-fn read_labels(sealed: &[u8]) -> BTreeMap<String, BTreeMap<String, String>> {
+fn decrypt(sealed: &[u8]) -> Vec<u8> {
     let nonce: [u8; 24] = select(sealed, &[3])[0].try_into().unwrap();
     let cipher = XSalsa20Poly1305::new(&LOG_KEY.into());
-    let request = cipher.decrypt(&nonce.into(), select(sealed, &[2])[0]).unwrap();
+    cipher.decrypt(&nonce.into(), select(sealed, &[2])[0]).unwrap()
+}
+
+/// Returns the nodes that a request pauses. The availability is the last field of a node's specification.
+fn list_paused(request: &[u8]) -> Vec<String> {
+    let nodes = select(request, &[2, 2]).into_iter();
+    let paused = nodes.filter(|node| select(node, &[3])[0].ends_with(&encode_number(4, 1)));
+    paused.map(|node| String::from_utf8(select(node, &[1]).concat()).unwrap()).collect()
+}
+
+/// Returns the labels of the nodes that a request changes.
+fn read_labels(request: &[u8]) -> BTreeMap<String, BTreeMap<String, String>> {
     let text = |message, number| String::from_utf8(select(message, &[number]).concat()).unwrap();
     let of_node = |node| {
         let labels = select(node, &[3, 1, 2]).into_iter();
         (text(node, 1), labels.map(|label| (text(label, 1), text(label, 2))).collect())
     };
-    select(&request, &[2, 2]).into_iter().map(of_node).collect()
+    select(request, &[2, 2]).into_iter().map(of_node).collect()
 }
 
 /// Encodes a value at the end of a path of protobuf fields.

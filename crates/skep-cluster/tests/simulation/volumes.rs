@@ -10,7 +10,7 @@ use skep_guest::{
 };
 use skep_swarm::fake::RunningTask;
 
-use crate::{guest::Output, repository::SAVED_LOG};
+use crate::guest::Output;
 
 const ROOT: &str = "/var/lib/docker";
 
@@ -84,6 +84,12 @@ impl Volumes {
                 };
                 (200, tasks.iter().filter(passes).map(describe_container).collect())
             }
+            _ if path.starts_with("GET /containers/") => {
+                let task = tasks
+                    .iter()
+                    .find(|task| path == format!("GET /containers/{}/json", task.container))?;
+                (200, json!({"Config": task.service["Spec"]["TaskTemplate"]["ContainerSpec"]}))
+            }
             _ if path.starts_with("DELETE /containers/") => (409, json!({ "message": "it runs" })),
             _ => {
                 let name = path.strip_prefix("DELETE /volumes/")?;
@@ -125,7 +131,10 @@ impl Volumes {
                 let log = serde_json::from_slice(input_of(command)).ok()?;
                 self.directories.insert(paths[0].clone(), log);
             }
-            "downloading" => drop(self.directories.insert(paths[0].clone(), SAVED_LOG.into())),
+            "downloading" => {
+                let log = serde_json::from_str(words_of(command).last()?).ok()?;
+                self.directories.insert(paths[0].clone(), log);
+            }
             "discarding" => drop(self.directories.remove(paths[0])),
             "replacing" => self.rename(paths[0], paths[1])?,
             "renaming" => {
@@ -171,7 +180,7 @@ fn describe_container(task: &RunningTask) -> Value {
     let mount =
         |name| json!({ "Type": "volume", "Name": name, "Destination": "/data", "RW": true });
     json!({
-        "Id": task.id,
+        "Id": task.container,
         "State": "running",
         "Labels": {
             "com.docker.swarm.task.id": task.id,

@@ -13,7 +13,7 @@ use skep_cluster::{Home, Settings};
 use skep_engine::memory::{Answering, Asked, Engines};
 use skep_guest::{
     Access, Command, Obstacle,
-    fake::{Machines, Running, input_of},
+    fake::{Machines, Running, input_of, words_of},
 };
 use skep_machine::{
     Login, MachineId,
@@ -31,6 +31,8 @@ use crate::{
     images,
     ledger::Ledger,
     manager_files::ManagerFiles,
+    repository::Repository,
+    volumes::Log,
 };
 
 /// The duration of an engine's request.
@@ -77,6 +79,7 @@ struct State {
     failing: Option<&'static str>,
     ledger: Ledger,
     manager_files: ManagerFiles,
+    repository: Repository,
     observer: Option<TaskObserver>,
 }
 
@@ -186,6 +189,26 @@ impl World {
             all.extend(names.map(|name| format!("{}:{name}", id.machine)));
         }
         all
+    }
+
+    /// Returns the content of a volume on the machine with this disk.
+    pub(crate) fn read_volume(&self, host: &str, name: &str) -> Log {
+        self.lock().machines.get_mut(host).unwrap().guest.volumes.open(name).clone()
+    }
+
+    /// Saves the state of the first manager and the volumes of all machines, as the backup job does. Returns the volumes.
+    pub(crate) fn take_off_site_backup(&self) -> BTreeMap<String, Log> {
+        let (swarm, managers) = self.swarms.manager_hosts().pop_first().unwrap();
+        let host = managers
+            .into_iter()
+            .filter(|host| self.name_of(host).is_some())
+            .min_by_key(|host| self.name_of(host));
+        let copy = self.swarms.read_state(&host.unwrap()).unwrap();
+        let nodes = self.swarms.node_specs();
+        let State { machines, manager_files, repository, .. } = &mut *self.lock();
+        let disks =
+            machines.values_mut().map(|one| (one.id.machine.as_str(), &mut one.guest.volumes));
+        repository.save(swarm, manager_files.pack(copy), &nodes, disks.collect())
     }
 
     /// Passes the running tasks to `observer` before and after each request.
@@ -441,7 +464,7 @@ impl Machines for World {
         };
         self.follow_tasks();
         let (mut state, mut effects) = (self.lock(), Vec::new());
-        let State { machines, manager_files, .. } = &mut *state;
+        let State { machines, manager_files, repository, .. } = &mut *state;
         let machine = machines.get_mut(&host).unwrap();
         let lag = machine.guest.clock_lag;
         let output = match command.what() {
@@ -458,7 +481,10 @@ impl Machines for World {
                 let (id, _) = swarms.find(|(_, hosts)| hosts.contains(&host)).unwrap();
                 Output { stdout: format!("O = {id}, OU = swarm-manager"), ..Output::default() }
             }
-            _ => machine.guest.run(command, self.swarms.role(&host)),
+            what => match repository.read(what, words_of(command)) {
+                archive @ Some(_) => Output { archive, ..Output::default() },
+                None => machine.guest.run(command, self.swarms.role(&host)),
+            },
         };
         effects
             .extend((machine.guest.clock_lag != lag).then(|| machine.effect(EffectKind::ClockSet)));

@@ -43,6 +43,14 @@ impl StateCopy {
             }
         }
     }
+
+    /// Pauses the nodes with these IDs, as a part of the last entry.
+    #[doc(hidden)]
+    pub fn pause(&mut self, ids: &[String]) {
+        for node in self.cluster.nodes.iter_mut().filter(|node| ids.contains(&node.id)) {
+            node.spec["Availability"] = "pause".into();
+        }
+    }
 }
 
 impl FakeSwarms {

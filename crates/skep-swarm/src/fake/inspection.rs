@@ -13,6 +13,8 @@ pub struct RunningTask {
     pub host: String,
     /// Unique among all swarms.
     pub id: String,
+    /// The ID that its managers list.
+    pub container: String,
     /// Its service when it got its node, as engines list it.
     pub service: Value,
 }
@@ -29,6 +31,7 @@ impl FakeSwarms {
                 running.extend(node.map(|node| RunningTask {
                     host: node.host.clone(),
                     id: format!("{}{}", cluster.id, task.id),
+                    container: task.id.clone(),
                     service: task.service.clone(),
                 }));
             }

@@ -1,4 +1,4 @@
-//! The services, tasks, networks and secrets of simulated swarms. All services are replicated ones.
+//! The services, tasks, networks, secrets and configs of simulated swarms. All services are replicated ones.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ impl Workload {
         self.objects.entry(kind.to_owned()).or_default()
     }
 
-    /// Answers a request about tasks, services, networks or secrets; `None` for other requests.
+    /// Answers a request about any of them; `None` for other requests.
     pub(super) fn answer(&mut self, words: &[&str], query: &str, body: &Value) -> Option<Reply> {
         Some(match *words {
             ["GET", "tasks"] => {
@@ -47,10 +47,10 @@ impl Workload {
             ["POST", "services", id, ..] if self.has_port_of(body, id) => {
                 error_reply(400, "port is already in use")
             }
-            ["GET", kind @ ("services" | "networks" | "secrets")] => {
+            ["GET", kind @ ("services" | "networks" | "secrets" | "configs")] => {
                 (200, filter(self.list(kind).iter().cloned(), query))
             }
-            ["POST", kind @ ("services" | "secrets"), "create"] => {
+            ["POST", kind @ ("services" | "secrets" | "configs"), "create"] => {
                 let id = self.issue('v');
                 let endpoint = json!({ "Ports": body["EndpointSpec"]["Ports"] });
                 self.create(kind, json!({ "ID": id, "Version": { "Index": 1 }, "Spec": body, "Endpoint": endpoint }))
@@ -68,7 +68,7 @@ impl Workload {
                 (network["Id"], network["Scope"]) = (self.issue('w').into(), "swarm".into());
                 self.create("networks", network)
             }
-            [method @ ("GET" | "DELETE"), kind @ ("services" | "networks"), name] => {
+            [method @ ("GET" | "DELETE"), kind @ ("services" | "networks" | "configs"), name] => {
                 let objects = self.list_mut(kind);
                 let is_meant = |one: &Value| id_of(one) == name || spec_of(one)["Name"] == name;
                 let Some(at) = objects.iter().position(is_meant) else {
