@@ -50,6 +50,9 @@ start_restic "--name=skep-restore-$1" "--volume=$2:/volumes/$1" \
 sync -f "$2"
 "#;
 
+/// The exit code of restic for a target that answers, and has no repository.
+const NO_REPOSITORY: i32 = 10;
+
 /// An engine with another image store gives the image another ID.
 const LOAD_IMAGE: &str = r#"
 id=$1
@@ -187,6 +190,23 @@ impl<'a> Restic<'a> {
         &self,
         cancel: &CancellationToken,
     ) -> Result<Vec<ListedBackup>, ClusterError> {
+        self.read_list(false, cancel).await
+    }
+
+    /// As [`list_backups`](Self::list_backups), but a target that no backup has written to yet has an empty list.
+    #[doc(hidden)]
+    pub async fn list_backups_so_far(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<ListedBackup>, ClusterError> {
+        self.read_list(true, cancel).await
+    }
+
+    async fn read_list(
+        &self,
+        may_be_new: bool,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<ListedBackup>, ClusterError> {
         let refuse = |reason: &str| {
             let text = format!(
                 "{} cannot read the backups at {}: {reason}",
@@ -196,7 +216,11 @@ impl<'a> Restic<'a> {
             ClusterError::refusal(text, "check the target, the login and the password in [backup]")
         };
         let list = self.build_command("listing the backups", "start_restic list_snapshots");
-        let output = self.read_output(&list, cancel).await.map_err(|error| match error {
+        let output = self.read_output(&list, cancel).await;
+        if may_be_new && matches!(output, Err(GuestError::Failed { code: NO_REPOSITORY, .. })) {
+            return Ok(Vec::new());
+        }
+        let output = output.map_err(|error| match error {
             GuestError::Failed { stderr, .. } => {
                 refuse(&Vec::from_iter(stderr.lines().map(unwrap_message)).join("\n  "))
             }

@@ -39,7 +39,11 @@ impl Catalog {
 
 impl<'a> CatalogReader<'a> {
     async fn list_all(&self) -> Result<&'a [ListedBackup], ClusterError> {
-        Ok(self.catalog.listed.get_or_try_init(|| self.restic.list_backups(self.cancel)).await?)
+        Ok(self
+            .catalog
+            .listed
+            .get_or_try_init(|| self.restic.list_backups_so_far(self.cancel))
+            .await?)
     }
 
     /// Returns the selected backups, the newest first. Only an ID selects a backup of another swarm.

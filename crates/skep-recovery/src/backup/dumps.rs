@@ -151,6 +151,9 @@ pub(crate) async fn load_dump(
         let is_rejected = |task: &Task| task.status.state == TaskState::Rejected;
         if tasks.iter().any(|task| find_container(task).is_some()) || !tasks.iter().any(is_rejected)
         {
+            if loaded.is_err() && !cancel.is_cancelled() {
+                context.events.warn(machine, describe_hold(&service.spec.name, &held));
+            }
             loaded?;
         }
         let step = context.events.step(machine, "waiting for the database to stop");
@@ -164,6 +167,16 @@ pub(crate) async fn load_dump(
         pipe_dump(access, &service.id, &service.spec.name, machine, write, context).await?;
     }
     Ok(())
+}
+
+fn describe_hold(service: &str, volumes: &BTreeSet<String>) -> String {
+    let labels =
+        Vec::from_iter(volumes.iter().map(|name| format!("{}={HERE}", format_label(name))));
+    format!(
+        "{service} waits for its dump, which the command in its container label {RESTORE_LABEL} loads; the node label {} \
+         would start it without all its data",
+        labels.join(", ")
+    )
 }
 
 /// Waits until no container uses the volumes, and returns whether any of them has files.

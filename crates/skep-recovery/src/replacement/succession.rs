@@ -86,11 +86,16 @@ impl Machines<'_> {
             }
         }
         succession.successor = successor;
-        if let Some(old) = succession.leaving.clone().filter(|old| !self.is_node(old)) {
-            succession.leaving = None;
-            changes.extend(
-                self.cluster.machine(old.as_str()).ok().map(|_| MachineChange::Forget(old)),
-            );
+        if let Some(old) = succession.leaving.take_if(|old| !self.is_node(old)) {
+            let has_own_name = old == name;
+            // Until its volumes have moved, a machine under its own name is treated like any lost one.
+            if !has_own_name || self.earlier.is_handed_over {
+                let is_recorded = self.cluster.record().machine(old.as_str()).is_some();
+                changes.extend(is_recorded.then_some(MachineChange::Forget(old)));
+                if has_own_name {
+                    return Ok(succession);
+                }
+            }
         }
         let Some(machine) = self.cluster.record().machine(name.as_str()) else {
             return Ok(succession);

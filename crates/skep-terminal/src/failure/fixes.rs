@@ -177,7 +177,9 @@ pub fn of_recovery(error: &RecoveryError) -> String {
             "compare the key on the host, delete any old lines of that host from the known-hosts file, and run \
              `skep file pin`"
         }
-        RecoveryError::NoBackup { .. } => "add --accept-data-loss to continue without that data",
+        RecoveryError::NoBackup { .. } => {
+            "check the target in [backup], or add --accept-data-loss to continue without that data"
+        }
         RecoveryError::OlderEngine { .. } => {
             "use that version of Docker, or restore only the data of an off-site backup with \
              `skep backup restore --data-only`"

@@ -60,6 +60,7 @@ async fn find_cluster(context: &Context, args: &ReplaceArgs) -> Result<bool, Fai
         return Ok(true);
     };
     let mut plan = ActionPlan::default();
+    plan.cluster = Some(name.clone());
     plan.steps = visited.iter().map(describe_key).collect();
     plan.steps.push((
         format!("+ restore the newest backup, unless these hosts have cluster {name} already"),
