@@ -178,6 +178,7 @@ jobs:
           export SKEP_FIRST=$((GITHUB_RUN_NUMBER * SKEP_HISTORIES))
           cargo test --locked --package skep-cluster --test simulation known_histories
           SKEP_HISTORIES=500 cargo test --locked --package skep-cluster --test simulation no_edit
+          SKEP_STRIDE=3 cargo test --locked --package skep-cluster --test simulation losses
 
   # Programs for the last release must still compile. Ten crates are newer, and the library of `skep-cli` is internal.
   compatibility:

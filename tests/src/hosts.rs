@@ -101,6 +101,7 @@ pub struct Host {
     pub network: String,
     /// Whether dropping this value also removes the network.
     is_first: bool,
+    arguments: Vec<String>,
 }
 
 impl Host {
@@ -124,8 +125,15 @@ impl Host {
         let path = key.display().to_string();
         Run::program("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f", &path]).succeeds();
         let network = format!("{}-host", lab.cluster());
-        let (name, address) = (network.clone(), String::new());
-        let host = Self { name, image: image.name, address, key, network, is_first: true };
+        let host = Self {
+            name: network.clone(),
+            image: image.name,
+            address: String::new(),
+            key,
+            network,
+            is_first: true,
+            arguments: Vec::new(),
+        };
         let label = lab.label().expect("the store has a label");
         engine::docker(["network", "create", "--label", &label, &host.network]).succeeds();
         host.run(&label)
@@ -137,46 +145,41 @@ impl Host {
     /// If the host cannot be created.
     #[track_caller]
     pub fn beside(&self, lab: &Lab) -> Self {
-        let (name, address) = (format!("{}-too", self.name), String::new());
-        let (key, network) = (self.key.clone(), self.network.clone());
-        let label = lab.label().expect("the store has a label");
-        Self { name, image: self.image, address, key, network, is_first: false }.run(&label)
+        let host = Self {
+            name: format!("{}-too", self.name),
+            image: self.image,
+            address: String::new(),
+            key: self.key.clone(),
+            network: self.network.clone(),
+            is_first: false,
+            arguments: Vec::new(),
+        };
+        host.run(&lab.label().expect("the store has a label"))
     }
 
-    /// Deletes hosts with their disks, and starts new ones with the same names at other addresses.
-    pub fn replace_all(hosts: &mut [Self], lab: &Lab) {
-        // The lost hosts keep their addresses until the new ones have theirs.
-        for host in &mut *hosts {
-            engine::docker(["rename", &host.name, &format!("{}-lost", host.name)]).succeeds();
-            host.start_container(&lab.label().expect("the store has a label"));
-        }
-        for host in hosts {
-            engine::remove("container", &format!("{}-lost", host.name));
-        }
+    /// Returns the arguments of `docker run` that start a host like this one, without `--name`.
+    pub fn list_arguments(&self) -> &[String] {
+        &self.arguments
     }
 
     #[track_caller]
     fn run(mut self, label: &str) -> Self {
-        self.start_container(label);
-        self
-    }
-
-    #[track_caller]
-    fn start_container(&mut self, label: &str) {
         let public =
             fs_err::read_to_string(self.key.with_extension("pub")).expect("a key has two halves");
-        let labelled = ["--label", label];
-        let start = |privileges: &[&str]| {
-            engine::docker(["run", "--detach", "--init", "--cgroupns", "private"])
-                .args(["--name", &self.name, "--network", &self.network, "--hostname", "old-name"])
-                .args(["--volume", "/var/lib/docker", "--tmpfs", "/run", "--tmpfs", "/tmp:exec"])
+        let key = format!("KEY={}", public.trim());
+        let mut start = |privileges: &[&str]| {
+            let arguments: [&[&str]; 6] = [
+                &["--detach", "--init", "--cgroupns", "private", "--label", label],
+                &["--network", &self.network, "--hostname", "old-name"],
+                &["--volume", "/var/lib/docker", "--tmpfs", "/run", "--tmpfs", "/tmp:exec"],
                 // No name is looked up outside.
-                .args(["--dns", "127.0.0.1"])
-                .args(labelled)
-                .args(privileges)
-                .args(["--env", &format!("KEY={}", public.trim()), self.image, "sh", "-c", START])
-                .within(Duration::from_secs(60))
-                .ends()
+                &["--dns", "127.0.0.1"],
+                privileges,
+                &["--env", &key, self.image, "sh", "-c", START],
+            ];
+            self.arguments = arguments.concat().into_iter().map(String::from).collect();
+            let run = engine::docker(["run", "--name", &self.name]).args(&self.arguments);
+            run.within(Duration::from_secs(60)).ends()
         };
         // An engine cannot grant capabilities that its own container lacks.
         if start(&["--privileged"]).code != Some(0) {
@@ -188,6 +191,7 @@ impl Host {
         self.address = engine::inspect("container", &self.name, format);
         // sshd writes this file once it listens.
         self.sh("until [ -s /run/sshd.pid ]; do sleep 0.1; done").succeeds();
+        self
     }
 
     /// Runs a script as root, without SSH and skep.

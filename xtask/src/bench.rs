@@ -81,6 +81,8 @@ enum Subject {
     Recovery,
     /// Off-site backups with restic
     Backups,
+    /// The replacement of a lost machine
+    Replacement,
     /// Requests that an upgrade loses
     Upgrade,
     /// Large logs, stacks and clusters
@@ -131,6 +133,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         Subject::Production => Some(bench.measure_production(runs).await),
         Subject::Recovery => Some(bench.measure_recovery(runs).await),
         Subject::Backups => Some(bench.measure_backups(runs).await),
+        Subject::Replacement => Some(bench.measure_replacement(runs).await),
         Subject::Upgrade => Some(bench.measure_upgrade().await),
         Subject::Scale => Some(bench.scale().await),
         Subject::View => Some(bench.view().await),
@@ -193,6 +196,7 @@ impl Bench<'_> {
             figures.extend(self.measure_production(runs).await?);
             figures.extend(self.measure_recovery(runs).await?);
             figures.extend(self.measure_backups(runs).await?);
+            figures.extend(self.measure_replacement(runs).await?);
             figures.extend(self.measure_upgrade().await?);
             figures.extend(self.scale().await?);
             figures.extend(self.virtualbox(runs).await?);

@@ -23,6 +23,7 @@ mod node;
 mod objects;
 mod os;
 mod registry;
+mod replacement;
 mod service;
 mod snapshot;
 mod stack;

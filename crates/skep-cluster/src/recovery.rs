@@ -56,18 +56,21 @@ pub fn becomes_copy(cluster: &Cluster, file: &ClusterFile, source: Option<&Path>
         || file.content().name.as_ref().is_some_and(|own| *own != record.name)
 }
 
-/// Returns the existing host that has the proxy, with its address; `None` also if no manager responds.
+/// Returns the existing host that has the proxy, with its address.
+///
+/// # Errors
+/// If no manager responds.
 #[doc(hidden)]
 pub async fn find_entrance(
     cluster: &Cluster,
     cancel: &CancellationToken,
-) -> Option<(MachineName, Ipv4Addr)> {
-    let manager = Box::pin(cluster.manager(cancel)).await.ok()?.0;
-    let nodes = Services::new(&manager).nodes(cancel).await.ok()?;
+) -> Result<Option<(MachineName, Ipv4Addr)>, ClusterError> {
+    let manager = Box::pin(cluster.manager(cancel)).await?.0;
+    let nodes = Services::new(&manager).nodes(cancel).await?;
     let label = format_label(PROXY_VOLUME);
-    let machine =
-        cluster.machine_of(nodes.iter().find(|node| node.labels.contains_key(&label))?)?;
-    Some(machine.name.clone()).zip(machine.ssh_address())
+    let node = nodes.iter().find(|node| node.labels.contains_key(&label));
+    let machine = node.and_then(|node| cluster.machine_of(node));
+    Ok(machine.and_then(|machine| Some(machine.name.clone()).zip(machine.ssh_address())))
 }
 
 /// Returns the error of a host that the store has followed to another address, which its node does not have yet.

@@ -35,7 +35,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::restoration::plan_restoration;
 pub(crate) use self::survivors::{find_leading_manager, read_surviving_state};
 use super::swarm::{Recovery, Source, clear_marks};
-use crate::{backup::Backup, replacement::check_replaced};
+use crate::{backup::Backup, replacement_mark::check_replaced};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -37,4 +37,5 @@ pub mod redirect;
 pub mod rejoin;
 #[doc(hidden)]
 pub mod replacement;
+mod replacement_mark;
 pub mod swarm;

@@ -5,7 +5,7 @@ use skep_context::{Context, scaled};
 use skep_model::{MachineName, Role};
 use skep_swarm::{Availability, JoinOptions, NodeUpdate, Swarm};
 
-use super::{addresses, replacement::joins_paused};
+use super::{addresses, replacement_mark::joins_paused};
 
 /// Joins a machine with the labels and the availability of the node in its record.
 pub async fn rejoin_node(

@@ -13,7 +13,6 @@
 //! | `swarm_facts` | where the swarm's state comes from, and what it says |
 //! | `choice` | which copy of each volume is the newest |
 //! | `plan`, `lines` | the plan, and its text |
-//! | `progress` | the mark from which another run continues |
 //! | `machines`, `data`, `handover` | the stages |
 
 mod choice;
@@ -22,7 +21,6 @@ mod handover;
 mod lines;
 mod machines;
 mod plan;
-mod progress;
 mod succession;
 mod swarm_facts;
 
@@ -41,12 +39,10 @@ use skep_machine::DriverKind;
 use skep_model::MachineName;
 use skep_spec::{ClusterFile, ClusterSpec, UserEnvironment};
 
-pub(crate) use self::progress::joins_paused;
-pub use self::{
-    lines::describe_key,
-    progress::{check_replaced, list_unfinished},
-};
-use self::{progress::Progress, succession::MachineChange, swarm_facts::SwarmFacts};
+pub use self::lines::describe_key;
+use self::{succession::MachineChange, swarm_facts::SwarmFacts};
+use crate::replacement_mark::Progress;
+pub use crate::replacement_mark::{check_replaced, list_unfinished};
 use crate::{
     backup::{Catalog, Index},
     hosts::list_hosts,

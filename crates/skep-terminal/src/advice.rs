@@ -356,3 +356,17 @@ pub fn advice_phrase(advice: &Advice, persona: Persona, flags: &Flags) -> (&'sta
         ),
     }
 }
+
+pub(crate) fn join_names(machines: &[MachineName], separator: &str) -> String {
+    Vec::from_iter(machines.iter().map(MachineName::as_str)).join(separator)
+}
+
+/// Returns the advice for existing hosts that are unreachable.
+pub fn advise_replacing(hosts: &[MachineName]) -> String {
+    format!(
+        "bring {} back; if a host is lost or has moved, point its name at the new server in ~/.ssh/config or the \
+         cluster file, and run `skep node replace {}`",
+        join_names(hosts, ", "),
+        join_names(hosts, " ")
+    )
+}

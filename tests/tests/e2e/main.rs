@@ -161,6 +161,7 @@ fn main() -> ExitCode {
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap], production::{
         faults_are_refused_or_survived,
         backups_outlast_all_hosts,
+        hosts_are_replaced,
         rollbacks_restore_whole_stacks,
         strangers_reach_only_public_ports,
         outages_hide_no_fault_and_undo_no_fix,

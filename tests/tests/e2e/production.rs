@@ -39,6 +39,9 @@ const BACKUPS: &str = include_str!("../../fixtures/sessions/backups.md");
 const BACKUP_FAULTS: &str = include_str!("../../fixtures/sessions/backup-faults.md");
 const BACKUP_RESTORES: &str = include_str!("../../fixtures/sessions/backup-restores.md");
 const LOST_HOSTS: &str = include_str!("../../fixtures/sessions/lost-hosts.md");
+const SERVERS: &str = include_str!("../../fixtures/sessions/servers.sh");
+const LOST_DATABASE: &str = include_str!("../../fixtures/sessions/example-lost.md");
+const REPLACEMENTS: &str = include_str!("../../fixtures/sessions/replacements.md");
 const BACKUP_VOLUMES: &str = include_str!("../../fixtures/sessions/backup-volumes.md");
 const RENAMED: &str = include_str!("../../fixtures/sessions/example-renamed.md");
 const EDITS: &str = include_str!("../../fixtures/sessions/edits.md");
@@ -63,7 +66,7 @@ pub(crate) fn the_page_is_followed_with_two_stores() {
         PAGE.contains(OVERRIDE),
         "the page shows another compose.prod.yaml than the example has"
     );
-    on_three_hosts(|lab, _, as_ann, as_bob, _| {
+    on_three_hosts(|lab, _, as_ann, as_bob| {
         let _stand_ins = copy_example(lab);
         let (alone, together) = PAGE.split_at(PAGE.find("## Add a colleague").unwrap());
         give_web3_containerds_store(lab);
@@ -79,36 +82,42 @@ pub(crate) fn the_page_is_followed_with_two_stores() {
 
         let _tools = import_tools(lab);
         as_bob.follow(ADD_TARGET);
+        let (order, loss) = LOST_DATABASE.split_at(LOST_DATABASE.find("## The host").unwrap());
+        as_ann.follow(order);
         as_bob.follow(backups);
+        as_ann.follow(loss);
         as_bob.follow(REMOVE_TARGET);
     });
 }
 
 pub(crate) fn backups_outlast_all_hosts() {
-    on_three_hosts(|lab, _, as_ann, _, hosts| {
+    on_three_hosts(|lab, _, as_ann, _| {
         let _stand_ins = copy_example(lab);
         let _tools = import_tools(lab);
         as_ann.follow(PAGE.split_once("## Add a colleague").unwrap().0);
         as_ann.follow(ADD_TARGET);
         as_ann.follow(&PAGE[PAGE.find("## Back up").unwrap()..]);
-        let (before, after) = LOST_HOSTS.split_at(LOST_HOSTS.find("## A clone").unwrap());
-        as_ann.follow(before);
-        Host::replace_all(hosts, lab);
-        write_addresses(hosts, lab);
-        as_ann.follow(after);
+        as_ann.follow(LOST_HOSTS);
         as_ann.follow(REMOVE_TARGET);
     });
 }
 
+pub(crate) fn hosts_are_replaced() {
+    on_three_hosts(|lab, _, as_ann, _| {
+        let _tools = import_tools(lab);
+        as_ann.follow(REPLACEMENTS);
+    });
+}
+
 pub(crate) fn backups_survive_their_faults() {
-    on_three_hosts(|lab, _, as_ann, _, _| {
+    on_three_hosts(|lab, _, as_ann, _| {
         let _tools = import_tools(lab);
         [BACKUPS, BACKUP_FAULTS].iter().for_each(|text| as_ann.follow(text));
     });
 }
 
 pub(crate) fn backups_restore_volumes_swarms_and_copies() {
-    on_three_hosts(|lab, _, as_ann, _, _| {
+    on_three_hosts(|lab, _, as_ann, _| {
         let _tools = import_tools(lab);
         // The session looks up no names, so it cannot get the packages for its local cluster.
         lab.bare(["os", "build"]).succeeds();
@@ -117,7 +126,7 @@ pub(crate) fn backups_restore_volumes_swarms_and_copies() {
 }
 
 pub(crate) fn backups_have_volumes_that_belong_together() {
-    on_three_hosts(|lab, _, as_ann, _, _| {
+    on_three_hosts(|lab, _, as_ann, _| {
         let _tools = import_tools(lab);
         as_ann.follow(BACKUP_VOLUMES);
     });
@@ -137,20 +146,15 @@ fn give_web3_containerds_store(lab: &Lab) {
     lab.file("containerd", "");
 }
 
-/// Writes the file from which each chapter reads `HOSTS`.
-fn write_addresses(hosts: &[Host], lab: &Lab) {
-    lab.file("addresses", String::from_iter(hosts.iter().flat_map(|host| [&host.address, "\n"])));
-}
-
 pub(crate) fn faults_are_refused_or_survived() {
-    on_three_hosts(|_, base, as_ann, _, _| {
+    on_three_hosts(|_, base, as_ann, _| {
         as_ann.follow(describe_small_app(base).split_once("```console").unwrap().0);
         [SMALL_APP, HTTPS, PACKAGE, TEAM, PROJECTS].iter().for_each(|text| as_ann.follow(text));
     });
 }
 
 pub(crate) fn rollbacks_restore_whole_stacks() {
-    on_three_hosts(|_, base, as_ann, _, _| {
+    on_three_hosts(|_, base, as_ann, _| {
         as_ann.follow(describe_small_app(base).split_once("```console").unwrap().0);
         [SMALL_APP, ROLLBACKS, SECRETS].iter().for_each(|text| as_ann.follow(text));
     });
@@ -158,7 +162,7 @@ pub(crate) fn rollbacks_restore_whole_stacks() {
 
 pub(crate) fn edits_cost_no_data() {
     REGISTRY.import();
-    on_three_hosts(|lab, _, as_ann, _, _| {
+    on_three_hosts(|lab, _, as_ann, _| {
         let _scheduler = BaseImage::import(lab, "docker-cli");
         give_web3_containerds_store(lab);
         [EDITS, TAGS].iter().for_each(|text| as_ann.follow(text));
@@ -166,18 +170,18 @@ pub(crate) fn edits_cost_no_data() {
 }
 
 pub(crate) fn debian_12_gets_its_engine() {
-    on_three_hosts_of(&hosts::DEBIAN_12, |_, base, as_ann, _, _| {
+    on_three_hosts_of(&hosts::DEBIAN_12, |_, base, as_ann, _| {
         as_ann.follow(describe_small_app(base).split_once("```console").unwrap().0);
         [SMALL_APP, DEBIAN_12].iter().for_each(|text| as_ann.follow(text));
     });
 }
 
 pub(crate) fn outages_hide_no_fault_and_undo_no_fix() {
-    on_three_hosts(|_, _, as_ann, _, _| as_ann.follow(OUTAGES));
+    on_three_hosts(|_, _, as_ann, _| as_ann.follow(OUTAGES));
 }
 
 pub(crate) fn strangers_reach_only_public_ports() {
-    on_three_hosts(|_, _, as_ann, _, _| as_ann.follow(FIREWALL));
+    on_three_hosts(|_, _, as_ann, _| as_ann.follow(FIREWALL));
 }
 
 pub(crate) fn virtual_hosts_encrypt_their_traffic() {
@@ -201,13 +205,13 @@ pub(crate) fn virtual_hosts_encrypt_their_traffic() {
 }
 
 /// Calls `play` with Ann's lab, BusyBox, the shells of Ann and Bob, and the hosts. Afterwards, Bob removes the cluster.
-fn on_three_hosts(play: impl FnOnce(&Lab, &BaseImage, &Session<'_>, &Session<'_>, &mut [Host])) {
+fn on_three_hosts(play: impl FnOnce(&Lab, &BaseImage, &Session<'_>, &Session<'_>)) {
     on_three_hosts_of(&hosts::IMAGE, play);
 }
 
 fn on_three_hosts_of(
     image: &Image,
-    play: impl FnOnce(&Lab, &BaseImage, &Session<'_>, &Session<'_>, &mut [Host]),
+    play: impl FnOnce(&Lab, &BaseImage, &Session<'_>, &Session<'_>),
 ) {
     let ann = Lab::with_machines("prod");
     let bob = ann.namesake();
@@ -218,10 +222,11 @@ fn on_three_hosts_of(
     let web1 = Host::start_from(image, &ann);
     let web2 = web1.beside(&ann);
     let web3 = web2.beside(&ann);
-    let mut hosts = [web1, web2, web3];
-    write_addresses(&hosts, &ann);
+    let hosts = [web1, web2, web3];
+    ann.file("addresses", String::from_iter(hosts.iter().flat_map(|host| [&host.address, "\n"])));
+    ann.file("host-arguments", hosts[0].list_arguments().join("\0"));
     let prelude = format!(
-        "REGISTRY={} WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}",
+        "REGISTRY={} WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}{SERVERS}",
         REGISTRY.name,
         locate_seaweedfs().display(),
         hosts[0].network,
@@ -236,7 +241,7 @@ fn on_three_hosts_of(
     let as_ann = Session::new(&ann, "shop", &prelude);
     let as_bob = Session::new(&bob, "shop", &prelude);
     as_ann.follow("## Prepare\n```console\n$ prepare\n```");
-    play(&ann, &base, &as_ann, &as_bob, &mut hosts);
+    play(&ann, &base, &as_ann, &as_bob);
     as_ann.follow(REMOVAL);
     hosts.into_iter().rev().for_each(drop);
     ann.is_clean();

@@ -1,4 +1,4 @@
-//! Off-site backups of a volume with 1 GB, in which 10 MB change: the steps of `backups.sh`.
+//! Off-site backups, and the replacement of a machine from one: the steps of `backups.sh` and `replacement.sh`.
 
 use std::time::Duration;
 
@@ -14,25 +14,40 @@ use crate::images;
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 impl Bench<'_> {
-    pub(super) async fn measure_backups(&self, runs: usize) -> Result<Vec<Figure>> {
+    /// Runs a script, and returns a function that reads the median of the lines that begin with a name.
+    async fn run_backup_script(
+        &self,
+        name: &str,
+        runs: usize,
+    ) -> Result<impl Fn(&str) -> Result<f64>> {
         let work = self.work;
         images::tool_archives(work).await?;
         let script = Program::new("sh")
-            .arg(work.root.join("xtask/src/bench/backups.sh"))
-            .arg(work.target().join("bench/backups"))
+            .arg(work.root.join(format!("xtask/src/bench/{name}.sh")))
+            .arg(work.target().join("bench").join(name))
             .arg(work.target().join("images"))
             .arg(runs.to_string())
             .env("SKEP", &self.binary)
             .env("SKEP_HOME", &self.home);
         let output = script.deadline(work.deadline(TIMEOUT)).run(&work.cancel).await?.text();
-        let read = |name: &str| {
+        Ok(move |name: &str| {
             let lines =
                 output.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
             let values: Vec<f64> = lines.filter_map(|value| value.parse().ok()).collect();
             println!("{name}: {values:?}");
             ensure!(!values.is_empty(), "the script has not measured {name}");
             Ok(median(&values))
-        };
+        })
+    }
+
+    pub(super) async fn measure_replacement(&self, runs: usize) -> Result<Vec<Figure>> {
+        let read = self.run_backup_script("replacement", runs).await?;
+        let ratio = read("replace")? / read("restore")?;
+        Ok(vec![Figure::new("skep node replace / whole restore".into(), Unit::Ratio, ratio, 1.0)])
+    }
+
+    pub(super) async fn measure_backups(&self, runs: usize) -> Result<Vec<Figure>> {
+        let read = self.run_backup_script("backups", runs).await?;
         let growth = read("memory-1000")? - read("memory-100")?;
         let growth_by_hand = read("hand-memory-1000")? - read("hand-memory-100")?;
         let figures = [

@@ -23,7 +23,6 @@ use skep_environment::selection::SelectedFile;
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, Events, Reason};
 use skep_terminal::cluster::plan::to_json;
-use skep_terminal::reports::replacement::{advise_replacing, explain_lost_hosts};
 use skep_terminal::reports::{
     rollouts::Rollouts,
     up::{
@@ -31,6 +30,7 @@ use skep_terminal::reports::{
     },
 };
 use skep_terminal::session::no_answer_error;
+use skep_terminal::{advice::advise_replacing, reports::replacement::explain_lost_hosts};
 
 use super::{
     confirmation::{ask_yes_no, with_questions},

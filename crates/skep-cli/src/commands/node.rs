@@ -2,7 +2,7 @@
 
 mod change;
 mod drain;
-pub(super) mod replace;
+mod replace;
 
 use skep_service::Services;
 use skep_swarm::{NodeId, NodeUpdate, Selector, Swarm, SwarmError};

@@ -89,12 +89,13 @@ impl NewHosts<'_> {
             let machine = cluster.record().machine(host.name.as_str());
             let Some(machine) = machine.filter(|one| one.node.is_some()) else { continue };
             let is_blank = async || {
-                let guest = cluster.guest(machine, context.cancel).await.ok()?;
-                let facts =
-                    skep_guest::adopt::team::read_state(&guest, context.cancel).await.ok()?;
-                Some(facts.owner.is_none())
+                let guest = cluster.guest(machine, context.cancel).await?;
+                let facts = skep_guest::adopt::team::read_state(&guest, context.cancel).await?;
+                Ok::<_, ClusterError>(facts.owner.is_none())
             };
-            if machine.ssh_address() != Some(login.address) || is_blank().await == Some(true) {
+            // A host that does not answer is not known to be new, and the restoration reports it.
+            if machine.ssh_address() != Some(login.address) || matches!(is_blank().await, Ok(true))
+            {
                 names.push(host.name.to_string());
             }
         }

@@ -222,7 +222,7 @@ async fn play(loss: &Loss) -> Result<bool, String> {
     }
     let mut volumes = world.list_volumes();
     // A killed run may have restored a volume without noting that.
-    volumes.retain(|place| !places.contains(place) && !(is_killed && place.ends_with(".old")));
+    volumes.retain(|place| !(places.contains(place) || is_killed && place.ends_with(".old")));
     if !volumes.is_empty() || access.nodes.len() != site.open().record().machines.len() {
         return Err(format!("it leaves the volumes {volumes:?}, and the nodes {:?}", access.nodes));
     }
@@ -346,7 +346,7 @@ fn a_volume_that_has_moved_to_the_lost_machine_comes_from_its_former_node() {
         site.lose("worker2");
         // The next backup has only a stray copy.
         world.damage(&"manager1".parse().unwrap(), |guest| {
-            guest.volumes.open("worker1_data").push(0)
+            guest.volumes.open("worker1_data").push(0);
         });
         world.take_off_site_backup();
         site.replace(&loss.lost, &loss.to_options()).await.unwrap();

@@ -27,8 +27,10 @@ use skep_pki::{Authority, needs_renewal};
 use skep_swarm::Swarm;
 use tokio_util::sync::CancellationToken;
 
-use super::replace::SUFFIX;
 use crate::network::firewall::remove_rules;
+
+/// The end of the name under which an old host stays in its cluster while its data moves.
+pub(super) const REPLACED_SUFFIX: &str = "-replaced";
 
 /// Timeout for releasing a host, which restarts its engine.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -126,8 +128,9 @@ pub(crate) async fn release_host(
     let found = adopt::collect_facts(&guest, cancel).await?;
     let mut ours = owner_of(cluster, machine);
     // A host that was set aside for its successor still has its former name.
-    if found.owner.as_ref().is_some_and(|one| ours.machine == one.machine.clone() + SUFFIX) {
-        ours.machine.truncate(ours.machine.len() - SUFFIX.len());
+    if found.owner.as_ref().is_some_and(|one| ours.machine == one.machine.clone() + REPLACED_SUFFIX)
+    {
+        ours.machine.truncate(ours.machine.len() - REPLACED_SUFFIX.len());
     }
     if found.owner.as_ref() == Some(&ours) {
         // The firewall protects a node for as long as it is in a swarm.

@@ -12,22 +12,19 @@ use skep_model::{MachineName, MachineState, Role};
 use skep_store::{Journal, file, kept};
 
 use super::{
-    adopt::{self, Allowed},
+    adopt::{self, Allowed, REPLACED_SUFFIX},
     provision::MachineProvisioner,
     ssh_routes::prepare_access,
     unknown_host::VisitedHost,
     visit::copy_key,
 };
 
-/// The end of the name under which an old host stays in its cluster while its data moves.
-pub(super) const SUFFIX: &str = "-replaced";
-
 /// Returns the name under which [`set_aside`] records a host.
 ///
 /// # Errors
 /// [`ClusterError::Request`] if the name becomes too long.
 pub fn name_replaced(name: &MachineName) -> Result<MachineName, ClusterError> {
-    let longer = format!("{name}{SUFFIX}").parse();
+    let longer = format!("{name}{REPLACED_SUFFIX}").parse();
     longer.map_err(|_| ClusterError::request(format!("the name {name} is too long for a move")))
 }
 

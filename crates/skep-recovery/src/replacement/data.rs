@@ -15,13 +15,9 @@ use skep_swarm::{NodeUpdate, Swarm};
 use tokio::io::sink;
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    Replacement,
-    handover::pin_services,
-    progress::{Origin, Placement, Progress},
-    swarm_facts::StateSource,
-};
+use super::{Replacement, handover::pin_services, swarm_facts::StateSource};
 use crate::backup::{DumpWriter, Index, load_dump};
+use crate::replacement_mark::{Origin, Placement, Progress};
 
 impl Replacement {
     /// Returns the backup of a volume, unless it comes from elsewhere.

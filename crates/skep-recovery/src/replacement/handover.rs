@@ -17,11 +17,8 @@ use skep_service::{
 use skep_swarm::{NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    Replacement,
-    progress::{Origin, Progress},
-    swarm_facts::StateSource,
-};
+use super::{Replacement, swarm_facts::StateSource};
+use crate::replacement_mark::{Origin, Progress};
 use crate::{
     backup::{AwaitedServices, PROXY_VOLUME, with_services_timeout},
     diagnosis::{RecoveryOptions, plan_recovery},

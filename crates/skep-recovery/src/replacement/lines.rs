@@ -6,13 +6,9 @@ use skep_deploy::backups::ListedBackup;
 use skep_lifecycle::machines::unknown_host::VisitedHost;
 use skep_model::Role;
 
-use super::{
-    Replacement, Stage,
-    progress::{Origin, Placement, Succession},
-    succession::MachineChange,
-    swarm_facts::StateSource,
-};
+use super::{Replacement, Stage, succession::MachineChange, swarm_facts::StateSource};
 use crate::backup::PROXY_VOLUME;
+use crate::replacement_mark::{Origin, Placement, Succession};
 
 type Line = (String, &'static str);
 

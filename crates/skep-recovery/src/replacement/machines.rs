@@ -14,10 +14,10 @@ use skep_swarm::{NodeUpdate, Swarm};
 
 use super::{
     Replacement,
-    progress::{Progress, Succession},
     succession::MachineChange,
     swarm_facts::{StateSource, SwarmFacts},
 };
+use crate::replacement_mark::{Progress, Succession};
 
 /// Refuses a manager whose engine is older than the one that has written the state, because it drops unknown fields.
 pub(super) fn check_engine(

@@ -15,10 +15,10 @@ use super::{
     Replacement, ReplacementReport, ReplacementRequest,
     lines::describe_age,
     machines::check_engine,
-    progress::{Origin, Progress, Succession},
     succession::{MachineChange, Machines},
     swarm_facts::{StateSource, SwarmFacts},
 };
+use crate::replacement_mark::{Origin, Progress, Succession};
 use crate::{
     backup::{Backup, CatalogReader, PROXY_VOLUME},
     diagnosis::{find_leading_manager, read_surviving_state, survey_running},

@@ -13,10 +13,8 @@ use skep_lifecycle::machines::{NewMachine, replace::name_replaced, unknown_host:
 use skep_machine::{DriverKind, DriverOptions};
 use skep_model::MachineName;
 
-use super::{
-    ReplacementRequest,
-    progress::{Progress, Succession},
-};
+use super::ReplacementRequest;
+use crate::replacement_mark::{Progress, Succession};
 
 /// A change of the cluster's machines.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use skep_model::MachineName;
 use skep_service::Services;
 use skep_swarm::{Availability, NodeId, NodeState};
 
-use super::progress::Succession;
+use crate::replacement_mark::Succession;
 
 /// A swarm notices a lost node after three heartbeats, and a new leader allows each node 30 s.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(60);

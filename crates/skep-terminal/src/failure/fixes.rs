@@ -19,7 +19,7 @@ use skep_service::stack::StackError;
 use skep_swarm::{Cause, LocalNodeState, LocalState};
 
 use super::{Exit, Failure, causes::find_in_causes};
-use crate::reports::replacement::{advise_replacing, join_names};
+use crate::advice::{advise_replacing, join_names};
 
 /// The fix for an internal error.
 pub const REPORT: &str =

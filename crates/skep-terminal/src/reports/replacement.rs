@@ -10,23 +10,9 @@ use skep_cluster::{
 use skep_model::MachineName;
 
 use crate::{
-    advice::name_option,
+    advice::{advise_replacing, name_option},
     failure::{Exit, Failure},
 };
-
-pub(crate) fn join_names(machines: &[MachineName], separator: &str) -> String {
-    Vec::from_iter(machines.iter().map(MachineName::as_str)).join(separator)
-}
-
-/// Returns the advice for existing hosts that are unreachable.
-pub fn advise_replacing(hosts: &[MachineName]) -> String {
-    format!(
-        "bring {} back; if a host is lost or has moved, point its name at the new server in ~/.ssh/config or the \
-         cluster file, and run `skep node replace {}`",
-        join_names(hosts, ", "),
-        join_names(hosts, " ")
-    )
-}
 
 /// Converts an error. If existing hosts are unreachable, they are its likely cause, and the advice is about them.
 pub async fn explain_lost_hosts(cluster: &Cluster, error: ClusterError) -> Failure {

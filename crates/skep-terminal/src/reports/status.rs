@@ -21,7 +21,7 @@ use skep_cluster::{
 use skep_model::{MachineName, MachineState, Reading, ReadingKind, Reason, Role};
 use skep_swarm::LocalNodeState;
 
-use super::replacement::advise_replacing;
+use crate::advice::advise_replacing;
 use crate::{
     advice::name_option,
     cluster::status::FailedNodes,

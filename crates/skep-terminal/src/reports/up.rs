@@ -182,7 +182,7 @@ pub fn advise_skipping(hosts: &[MachineName]) -> Option<String> {
     (!hosts.is_empty()).then(|| {
         format!(
             "{}; to deploy without the hosts that are down, run `skep up --skip-down-hosts`",
-            super::replacement::advise_replacing(hosts)
+            crate::advice::advise_replacing(hosts)
         )
     })
 }

@@ -13,13 +13,13 @@ use skep_model::MachineName;
 use skep_service::api::Container;
 use skep_swarm::NodeId;
 
+use crate::replacement_mark::{Origin, Placement};
 use crate::{
     backup::{CACHE_VOLUME, CatalogReader, PROXY_VOLUME, expand_volume_name},
     pins::list_pins,
     replacement::{
         Replacement,
         choice::{Choice, Evidence, NodeVolume, SurvivingCopy, SurvivingTask, list_outdated},
-        progress::{Origin, Placement},
         succession::{MachineChange, Machines},
         swarm_facts::{StateSource, SwarmFacts},
     },
