@@ -28,6 +28,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::Ipv4Addr,
     sync::Arc,
+    time::SystemTime,
 };
 
 use secrecy::SecretString;
@@ -76,6 +77,8 @@ pub struct ReplacementOptions {
 pub struct ReplacementRequest {
     names: Vec<String>,
     options: ReplacementOptions,
+    /// Ages count up to this time, so that the plan after a confirmation has the same text.
+    time: SystemTime,
     /// The cluster file without its stacks.
     spec: ClusterSpec,
     hosts: Vec<NewMachine>,
@@ -162,6 +165,7 @@ impl ReplacementRequest {
             file.filter(|file| file.has_backups()).map(|file| file.read_repository(user));
         Ok(Self {
             names: names.to_vec(),
+            time: cluster.home().now(),
             hosts: if record.driver == DriverKind::Ssh {
                 list_hosts(&record.name, &spec)
             } else {

@@ -370,3 +370,10 @@ pub fn advise_replacing(hosts: &[MachineName]) -> String {
         join_names(hosts, " ")
     )
 }
+
+/// Returns the advice for hosts whose `names` point to other servers.
+pub fn advise_taking_over(names: &str) -> String {
+    format!(
+        "to change to the new server, run `skep node replace {names}`; otherwise restore the address"
+    )
+}

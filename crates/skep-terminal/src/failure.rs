@@ -245,9 +245,7 @@ impl From<ClusterError> for Failure {
         };
         match &error {
             ClusterError::Conflict(skep_cluster::error::conflict::Conflict::Moved { machine, .. }) => {
-                Failure::of(Exit::Usage, &error).with_fix(format!(
-                    "to let that server take over, run `skep node replace {machine}`; otherwise restore the address"
-                ))
+                Failure::of(Exit::Usage, &error).with_fix(crate::advice::advise_taking_over(machine.as_str()))
             }
             ClusterError::Request { .. }
             | ClusterError::Conflict(_)

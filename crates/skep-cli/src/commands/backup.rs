@@ -4,6 +4,7 @@ mod whole;
 
 use jiff::{Timestamp, tz::TimeZone};
 use skep_cluster::{
+    ClusterError,
     backup::VolumeRestoration,
     backups::{ListedBackup, Repository, Restic, Selector},
     change,
@@ -126,7 +127,12 @@ async fn list_backups(
         context.cluster().map_or_else(|_| found.cluster(&home), |one| one.record().name.clone());
     let hosts =
         NewHosts { home: &home, name: &name, file: &found.file, user: context.selection.user() };
-    Ok(hosts.list_backups(repository, context.operation()).await?)
+    hosts.list_backups(repository, context.operation()).await.map_err(|error| match error {
+        ClusterError::Guest(_) => Failure::from(error).or_fix(
+            "if all hosts are lost, point their names at new servers, and run `skep file pin`",
+        ),
+        error => error.into(),
+    })
 }
 
 /// Restores the newest backup on hosts that have no cluster, which the user has confirmed.

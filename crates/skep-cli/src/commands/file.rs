@@ -1,6 +1,7 @@
 //! `skep file …`, `skep plan`, and `skep up` with a cluster file.
 
 mod init;
+mod refusals;
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -32,6 +33,7 @@ use skep_terminal::reports::{
 use skep_terminal::session::no_answer_error;
 use skep_terminal::{advice::advise_replacing, reports::replacement::explain_lost_hosts};
 
+use self::refusals::explain_refusal;
 use super::{
     confirmation::{ask_yes_no, with_questions},
     hand_on,
@@ -60,28 +62,19 @@ fn to_change<'a>(
     change::apply_file(home, name, &found.file, context.selection.user(), options, operation)
 }
 
-/// Replaces the advice to remove a machine of the same name if that machine is a host, which may serve a site.
-fn explain_refusal(home: &Home, error: ClusterError) -> Failure {
-    let has_hosts =
-        |name| Cluster::open(home, name).is_ok_and(|one| one.record().driver == DriverKind::Ssh);
-    match &error {
-        ClusterError::MachineExists { cluster, .. } if has_hosts(cluster) => {
-            Failure::failed(error.to_string()).with_fix(format!(
-                "to run a second copy on that host, add a second table [stack.NAME] to the file of cluster {cluster} \
-                 (projects.md#run-a-staging-copy); another host needs another name"
-            ))
-        }
-        _ => error.into(),
-    }
-}
-
 /// Returns the plan of `skep plan` and `skep up --dry-run`, and shows its warnings.
 async fn preview_change(
     context: &Context,
-    home: &Home,
+    found: &SelectedFile<'_>,
+    place: (&Home, &ClusterName),
     change: Change<'_, Option<Report>>,
 ) -> Result<Preview, Failure> {
-    let plan = change.plan().await.map_err(|error| explain_refusal(home, error))?;
+    let plan = match change.plan().await {
+        Ok(plan) => plan,
+        Err(error) => {
+            return Err(Box::pin(explain_refusal(context, &found.file, place, error)).await);
+        }
+    };
     let preview = plan.preview.ok_or_else(|| Failure::failed("the file has no plan"))?;
     preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
     let missing = Some(preview.list_missing_hosts()).filter(|hosts| !hosts.is_empty());
@@ -178,7 +171,7 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     options.notes = Some(&notes);
     options.adjust = &adjust;
     let change = to_change(context, &found, (&home, &name), options, context.operation().timeout);
-    let mut preview = preview_change(context, &home, change).await?;
+    let mut preview = preview_change(context, &found, (&home, &name), change).await?;
     for stack in preview.take_upkeep() {
         context.say(&format!(
             "note: another release of skep has deployed its own stack {stack}; the next `skep up` updates that stack, and \
@@ -409,7 +402,8 @@ impl<'a> FileUp<'a> {
         options.notes = Some(&self.notes);
         let change =
             to_change(self.context, self.found, (self.home, self.name), options, self.args.timeout);
-        let preview = preview_change(self.context, self.home, change).await?;
+        let preview =
+            preview_change(self.context, self.found, (self.home, self.name), change).await?;
         print_text(&describe_preview(&self.found.file, &preview))?;
         let Some(Reason { text, advice }) = preview.refusal else { return Ok(()) };
         Err(Failure { fix: advice.map(|advice| *advice), ..Failure::preflight(text) })
@@ -457,7 +451,9 @@ impl<'a> FileUp<'a> {
                 Some(fix) => Err(Failure::from(error).with_fix(fix)),
                 None => Err(not_applied(context.session(), home, name, &rollouts, error).await),
             },
-            Err(error) => Err(explain_refusal(home, error)),
+            Err(error) => {
+                Err(Box::pin(explain_refusal(context, &found.file, (home, name), error)).await)
+            }
         }
     }
 

@@ -183,7 +183,7 @@ impl Deployment {
                 // A restore creates a service in this way before it loads the dump.
                 let is_intended = self.options.is_draft && self.options.detaches;
                 warnings.extend((!is_intended).then(|| format!(
-                    "{} waits for the move of {volumes} from {}: repeat it if it was interrupted",
+                    "{} waits for the move of {volumes} from {}, or for a restore: repeat that if it was interrupted",
                     format_services(&group),
                     node.called()
                 )));

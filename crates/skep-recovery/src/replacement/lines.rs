@@ -52,8 +52,11 @@ impl Replacement {
         let mut lines = Vec::new();
         for Succession { name, role, .. } in self.list_lost() {
             let is_host = self.request.hosts.iter().any(|host| host.name == *name);
-            let is_old_swarm = *role == Role::Manager
-                && self.swarm.as_ref().is_none_or(|swarm| swarm.source != StateSource::Quorum);
+            let restarts_swarm = match &self.swarm {
+                Some(swarm) => swarm.source != StateSource::Quorum,
+                None => self.progress.state_backup.is_some() || !self.progress.is_handed_over,
+            };
+            let is_old_swarm = *role == Role::Manager && restarts_swarm;
             lines.push(match (is_host, is_old_swarm) {
                 (true, true) => (
                     format!("the old {name} counts as lost"),

@@ -116,7 +116,7 @@ impl Replacement {
             self.progress.is_handed_over = false;
         }
         if let Some(reader) = reader {
-            Box::pin(self.read_backups(cluster, reader)).await?;
+            Box::pin(self.read_backups(reader)).await?;
         }
         self.complete_report(cluster);
         Ok(())
@@ -331,11 +331,7 @@ impl Replacement {
     }
 
     /// Reads the backups that the plan names, including those that an interrupted run has chosen.
-    async fn read_backups(
-        &mut self,
-        cluster: &Cluster,
-        reader: &CatalogReader<'_>,
-    ) -> Result<(), ClusterError> {
+    async fn read_backups(&mut self, reader: &CatalogReader<'_>) -> Result<(), ClusterError> {
         let due = self.progress.placements.iter().filter(|one| !one.is_done);
         let of_volumes = due.filter_map(|one| match &one.origin {
             Origin::Backup { id, .. } => Some(id.clone()),
@@ -347,7 +343,7 @@ impl Replacement {
         let ids = of_volumes.chain(self.progress.state_backup.clone());
         for id in Vec::from_iter(ids.chain(newest.map(|one| one.id.clone()))) {
             let listed = reader.find(&id).await?;
-            self.ages.insert(id.clone(), describe_age(listed, cluster.home().now()));
+            self.ages.insert(id.clone(), describe_age(listed, self.request.time));
             self.indexes.insert(id, reader.read_index(listed).await?);
         }
         if let Some(id) = &self.progress.state_backup {

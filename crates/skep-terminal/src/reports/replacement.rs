@@ -39,8 +39,11 @@ pub fn repeat_replacement(cluster: &Cluster, failure: Failure) -> Failure {
     if check_replaced(cluster).is_ok() {
         return failure.or_fix("`skep status` shows what is left to repair");
     }
-    let exit = if failure.exit == Exit::Interrupted { failure.exit } else { Exit::Partly };
-    Failure { exit, ..failure.or_fix("correct the cause, and run the command again to continue") }
+    if failure.exit == Exit::Interrupted {
+        return failure.or_fix("run the command again to continue");
+    }
+    let failure = failure.or_fix("correct the cause, and run the command again to continue");
+    Failure { exit: Exit::Partly, ..failure }
 }
 
 /// Returns the last lines of a replacement.

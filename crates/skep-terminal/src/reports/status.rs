@@ -351,7 +351,9 @@ fn describe_fix(Reading { kind, text, machine, volumes, .. }: &Reading, option: 
         ReadingKind::UnfinishedMove => {
             format!("repeat the move, or end it with `skep volume move{option} {volume} {machine}`")
         }
-        ReadingKind::UnfinishedRecovery => format!("complete it with `skep swarm recover{option}`"),
+        ReadingKind::UnfinishedRecovery => format!(
+            "complete it with `skep swarm recover{option}`, or run the interrupted restore again"
+        ),
         _ => format!("repair it with `skep up{option}`"),
     }
 }
