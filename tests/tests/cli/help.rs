@@ -86,6 +86,7 @@ const COMMANDS: &[&str] = &[
     "node activate",
     "node promote",
     "node demote",
+    "node replace",
     "node rm",
     "service",
     "service create",

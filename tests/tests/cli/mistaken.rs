@@ -32,6 +32,8 @@ fn every_command_for_nodes_or_services_recognizes_the_other_kind() {
             // These need machines, so the session `daily-work.md` has them.
             Some(("service", "exec" | "forward")) => continue,
             Some(("service", _)) => "box1",
+            // It takes the names of machines, which an engine does not have.
+            Some(("node", "replace")) => continue,
             Some(("node", "update")) => "--label-add a web",
             Some(("node", _)) => "web",
             _ => continue,

@@ -32,7 +32,7 @@ cat >skep.toml <<EOT
 name = "bench"
 driver = "container"
 node = [{name = "manager1", role = "manager"}, {name = "worker1", role = "worker"}]
-mounts = ["target:/target"]
+machine.mounts = ["target:/target"]
 images = ["$2/docker-cli.tar", "$2/restic-0.18.tar"]
 stack.app.compose = ["compose.yaml"]
 scheduler.image = "localhost/docker:cli"
@@ -43,7 +43,7 @@ image = "localhost/restic:0.18"
 schedule = "0 0 29 2 *"
 EOT
 skep up >&2
-skep service exec writer sh -c 'head -c 100M /dev/urandom >/data/file'
+skep service exec writer dd if=/dev/urandom of=/data/file bs=1M count=100
 sum=$(read_sum)
 skep backup now >&2
 
