@@ -6,7 +6,7 @@ mkdir -p "$1/target"
 cd "$1"
 
 skep() { "$SKEP" --name bench "$@"; }
-read_sum() { skep service exec writer cksum /data/file; }
+read_sum() { skep service exec writer sha256sum /data/file; }
 
 # Prints the line `$1 MILLISECONDS`, and fails unless the command has brought the data back.
 time_command() {

@@ -110,22 +110,64 @@ impl<'a> Restic<'a> {
         guest: Guest,
         context: Context<'_>,
     ) -> Result<Self, ClusterError> {
-        let cancel = context.cancel;
-        let name = with_tag(&repository.image);
-        if !name.contains('@')
-            && FoundImage::find(&engine, &name, cancel).await?.is_none()
-            && let Ok(Some(host)) = connect_to_host(home.engine(), cancel).await
-            && let Some(image) = FoundImage::find(&host, &name, cancel).await?
+        let restic = Self { repository, engine, guest };
+        if restic.lacks_image(context.cancel).await?
+            && let Ok(Some(host)) = connect_to_host(home.engine(), context.cancel).await
+            && let Some(image) = restic.find_image(&host, context.cancel).await?
         {
-            let node = NodeEngine {
-                id: NodeId::new(guest.machine()),
-                name: guest.machine().into(),
-                engine: engine.clone(),
-            };
-            let transfer = ImageTransfer { image, name, aliases: BTreeSet::new(), to: vec![node] };
-            Box::pin(transfer.run(context)).await?;
+            restic.receive_image(image, context).await?;
         }
-        Ok(Self { repository, engine, guest })
+        Ok(restic)
+    }
+
+    /// Gets restic's image from one of the `others`, unless the machine has it or can pull it.
+    ///
+    /// # Errors
+    /// If an engine does not answer.
+    #[doc(hidden)]
+    pub async fn borrow_image(
+        &self,
+        others: &[Engine],
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        if self.lacks_image(context.cancel).await? {
+            for other in others {
+                let image = self.find_image(other, context.cancel).await?;
+                if let Some(image) = image.filter(|image| image.is_published != Some(true)) {
+                    return self.receive_image(image, context).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn find_image(
+        &self,
+        engine: &Engine,
+        cancel: &CancellationToken,
+    ) -> Result<Option<FoundImage>, ClusterError> {
+        Ok(FoundImage::find(engine, &with_tag(&self.repository.image), cancel).await?)
+    }
+
+    /// Only a registry can provide a name with a digest.
+    async fn lacks_image(&self, cancel: &CancellationToken) -> Result<bool, ClusterError> {
+        let has_digest = self.repository.image.contains('@');
+        Ok(!has_digest && self.find_image(&self.engine, cancel).await?.is_none())
+    }
+
+    async fn receive_image(
+        &self,
+        image: FoundImage,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let node = NodeEngine {
+            id: NodeId::new(self.guest.machine()),
+            name: self.guest.machine().into(),
+            engine: self.engine.clone(),
+        };
+        let name = with_tag(&self.repository.image);
+        let transfer = ImageTransfer { image, name, aliases: BTreeSet::new(), to: vec![node] };
+        Box::pin(transfer.run(context)).await.map(drop)
     }
 
     /// Connects to the first machine that answers.

@@ -10,6 +10,7 @@ use skep_deploy::{
     backups::{Restic, VolumeRecord},
     deployment::{Supplies, is_bind_copy, pass_bind_copies},
 };
+use skep_engine::Engine;
 use skep_model::MachineName;
 use skep_swarm::{NodeUpdate, Swarm};
 use tokio::io::sink;
@@ -47,10 +48,13 @@ impl Replacement {
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
         let placements = Progress::load(cluster)?.placements;
+        let (running, engines): (Vec<_>, Vec<_>) =
+            list_running(cluster, context).await.into_iter().unzip();
         // Otherwise the download and the images would each send restic's image.
         if let Some(index) = self.indexes.values().next() {
             for machine in cluster.machines(self.list_newcomers())? {
-                Restic::connect(&index.repository, cluster, machine, context).await?;
+                let restic = Restic::connect(&index.repository, cluster, machine, context).await?;
+                Box::pin(restic.borrow_image(&engines, context)).await?;
             }
         }
         let mut staged = Vec::new();
@@ -72,7 +76,10 @@ impl Replacement {
             }
             Ok(())
         };
-        tokio::try_join!(Box::pin(download), Box::pin(self.send_images(cluster, context)))?;
+        tokio::try_join!(
+            Box::pin(download),
+            Box::pin(self.send_images(cluster, &running, context))
+        )?;
         for (placement, saved, files) in staged {
             let step =
                 context.events.step(&placement.machine, format!("restoring volume {}", saved.name));
@@ -105,6 +112,7 @@ impl Replacement {
     async fn send_images(
         &self,
         cluster: &Cluster,
+        running: &[&MachineRecord],
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
         let Some(swarm) = self.swarm.as_ref().filter(|_| !self.progress.successions.is_empty())
@@ -112,13 +120,6 @@ impl Replacement {
             return Ok(());
         };
         let cancel = context.cancel;
-        let nodes = cluster.record().machines.iter().filter(|one| one.role.is_some());
-        let engines = nodes.map(|machine| async move {
-            // A machine that is down is neither a source nor a target.
-            cluster.engine(machine, cancel).await.ok().map(|_| machine)
-        });
-        let running =
-            Vec::from_iter(futures_util::future::join_all(engines).await.into_iter().flatten());
         let successors =
             BTreeSet::from_iter(self.progress.successions.iter().map(|one| &one.successor));
         let targets = running
@@ -129,12 +130,12 @@ impl Replacement {
         let has_binds =
             swarm.services.iter().flat_map(|one| &one.mount_sources).any(|one| is_bind_copy(one));
         if has_binds {
-            Box::pin(pass_binds(cluster, &running, &targets, cancel)).await?;
+            Box::pin(pass_binds(cluster, running, &targets, cancel)).await?;
         }
         // A machine's image is at least as new as that of a backup.
         let mut indexes = Vec::from_iter(self.indexes.values());
         indexes.sort_by_key(|index| std::cmp::Reverse(index.created()));
-        let mut missing = list_missing_images(cluster, &running, &swarm.services, cancel).await?;
+        let mut missing = list_missing_images(cluster, running, &swarm.services, cancel).await?;
         for index in indexes {
             let each = targets
                 .iter()
@@ -238,6 +239,18 @@ impl Replacement {
         load_dump(access, loader, machine.as_str(), &volumes, write, context).await?;
         mark_done(cluster, |one| placements.contains(&one)).await
     }
+}
+
+/// Returns the nodes' machines with their engines. A machine that is down is neither a source nor a target.
+async fn list_running<'a>(
+    cluster: &'a Cluster,
+    context: Context<'_>,
+) -> Vec<(&'a MachineRecord, Engine)> {
+    let nodes = cluster.record().machines.iter().filter(|one| one.role.is_some());
+    let engines = nodes.map(|machine| async move {
+        cluster.engine(machine, context.cancel).await.map(|engine| (machine, engine))
+    });
+    futures_util::future::join_all(Vec::from_iter(engines)).await.into_iter().flatten().collect()
 }
 
 async fn mark_done(
