@@ -1,6 +1,6 @@
 #!/bin/sh
 # The steps of `cargo xtask bench --only replacement`. Usage: replacement.sh DIRECTORY IMAGES RUNS
-# The target is a directory of this host, so it outlasts the machines.
+# The target is a directory of this host, so it outlasts a machine. The whole restore has no machine to create.
 set -eu
 mkdir -p "$1/target"
 cd "$1"
@@ -50,8 +50,7 @@ skep backup now >&2
 for _ in $(seq "$3"); do
   skep machine stop worker1 >&2
   time_command replace skep node replace worker1 --force --yes
-  skep down --yes >&2
-  time_command restore skep backup restore --take-over --yes
+  time_command restore skep backup restore --force --take-over --yes
 done
 # The files belong to root.
 skep ssh manager1 'sudo find /target -mindepth 1 -delete'
