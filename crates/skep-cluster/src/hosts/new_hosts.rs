@@ -132,8 +132,7 @@ impl NewHosts<'_> {
         let restic =
             match (trusted.iter().min_by_key(|host| !host.facts.is_running), unknown.first()) {
                 (Some(host), _) => {
-                    host.install_engine(context).await?;
-                    let engine = host.connect_engine(context).await?;
+                    let engine = Box::pin(host.start_engine(context)).await?;
                     Restic::on_host(repository, home, engine, host.guest.clone(), context).await?
                 }
                 (None, Some(host)) => {

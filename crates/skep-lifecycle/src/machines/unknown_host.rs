@@ -1,10 +1,10 @@
 //! Logins to the host that a file now has for a machine. That host may be a new server, or the old one at another address,
 //! so neither the store nor the team's file need have its key.
 
-use std::time::Duration;
+use std::{ops::ControlFlow, time::Duration};
 
 use skep_access::{Cluster, ClusterError, Home};
-use skep_context::{Context, scaled};
+use skep_context::{Context, Polled, deadline_after, poll_for, scaled};
 use skep_engine::Engine;
 use skep_guest::{
     Guest, KnownHosts,
@@ -24,6 +24,8 @@ use super::{
 };
 
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A host that has accepted a login.
 #[derive(Debug)]
@@ -142,16 +144,31 @@ impl VisitedHost {
         Ok(adopt::check_installable(&self.guest, facts)?)
     }
 
-    /// Installs an engine unless the host has one.
+    /// Installs an engine unless the host has one, starts it unless it runs, and connects to it.
     ///
     /// # Errors
-    /// [`ClusterError::Host`].
-    pub async fn install_engine(&self, context: Context<'_>) -> Result<(), ClusterError> {
+    /// [`ClusterError::Host`]; as [`connect_engine`](Self::connect_engine).
+    pub async fn start_engine(&self, context: Context<'_>) -> Result<Engine, ClusterError> {
+        let cancel = context.cancel;
         if self.facts.engine.is_none() {
             adopt::check_installable(&self.guest, &self.facts)?;
             adopt::install(&self.guest, &self.facts, context).await?;
         }
-        Ok(())
+        // Only systemd starts an engine with its installation.
+        if !self.facts.is_running {
+            let step = context.events.step(&self.host.name, "starting the engine");
+            step.end_with(adopt::restart_for_settings(&self.guest, &self.facts, cancel).await)?;
+        }
+        let connect = async || {
+            let connected = self.connect_engine(context).await;
+            Ok::<_, ClusterError>(connected.map_or_else(ControlFlow::Continue, ControlFlow::Break))
+        };
+        let deadline = deadline_after(scaled(START_TIMEOUT));
+        match poll_for("the engine", cancel, POLL_INTERVAL, deadline, connect).await? {
+            Polled::Met(engine) => Ok(engine),
+            Polled::Late(error) => Err(error),
+            Polled::Cancelled(_) => Err(ClusterError::Cancelled),
+        }
     }
 
     /// Connects to its engine through `sudo`, because the user need not be in the engine's group yet.
