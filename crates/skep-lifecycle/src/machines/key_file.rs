@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn only_the_names_of_the_host_are_removed() {
-        let kept: &[u8] = b"# caf\xe9 web1\r\n@revoked web1 k a\n10.* k b\n10.0.0.20 k c\n";
+        let kept: &[u8] = b"# b\xfcro web1\r\n@revoked web1 k a\n10.* k b\n10.0.0.20 k c\n";
         let old = [kept, b"10.0.0.2 k d\n10.0.0.1,WEB1 k e"].concat();
         assert_eq!(replace(&old), [kept, b"10.0.0.1 k e\n10.0.0.2 new\n"].concat());
         assert_eq!(replace(b""), b"10.0.0.2 new\n");
