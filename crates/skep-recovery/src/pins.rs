@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use serde_json::Value;
-use skep_access::{Cluster, ClusterError, MachineRecord, swarms::format_names};
+use skep_access::{
+    Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAccess, swarms::format_names,
+};
 use skep_data::{manager_state::NodeLabels, volumes::list_of_engine};
 use skep_engine::EngineError;
 use skep_model::MachineName;
 use skep_service::{
     api::Volume,
-    pins::{HERE, LABEL_PREFIX, MOVING, format_label},
+    pins::{HERE, LABEL_PREFIX, MOVING, format_label, group_volumes},
 };
 use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
@@ -159,6 +161,20 @@ impl Corrections {
             self.edit(labels, node).remove(&label);
         }
     }
+}
+
+/// Gives the services of volumes the constraints of their pins.
+pub(crate) async fn pin_services(
+    access: &SwarmAccess,
+    volumes: &[&String],
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let client = access.services();
+    for mut group in group_volumes(&client.list(cancel).await?, &BTreeSet::new()) {
+        group.volumes.retain(|volume| volumes.contains(&volume));
+        client.pin_volumes(&group, cancel).await?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -33,6 +33,7 @@ use super::{
     schedules::hold_copy,
     with_services_timeout,
 };
+use crate::pins::pin_services;
 
 /// The plan for the volumes of one backup.
 #[derive(Debug)]
@@ -242,18 +243,13 @@ impl DataRestoration {
         }
         let pending = marks::PendingDumps { backup: self.backup.path.clone() };
         marks::pending_dumps(cluster.home(), &cluster.record().name).set(pending)?;
-        let client = access.services();
         if self.index.is_for_copy {
             hold_copy(access, cancel).await?;
         }
-        client.remove_stand_ins(cancel).await?;
+        access.services().remove_stand_ins(cancel).await?;
         self.set_pins(access, MOVING, |_| true, context).await?;
-        for mut group in group_volumes(&client.list(cancel).await?, &BTreeSet::new()) {
-            group.volumes.retain(|name| {
-                self.parts.iter().any(|one| one.is_pinned && one.saved.name == *name)
-            });
-            client.pin_volumes(&group, cancel).await?;
-        }
+        let pinned = self.parts.iter().filter(|one| one.is_pinned).map(|one| &one.saved.name);
+        pin_services(access, &Vec::from_iter(pinned), cancel).await?;
         for (PlacedVolume { saved, node, .. }, files) in self.parts.iter().zip(staged) {
             let replace = async {
                 files.await_unused(context).await?;

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::manifest::SavedDump;
 
 /// A tar archive without entries, for a volume that a dump fills.
-pub(crate) const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
+pub(super) const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
 

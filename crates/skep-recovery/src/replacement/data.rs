@@ -16,8 +16,9 @@ use skep_swarm::{NodeUpdate, Swarm};
 use tokio::io::sink;
 use tokio_util::sync::CancellationToken;
 
-use super::{Replacement, handover::pin_services, swarm_facts::StateSource};
+use super::{Replacement, swarm_facts::StateSource};
 use crate::backup::{DumpWriter, Index, load_dump};
+use crate::pins::pin_services;
 use crate::replacement_mark::{Origin, Placement, Progress};
 
 impl Replacement {

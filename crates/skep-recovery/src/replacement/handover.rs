@@ -1,6 +1,6 @@
 //! The swarm's side of a replacement: the successors join, get the pins, labels and roles, and run the services.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use skep_access::{
     Cluster, ClusterError,
@@ -12,7 +12,7 @@ use skep_deploy::{proxy::RouteUpdate, revisions::share_histories};
 use skep_model::Role;
 use skep_service::{
     api::{RestartCondition, TaskState},
-    pins::{HERE, MOVING, format_label, group_volumes},
+    pins::{HERE, MOVING, format_label},
 };
 use skep_swarm::{NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
@@ -22,25 +22,12 @@ use crate::replacement_mark::{Origin, Progress};
 use crate::{
     backup::{AwaitedServices, PROXY_VOLUME, with_services_timeout},
     diagnosis::{RecoveryOptions, plan_recovery},
+    pins::pin_services,
     swarm::Recovery,
 };
 
 /// No node has this label, so a service with the constraint has no task until a deployment replaces its placement.
 const OUTDATED: &str = "node.labels.skep.outdated==true";
-
-/// Gives the services of volumes the constraints of their pins.
-pub(super) async fn pin_services(
-    access: &SwarmAccess,
-    volumes: &[&String],
-    cancel: &CancellationToken,
-) -> Result<(), ClusterError> {
-    let client = access.services();
-    for mut group in group_volumes(&client.list(cancel).await?, &BTreeSet::new()) {
-        group.volumes.retain(|volume| volumes.contains(&volume));
-        client.pin_volumes(&group, cancel).await?;
-    }
-    Ok(())
-}
 
 impl Replacement {
     /// Returns the recovery after which the swarm works, and the successors are paused nodes; `None` if that is so.

@@ -104,8 +104,9 @@ impl Replacement {
             && self.changes.is_empty()
             && (is_recovering || earlier.is_handed_over || earlier.state_backup.is_some());
         if !is_decided {
-            self.swarm = Box::pin(self.find_swarm(machines, reader)).await?;
-            let Some(swarm) = self.swarm.take() else { return self.plan_new_swarm() };
+            let Some(swarm) = Box::pin(self.find_swarm(machines, reader)).await? else {
+                return self.plan_new_swarm();
+            };
             self.check_visited_engines(&swarm)?;
             let names = self.name_nodes(machines, reader).await?;
             self.add_handovers(&swarm, &names);

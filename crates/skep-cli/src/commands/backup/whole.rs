@@ -81,17 +81,17 @@ pub(super) async fn restore_cluster(
         Err(error) => return Err(explain_lost_hosts(&cluster, error).await),
     };
     if let Prepared::PartlyLost(names) = &prepared {
-        let text = format!(
-            "! `skep node replace {}` would keep the newer data of the other hosts",
-            names.join(" ")
-        );
-        plan.steps.insert(0, (text, ""));
+        plan.steps.insert(0, (describe_alternative(names), ""));
     }
     confirm_and_execute(context, &cluster, change, &plan, true, args.dry, yes).await?;
     if !args.dry.dry_run && !is_copy {
         say_entrance(context).await?;
     }
     Ok(())
+}
+
+fn describe_alternative(lost: &[String]) -> String {
+    format!("! `skep node replace {}` would keep the newer data of the other hosts", lost.join(" "))
 }
 
 /// Gives the cluster the machines of its file. Returns `None` if nothing is left to do.
@@ -140,11 +140,8 @@ async fn prepare_machines(
     // As with a new cluster, the question is about the restore, and follows the preparation of the hosts.
     replace_nodes(context, &names, options, args.dry, true).await?;
     if args.dry.dry_run {
-        let text = format!(
-            "! `skep node replace {}` would keep the newer data of the other hosts",
-            names.join(" ")
-        );
-        return print_text(&format!("{text}\n{restoring}")).map(|()| None);
+        return print_text(&format!("{}\n{restoring}", describe_alternative(&names)))
+            .map(|()| None);
     }
     if args.data_only && check_replaced(&Cluster::open(home, name)?).is_err() {
         let text = "The data needs a new swarm. The services of the surviving hosts stop, and their volumes stay.";
