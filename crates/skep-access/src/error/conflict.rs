@@ -100,7 +100,10 @@ impl Advise for Conflict {
             }
             Self::Fewer { role, there, .. } => Advice::KeepMachines(*role, *there),
             Self::Removal { cluster } => Advice::GoOnRemoving(cluster.clone()),
-            Self::TooMany { .. } | Self::Published { .. } | Self::Moved { .. } => return None,
+            Self::Moved { .. } => {
+                "replace the node to change to the new server, or restore the host's address".into()
+            }
+            Self::TooMany { .. } | Self::Published { .. } => return None,
         })
     }
 }
