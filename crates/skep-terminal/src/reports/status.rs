@@ -8,7 +8,7 @@ use skep_cluster::{
     error::RecoveryError,
     execute::SwarmConflict,
     recovery::{
-        check_recovered, list_gone,
+        check_recovered, check_replaced, find_moved_host, list_gone,
         unfinished::{Removal, removal},
     },
     state::{
@@ -18,12 +18,12 @@ use skep_cluster::{
         survey::survey,
     },
 };
+use skep_machine::DriverKind;
 use skep_model::{MachineName, MachineState, Reading, ReadingKind, Reason, Role};
 use skep_swarm::LocalNodeState;
 
-use crate::advice::advise_replacing;
 use crate::{
-    advice::name_option,
+    advice::{advise_replacing, name_option},
     cluster::status::FailedNodes,
     failure::{
         Exit, Failure, line_of, of_cause, of_recovery, way_out_of, way_out_of_broken_managers,
@@ -31,8 +31,6 @@ use crate::{
     },
     session::Session,
 };
-use skep_cluster::recovery::{check_replaced, find_moved_host};
-use skep_machine::DriverKind;
 
 /// Fails unless the cluster is as desired. `problems` are those of its readings.
 pub async fn explain_status(
@@ -43,12 +41,11 @@ pub async fn explain_status(
     problems: Option<Failure>,
 ) -> Result<(), Failure> {
     let behind = outdated_machines(cluster.home(), cluster.record());
-    if let Err(ClusterError::Recovery(error)) = check_replaced(cluster) {
-        return Err(
-            Failure::new(Exit::NotConverged, error.to_string()).with_fix(of_recovery(&error))
-        );
-    }
-    if let Some(error) = Box::pin(find_moved_host(cluster, session.cancel)).await {
+    let unfinished = match check_replaced(cluster) {
+        Err(ClusterError::Recovery(error)) => Some(error),
+        _ => Box::pin(find_moved_host(cluster, session.cancel)).await,
+    };
+    if let Some(error) = unfinished {
         return Err(
             Failure::new(Exit::NotConverged, error.to_string()).with_fix(of_recovery(&error))
         );
