@@ -170,7 +170,9 @@ async fn query_cluster(
         }
     };
     let network = NetworkComparison::new(cluster.as_ref(), &target, spec)?;
-    let new_hosts = inspect_hosts(home, name, spec, &network.inspection(), context).await?;
+    let nodes = survey.swarm_of_cluster(&before).and_then(|swarm| swarm.nodes.as_deref());
+    let nodes = nodes.filter(|_| !spec.replace_swarm).unwrap_or_default();
+    let new_hosts = inspect_hosts(home, name, spec, &network.inspection(), nodes, context).await?;
     let network = Box::pin(network.plan(&survey, new_hosts.networks, cancel));
     let states = states?;
     Box::pin(choose_engines(home, &before, &target, &spec.engine_versions, context)).await?;
@@ -229,6 +231,11 @@ async fn query_cluster(
     checks.extend(interrupted.map(|name| {
         Check::warn(name.to_string(), "its upgrade was interrupted", "upgrade the cluster again")
     }));
+    if marks::pending_dumps(home, name).is_set() {
+        let text =
+            "its last restore has not loaded all data, so services may wait for their volumes";
+        checks.push(Check::warn(format!("cluster {name}"), text, "run that restore again"));
+    }
     Ok(Observed {
         skipped_hosts: list_skipped_hosts(spec, &target, &survey),
         adopted_volumes: new_hosts.volumes,

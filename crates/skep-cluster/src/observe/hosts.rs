@@ -31,7 +31,7 @@ pub async fn check_hosts(
     spec: impl Into<ClusterSpec>,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
-    inspect_hosts(home, name, &spec.into(), &Inspection::default(), context).await.map(drop)
+    inspect_hosts(home, name, &spec.into(), &Inspection::default(), &[], context).await.map(drop)
 }
 
 /// What was found on the hosts that accept a login before their adoption.
@@ -48,6 +48,7 @@ pub(super) async fn inspect_hosts(
     name: &ClusterName,
     spec: &ClusterSpec,
     inspection: &Inspection,
+    nodes: &[skep_swarm::Node],
     context: Context<'_>,
 ) -> Result<NewHosts, ClusterError> {
     let mut hosts = NewHosts::default();
@@ -74,7 +75,7 @@ pub(super) async fn inspect_hosts(
             Err(error) => return Err(error),
             Ok(None) => {}
             Ok(Some(Ok(NewHost { network, occupants }))) => {
-                for check in check_occupants(&machine.name, &occupants, spec) {
+                for check in check_occupants(&machine.name, &occupants, spec, nodes) {
                     match check.verdict {
                         Verdict::Fail => wrong.push(check),
                         _ => hosts.warnings.push(check),

@@ -9,16 +9,19 @@ use skep_lifecycle::machines::occupants::Occupants;
 use skep_model::{Check, MachineName};
 use skep_service::{
     api::PortProtocol,
-    pins::list_local_volumes,
+    pins::{format_label, list_local_volumes},
     writers::{describe_source, list_written},
 };
 use skep_spec::ClusterSpec;
+use skep_swarm::Node;
 
 /// Returns a failed check for each object that is in the way of a stack, and a warning for each other effect on the host.
+/// `nodes` are those of the swarm that the host joins.
 pub(super) fn check_occupants(
     host: &MachineName,
     found: &Occupants,
     spec: &ClusterSpec,
+    nodes: &[Node],
 ) -> Vec<Check> {
     let host = host.as_str();
     let mut checks = Vec::from_iter(check_restart(host, found));
@@ -29,10 +32,8 @@ pub(super) fn check_occupants(
         let services = list_services(project);
         let volumes =
             BTreeSet::from_iter(services.iter().flat_map(|one| list_local_volumes(&one.spec)));
-        checks.extend(volumes.intersection(&found.volumes).map(|volume| {
-            let text = format!("stack {stack} takes over its volume {volume}, with the data in it");
-            Check::warn(host, text, "to start with an empty volume, rename it in the Compose file")
-        }));
+        let copies = volumes.intersection(&found.volumes);
+        checks.extend(copies.map(|volume| check_volume(host, stack, volume, nodes)));
         let written = BTreeSet::from_iter(services.iter().flat_map(|one| list_written(&one.spec)));
         for container in found.running.iter().map(|one| &one.container).filter(|_| !allows_writers)
         {
@@ -57,6 +58,24 @@ pub(super) fn check_occupants(
         }
     }
     checks
+}
+
+fn check_volume(host: &str, stack: &str, volume: &str, nodes: &[Node]) -> Check {
+    match nodes.iter().find(|node| node.labels.contains_key(&format_label(volume))) {
+        Some(node) => Check::warn(
+            host,
+            format!(
+                "its volume {volume} stays unused, because stack {stack} has that on {}",
+                node.called()
+            ),
+            "remove that copy if you no longer need its data",
+        ),
+        None => Check::warn(
+            host,
+            format!("stack {stack} takes over its volume {volume}, with the data in it"),
+            "to start with an empty volume, rename it in the Compose file",
+        ),
+    }
 }
 
 /// Only warns, because the proxy or a service with `mode: host` may run on another host.
@@ -95,6 +114,7 @@ fn check_restart(host: &str, Occupants { running, .. }: &Occupants) -> Option<Ch
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use skep_service::stack::{ComposeFile, Project};
 
     use super::*;
@@ -115,7 +135,7 @@ volume unrelated"#,
         spec.stacks =
             Some(vec![Project::load("shop", &files, "/".as_ref(), &BTreeMap::new()).unwrap()]);
         let host = "web1".parse().unwrap();
-        let checks = check_occupants(&host, &found, &spec);
+        let checks = check_occupants(&host, &found, &spec, &[]);
         assert_eq!(
             Vec::from_iter(checks.iter().map(|one| format!("{:?}: {}", one.verdict, one.found))),
             [
@@ -126,6 +146,15 @@ volume unrelated"#,
                 "Fail: its local network shop_default has a name that stack shop needs",
             ]
         );
-        assert!(check_occupants(&host, &Occupants::default(), &spec).is_empty());
+        assert!(check_occupants(&host, &Occupants::default(), &spec, &[]).is_empty());
+        let labels = BTreeMap::from([(format_label("shop_data"), skep_service::pins::HERE)]);
+        let node =
+            json!({"ID": "a", "Spec": {"Labels": labels}, "Description": {"Hostname": "web2"}});
+        let checks =
+            check_occupants(&host, &found, &spec, &[serde_json::from_value(node).unwrap()]);
+        assert_eq!(
+            checks[2].found,
+            "its volume shop_data stays unused, because stack shop has that on web2"
+        );
     }
 }
