@@ -13,7 +13,8 @@ use std::{
 };
 
 use skep_cluster::{
-    Cluster, Home, change::SwarmServices, connect::nodes::SwarmAccess, file::secrets::Keyring,
+    Cluster, ClusterError, Home, change::SwarmServices, connect::nodes::SwarmAccess,
+    file::secrets::Keyring,
 };
 use skep_engine::Engine;
 use skep_environment::{
@@ -199,19 +200,27 @@ impl Context {
         Ok(self.selection.cluster()?)
     }
 
+    /// Converts an error. If no manager responds, the advice is about the hosts that are unreachable.
+    pub(crate) async fn explain(&self, error: ClusterError) -> Failure {
+        if let ClusterError::NoManager { name, .. } = &error
+            && let Ok(cluster) = self.cluster()
+            && cluster.record().name == *name
+        {
+            return Box::pin(explain_lost_hosts(&cluster, error)).await;
+        }
+        error.into()
+    }
+
     /// The engine of a manager: the one of `--engine`, else the cluster's first responding manager.
     ///
     /// # Errors
     /// A [`Failure`] if no manager can be reached.
     pub async fn manager(&self) -> Result<Engine, Failure> {
         match &self.global.engine {
-            None => {
-                let cluster = self.cluster()?;
-                match cluster.manager(&self.cancel).await {
-                    Ok((engine, _)) => Ok(engine),
-                    Err(error) => Err(Box::pin(explain_lost_hosts(&cluster, error)).await),
-                }
-            }
+            None => match self.cluster()?.manager(&self.cancel).await {
+                Ok((engine, _)) => Ok(engine),
+                Err(error) => Err(self.explain(error).await),
+            },
             Some(named) => {
                 self.selection.check_engine(named)?;
                 self.engine.get_or_try_init(|| engine::connect(self, named)).await.cloned()

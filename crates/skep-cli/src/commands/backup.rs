@@ -92,8 +92,11 @@ async fn restore_volumes(
         selector,
         &args.volume,
         operation,
-    ))
-    .await?;
+    ));
+    let restoration = match restoration.await {
+        Ok(restoration) => restoration,
+        Err(error) => return Err(context.explain(error).await),
+    };
     let places = restoration.list_places();
     let change = change::restore_volume(&cluster, restoration, operation);
     context.session().show_plan(&change.plan().await?)?;

@@ -29,10 +29,16 @@ pub(super) async fn execute_and_print<T>(
     line: impl Fn(&Operation, bool) -> Option<String> + Sync,
 ) -> Result<Option<T>, Failure> {
     if dry.dry_run {
-        return context.session().show_plan(&change.plan().await?).map(|()| None);
+        return match change.plan().await {
+            Ok(plan) => context.session().show_plan(&plan).map(|()| None),
+            Err(error) => Err(context.explain(error).await),
+        };
     }
     let (ended, changed) = submit_and_print(context, change, line).await?;
-    ended.map(Some).map_err(|error| Failure::partly(error, changed))
+    match ended {
+        Ok(result) => Ok(Some(result)),
+        Err(error) => Err(Failure::partly(context.explain(error).await, changed)),
+    }
 }
 
 /// As [`execute_and_print`], for callers that word the error. Also returns the number of printed changes.
