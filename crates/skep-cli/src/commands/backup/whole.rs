@@ -11,7 +11,7 @@ use skep_cluster::{
     hosts::{NewHosts, find_replaced, forget_lost},
     recovery::{ReplacementOptions, becomes_copy, check_replaced, list_unfinished, needs_machines},
 };
-use skep_terminal::reports::replacement::explain_lost_hosts;
+use skep_terminal::{advice::name_option, reports::replacement::explain_lost_hosts};
 
 use crate::{
     args::backup::RestoreArgs,
@@ -70,7 +70,8 @@ pub(super) async fn restore_cluster(
     if args.data_only {
         let permissions = Permissions { force: args.force, takes_over: args.take_over };
         let change = change::restore_data(&cluster, &backup, &stacks, permissions, operation);
-        return Box::pin(restore_data(context, change, &file, args, yes)).await;
+        let lacks_backups = !is_copy && !args.take_over;
+        return Box::pin(restore_data(context, change, &file, args, yes, lacks_backups)).await;
     }
     if matches!(prepared, Prepared::New) {
         Box::pin(obtain_engines(context, &cluster, &backup)).await?;
@@ -137,8 +138,7 @@ async fn prepare_machines(
     if !options.only_prepares {
         return replace_nodes(context, &names, options, args.dry, args.yes).await.map(|()| None);
     }
-    // As with a new cluster, the question is about the restore, and follows the preparation of the hosts.
-    replace_nodes(context, &names, options, args.dry, true).await?;
+    replace_nodes(context, &names, options, args.dry, args.yes).await?;
     if args.dry.dry_run {
         return print_text(&format!("{}\n{restoring}", describe_alternative(&names)))
             .map(|()| None);
@@ -178,6 +178,7 @@ async fn restore_data(
     file: &ClusterFile,
     args: &RestoreArgs,
     yes: bool,
+    lacks_backups: bool,
 ) -> Result<(), Failure> {
     let mut plan = change.plan().await?;
     plan.steps.push((format!("+ deploy the stacks of {}", file.path().display()), ""));
@@ -195,5 +196,11 @@ async fn restore_data(
     context.say("The data is restored. If the deployment fails, `skep up` continues it.");
     deploy_file(context, Some(file), false).await?;
     say_all_urls(context, &context.cluster()?).await;
+    if lacks_backups {
+        let option = name_option(&context.cluster()?.record().name);
+        context.say(&format!(
+            "Backups fail until you run `skep backup now{option} --take-over`, or choose another target."
+        ));
+    }
     say_entrance(context).await
 }
