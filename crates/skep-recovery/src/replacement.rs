@@ -94,6 +94,8 @@ pub struct ReplacementRequest {
 pub struct ReplacementReport {
     /// Whether only the machines are prepared. The same request then continues, because it can now read the backups.
     pub is_preliminary: bool,
+    /// Whether the old host stays, because its name points to it again.
+    pub is_canceled: bool,
     /// Whether the swarm's state is lost, so that the cluster file must be applied with a new swarm.
     pub needs_new_swarm: bool,
     /// The services that wait for their next deployment.
@@ -206,14 +208,13 @@ impl Replacement {
     /// Returns the stages that it runs.
     pub fn list_stages(&self) -> &'static [Stage] {
         use Stage::{Data, Handover, Machines, Retirement, Services, Swarm};
-        if self.report.is_preliminary || self.report.needs_new_swarm || self.is_cancellation() {
+        if self.report.is_preliminary || self.report.needs_new_swarm {
             return &[Machines];
         }
+        if self.report.is_canceled {
+            return &[Machines, Services];
+        }
         &[Machines, Data, Swarm, Handover, Retirement, Services]
-    }
-
-    fn is_cancellation(&self) -> bool {
-        self.changes.iter().any(|change| matches!(change, MachineChange::Return(_)))
     }
 
     /// Returns the request that it was planned for.

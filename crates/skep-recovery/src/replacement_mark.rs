@@ -26,6 +26,9 @@ pub(crate) struct Progress {
     pub(crate) awaited: BTreeMap<String, u64>,
     /// Whether the volumes are decided. Until then, only the machines are prepared.
     pub(crate) is_planned: bool,
+    /// Whether the successors have their images and files. Until then, the swarm is unchanged.
+    #[serde(default)]
+    pub(crate) is_supplied: bool,
     /// Whether the successors may have run tasks, so that no volume is copied again.
     pub(crate) is_handed_over: bool,
 }
@@ -170,6 +173,7 @@ mod tests {
             "outdated": ["shop_web"],
             "awaited": {"shop_db": 1},
             "is_planned": true,
+            "is_supplied": true,
             "is_handed_over": false,
         });
         let progress: Progress = serde_json::from_value(stored.clone()).unwrap();

@@ -79,7 +79,7 @@ impl Replacement {
         };
         tokio::try_join!(
             Box::pin(download),
-            Box::pin(self.send_images(cluster, &running, context))
+            Box::pin(self.send_images(cluster, &running, &engines, context))
         )?;
         for (placement, saved, files) in staged {
             let step =
@@ -91,7 +91,10 @@ impl Replacement {
             step.end_with(Box::pin(commit).await)?;
             mark_done(cluster, |one| one == placement).await?;
         }
-        Ok(())
+        if self.progress.successions.is_empty() {
+            return Ok(());
+        }
+        Progress::update(cluster, |progress| progress.is_supplied = true).await
     }
 
     /// Stops the service without a pin that has started on a successor, on another copy than the one that it gets now.
@@ -114,6 +117,7 @@ impl Replacement {
         &self,
         cluster: &Cluster,
         running: &[&MachineRecord],
+        engines: &[Engine],
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
         let Some(swarm) = self.swarm.as_ref().filter(|_| !self.progress.successions.is_empty())
@@ -136,7 +140,7 @@ impl Replacement {
         // A machine's image is at least as new as that of a backup.
         let mut indexes = Vec::from_iter(self.indexes.values());
         indexes.sort_by_key(|index| std::cmp::Reverse(index.created()));
-        let mut missing = list_missing_images(cluster, running, &swarm.services, cancel).await?;
+        let mut missing = list_missing_images(engines, &swarm.services, cancel).await?;
         for index in indexes {
             let each = targets
                 .iter()
@@ -313,15 +317,13 @@ async fn pass_binds(
 
 /// Returns the images of services that no machine has.
 async fn list_missing_images(
-    cluster: &Cluster,
-    machines: &[&MachineRecord],
+    engines: &[Engine],
     services: &[StoredService],
     cancel: &CancellationToken,
 ) -> Result<BTreeSet<String>, ClusterError> {
     let mut missing = BTreeSet::from_iter(services.iter().map(|one| one.image.clone()));
     missing.retain(|image| !image.is_empty() && !image.contains('@'));
-    for machine in machines {
-        let engine = cluster.engine(machine, cancel).await?;
+    for engine in engines {
         for image in missing.clone() {
             match engine
                 .get_json::<serde_json::Value>(&format!("/images/{image}/json"), &[], cancel)

@@ -148,9 +148,9 @@ impl Replacement {
             (format!("~ give the node of {name} the address {address}"), "its tasks restart")
         }));
         let source = self.swarm.as_ref().map(|swarm| &swarm.source);
-        if let Some(id) =
-            self.progress.state_backup.as_ref().filter(|_| source == Some(&StateSource::Backup))
-        {
+        let is_due =
+            source.map_or(!self.progress.is_handed_over, |one| *one == StateSource::Backup);
+        if let Some(id) = self.progress.state_backup.as_ref().filter(|_| is_due) {
             lines.push((
                 format!("~ restart the swarm with the state in {}", self.describe_backup(id)),
                 "all tasks restart; later changes of services are lost",

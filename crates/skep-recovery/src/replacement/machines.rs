@@ -10,7 +10,7 @@ use skep_lifecycle::machines::{
     unknown_host::VisitedHost,
 };
 use skep_model::{EngineVersion, MachineName, Role};
-use skep_swarm::{NodeUpdate, Swarm};
+use skep_swarm::{Availability, NodeUpdate, Swarm};
 
 use super::{
     Replacement,
@@ -84,7 +84,7 @@ impl Replacement {
             .await?;
         }
         let cluster = &Cluster::open(home, name)?;
-        if self.is_cancellation() {
+        if self.report.is_canceled {
             return Ok(Progress::mark(cluster).clear()?);
         }
         for (succession, swarm) in
@@ -130,11 +130,18 @@ async fn apply_change<'c>(
         }
         MachineChange::Return(host) => {
             let cluster = return_host(cluster, host, context).await?;
-            // The node is drained if the run was killed while it moved the volumes.
-            if let Some(node) = &cluster.machine(host.host.name.as_str())?.node {
-                let swarm = Swarm::new(&cluster.manager(cancel).await?.0);
-                swarm.update(node, &NodeUpdate::activate(), cancel).await?;
+            let name = host.host.name.as_str();
+            let Some(own) = &cluster.machine(name)?.node else { return Ok(None) };
+            let swarm = Swarm::new(&cluster.manager(cancel).await?.0);
+            // The new host's node is still listed if that host is gone.
+            for node in swarm.nodes(cancel).await? {
+                let is_paused = node.availability == Availability::Pause;
+                if node.hostname == name && is_paused && node.id != *own {
+                    stale_nodes::remove(&swarm, &node, cancel).await?;
+                }
             }
+            // The old node is drained if the run was killed while it moved the volumes.
+            swarm.update(own, &NodeUpdate::activate(), cancel).await?;
         }
     }
     Ok(None)

@@ -52,7 +52,9 @@ impl Replacement {
         };
         Box::pin(plan.add_successions(&machines)).await?;
         plan.report.is_preliminary = request.options.only_prepares;
-        if !plan.is_cancellation() && !plan.report.is_preliminary {
+        plan.report.is_canceled =
+            plan.changes.iter().any(|one| matches!(one, MachineChange::Return(_)));
+        if !plan.report.is_canceled && !plan.report.is_preliminary {
             Box::pin(plan.add_swarm_and_data(&machines)).await?;
         }
         Ok(plan)
@@ -63,7 +65,8 @@ impl Replacement {
         let is_named = |one: &Succession| {
             request.names.iter().any(|name| name.eq_ignore_ascii_case(one.name.as_str()))
         };
-        if !earlier.successions.iter().all(is_named) {
+        let is_moving = earlier.successions.iter().any(|one| one.leaving.is_some());
+        if !earlier.successions.iter().all(is_named) || is_moving && request.options.only_prepares {
             return Err(earlier.describe_interruption().into());
         }
         for name in &request.names {
@@ -100,9 +103,9 @@ impl Replacement {
         let reader = reader.as_ref();
         // Nodes that have left for a recovery no longer show their swarm, or which volumes were in use.
         let is_recovering = marks::recovery(cluster.home(), &cluster.record().name).is_set();
-        let is_decided = earlier.is_planned
-            && self.changes.is_empty()
-            && (is_recovering || earlier.is_handed_over || earlier.state_backup.is_some());
+        let has_restarted =
+            earlier.is_supplied && (is_recovering || earlier.state_backup.is_some());
+        let is_decided = self.changes.is_empty() && (has_restarted || earlier.is_handed_over);
         if !is_decided {
             let Some(swarm) = Box::pin(self.find_swarm(machines, reader)).await? else {
                 return self.plan_new_swarm();
@@ -114,6 +117,7 @@ impl Replacement {
             self.add_awaited(&swarm, &names);
             self.swarm = Some(swarm);
             self.progress.is_planned = true;
+            self.progress.is_supplied = false;
             self.progress.is_handed_over = false;
         }
         if let Some(reader) = reader {

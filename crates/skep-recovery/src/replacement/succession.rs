@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use skep_access::{
     Cluster, ClusterError, MachineRecord,
-    error::RecoveryError,
+    error::{RecoveryError, conflict::Conflict},
     state::survey::{Part, Survey},
     store::marks,
 };
@@ -207,6 +207,13 @@ impl Machines<'_> {
         }
         visited.check_vacant(self.cluster)?;
         if self.is_node(name) && (!has_begun || succession.leaving.is_some()) && aside.is_none() {
+            // A restoration would discard the data that a replacement moves.
+            if let Some(there) =
+                machine.ssh_address().filter(|_| self.request.options.only_prepares)
+            {
+                let asked = visited.login.address;
+                return Err(Conflict::Moved { machine: name.clone(), there, asked }.into());
+            }
             succession.leaving = Some(name_replaced(name)?);
             changes.push(MachineChange::SetAside(name.clone()));
         } else if !has_begun && !is_same {

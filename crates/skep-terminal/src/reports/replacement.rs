@@ -53,7 +53,8 @@ pub fn describe_replacement(
     file: Option<&Path>,
 ) -> Vec<String> {
     let option = name_option(&cluster.record().name);
-    let mut lines = vec!["The replacement is complete.".to_owned()];
+    let outcome = if report.is_canceled { "canceled" } else { "complete" };
+    let mut lines = vec![format!("The replacement is {outcome}.")];
     if let Some(file) = file.map(Path::display) {
         lines.extend(
             report.removed.iter().map(|name| format!("Remove the node {name} from {file}.")),
