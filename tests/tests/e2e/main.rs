@@ -205,6 +205,7 @@ fn main() -> ExitCode {
         an_old_worker_is_backed_up_and_upgraded,
         checks_find_each_problem,
         the_oldest_engine_is_upgraded_to_the_newest,
+        a_drill_has_the_engine_of_its_backup,
         hosts_are_upgraded_and_recovered,
     }));
     tests.extend(tests!(&[Engine, Qemu, Debootstrap], recovery::{an_upgrade_is_rehearsed_on_qemu}));

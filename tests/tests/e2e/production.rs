@@ -103,6 +103,7 @@ pub(crate) fn backups_outlast_all_hosts() {
 }
 
 pub(crate) fn hosts_are_replaced() {
+    hosts::DEBIAN_12.import();
     on_three_hosts(|lab, _, as_ann, _| {
         let _tools = import_tools(lab);
         as_ann.follow(REPLACEMENTS);
@@ -189,7 +190,7 @@ pub(crate) fn virtual_hosts_encrypt_their_traffic() {
     ann.skep("ls").succeeds();
     let base = BaseImage::import(&ann, "ping-latest");
     let caddy = BaseImage::import(&ann, "caddy-2");
-    let hosts = VirtualHosts::start(&ann, 2);
+    let hosts = VirtualHosts::start(&ann, 3);
     let prelude = format!(
         "HOSTS=({}) NETWORK={} LABEL={} BASE={} CADDY={} ANN={}\n{PRELUDE}",
         hosts.addresses.join(" "),
@@ -226,7 +227,8 @@ fn on_three_hosts_of(
     ann.file("addresses", String::from_iter(hosts.iter().flat_map(|host| [&host.address, "\n"])));
     ann.file("host-arguments", hosts[0].list_arguments().join("\0"));
     let prelude = format!(
-        "REGISTRY={} WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}{SERVERS}",
+        "DEBIAN_12={} REGISTRY={} WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}{SERVERS}",
+        hosts::DEBIAN_12.name,
         REGISTRY.name,
         locate_seaweedfs().display(),
         hosts[0].network,

@@ -7,6 +7,8 @@ use skep_tests::{
     session::Session,
 };
 
+use crate::applications::BaseImage;
+
 const FUNCTIONS: &str = include_str!("../../fixtures/sessions/functions.sh");
 const BASIC: &str = include_str!("../../fixtures/sessions/recovery.md");
 const FAULTS: &str = include_str!("../../fixtures/sessions/recovery-faults.md");
@@ -39,6 +41,14 @@ pub(crate) fn checks_find_each_problem() {
 
 pub(crate) fn the_oldest_engine_is_upgraded_to_the_newest() {
     follow_from_nothing(include_str!("../../fixtures/sessions/upgrade.md"));
+}
+
+pub(crate) fn a_drill_has_the_engine_of_its_backup() {
+    let lab = Lab::with_machines("drill");
+    let [cli, restic] = ["docker-cli", "restic-0.18"].map(|name| BaseImage::import(&lab, name));
+    let variables = format!("{} DOCKER_CLI={} RESTIC={}", export_newest(&lab), cli.0, restic.0);
+    open_session(&lab, &variables).follow(include_str!("../../fixtures/sessions/drill.md"));
+    lab.finish();
 }
 
 pub(crate) fn an_upgrade_is_rehearsed_on_qemu() {
@@ -78,10 +88,14 @@ fn follow_on_containers(options: &str, sessions: &[&str]) {
 
 fn follow_from_nothing(session: &str) {
     let lab = Lab::with_machines("upg");
-    let versions = lab.skep("os versions -q").succeeds();
-    let variables = format!("export SKEP_CLUSTER={} NEWEST={}", lab.cluster(), versions.lines()[0]);
-    open_session(&lab, &variables).follow(session);
+    open_session(&lab, &export_newest(&lab)).follow(session);
     lab.finish();
+}
+
+/// Returns the command that gives a session its cluster and the newest engine.
+fn export_newest(lab: &Lab) -> String {
+    let versions = lab.skep("os versions -q").succeeds();
+    format!("export SKEP_CLUSTER={} NEWEST={}", lab.cluster(), versions.lines()[0])
 }
 
 fn open_session<'a>(lab: &'a Lab, variables: &str) -> Session<'a> {
