@@ -107,7 +107,7 @@ run_on_node() {
     --label skep.run-of=skep-backup_job --restart-condition none --init --user 0 --log-driver local \
     $files $(for name in $VARIABLES; do echo --env "$name"; done) \
     --mount type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock --entrypoint sh "$DOCKER_IMAGE" /skep/node.sh >/dev/null
-  # The node's progress appears at once. Its records are read at the end, because a followed log can lose lines.
+  # The node's progress appears at once. Its records are read at the end, because the log of a running task can lose lines.
   docker service logs --follow --raw $NODE_SERVICE >/dev/null 2>&3 &
   trap 'kill $! 2>/dev/null || true' EXIT
   while sleep 0.5; do
@@ -120,7 +120,12 @@ run_on_node() {
     *) [ "$(date +%s)" -lt $deadline ] || fail "its task does not run: ${task#* }" ;;
     esac
   done
-  timeout 60 docker service logs --raw $NODE_SERVICE
+  kill $! 2>/dev/null || true
+  # Without --follow, Swarm calls a node unavailable if the manager that it used before has died (moby/moby#35011).
+  : >"$WORK/log"
+  timeout 60 docker service logs --follow --raw $NODE_SERVICE >>"$WORK/log" &
+  while kill -0 $! 2>/dev/null && ! grep -q '^{"finished"' "$WORK/log"; do sleep 0.1; done
+  cat "$WORK/log"
 }
 
 # Usage: save_node ID STATE AVAILABILITY
