@@ -278,6 +278,28 @@ async fn a_task_on_a_node_that_was_just_cut_off_does_not_count() {
 }
 
 #[tokio::test]
+async fn a_node_without_a_connection_is_asked_less_often_than_its_manager() {
+    let running = task(1, "t1", "worker1", "running", "running", &json!({}));
+    let lost = frame(3, "", "", 9, "node id-worker1 is not available");
+    let fake = Fake::start(vec![
+        ("/services/s1", vec![service(1, &Value::Null)]),
+        ("/nodes", vec![ok(nodes())]),
+        ("/tasks", vec![ok(json!([running]))]),
+        // The node would be late after 2 s.
+        ("/swarm", vec![ok(json!({"Spec": {"Dispatcher": {"HeartbeatPeriod": 500_000_000}}}))]),
+        ("/tasks/t1/logs", vec![Answer::Bytes(lost)]),
+    ])
+    .await;
+    let events = Events::none();
+    let cancel = CancellationToken::new();
+    let context = Context::new(&events, &cancel).within(LONG);
+    let outcome = fake.services.converge(&Id::new("s1"), context).await.unwrap();
+    assert_eq!(outcome, Convergence::Converged);
+    let logs = fake.asked().iter().filter(|request| request.contains("/logs")).count();
+    assert!((1..=3).contains(&logs), "{logs} requests for the log");
+}
+
+#[tokio::test]
 async fn what_takes_too_long_says_what_is_missing() {
     let script = vec![
         ("/services/s1", vec![service(2, &Value::Null)]),

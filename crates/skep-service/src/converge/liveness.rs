@@ -33,9 +33,27 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// `manager/dispatcher/dispatcher.go`, `defaultGracePeriodMultiplier`.
 const MISSED: u32 = 4;
 
-/// Unresponsive nodes, and since when.
+/// The shortest pause before an unresponsive node is queried again.
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+
+/// Unresponsive nodes.
 #[derive(Debug, Default)]
-pub(crate) struct SilentNodes(HashMap<Id, Instant>);
+pub(crate) struct SilentNodes(HashMap<Id, FailedQueries>);
+
+/// When the first and the last query without a response began.
+#[derive(Debug, Clone, Copy)]
+struct FailedQueries {
+    first: Instant,
+    last: Instant,
+}
+
+impl FailedQueries {
+    /// The pauses double, because each query can crash the leader's engine. SwarmKit closes a request for a node that it
+    /// calls unavailable while it is still encoding that request for the node, and then panics.
+    fn is_due(self) -> bool {
+        self.last.elapsed() >= scaled(MIN_PAUSE).max(self.last - self.first)
+    }
+}
 
 /// Whether a node did not respond, or its manager has lost the connection to it. Source: SwarmKit,
 /// `manager/logbroker/broker.go`.
@@ -60,8 +78,12 @@ impl Services {
         let one_of_each: HashMap<&Id, &Id> =
             running.map(|task| (&task.node_id, &task.id)).collect();
         let query = LogQuery { since: None, tail: Some(0) };
-        let asked = one_of_each.into_iter().map(|(node, task)| {
-            let (query, begun) = (&query, Instant::now());
+        let mut now = silent.0.clone();
+        now.retain(|node, failed| one_of_each.contains_key(node) && !failed.is_due());
+        let due = one_of_each.into_iter().filter(|(node, _)| !now.contains_key(*node));
+        let asked = due.map(|(node, task)| {
+            let query = &query;
+            let begun = Instant::now();
             async move {
                 let (_, wrong) =
                     self.task_log(task, query, scaled(RESPONSE_TIMEOUT), cancel).await?;
@@ -71,12 +93,11 @@ impl Services {
         // A stream of the iterator itself would keep this future on its thread.
         let asked: Vec<_> = asked.collect();
         let mut asked = stream::iter(asked).buffer_unordered(AT_ONCE);
-        let mut now = HashMap::new();
         while let Some(answer) = asked.next().await {
             let (node, begun, is_silent) = answer.map_err(ServiceError::of("ask the nodes"))?;
             if is_silent {
-                let since = silent.0.get(&node).copied().unwrap_or(begun);
-                now.insert(node, since);
+                let first = silent.0.get(&node).map_or(begun, |failed| failed.first);
+                now.insert(node, FailedQueries { first, last: begun });
             }
         }
         silent.0 = now;
@@ -84,7 +105,7 @@ impl Services {
             return Ok(None);
         }
         let patience = MISSED * self.heartbeat(cancel).await;
-        let mut late = silent.0.iter().filter(|(_, since)| since.elapsed() < patience);
+        let mut late = silent.0.iter().filter(|(_, failed)| failed.first.elapsed() < patience);
         Ok(late.next().map(|(node, _)| node.clone()))
     }
 
