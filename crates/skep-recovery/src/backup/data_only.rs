@@ -185,7 +185,7 @@ impl DataRestoration {
             (true, _) => ("! this copy runs no scheduled job, and writes no backup".into(), ""),
             (_, true) => ("~ take over the backups at the target".into(), "they begin to expire"),
             _ => (
-                "! the new swarm does not continue these backups".into(),
+                "! a new swarm does not continue these backups".into(),
                 "unless you add --take-over",
             ),
         });

@@ -199,7 +199,7 @@ async fn restore_data(
     if lacks_backups {
         let option = name_option(&context.cluster()?.record().name);
         context.say(&format!(
-            "Backups fail until you run `skep backup now{option} --take-over`, or choose another target."
+            "If this swarm is new, its backups fail until you run `skep backup now{option} --take-over`."
         ));
     }
     say_entrance(context).await
