@@ -231,7 +231,7 @@ async fn query_cluster(
     checks.extend(interrupted.map(|name| {
         Check::warn(name.to_string(), "its upgrade was interrupted", "upgrade the cluster again")
     }));
-    if marks::pending_dumps(home, name).is_set() {
+    if crate::recovery::lacks_dumps(cluster) {
         let text =
             "its last restore has not loaded all data, so services may wait for their volumes";
         checks.push(Check::warn(format!("cluster {name}"), text, "run that restore again"));

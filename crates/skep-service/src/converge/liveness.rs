@@ -34,7 +34,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 const MISSED: u32 = 4;
 
 /// The shortest pause before an unresponsive node is queried again.
-const MIN_PAUSE: Duration = Duration::from_secs(1);
+const MIN_QUERY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Unresponsive nodes.
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ impl FailedQueries {
     /// The pauses double, because each query can crash the leader's engine. SwarmKit closes a request for a node that it
     /// calls unavailable while it is still encoding that request for the node, and then panics.
     fn is_due(self) -> bool {
-        self.last.elapsed() >= scaled(MIN_PAUSE).max(self.last - self.first)
+        self.last.elapsed() >= scaled(MIN_QUERY_INTERVAL).max(self.last - self.first)
     }
 }
 
