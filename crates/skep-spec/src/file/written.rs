@@ -114,3 +114,7 @@ pub(crate) mod duration {
         Ok(value.map(Into::into))
     }
 }
+
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
