@@ -68,6 +68,14 @@ impl DriverOptions {
         }
     }
 
+    /// Returns the login of an existing host.
+    pub fn host(&self) -> Option<&ssh::Host> {
+        match self {
+            DriverOptions::Ssh(host) => host.as_ref(),
+            _ => None,
+        }
+    }
+
     /// Returns the features of machines with these options.
     pub fn features(&self) -> Features {
         match self {

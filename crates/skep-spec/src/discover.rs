@@ -15,7 +15,7 @@ use skep_service::stack::{
 };
 
 use super::load::read_compose_file;
-use crate::file::{NAME, STARTER};
+use crate::file::{Editor, NAME, STARTER};
 
 /// The names that `docker compose` looks for, in its order, and those of stacks.
 const COMPOSE_NAMES: [&str; 4] = ["compose", "docker-compose", "docker-stack", "stack"];
@@ -112,27 +112,39 @@ pub fn inspect_directory(
         Ok::<_, ClusterError>(input.load(&name, &secrets, &mut Vec::new())?)
     };
     let loaded = load(Unsupported::Ignored).ok();
-    let mut text = STARTER.split_once("# [stack.")?.0.replace("\"lab\"", &format!("\"{name}\""));
     // Files that do not load may bind anything.
-    if loaded.as_ref().is_none_or(|(project, workflow)| {
+    let binds = loaded.as_ref().is_none_or(|(project, workflow)| {
         list_host_binds(project, workflow).iter().any(|path| path.starts_with(directory))
-    }) {
-        let mounts = toml::Value::from(vec![format!(".:/mnt/{name}")]);
-        text = text
-            .replace("# [machine]", "[machine]")
-            .replace("# mounts = [\"src:/srv/src\"]", &format!("mounts = {mounts}"));
-    }
+    });
     let ports = loaded.as_ref().map(|(project, _)| list_ports(project)).unwrap_or_default();
-    if !ports.is_empty() {
-        text = text
-            .replace("# publish = [\"8080\"]", &format!("publish = {}", toml::Value::from(ports)));
-    }
+    let mut text = fill_starter(&name, binds, &ports)?;
     let _ = writeln!(text, "[stack.{name}]\ncompose = {}", toml::Value::from(files.clone()));
     text.extend((rules == Rules::Compose).then_some("rules = \"compose\"\n"));
     text.push_str("build = true\n");
     text.extend(env_files.first().map(|_| "env-file = [\".env\"]\n"));
     let error = load(Unsupported::Refused).err();
     Some(Description { text, files, error, has_ports: loaded.is_some() })
+}
+
+/// Returns the starter without its stack. The keys that get a value take the places of their examples.
+fn fill_starter(name: &str, binds: bool, ports: &[String]) -> Option<String> {
+    let mut text = STARTER.split_once("# [stack.")?.0.to_owned();
+    for (key, is_set) in
+        [("[machine]", binds), ("mounts =", binds), ("publish =", !ports.is_empty())]
+    {
+        if is_set {
+            text = text.replace(&format!("# {key}"), key);
+        }
+    }
+    let mut editor = Editor::parse(&text).ok()?;
+    editor.set(&["name"], name).ok()?;
+    if binds {
+        editor.set(&["machine", "mounts"], [format!(".:/mnt/{name}")]).ok()?;
+    }
+    if !ports.is_empty() {
+        editor.set(&["publish"], ports).ok()?;
+    }
+    Some(editor.to_string())
 }
 
 /// Returns the TCP ports that services publish under a fixed number. Not every driver forwards others.

@@ -12,7 +12,7 @@ use skep_service::stack::Rules;
 
 use crate::{
     discover::{find_compose_files, find_named, find_nearest, name_after},
-    file::{Address, File, NAME},
+    file::{Address, Document, File, NAME},
     origin::find_origin,
 };
 
@@ -124,7 +124,7 @@ fn name_nodes(hosts: &[Address]) -> Vec<String> {
 /// Returns the only stack of the directory's `skep.toml`, so that services have the same names everywhere.
 fn name_stack(directory: &Path) -> String {
     let text = skep_read::text(directory.join(NAME), skep_read::limit::RECORD).unwrap_or_default();
-    let stacks = File::parse(&text).map(|file| file.stack).unwrap_or_default();
+    let stacks = Document::parse(&text).map(|file| file.stack).unwrap_or_default();
     match <[_; 1]>::try_from(Vec::from_iter(stacks.into_keys())) {
         Ok([only]) if only.contains('.') => toml::Value::from(only).to_string(),
         Ok([only]) => only,

@@ -4,11 +4,13 @@
 //! unchanged, or get a default.
 //!
 //! [`ClusterFile`](crate::ClusterFile) converts a file to a [`ClusterSpec`](crate::ClusterSpec), and [`File::describe`] a cluster to a file.
+//! An [`Editor`] changes a file's text.
 
 mod backup;
 mod compat;
 mod describe;
 mod document;
+mod editor;
 mod engine;
 mod error;
 mod host;
@@ -18,24 +20,23 @@ mod node;
 mod proxy;
 mod stack;
 mod swarm;
-pub(crate) mod versions;
 mod written;
 
 pub(crate) use self::host::ResolvedHost;
 pub(crate) use self::{
     backup::WrittenBackup,
-    document::{EDITION, ProductionKeys},
-    node::{DEFAULT_MANAGERS, DEFAULT_WORKERS},
+    document::{Document, EDITION},
+    node::{DEFAULT_MANAGERS, DEFAULT_WORKERS, list_addresses, list_engine_versions},
     proxy::WrittenProxy,
-    stack::{WrittenRules, WrittenStack, parse_stacks},
+    stack::{WrittenRules, WrittenStack},
 };
 pub use self::{
-    compat::{File, Stack},
+    compat::{File, Machine, Nodes, Stack},
+    editor::Editor,
     engine::Engine,
     error::FileError,
     host::Address,
-    machine::Machine,
-    node::{Availability, Node, Nodes},
+    node::{Availability, Node},
     swarm::{InitialSettings, Settings},
 };
 
@@ -80,6 +81,7 @@ mod tests {
     "#;
 
     #[test]
+    #[expect(deprecated, reason = "released functions keep working")]
     fn a_whole_file_is_understood_and_written_again() {
         let file = File::parse(WHOLE).unwrap();
         let nodes = file.nodes().unwrap();
@@ -97,6 +99,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(deprecated, reason = "released functions keep working")]
     fn a_stack_may_ignore_what_no_swarm_supports() {
         let text = format!("{WHOLE}\nignore-unsupported = true\n[stack.b]\ncompose = []\n");
         let file = File::parse(&text).unwrap();
@@ -110,6 +113,26 @@ mod tests {
     }
 
     #[test]
+    fn nodes_override_the_version_of_all_machines() {
+        let text = "machine.engine-version = 20.10\n[[node]]\nname = 'm'\nrole = 'manager'\n[[node]]\nname = 'w'\ncount = 2\nengine-version = '28'";
+        let file = Document::parse(text).unwrap();
+        let versions = node::list_engine_versions(&file.node, &file.machine).unwrap();
+        assert_eq!(
+            ["m", "w1", "w2"].map(|name| versions.of(&name.parse().unwrap()).unwrap().to_string()),
+            ["20.10", "28", "28"]
+        );
+        for (text, expected) in [
+            ("[machine]\nengine-version = true", "line 2, column 18: invalid engine version"),
+            ("[machine]\nengine_version = 28", "did you mean `engine-version`?"),
+            ("engine-version = 28", "belongs in [machine]"),
+        ] {
+            let error = Document::parse(text).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    #[expect(deprecated, reason = "released functions keep working")]
     fn nothing_is_the_usual_four() {
         let nodes = File::default().nodes().unwrap();
         let names: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();

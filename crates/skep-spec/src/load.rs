@@ -31,8 +31,8 @@ use skep_service::{
 use crate::{
     Certificates, ClusterSpec, cluster,
     file::{
-        EDITION, File, FileError, Machine, Nodes, ProductionKeys, WrittenRules, WrittenStack,
-        parse_stacks,
+        Document, EDITION, File, FileError, WrittenRules, WrittenStack, list_addresses,
+        list_engine_versions,
     },
     resolve_mounts,
     secrets::Keyring,
@@ -46,10 +46,10 @@ const MAX_SCRIPT: u64 = 1 << 20;
 #[derive(Debug, Clone)]
 pub struct ClusterFile {
     path: PathBuf,
+    document: Document,
+    /// The parts of `document` that released methods lend.
     content: File,
-    stacks: BTreeMap<String, WrittenStack>,
     engine_versions: EngineVersions,
-    production: ProductionKeys,
     options: LoadOptions,
     pulls: bool,
     keyring: Option<Keyring>,
@@ -65,17 +65,14 @@ impl ClusterFile {
         let path = path.into();
         let text = skep_read::text(&path, limit::RECORD).map_err(unreadable(&path))?;
         let invalid = |error| refuse(format!("{}: {error}", path.display()));
-        let content = File::parse(&text).map_err(invalid)?;
-        let stacks = parse_stacks(&text).map_err(invalid)?;
-        let (_, engine_versions) =
-            crate::file::versions::parse_with_versions(&text).map_err(invalid)?;
-        let production = ProductionKeys::parse(&text).map_err(invalid)?;
+        let document = Document::parse(&text).map_err(invalid)?;
+        let engine_versions =
+            list_engine_versions(&document.node, &document.machine).map_err(invalid)?;
         Ok(Self {
             path,
-            content,
-            stacks,
+            content: document.clone().into(),
+            document,
             engine_versions,
-            production,
             options: LoadOptions::default(),
             pulls: false,
             keyring: None,
@@ -106,8 +103,11 @@ impl ClusterFile {
 
     /// Returns this file, and the Compose files and env files of its stacks.
     pub fn list_files(&self) -> Vec<PathBuf> {
-        let named =
-            self.stacks.values().flat_map(|stack| stack.compose.iter().chain(&stack.env_file));
+        let named = self
+            .document
+            .stack
+            .values()
+            .flat_map(|stack| stack.compose.iter().chain(&stack.env_file));
         named.map(|path| self.directory().join(path)).chain([self.path.clone()]).collect()
     }
 
@@ -128,17 +128,17 @@ impl ClusterFile {
 
     /// Returns the value of `protect`.
     pub fn protects(&self) -> Option<bool> {
-        self.production.protect
+        self.document.protect
     }
 
     /// Returns the value of `safe-deploy`.
     pub fn deploys_safely(&self) -> Option<bool> {
-        self.production.safe_deploy
+        self.document.safe_deploy
     }
 
     /// Returns the path of `known-hosts`.
     pub fn known_hosts(&self) -> Option<PathBuf> {
-        Some(self.directory().join(self.production.known_hosts.as_ref()?))
+        Some(self.directory().join(self.document.known_hosts.as_ref()?))
     }
 
     /// Returns the part of [`to_spec`](Self::to_spec) that logins to existing hosts need: the nodes with their addresses and
@@ -151,13 +151,14 @@ impl ClusterFile {
         environment: UserEnvironment<'_>,
         context: Context<'_>,
     ) -> Result<ClusterSpec, ClusterError> {
-        let mut nodes = self.content.nodes().map_err(|error| refuse(error.to_string()))?;
+        let mut nodes =
+            self.document.list_nodes(None).map_err(|error| refuse(error.to_string()))?;
         for node in &mut nodes {
             node.key = node.key.as_ref().map(|path| self.locate_file(path, environment));
         }
         let user_ssh = self.resolve_hosts(&mut nodes, environment.home_directory, context).await?;
         Ok(ClusterSpec {
-            driver: self.content.driver,
+            driver: self.document.driver,
             nodes: cluster::Nodes::Exactly(nodes),
             known_hosts: self.known_hosts(),
             user_ssh,
@@ -168,11 +169,9 @@ impl ClusterFile {
     /// Returns the file as text in which each node has all its settings. `record` is the cluster, if it exists.
     ///
     /// # Errors
-    /// As [`File::nodes_for`] and [`File::to_text`].
+    /// As [`File::nodes_for`].
     pub fn to_expanded_text(&self, record: Option<&ClusterRecord>) -> Result<String, FileError> {
-        let node = self.content.nodes_for(record)?.into_iter().map(Nodes::from).collect();
-        let expanded = File { node, machine: Machine::default(), ..self.content.clone() };
-        expanded.to_text_with(&self.stacks, &self.engine_versions, &self.production)
+        self.document.to_expanded_text(record)
     }
 
     /// Returns the Compose files of a stack as one, with its variables, profiles and rules.
@@ -187,7 +186,7 @@ impl ClusterFile {
         context: Context<'_>,
     ) -> Result<String, ClusterError> {
         let unknown = || refuse(format!("{} has no stack {name}", self.path.display()));
-        let stack = self.stacks.get(name).ok_or_else(unknown)?;
+        let stack = self.document.stack.get(name).ok_or_else(unknown)?;
         let access =
             self.secret_access(UserEnvironment { variables: environment, home_directory: None });
         access.merge_stack(Some(name), &self.read_input(stack, environment)?, treatment, context)
@@ -209,7 +208,8 @@ impl ClusterFile {
         environment: UserEnvironment<'_>,
         context: Context<'_>,
     ) -> Result<ClusterSpec, ClusterError> {
-        let file = &self.content;
+        let file = &self.document;
+        let invalid = |error: FileError| refuse(error.to_string());
         let record = ClusterRecord::load(home, name).ok().flatten();
         let has_nodes =
             |record: &ClusterRecord| record.machines.iter().any(|one| one.role.is_some());
@@ -223,7 +223,7 @@ impl ClusterFile {
         };
         let drivers = [file.driver, record.as_ref().map(|record| record.driver)];
         let mut deployments = Box::pin(self.read_stacks(drivers, environment, context)).await?;
-        for (deployment, stack) in deployments.iter_mut().zip(self.stacks.values()) {
+        for (deployment, stack) in deployments.iter_mut().zip(file.stack.values()) {
             if stack.registry_auth {
                 credentials::add_credentials(deployment, environment, context).await?;
             }
@@ -234,13 +234,10 @@ impl ClusterFile {
         let local = (!drivers.contains(&Some(DriverKind::Ssh)))
             .then_some(proxy::LocalPorts { of_file: &mut publish, recorded });
         let mut checkout = self.read_checkout(context.cancel).await?;
-        checkout.source.uses_proxy =
-            self.production.proxy.is_some() || proxy::has_routes(&deployments);
+        checkout.source.uses_proxy = file.proxy.is_some() || proxy::has_routes(&deployments);
         let cluster = record.clone().map(|record| Cluster::new(home, record));
         // Default settings must not replace those of another project.
-        let leaves_proxy = match cluster
-            .filter(|_| local.is_none() && self.production.proxy.is_none())
-        {
+        let leaves_proxy = match cluster.filter(|_| local.is_none() && file.proxy.is_none()) {
             Some(cluster) if cluster.record().stacks.iter().any(|stack| stack == PROXY_STACK) => {
                 self.find_ownership(&cluster, &checkout, context.cancel)
                     .await?
@@ -250,13 +247,12 @@ impl ClusterFile {
         };
         if checkout.source.uses_proxy && !leaves_proxy {
             let locate = |path: &Path| self.locate_file(path, environment);
-            proxy::add_proxy(&self.production, &locate, &mut deployments, local)?;
+            proxy::add_proxy(file, &locate, &mut deployments, local)?;
         }
         let cluster = record.clone().map(|record| Cluster::new(home, record));
         Box::pin(self.add_scheduler(&mut deployments, &mut checkout, cluster, context.cancel))
             .await?;
-        let mut nodes =
-            file.nodes_for(record.as_ref()).map_err(|error| refuse(error.to_string()))?;
+        let mut nodes = file.list_nodes(record.as_ref()).map_err(invalid)?;
         let mut scripts = BTreeMap::new();
         for node in &mut nodes {
             node.key = node.key.as_ref().map(|path| self.locate_file(path, environment));
@@ -276,12 +272,12 @@ impl ClusterFile {
         for Deployment { options, .. } in &mut deployments {
             options.checkout = Some(checkout.clone());
             options.has_safeguards = self.deploys_safely() == Some(true);
-            options.rolls_back = self.production.auto_rollback.unwrap_or(options.has_safeguards);
+            options.rolls_back = file.auto_rollback.unwrap_or(options.has_safeguards);
         }
         Ok(ClusterSpec {
             protects: self.protects(),
-            network: self.production.network.unwrap_or_default().into(),
-            private_addresses: self.production.addresses.clone(),
+            network: file.network.unwrap_or_default().into(),
+            private_addresses: list_addresses(&file.node).map_err(invalid)?,
             checkout: Some(checkout),
             driver: file.driver,
             subnet: file.subnet,
@@ -335,7 +331,7 @@ impl ClusterFile {
     ) -> Result<Vec<Deployment>, ClusterError> {
         let access = self.secret_access(user);
         let mut deployments = Vec::new();
-        for (name, stack) in &self.stacks {
+        for (name, stack) in &self.document.stack {
             let mut input = self.read_input(stack, user.variables)?;
             let options = &mut input.options;
             options.has_private_nodes &= !drivers.contains(&Some(DriverKind::Ssh));
@@ -343,7 +339,7 @@ impl ClusterFile {
                 && !stack.env_file.iter().any(|path| path.ends_with(".env"));
             options.reads_pull_policy = true;
             let (mut project, mut workflow) = access.load_stack(name, &input, context).await?;
-            for service in project.services.iter_mut().filter(|_| self.production.has_edition()) {
+            for service in project.services.iter_mut().filter(|_| self.document.has_edition()) {
                 if service.find_served_route().is_some() {
                     service.spec["Labels"][MONITORED_LABEL] = "true".into();
                 }
@@ -351,7 +347,7 @@ impl ClusterFile {
             if self.pulls {
                 workflow.always_pulled =
                     project.services.iter().map(|one| one.name.clone()).collect();
-            } else if !self.production.has_edition() && !workflow.always_pulled.is_empty() {
+            } else if !self.document.has_edition() && !workflow.always_pulled.is_empty() {
                 let services =
                     Vec::from_iter(std::mem::take(&mut workflow.always_pulled)).join(", ");
                 let text = format!(
@@ -364,7 +360,7 @@ impl ClusterFile {
             let mut deployment = Deployment::new(project, workflow);
             deployment.pins_volumes = stack.pin_volumes.unwrap_or(true);
             deployment.options.copies_binds = stack.copy_binds;
-            deployment.options.removes_expired_images = self.production.has_edition();
+            deployment.options.removes_expired_images = self.document.has_edition();
             deployments.push(deployment);
         }
         Ok(deployments)
@@ -383,7 +379,7 @@ impl ClusterFile {
             .map_err(|error| refuse(format!("cannot determine the current directory: {error}")))?;
         let mut options = self.options;
         options.builds_all |= stack.build;
-        options.has_private_nodes = self.content.driver != Some(DriverKind::Ssh);
+        options.has_private_nodes = self.document.driver != Some(DriverKind::Ssh);
         options.unsupported = match stack.ignore_unsupported {
             true => Unsupported::Ignored,
             false => Unsupported::Refused,

@@ -4,14 +4,20 @@ use std::path::Path;
 
 use skep_access::{Cluster, ClusterError, Home};
 use skep_deploy::{images::short_digest, ownership::find_project_of_file};
+use toml_edit::Value;
 
-use crate::{ClusterFile, discover::name_after, file::EDITION, origin::locate};
+use crate::{
+    ClusterFile,
+    discover::name_after,
+    file::{EDITION, Editor},
+    origin::locate,
+};
 
-/// Adds `edition`, `project`, `confirm-risks`, `safe-deploy` and `secret-recipients` to the text of a new file at `path`,
-/// below its `name`. `entropy` must differ from call to call.
+/// Adds `edition`, `project`, `confirm-risks`, `safe-deploy` and `secret-recipients` to the text of a new file at `path`.
+/// `entropy` must differ from call to call.
 ///
 /// # Errors
-/// [`ClusterError::Local`].
+/// [`ClusterError::Local`]; [`ClusterError::Request`] for invalid TOML.
 pub fn add_project_keys(
     text: &str,
     path: &Path,
@@ -28,28 +34,38 @@ pub fn add_project_keys(
             &short_digest(format!("{}{entropy}", path.display()))[..8]
         )
     };
-    let project = toml::Value::from(known.unwrap_or_else(new));
-    let stem = path.file_stem().unwrap_or_default().display();
-    let recipients = toml::Value::from(format!("{stem}.recipients"));
-    let keys = format!(
-        "\n# Follow the defaults of this year. Later releases of skep keep them.\n\
-         edition = {EDITION}\n\n\
-         # This file only changes the stacks of its own project. Give a copy for another project another value.\n\
-         project = {project}\n\n\
-         # Ask before a deployment undoes that of a colleague, or starts a service without its data.\n\
-         confirm-risks = true\n\n\
-         # Check that new tasks answer, roll back a deployment that fails, and limit the size of logs.\n\
-         safe-deploy = true\n\n\
-         # Decrypt secrets and env files named *.age. This file lists the public keys for which they are encrypted.\n\
-         secret-recipients = {recipients}\n"
-    );
-    let mut lines = Vec::from_iter(text.split_inclusive('\n'));
-    let is_head = |line: &&str| line.starts_with("name = ") || line.starts_with("driver = ");
-    let top = lines.iter().take_while(|line| !line.starts_with('['));
-    let place =
-        Vec::from_iter(top.map(is_head)).iter().rposition(|is| *is).map_or(0, |place| place + 1);
-    lines.insert(place, &keys);
-    Ok(lines.concat())
+    let recipients = format!("{}.recipients", path.file_stem().unwrap_or_default().display());
+    let mut editor =
+        Editor::parse(text).map_err(|error| ClusterError::request(error.to_string()))?;
+    let keys: [(_, Value, _); 5] = [
+        (
+            "edition",
+            i64::from(EDITION).into(),
+            "Follow the defaults of this year. Later releases of skep keep them.",
+        ),
+        (
+            "project",
+            known.unwrap_or_else(new).into(),
+            "This file only changes the stacks of its own project. Give a copy for another project another value.",
+        ),
+        (
+            "confirm-risks",
+            true.into(),
+            "Ask before a deployment undoes that of a colleague, or starts a service without its data.",
+        ),
+        (
+            "safe-deploy",
+            true.into(),
+            "Check that new tasks answer, roll back a deployment that fails, and limit the size of logs.",
+        ),
+        (
+            "secret-recipients",
+            recipients.into(),
+            "Decrypt secrets and env files named *.age. This file lists the public keys for which they are encrypted.",
+        ),
+    ];
+    keys.into_iter().for_each(|(key, value, comment)| editor.add_described(key, value, comment));
+    Ok(editor.to_string())
 }
 
 /// The files of one directory are environments of one project.

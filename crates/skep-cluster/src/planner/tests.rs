@@ -245,7 +245,7 @@ proptest! {
         match skep_spec::file::File::parse(&text) {
             Err(error) => prop_assert!(!error.to_string().is_empty()),
             Ok(file) => {
-                let written = file.to_text().unwrap();
+                let written = skep_spec::file::Editor::parse(&text).unwrap().to_string();
                 prop_assert_eq!(&skep_spec::file::File::parse(&written).unwrap(), &file, "{}", written);
                 let nodes = file.nodes().unwrap();
                 let count = nodes.len();

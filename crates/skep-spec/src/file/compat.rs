@@ -1,4 +1,5 @@
-//! The released types of a file.
+//! The released types of a file. Programs construct them, so they cannot get the fields of newer keys. They only
+//! convert to and from the [`Document`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,15 +9,24 @@ use std::{
 use ipnet::Ipv4Net;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use skep_access::{Cluster, ClusterError, ClusterRecord};
 use skep_machine::DriverKind;
-use skep_model::{ClusterName, Port};
+use skep_model::{Bytes, ClusterName, Mount, Port, Role};
+use tokio_util::sync::CancellationToken;
 
 use super::{
-    FileError, Machine, Nodes, ProductionKeys, Settings, WrittenStack, network, versions,
+    Address, Availability, Engine, FileError, Node, Settings,
+    describe::describe_cluster,
+    document::{Document, to_text},
+    machine::WrittenMachine,
+    node::{WrittenNodes, default_role},
+    stack::WrittenStack,
     written::{self, is_default},
 };
 
 /// A cluster. Paths are relative to the file's directory.
+///
+/// It lacks newer keys, such as `protect`, `[network]` and `[backup]`. An [`Editor`](super::Editor) reads and changes all keys.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct File {
@@ -69,14 +79,82 @@ pub struct Stack {
     pub compose: Vec<PathBuf>,
 }
 
-impl From<WrittenStack> for Stack {
-    fn from(written: WrittenStack) -> Self {
-        Self { compose: written.compose }
-    }
+/// Properties of a machine. Sizes are "1024M", "2G"; a number is in megabytes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Machine {
+    #[serde(with = "written::option", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub memory: Option<Bytes>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpus: Option<u32>,
+    /// The maximum size of its disk (qemu).
+    #[serde(with = "written::option", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub disk: Option<Bytes>,
+    /// Directories of this host to mount: "src:/srv/src", "data:/srv/data:ro".
+    #[serde(with = "written::some_list", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<Vec<String>>")]
+    pub mounts: Option<Vec<Mount>>,
+    /// A script to run as root in a new machine, and again whenever the script has changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub script: Option<PathBuf>,
+    /// Settings of its engine, and no others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine: Option<Engine>,
 }
 
-/// The key of a stack whose files may have keys that swarms do not support.
-const IGNORE: &str = "ignore-unsupported";
+/// A node, or several that only differ in their numbers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Nodes {
+    /// The name of the machine. With `count`, a number is appended.
+    pub name: String,
+    /// The number of nodes: name1, name2 and so on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub count: Option<usize>,
+    /// An existing host, for the driver ssh: "ann@192.0.2.10", or a name that `ssh` knows, for example from
+    /// `~/.ssh/config`.
+    #[serde(default, with = "written::option", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub host: Option<Address>,
+    /// The private key to log in to the host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<PathBuf>,
+    /// manager or worker.
+    #[serde(default = "default_role")]
+    #[schemars(with = "String")]
+    pub role: Role,
+    /// Whether it accepts tasks. Unchanged if omitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub availability: Option<Availability>,
+    /// Its labels, and no others. Unchanged if omitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub labels: Option<BTreeMap<String, String>>,
+    #[serde(default, with = "written::option", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub memory: Option<Bytes>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpus: Option<u32>,
+    #[serde(default, with = "written::option", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub disk: Option<Bytes>,
+    /// Directories of this host to mount, instead of those in `machine`.
+    #[serde(default, with = "written::some_list", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<Vec<String>>")]
+    pub mounts: Option<Vec<Mount>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub script: Option<PathBuf>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine: Option<Engine>,
+}
+
+impl Nodes {
+    /// Returns a node with a name and a role, without other settings.
+    pub fn new(name: impl Into<String>, role: Role) -> Self {
+        WrittenNodes::new(name, role).into()
+    }
+}
 
 impl File {
     /// Parses the text of a file.
@@ -84,11 +162,48 @@ impl File {
     /// # Errors
     /// [`FileError`], with the position of the error.
     pub fn parse(text: &str) -> Result<Self, FileError> {
-        let (file, _) = versions::parse_with_versions(text)?;
-        ProductionKeys::parse(text)?;
-        file.nodes()?;
-        file.swarm.check(file.subnet)?;
-        Ok(file)
+        Document::parse(text).map(Self::from)
+    }
+
+    /// Returns the nodes individually, in their order.
+    ///
+    /// # Errors
+    /// [`FileError`] for duplicate or invalid names, a wrong `host`, no manager, or too many nodes.
+    pub fn nodes(&self) -> Result<Vec<Node>, FileError> {
+        self.nodes_for(None)
+    }
+
+    /// Returns the nodes for a cluster that may exist. Without `[[node]]`, such a cluster keeps its machines and their
+    /// roles, and `[machine]` applies to them.
+    ///
+    /// # Errors
+    /// As [`File::nodes`].
+    pub fn nodes_for(&self, record: Option<&ClusterRecord>) -> Result<Vec<Node>, FileError> {
+        Document::from(self.clone()).list_nodes(record)
+    }
+
+    /// Returns a file for a cluster, with the current roles and availability of its nodes. It has no stacks,
+    /// certificates or scripts, because their files are unknown.
+    ///
+    /// # Errors
+    /// As [`status`](skep_access::state::status::status).
+    pub async fn describe(
+        cluster: &Cluster,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ClusterError> {
+        describe_cluster(cluster, cancel).await.map(Self::from)
+    }
+
+    /// As [`File::describe`], as text, with its network and the engines that were chosen for its machines.
+    ///
+    /// # Errors
+    /// As [`File::describe`].
+    pub async fn describe_as_text(
+        cluster: &Cluster,
+        cancel: &CancellationToken,
+    ) -> Result<String, ClusterError> {
+        let text = to_text(&describe_cluster(cluster, cancel).await?);
+        text.map_err(|error| ClusterError::request(error.to_string()))
     }
 
     /// Returns the cluster's name from a file's text, if it has one. Ignores other errors in the file.
@@ -112,7 +227,8 @@ impl File {
         let file: toml::Table =
             toml::from_str(text).map_err(|error| FileError::of(text, &error))?;
         let stacks = file.get("stack").and_then(toml::Value::as_table);
-        let ignoring = |stack: &toml::Value| stack.get(IGNORE).and_then(toml::Value::as_bool);
+        let ignoring =
+            |stack: &toml::Value| stack.get("ignore-unsupported").and_then(toml::Value::as_bool);
         let ignoring =
             stacks.into_iter().flatten().filter(|(_, stack)| ignoring(stack) == Some(true));
         Ok(ignoring.map(|(name, _)| name.clone()).collect())
@@ -122,59 +238,134 @@ impl File {
     ///
     /// # Errors
     /// As [`File::to_text`].
+    #[deprecated(note = "it drops the keys that `File` lacks: use `Editor`")]
     pub fn to_text_ignoring(&self, stacks: &BTreeSet<String>) -> Result<String, FileError> {
-        let write = |(name, stack): (&String, &Stack)| {
-            let compose = stack.compose.clone();
-            let ignore_unsupported = stacks.contains(name);
-            (name.clone(), WrittenStack { compose, ignore_unsupported, ..WrittenStack::default() })
-        };
-        self.to_text_with(
-            &self.stack.iter().map(write).collect(),
-            &Default::default(),
-            &ProductionKeys::default(),
-        )
-    }
-
-    pub(crate) fn to_text_with(
-        &self,
-        stacks: &BTreeMap<String, WrittenStack>,
-        engines: &skep_access::engine_versions::EngineVersions,
-        production: &ProductionKeys,
-    ) -> Result<String, FileError> {
-        let whole = |error: toml::ser::Error| FileError::Whole(error.to_string());
-        let mut file = toml::Table::try_from(self).map_err(whole)?;
-        if let Some(section) = file.get_mut("stack") {
-            *section = toml::Value::try_from(stacks).map_err(whole)?;
+        let mut document = Document::from(self.clone());
+        for (name, stack) in &mut document.stack {
+            stack.ignore_unsupported = stacks.contains(name);
         }
-        file.extend(toml::Table::try_from(production).map_err(whole)?);
-        let nodes = file.get_mut("node").and_then(toml::Value::as_array_mut).into_iter().flatten();
-        for node in nodes.filter_map(toml::Value::as_table_mut) {
-            // Only nodes that are listed individually get these keys.
-            let Some(name) = node.get("name").and_then(|name| name.as_str()?.parse().ok()) else {
-                continue;
-            };
-            if let Some(version) = engines.of(&name) {
-                node.insert(versions::KEY.into(), version.to_string().into());
-            }
-            if let Some(address) = production.addresses.get(&name) {
-                node.insert(network::ADDRESS.into(), address.to_string().into());
-            }
-        }
-        toml::to_string_pretty(&file).map_err(whole)
+        to_text(&toml::Table::try_from(document).map_err(FileError::of_value)?)
     }
 
     /// Returns the file as text. Omits default values.
     ///
     /// # Errors
     /// [`FileError`] for a value that TOML does not support.
+    #[deprecated(note = "it drops the keys that `File` lacks: use `Editor`")]
     pub fn to_text(&self) -> Result<String, FileError> {
-        toml::to_string_pretty(self).map_err(|error| FileError::Whole(error.to_string()))
+        to_text(self)
     }
 
     /// Returns the JSON schema of the file, for editors.
     pub fn schema() -> serde_json::Value {
-        ProductionKeys::add_to_schema(versions::add_to_schema(
-            schemars::schema_for!(File).to_value(),
-        ))
+        schemars::schema_for!(Document).to_value()
+    }
+}
+
+impl From<Document> for File {
+    fn from(from: Document) -> Self {
+        Self {
+            name: from.name,
+            driver: from.driver,
+            subnet: from.subnet,
+            publish: from.publish,
+            ca_certificates: from.ca_certificates,
+            images: from.images,
+            registry: from.registry,
+            swarm: from.swarm,
+            machine: from.machine.into(),
+            node: from.node.into_iter().map(Into::into).collect(),
+            stack: from.stack.into_iter().map(|(name, stack)| (name, stack.into())).collect(),
+        }
+    }
+}
+
+impl From<File> for Document {
+    fn from(from: File) -> Self {
+        Self {
+            name: from.name,
+            driver: from.driver,
+            subnet: from.subnet,
+            publish: from.publish,
+            ca_certificates: from.ca_certificates,
+            images: from.images,
+            registry: from.registry,
+            swarm: from.swarm,
+            machine: from.machine.into(),
+            node: from.node.into_iter().map(Into::into).collect(),
+            stack: from.stack.into_iter().map(|(name, stack)| (name, stack.into())).collect(),
+            ..Self::default()
+        }
+    }
+}
+
+impl From<WrittenStack> for Stack {
+    fn from(from: WrittenStack) -> Self {
+        Self { compose: from.compose }
+    }
+}
+
+impl From<Stack> for WrittenStack {
+    fn from(from: Stack) -> Self {
+        Self { compose: from.compose, ..Self::default() }
+    }
+}
+
+impl From<WrittenMachine> for Machine {
+    fn from(
+        WrittenMachine { memory, cpus, disk, mounts, script, engine, .. }: WrittenMachine,
+    ) -> Self {
+        Self { memory, cpus, disk, mounts, script, engine }
+    }
+}
+
+impl From<Machine> for WrittenMachine {
+    fn from(Machine { memory, cpus, disk, mounts, script, engine }: Machine) -> Self {
+        Self { memory, cpus, disk, mounts, script, engine, ..Self::default() }
+    }
+}
+
+impl From<WrittenNodes> for Nodes {
+    fn from(from: WrittenNodes) -> Self {
+        Self {
+            name: from.name,
+            role: from.role,
+            count: from.count,
+            host: from.host,
+            key: from.key,
+            availability: from.availability,
+            labels: from.labels,
+            memory: from.memory,
+            cpus: from.cpus,
+            disk: from.disk,
+            mounts: from.mounts,
+            script: from.script,
+            engine: from.engine,
+        }
+    }
+}
+
+impl From<Nodes> for WrittenNodes {
+    fn from(from: Nodes) -> Self {
+        Self {
+            count: from.count,
+            host: from.host,
+            key: from.key,
+            availability: from.availability,
+            labels: from.labels,
+            memory: from.memory,
+            cpus: from.cpus,
+            disk: from.disk,
+            mounts: from.mounts,
+            script: from.script,
+            engine: from.engine,
+            ..Self::new(from.name, from.role)
+        }
+    }
+}
+
+impl From<Node> for Nodes {
+    fn from(node: Node) -> Self {
+        WrittenNodes::from(node).into()
     }
 }

@@ -1,68 +1,93 @@
-//! Keys such as `project`, `protect` and `proxy`. Programs construct [`File`](super::File), which therefore cannot get
-//! fields for them.
+//! All keys of a cluster file. A new key is a field of [`Document`] or of one of its tables, and the field's comment is
+//! its description in the JSON schema.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
+use ipnet::Ipv4Net;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use skep_access::store::network::PrivateAddresses;
+use skep_access::ClusterRecord;
+use skep_machine::DriverKind;
+use skep_model::{ClusterName, Port};
+use toml::de::{DeTable, Deserializer};
 
 use super::{
-    FileError,
+    FileError, Settings,
     backup::WrittenBackup,
-    network::{self, WrittenNetwork},
+    machine::{WrittenMachine, quote_engine_versions},
+    network::WrittenNetwork,
+    node::{Node, WrittenNodes, list_addresses, list_engine_versions, list_nodes},
     proxy::WrittenProxy,
+    stack::WrittenStack,
+    written::{self, is_default},
 };
 
 /// The only value of `edition` so far. The defaults of a released edition never change.
 pub(crate) const EDITION: u32 = 2027;
 
-/// The keys at the top of a file that [`File`](super::File) does not have.
+/// A cluster. Paths are relative to the file's directory.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(default, rename_all = "kebab-case")]
-pub(crate) struct ProductionKeys {
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+#[schemars(rename = "File")]
+pub(crate) struct Document {
+    /// The name of the cluster.
+    #[schemars(with = "Option<String>")]
+    pub(crate) name: Option<ClusterName>,
+    /// The driver of its machines: container, qemu or virtualbox, or ssh for existing hosts. Selected
+    /// automatically if omitted.
+    #[schemars(with = "Option<String>")]
+    pub(crate) driver: Option<DriverKind>,
+    /// The network of the machines: 192.168.99.0/24.
+    #[schemars(with = "Option<String>")]
+    pub(crate) subnet: Option<Ipv4Net>,
+    /// Ports that every machine publishes at its address: "8080", "8080:80", "53/udp".
+    #[serde(default, with = "written::list", skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<String>")]
+    pub(crate) publish: Vec<Port>,
+    /// CA certificates that every machine trusts, and no others: PEM or DER files.
+    pub(crate) ca_certificates: Option<Vec<PathBuf>>,
+    /// Images to load onto every machine: from this host's engine, or archives.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) images: Vec<String>,
+    /// Whether the cluster has a registry.
+    pub(crate) registry: Option<bool>,
+    /// Properties of all machines, which nodes can override.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) machine: WrittenMachine,
+    /// The nodes; by default, one manager and three workers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) node: Vec<WrittenNodes>,
+    /// Settings of the swarm.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) swarm: Settings,
+    /// Stacks by their names, from Compose files.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) stack: BTreeMap<String, WrittenStack>,
     /// The year whose defaults the file follows. Without it, a file keeps the defaults of the first releases.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) edition: Option<u32>,
     /// The identity of the project. A file only changes the stacks that files of its project have deployed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) project: Option<String>,
     /// Whether a deployment asks before it undoes that of a colleague, or starts a service without its data.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) confirm_risks: Option<bool>,
     /// Whether services get a health check and a log limit, and a rollback restores the whole stack.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) safe_deploy: Option<bool>,
     /// Whether a deployment that fails returns to the last version that worked. Default: the value of `safe-deploy`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) auto_rollback: Option<bool>,
     /// Whether deletions of machines, stacks and data need the cluster's name on the command line.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) protect: Option<bool>,
     /// A file with the keys of the hosts, in the format of OpenSSH. No other key is trusted.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) known_hosts: Option<PathBuf>,
     /// A file with the public keys for which secrets are encrypted. With it, secrets and env files named `*.age` are decrypted.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) secret_recipients: Option<PathBuf>,
     /// Whether the `x-skep-command` of a secret may run on this host, also for a plan.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) secret_commands: Option<bool>,
     /// The firewall and the encryption of existing hosts.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) network: Option<WrittenNetwork>,
-    /// The values of `address` in the tables of the nodes.
-    #[serde(skip)]
-    pub(crate) addresses: PrivateAddresses,
     /// The proxy that serves the host names of `x-skep-https`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) proxy: Option<WrittenProxy>,
     /// The service that starts the jobs of `x-skep-schedule`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) scheduler: Option<WrittenScheduler>,
     /// Scheduled off-site backups.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<WrittenBackup>,
 }
 
@@ -76,15 +101,67 @@ pub(crate) struct WrittenScheduler {
     image: Option<String>,
 }
 
-impl ProductionKeys {
+impl Document {
+    /// Parses and checks the text of a file.
     pub(crate) fn parse(text: &str) -> Result<Self, FileError> {
-        let keys: Self = toml::from_str(text).map_err(|error| FileError::of(text, &error))?;
-        if let Some(other) = keys.edition.filter(|edition| *edition != EDITION) {
-            let upgrade = if other > EDITION { ", or upgrade skep" } else { "" };
-            let text = format!("unknown edition {other}: use `edition = {EDITION}`{upgrade}");
-            return Err(FileError::Whole(text));
+        let invalid = |error| FileError::of(text, &error);
+        let mut root = DeTable::parse(text).map_err(invalid)?;
+        quote_engine_versions(root.get_mut(), text)?;
+        let document = Self::deserialize(Deserializer::from(root)).map_err(invalid)?;
+        document.check_edition()?;
+        document.check_network()?;
+        document.list_nodes(None)?;
+        document.swarm.check(document.subnet)?;
+        Ok(document)
+    }
+
+    fn check_edition(&self) -> Result<(), FileError> {
+        let Some(other) = self.edition.filter(|edition| *edition != EDITION) else { return Ok(()) };
+        let upgrade = if other > EDITION { ", or upgrade skep" } else { "" };
+        Err(FileError::Whole(format!(
+            "unknown edition {other}: use `edition = {EDITION}`{upgrade}"
+        )))
+    }
+
+    fn check_network(&self) -> Result<(), FileError> {
+        let has_addresses = !list_addresses(&self.node)?.is_empty();
+        if (has_addresses || self.network.is_some()) && self.driver != Some(DriverKind::Ssh) {
+            let text = "[network] and the `address` of a node need driver = \"ssh\"";
+            return Err(FileError::Whole(text.into()));
         }
-        Ok(Self { addresses: network::parse_addresses(text)?, ..keys })
+        self.network.map_or(Ok(()), WrittenNetwork::check)
+    }
+
+    /// Returns the nodes individually, in their order. Without `[[node]]`, the cluster of `record` keeps its machines.
+    pub(crate) fn list_nodes(
+        &self,
+        record: Option<&ClusterRecord>,
+    ) -> Result<Vec<Node>, FileError> {
+        match record.filter(|_| self.node.is_empty()) {
+            None => list_nodes(&self.node, &self.machine, self.driver),
+            Some(record) => {
+                let kept =
+                    Vec::from_iter(record.machines.iter().filter_map(WrittenNodes::of_machine));
+                list_nodes(&kept, &self.machine, self.driver.or(Some(record.driver)))
+            }
+        }
+    }
+
+    /// Returns the text of a file in which each node has all its settings. The keys are sorted.
+    pub(crate) fn to_expanded_text(
+        &self,
+        record: Option<&ClusterRecord>,
+    ) -> Result<String, FileError> {
+        let versions = list_engine_versions(&self.node, &self.machine)?;
+        let addresses = list_addresses(&self.node)?;
+        let expand = |node: Node| WrittenNodes {
+            engine_version: versions.of(&node.name),
+            address: addresses.get(&node.name).copied(),
+            ..node.into()
+        };
+        let node = self.list_nodes(record)?.into_iter().map(expand).collect();
+        let expanded = Self { node, machine: WrittenMachine::default(), ..self.clone() };
+        to_text(&toml::Table::try_from(expanded).map_err(FileError::of_value)?)
     }
 
     pub(crate) fn has_edition(&self) -> bool {
@@ -95,15 +172,8 @@ impl ProductionKeys {
         let written = self.scheduler.as_ref().and_then(|table| table.image.as_deref());
         written.unwrap_or(skep_deploy::scheduler::IMAGE)
     }
+}
 
-    pub(super) fn add_to_schema(mut schema: Value) -> Value {
-        let own = schemars::schema_for!(Self).to_value();
-        for part in ["properties", "$defs"] {
-            for (name, value) in own[part].as_object().into_iter().flatten() {
-                schema[part][name] = value.clone();
-            }
-        }
-        network::add_to_schema(&mut schema);
-        schema
-    }
+pub(super) fn to_text(file: &impl Serialize) -> Result<String, FileError> {
+    toml::to_string_pretty(file).map_err(FileError::of_value)
 }

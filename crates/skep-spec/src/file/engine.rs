@@ -215,12 +215,12 @@ impl JsonSchema for Engine {
 
 #[cfg(test)]
 mod tests {
-    use crate::file::File;
+    use crate::file::document::{Document, to_text};
 
     fn read(engine: &str) -> Result<String, String> {
-        let file = File::parse(&format!("[machine.engine]\n{engine}\n"));
+        let file = Document::parse(&format!("[machine.engine]\n{engine}\n"));
         let file = file.map_err(|error| error.to_string())?;
-        assert_eq!(File::parse(&file.to_text().unwrap()), Ok(file.clone()), "written and read");
+        assert_eq!(Document::parse(&to_text(&file).unwrap()).unwrap().machine, file.machine);
         Ok(serde_json::to_string(&file.machine.engine).unwrap())
     }
 

@@ -17,23 +17,6 @@ pub enum FileError {
     Whole(String),
 }
 
-/// The keys of `ProductionKeys`.
-pub(super) const PRODUCTION_KEYS: [&str; 13] = [
-    "edition",
-    "project",
-    "protect",
-    "confirm-risks",
-    "safe-deploy",
-    "auto-rollback",
-    "known-hosts",
-    "secret-recipients",
-    "secret-commands",
-    "network",
-    "proxy",
-    "scheduler",
-    "backup",
-];
-
 /// The similarity from which a known key is suggested.
 const ALIKE: f64 = 0.75;
 
@@ -42,6 +25,10 @@ impl FileError {
         let message = unknown_key(error.message()).unwrap_or_else(|| error.message().to_owned());
         let Some(span) = error.span() else { return Self::Whole(message) };
         Self::at(text, span.start, message)
+    }
+
+    pub(super) fn of_value(error: impl ToString) -> Self {
+        Self::Whole(error.to_string())
     }
 
     pub(super) fn at(text: &str, byte: usize, message: String) -> Self {
@@ -61,10 +48,6 @@ fn unknown_key(message: &str) -> Option<String> {
     let rest = message.strip_prefix("unknown field `")?;
     let (key, others) = rest.split_once('`')?;
     let known = others.split('`').skip(1).step_by(2);
-    // serde does not know these: see `versions`, `network` and `production`.
-    let known = known.chain(others.contains("`engine`").then_some("engine-version"));
-    let known = known.chain(others.contains("`role`").then_some("address"));
-    let known = known.chain(PRODUCTION_KEYS.into_iter().filter(|_| others.contains("`driver`")));
     let alike = known.map(|other| (strsim::jaro_winkler(key, other), other));
     let nearest = alike.max_by(|(one, _), (other, _)| one.total_cmp(other));
     Some(match nearest {

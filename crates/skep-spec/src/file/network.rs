@@ -1,15 +1,10 @@
-//! The table `[network]`, and the key `address` of a node.
-
-use std::net::Ipv4Addr;
+//! The table `[network]`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use skep_access::store::network::{NetworkKeys, PrivateAddresses};
+use skep_access::store::network::NetworkKeys;
 
 use super::FileError;
-
-pub(super) const ADDRESS: &str = "address";
 
 /// From the least that IPv4 promises with the headers of an encrypted overlay network, to jumbo frames.
 const MTUS: std::ops::RangeInclusive<u16> = 652..=9216;
@@ -45,52 +40,12 @@ impl From<NetworkKeys> for WrittenNetwork {
     }
 }
 
-#[derive(Deserialize)]
-struct NetworkFile {
-    driver: Option<String>,
-    network: Option<WrittenNetwork>,
-    #[serde(default)]
-    node: Vec<NodeAddress>,
-}
-
-#[derive(Deserialize)]
-struct NodeAddress {
-    name: String,
-    count: Option<usize>,
-    address: Option<Ipv4Addr>,
-}
-
-/// Checks the network settings in a file's text, and returns the addresses of its nodes.
-pub(crate) fn parse_addresses(text: &str) -> Result<PrivateAddresses, FileError> {
-    let file: NetworkFile = toml::from_str(text).map_err(|error| FileError::of(text, &error))?;
-    let wrong = |text: String| Err(FileError::Whole(text));
-    let mut addresses = PrivateAddresses::new();
-    for NodeAddress { name, count, address } in file.node {
-        let (Some(address), Ok(machine)) = (address, name.parse()) else { continue };
-        if count.is_some() || addresses.values().any(|other| *other == address) {
-            return wrong(format!("node {name}: only one node can have the address {address}"));
-        }
-        if address.is_loopback() || address.is_unspecified() {
-            return wrong(format!("node {name}: other nodes cannot reach the address {address}"));
-        }
-        addresses.insert(machine, address);
+impl WrittenNetwork {
+    pub(super) fn check(self) -> Result<(), FileError> {
+        let Some(mtu) = self.mtu.filter(|mtu| !MTUS.contains(mtu)) else { return Ok(()) };
+        let (least, most) = MTUS.into_inner();
+        Err(FileError::Whole(format!("network: invalid mtu {mtu}: use {least} to {most}")))
     }
-    if (file.network.is_some() || !addresses.is_empty()) && file.driver.as_deref() != Some("ssh") {
-        return wrong("[network] and the `address` of a node need driver = \"ssh\"".into());
-    }
-    match file.network.and_then(|network| network.mtu) {
-        Some(mtu) if !MTUS.contains(&mtu) => {
-            wrong(format!("network: invalid mtu {mtu}: use {} to {}", MTUS.start(), MTUS.end()))
-        }
-        _ => Ok(addresses),
-    }
-}
-
-pub(super) fn add_to_schema(schema: &mut Value) {
-    let description =
-        "The host's IPv4 address in a private network, at which the other nodes reach it.";
-    schema["$defs"]["Nodes"]["properties"][ADDRESS] =
-        json!({"description": description, "type": "string"});
 }
 
 #[cfg(test)]

@@ -2,16 +2,19 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
     path::PathBuf,
 };
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use skep_access::{ClusterRecord, MachineRecord};
-use skep_machine::{DriverKind, DriverOptions, subnet::MAX_MACHINES};
-use skep_model::{Bytes, MachineName, Mount, Role, Size};
+use skep_access::{
+    MachineRecord, engine_versions::EngineVersions, store::network::PrivateAddresses,
+};
+use skep_machine::{DriverKind, subnet::MAX_MACHINES};
+use skep_model::{Bytes, EngineVersion, MachineName, Mount, Role, Size};
 
-use super::{Address, Engine, File, FileError, Machine, written};
+use super::{Address, Engine, FileError, machine::WrittenMachine, written};
 
 /// The default number of managers.
 pub(crate) const DEFAULT_MANAGERS: usize = 1;
@@ -19,57 +22,58 @@ pub(crate) const DEFAULT_MANAGERS: usize = 1;
 pub(crate) const DEFAULT_WORKERS: usize = 3;
 
 /// A node, or several that only differ in their numbers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub struct Nodes {
+#[schemars(rename = "Nodes")]
+pub(crate) struct WrittenNodes {
     /// The name of the machine. With `count`, a number is appended.
-    pub name: String,
+    pub(super) name: String,
     /// The number of nodes: name1, name2 and so on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub count: Option<usize>,
+    pub(super) count: Option<usize>,
     /// An existing host, for the driver ssh: "ann@192.0.2.10", or a name that `ssh` knows, for example from
     /// `~/.ssh/config`.
     #[serde(default, with = "written::option", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
-    pub host: Option<Address>,
+    pub(super) host: Option<Address>,
     /// The private key to log in to the host.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key: Option<PathBuf>,
+    pub(super) key: Option<PathBuf>,
     /// manager or worker.
     #[serde(default = "default_role")]
     #[schemars(with = "String")]
-    pub role: Role,
+    pub(super) role: Role,
     /// Whether it accepts tasks. Unchanged if omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub availability: Option<Availability>,
+    pub(super) availability: Option<Availability>,
     /// Its labels, and no others. Unchanged if omitted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub labels: Option<BTreeMap<String, String>>,
+    pub(super) labels: Option<BTreeMap<String, String>>,
     #[serde(default, with = "written::option", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
-    pub memory: Option<Bytes>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cpus: Option<u32>,
+    pub(super) memory: Option<Bytes>,
+    pub(super) cpus: Option<u32>,
     #[serde(default, with = "written::option", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
-    pub disk: Option<Bytes>,
+    pub(super) disk: Option<Bytes>,
     /// Directories of this host to mount, instead of those in `machine`.
     #[serde(default, with = "written::some_list", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Vec<String>>")]
-    pub mounts: Option<Vec<Mount>>,
+    pub(super) mounts: Option<Vec<Mount>>,
+    pub(super) script: Option<PathBuf>,
+    pub(super) engine: Option<Engine>,
+    /// The version of its Docker Engine: "28", "28.5" or "28.5.2".
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub script: Option<PathBuf>,
+    #[schemars(with = "String", extend("type" = ["string", "number"]))]
+    pub(super) engine_version: Option<EngineVersion>,
+    /// The host's IPv4 address in a private network, at which the other nodes reach it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub engine: Option<Engine>,
+    #[schemars(with = "String")]
+    pub(super) address: Option<Ipv4Addr>,
 }
 
-fn default_role() -> Role {
+pub(super) fn default_role() -> Role {
     Role::Worker
 }
 
-impl Nodes {
-    /// Returns a node with a name and a role, without other settings.
-    pub fn new(name: impl Into<String>, role: Role) -> Self {
+impl WrittenNodes {
+    pub(super) fn new(name: impl Into<String>, role: Role) -> Self {
         Self {
             name: name.into(),
             count: None,
@@ -84,17 +88,26 @@ impl Nodes {
             mounts: None,
             script: None,
             engine: None,
+            engine_version: None,
+            address: None,
         }
     }
 
-    fn machine(&self) -> Machine {
-        Machine {
+    /// Returns the entry that keeps a machine as it is; `None` if the machine is not a node.
+    pub(super) fn of_machine(machine: &MachineRecord) -> Option<Self> {
+        let host = machine.options.host().cloned().map(Address::At);
+        Some(Self { host, ..Self::new(machine.name.as_str(), machine.role?) })
+    }
+
+    fn machine(&self) -> WrittenMachine {
+        WrittenMachine {
             memory: self.memory,
             cpus: self.cpus,
             disk: self.disk,
             mounts: self.mounts.clone(),
             script: self.script.clone(),
             engine: self.engine.clone(),
+            engine_version: self.engine_version,
         }
     }
 }
@@ -158,15 +171,12 @@ impl Node {
     }
 }
 
-impl From<Node> for Nodes {
+impl From<Node> for WrittenNodes {
     fn from(node: Node) -> Self {
         let bytes = |size: Option<u64>| size.map(Bytes);
         Self {
-            name: node.name.to_string(),
-            count: None,
             host: node.host,
             key: node.key,
-            role: node.role,
             availability: node.availability,
             labels: node.labels,
             memory: bytes(node.size.memory),
@@ -175,6 +185,7 @@ impl From<Node> for Nodes {
             mounts: node.mounts,
             script: node.script,
             engine: node.engine,
+            ..Self::new(node.name.as_str(), node.role)
         }
     }
 }
@@ -183,106 +194,120 @@ fn file_error<T>(text: impl Into<String>) -> Result<T, FileError> {
     Err(FileError::Whole(text.into()))
 }
 
-impl File {
-    /// Returns the nodes individually, in their order.
-    ///
-    /// # Errors
-    /// [`FileError`] for duplicate or invalid names, a wrong `host`, no manager, or too many nodes.
-    pub fn nodes(&self) -> Result<Vec<Node>, FileError> {
-        let usual = [(Role::Manager, DEFAULT_MANAGERS), (Role::Worker, DEFAULT_WORKERS)];
-        let usual = usual.map(|(role, count)| Nodes {
-            count: Some(count),
-            ..Nodes::new(role.to_string(), role)
-        });
-        let entries = if self.node.is_empty() { &usual[..] } else { &self.node };
-        let mut nodes = Vec::new();
-        let mut names = BTreeSet::new();
-        for entry in entries {
-            for name in names_of(entry)? {
-                if !names.insert(name.clone()) {
-                    return file_error(format!("duplicate node {name}"));
-                }
-                let machine = entry.machine().or(&self.machine);
-                nodes.push(Node {
-                    name,
-                    host: entry.host.clone(),
-                    key: entry.key.clone(),
-                    role: entry.role,
-                    availability: entry.availability,
-                    labels: entry.labels.clone(),
-                    size: machine.size(),
-                    mounts: machine.mounts,
-                    script: machine.script,
-                    engine: machine.engine,
-                });
+/// Returns the nodes of `entries` individually. `defaults` has the properties that an entry omits.
+pub(super) fn list_nodes(
+    entries: &[WrittenNodes],
+    defaults: &WrittenMachine,
+    driver: Option<DriverKind>,
+) -> Result<Vec<Node>, FileError> {
+    let usual = [(Role::Manager, DEFAULT_MANAGERS), (Role::Worker, DEFAULT_WORKERS)];
+    let usual = usual.map(|(role, count)| WrittenNodes {
+        count: Some(count),
+        ..WrittenNodes::new(role.to_string(), role)
+    });
+    let entries = if entries.is_empty() { &usual[..] } else { entries };
+    let mut nodes = Vec::new();
+    let mut names = BTreeSet::new();
+    for entry in entries {
+        for name in names_of(entry)? {
+            if !names.insert(name.clone()) {
+                return file_error(format!("duplicate node {name}"));
             }
+            let machine = entry.machine().or(defaults);
+            nodes.push(Node {
+                name,
+                host: entry.host.clone(),
+                key: entry.key.clone(),
+                role: entry.role,
+                availability: entry.availability,
+                labels: entry.labels.clone(),
+                size: machine.size(),
+                mounts: machine.mounts,
+                script: machine.script,
+                engine: machine.engine,
+            });
         }
-        self.check_hosts(&nodes)?;
-        if !nodes.iter().any(|node| node.role == Role::Manager) {
-            return file_error("no node has role = \"manager\": a swarm needs at least one");
-        }
-        if nodes.len() > MAX_MACHINES {
-            return file_error(format!("{} nodes exceed the limit of {MAX_MACHINES}", nodes.len()));
-        }
-        Ok(nodes)
     }
+    check_hosts(&nodes, driver)?;
+    if !nodes.iter().any(|node| node.role == Role::Manager) {
+        return file_error("no node has role = \"manager\": a swarm needs at least one");
+    }
+    if nodes.len() > MAX_MACHINES {
+        return file_error(format!("{} nodes exceed the limit of {MAX_MACHINES}", nodes.len()));
+    }
+    Ok(nodes)
+}
 
-    /// Checks that all nodes are different hosts with the driver ssh, and that none is a host with other drivers.
-    /// Returns the nodes for a cluster that may exist. Without `[[node]]`, such a cluster keeps its machines and their
-    /// roles, and `[machine]` applies to them.
-    ///
-    /// # Errors
-    /// As [`File::nodes`].
-    pub fn nodes_for(&self, record: Option<&ClusterRecord>) -> Result<Vec<Node>, FileError> {
-        let entry = |machine: &MachineRecord| {
-            let mut entry = Nodes::new(machine.name.as_str(), machine.role?);
-            if let DriverOptions::Ssh(Some(host)) = &machine.options {
-                entry.host = Some(Address::At(host.clone()));
+/// Checks that all nodes are different hosts with the driver ssh, and that none is a host with other drivers.
+fn check_hosts(nodes: &[Node], driver: Option<DriverKind>) -> Result<(), FileError> {
+    let is_ssh = driver == Some(DriverKind::Ssh);
+    for (place, node) in nodes.iter().enumerate() {
+        let name = &node.name;
+        match (&node.host, is_ssh) {
+            (None, true) => {
+                return file_error(format!(
+                    "node {name} has no `host`, which driver = \"ssh\" needs"
+                ));
             }
-            Some(entry)
-        };
-        let Some(record) = record.filter(|_| self.node.is_empty()) else { return self.nodes() };
-        let node = record.machines.iter().filter_map(entry).collect();
-        Self { node, driver: self.driver.or(Some(record.driver)), ..self.clone() }.nodes()
-    }
-
-    fn check_hosts(&self, nodes: &[Node]) -> Result<(), FileError> {
-        let is_ssh = self.driver == Some(DriverKind::Ssh);
-        for (place, node) in nodes.iter().enumerate() {
-            let name = &node.name;
-            match (&node.host, is_ssh) {
-                (None, true) => {
+            (Some(_), false) => {
+                let text = format!("node {name} has a `host`, which needs driver = \"ssh\"");
+                return file_error(text);
+            }
+            (Some(host), true) => {
+                let same = nodes[..place].iter().find(|one| one.host.as_ref() == Some(host));
+                if let Some(other) = same {
                     return file_error(format!(
-                        "node {name} has no `host`, which driver = \"ssh\" needs"
+                        "nodes {} and {name} are the same host, {host}",
+                        other.name
                     ));
                 }
-                (Some(_), false) => {
-                    let text = format!("node {name} has a `host`, which needs driver = \"ssh\"");
-                    return file_error(text);
+                if node.mounts.as_ref().is_some_and(|mounts| !mounts.is_empty()) {
+                    return file_error(format!(
+                        "node {name} is a remote host and cannot mount directories of this one"
+                    ));
                 }
-                (Some(host), true) => {
-                    let same = nodes[..place].iter().find(|one| one.host.as_ref() == Some(host));
-                    if let Some(other) = same {
-                        return file_error(format!(
-                            "nodes {} and {name} are the same host, {host}",
-                            other.name
-                        ));
-                    }
-                    if node.mounts.as_ref().is_some_and(|mounts| !mounts.is_empty()) {
-                        return file_error(format!(
-                            "node {name} is a remote host and cannot mount directories of this one"
-                        ));
-                    }
-                }
-                (None, false) => {}
             }
+            (None, false) => {}
         }
-        Ok(())
     }
+    Ok(())
+}
+
+/// Returns the values of `engine-version`.
+pub(crate) fn list_engine_versions(
+    entries: &[WrittenNodes],
+    defaults: &WrittenMachine,
+) -> Result<EngineVersions, FileError> {
+    let mut versions = Vec::from_iter(defaults.engine_version.map(|version| (None, version)));
+    for entry in entries {
+        let Some(version) = entry.engine_version else { continue };
+        versions.extend(names_of(entry)?.into_iter().map(|name| (Some(name), version)));
+    }
+    Ok(versions.into_iter().collect())
+}
+
+/// Returns the values of `address`.
+pub(crate) fn list_addresses(entries: &[WrittenNodes]) -> Result<PrivateAddresses, FileError> {
+    let mut addresses = PrivateAddresses::new();
+    for WrittenNodes { name, count, address, .. } in entries {
+        let (Some(address), Ok(machine)) = (*address, name.parse()) else { continue };
+        if count.is_some() || addresses.values().any(|other| *other == address) {
+            return file_error(format!(
+                "node {name}: only one node can have the address {address}"
+            ));
+        }
+        if address.is_loopback() || address.is_unspecified() {
+            return file_error(format!(
+                "node {name}: other nodes cannot reach the address {address}"
+            ));
+        }
+        addresses.insert(machine, address);
+    }
+    Ok(addresses)
 }
 
 /// Returns the names of an entry's nodes.
-pub(super) fn names_of(entry: &Nodes) -> Result<Vec<MachineName>, FileError> {
+fn names_of(entry: &WrittenNodes) -> Result<Vec<MachineName>, FileError> {
     let numbers: Vec<String> = match entry.count {
         None => vec![String::new()],
         Some(count) if count > MAX_MACHINES => {

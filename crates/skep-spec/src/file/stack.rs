@@ -1,11 +1,11 @@
 //! The tables `[stack.NAME]`.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{FileError, written::is_default};
+use super::written::is_default;
 
 /// A stack in a cluster file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -54,14 +54,4 @@ pub(crate) enum WrittenRules {
     #[default]
     Stack,
     Compose,
-}
-
-/// Returns the stacks in a file's text, with all their settings.
-pub(crate) fn parse_stacks(text: &str) -> Result<BTreeMap<String, WrittenStack>, FileError> {
-    #[derive(Deserialize)]
-    struct Stacks {
-        #[serde(default)]
-        stack: BTreeMap<String, WrittenStack>,
-    }
-    Ok(toml::from_str::<Stacks>(text).map_err(|error| FileError::of(text, &error))?.stack)
 }

@@ -27,7 +27,7 @@ impl ClusterFile {
     /// Returns whether it has the table `[backup]`.
     #[doc(hidden)]
     pub fn has_backups(&self) -> bool {
-        self.production.backup.is_some()
+        self.document.backup.is_some()
     }
 
     /// Returns the repository of the table `[backup]`. Reads no Compose file.
@@ -37,7 +37,7 @@ impl ClusterFile {
     #[doc(hidden)]
     pub fn read_repository(&self, user: UserEnvironment<'_>) -> Result<Repository, ClusterError> {
         let missing = || refuse(format!("{} has no table [backup]", self.path.display()));
-        let table = self.production.backup.as_ref().ok_or_else(missing)?;
+        let table = self.document.backup.as_ref().ok_or_else(missing)?;
         check_target(table).map_err(|problem| self.refuse_table(problem))?;
         let read = |path: &PathBuf| self.read_login_file(path, limit::KEY, user);
         let read_bundle = |path: &PathBuf| self.read_login_file(path, MAX_BUNDLE, user);
@@ -64,19 +64,19 @@ impl ClusterFile {
     #[doc(hidden)]
     #[must_use]
     pub fn without_stacks(mut self) -> Self {
-        self.stacks.clear();
-        self.content.stack.clear();
-        self.content.images.clear();
-        self.production.proxy = None;
-        self.production.scheduler = None;
-        self.production.backup = None;
+        self.document.stack.clear();
+        self.document.images.clear();
+        self.document.proxy = None;
+        self.document.scheduler = None;
+        self.document.backup = None;
+        self.content = self.document.clone().into();
         self
     }
 
     /// Returns the encrypted files that the table names.
     pub(super) fn list_encrypted_logins(&self) -> impl Iterator<Item = PathBuf> {
         let named = self
-            .production
+            .document
             .backup
             .iter()
             .flat_map(|table| table.key_file.iter().chain([&table.password_file]));
@@ -89,8 +89,8 @@ impl ClusterFile {
         user: UserEnvironment<'_>,
         events: &Events,
     ) -> Result<Option<Deployment>, ClusterError> {
-        let Some(table) = &self.production.backup else { return Ok(None) };
-        if self.stacks.contains_key(BACKUP_STACK) {
+        let Some(table) = &self.document.backup else { return Ok(None) };
+        if self.document.stack.contains_key(BACKUP_STACK) {
             return Err(ClusterError::refusal(
                 format!("the stack of the backups is called {BACKUP_STACK}"),
                 "rename yours",
@@ -134,7 +134,7 @@ impl ClusterFile {
                 ),
             );
         }
-        let project = settings.to_project(self.production.scheduler_image())?;
+        let project = settings.to_project(self.document.scheduler_image())?;
         Ok(Some(Deployment::new(project, Workflow::default())))
     }
 

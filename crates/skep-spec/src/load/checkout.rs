@@ -10,7 +10,7 @@ use crate::origin::locate;
 impl ClusterFile {
     /// Returns the value of `project`.
     pub fn project(&self) -> Option<&str> {
-        self.production.project.as_deref().filter(|project| !project.is_empty())
+        self.document.project.as_deref().filter(|project| !project.is_empty())
     }
 
     /// Returns its identity and its commit, without what only its Compose files tell.
@@ -23,11 +23,11 @@ impl ClusterFile {
             project: self.project().map(str::to_owned),
             file: self.path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
             protects: self.protects() == Some(true),
-            configures_proxy: self.production.proxy.is_some(),
+            configures_proxy: self.document.proxy.is_some(),
             ..Source::default()
         };
         let checkout = Checkout::read(locate(&self.path)?, source, cancel).await;
-        Ok(Checkout { confirms_risks: self.production.confirm_risks == Some(true), ..checkout })
+        Ok(Checkout { confirms_risks: self.document.confirm_risks == Some(true), ..checkout })
     }
 
     /// Returns whose the stacks of a cluster are.
@@ -38,7 +38,7 @@ impl ClusterFile {
         checkout: &Checkout,
         cancel: &CancellationToken,
     ) -> Result<Ownership, ClusterError> {
-        let wanted = Vec::from_iter(self.stacks.keys().cloned());
+        let wanted = Vec::from_iter(self.document.stack.keys().cloned());
         Box::pin(Ownership::find(cluster, checkout, &wanted, cancel)).await
     }
 }

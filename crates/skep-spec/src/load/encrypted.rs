@@ -24,7 +24,7 @@ impl ClusterFile {
 
     /// Returns the path of `secret-recipients`. Without that key, no file is decrypted.
     pub fn secret_recipients(&self) -> Option<PathBuf> {
-        Some(self.directory().join(self.production.secret_recipients.as_ref()?))
+        Some(self.directory().join(self.document.secret_recipients.as_ref()?))
     }
 
     /// Returns the [resolved](resolve_path) paths of the encrypted files that the stacks and the backups name. Needs no key.
@@ -38,7 +38,7 @@ impl ClusterFile {
     ) -> Result<BTreeSet<PathBuf>, ClusterError> {
         let mut files =
             BTreeSet::from_iter(self.list_encrypted_logins().map(|path| resolve_path(&path)));
-        for (name, stack) in &self.stacks {
+        for (name, stack) in &self.document.stack {
             let named = self.read_input(stack, variables)?.list_encrypted_files(Some(name))?;
             files.extend(named.iter().map(|path| resolve_path(path)));
         }
@@ -74,11 +74,11 @@ impl ClusterFile {
     /// Returns the user's keys, if the file allows decryption.
     pub(super) fn find_keyring(&self, user: UserEnvironment<'_>) -> Option<Keyring> {
         let keyring = || self.keyring.clone().unwrap_or_else(|| Keyring::of_user(user));
-        self.production.secret_recipients.is_some().then(keyring)
+        self.document.secret_recipients.is_some().then(keyring)
     }
 
     pub(super) fn secret_access(&self, user: UserEnvironment<'_>) -> SecretAccess {
-        SecretAccess::new(self.find_keyring(user), self.production.secret_commands == Some(true))
+        SecretAccess::new(self.find_keyring(user), self.document.secret_commands == Some(true))
     }
 }
 

@@ -16,7 +16,7 @@ use skep_read::limit;
 use skep_service::routes::Route;
 
 use super::{refuse, unreadable};
-use crate::file::{ProductionKeys, WrittenProxy};
+use crate::file::{Document, WrittenProxy};
 use crate::{ClusterFile, UserEnvironment};
 
 /// The ports of the proxy, each with the first port of this host for it if that cannot have the same.
@@ -35,7 +35,7 @@ pub(super) fn has_routes(deployments: &[Deployment]) -> bool {
 
 /// `local` is `None` for existing hosts.
 pub(super) fn add_proxy(
-    keys: &ProductionKeys,
+    keys: &Document,
     locate: &dyn Fn(&Path) -> PathBuf,
     deployments: &mut Vec<Deployment>,
     local: Option<LocalPorts<'_>>,
@@ -68,8 +68,8 @@ impl ClusterFile {
         published: &[Port],
         user: UserEnvironment<'_>,
     ) -> Result<Proxy, ClusterError> {
-        let written = self.production.proxy.clone().unwrap_or_default();
-        let is_local = self.content.driver != Some(skep_machine::DriverKind::Ssh);
+        let written = self.document.proxy.clone().unwrap_or_default();
+        let is_local = self.document.driver != Some(skep_machine::DriverKind::Ssh);
         let mut proxy = read_proxy(&written, &|path| self.locate_file(path, user), is_local)?;
         proxy.has_safeguards = self.deploys_safely() == Some(true);
         let https = published.iter().find(|port| port.machine == proxy.https_port);

@@ -16,11 +16,11 @@ impl ClusterFile {
         cluster: Option<Cluster>,
         cancel: &CancellationToken,
     ) -> Result<(), ClusterError> {
-        let is_configured = self.production.scheduler.is_some();
+        let is_configured = self.document.scheduler.is_some();
         if !is_configured && !deployments.iter().any(|one| scheduler::has_jobs(&one.project)) {
             return Ok(());
         }
-        if self.stacks.contains_key(SCHEDULER_STACK) {
+        if self.document.stack.contains_key(SCHEDULER_STACK) {
             let text = format!("the stack of the scheduler is called {SCHEDULER_STACK}");
             return Err(ClusterError::refusal(text, "rename yours"));
         }
@@ -33,7 +33,7 @@ impl ClusterFile {
         {
             return Ok(());
         }
-        let project = scheduler::load_project(self.production.scheduler_image())?;
+        let project = scheduler::load_project(self.document.scheduler_image())?;
         deployments.push(Deployment::new(project, Workflow::default()));
         Ok(())
     }

@@ -19,7 +19,7 @@ impl ClusterFile {
         user: UserEnvironment<'_>,
         events: &Events,
     ) -> Result<(), ClusterError> {
-        let keys = &self.production;
+        let keys = &self.document;
         let logins = keys
             .backup
             .iter()

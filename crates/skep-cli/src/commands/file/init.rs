@@ -8,7 +8,7 @@ use std::{
 
 use skep_cluster::{
     file::{
-        Address, ClusterFile, File, NAME, STARTER, add_project_keys, describe_hosts,
+        Address, ClusterFile, Editor, File, NAME, STARTER, add_project_keys, describe_hosts,
         find_other_origin, inspect_directory, name_environment,
     },
     hosts::{list_encryption_obstacles, list_unpinned_keys, replace_keys},
@@ -168,7 +168,9 @@ fn avoid_taken_name(context: &Context, path: &Path, text: String) -> Result<Stri
     // Without room for a number, `skep up` still names the other directory.
     let Some(free) = numbered.into_iter().find(|one| !taken.contains(one)) else { return Ok(text) };
     context.say(&format!("Cluster {name} belongs to {}, so this one is {free}.", origin.display()));
-    Ok(text.replacen(&format!("name = \"{name}\""), &format!("name = \"{free}\""), 1))
+    let renamed = Editor::parse(&text)
+        .and_then(|mut editor| editor.set(&["name"], &free).map(|()| editor.to_string()));
+    renamed.map_err(|error| Failure::usage(error.to_string()))
 }
 
 /// Creates the file with the identity of its project, and never overwrites an existing one.
