@@ -300,10 +300,7 @@ fn record_of_hosts(
 ) -> ClusterRecord {
     let mut record = ClusterRecord::new(name.clone(), kind);
     for (place, (machine, options)) in machines.into_iter().enumerate() {
-        let address = match &options {
-            DriverOptions::Ssh(Some(host)) => Some(host.address),
-            _ => None,
-        };
+        let address = options.login().map(|host| host.address);
         let own = MachineRecord::new(machine, None, place, options);
         record.machines.push(MachineRecord { address, ..own });
     }

@@ -17,7 +17,6 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use skep_context::{Context, deadline_after, scaled};
 use skep_guest::adopt::team::{SharedFacts, read_state};
-use skep_machine::DriverKind;
 use skep_model::ClusterName;
 use skep_store::StoreError;
 use tokio::time::timeout_at;
@@ -43,8 +42,7 @@ fn open_shared(home: &Home, name: &ClusterName) -> Option<Cluster> {
     let cluster = Cluster::open(home, name).ok()?;
     let record = cluster.record();
     let has_nodes = record.machines.iter().any(|machine| machine.role.is_some());
-    (record.driver == DriverKind::Ssh && (has_nodes || synced(home, name).is_set()))
-        .then_some(cluster)
+    (record.driver.is_shared() && (has_nodes || synced(home, name).is_set())).then_some(cluster)
 }
 
 /// Brings the store up to date with the hosts of a shared cluster. Does nothing for other clusters, or if no host responds.

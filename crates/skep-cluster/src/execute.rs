@@ -69,7 +69,7 @@ pub async fn check_spec(
         match describe_deployment(project, spec, &record).check_binds(&record, context.cancel).await
         {
             // Only a plan asks the nodes, which may have these paths.
-            Err(error) if existing.is_some() && record.driver != DriverKind::Ssh => {
+            Err(error) if existing.is_some() && !record.driver.adopts_hosts() => {
                 context.events.warn("", error.to_string());
             }
             checked => checked?,

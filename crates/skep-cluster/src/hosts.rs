@@ -175,7 +175,8 @@ pub async fn list_encryption_obstacles(
 /// Returns whether a file lists existing hosts for the cluster `name`.
 fn has_hosts_of(file: &ClusterFile, name: &ClusterName) -> bool {
     let content = file.content();
-    content.driver == Some(DriverKind::Ssh) && content.name.as_ref().is_none_or(|own| own == name)
+    content.driver.is_some_and(DriverKind::is_shared)
+        && content.name.as_ref().is_none_or(|own| own == name)
 }
 
 /// Returns the path of the user's `~/.ssh/known_hosts`.

@@ -154,7 +154,7 @@ async fn query_cluster(
     let is_running =
         |machine: &MachineRecord| known.get(&machine.name) == Some(&MachineState::Running);
     let checks = match spec.driver {
-        Some(DriverKind::Ssh) => Vec::new(),
+        Some(driver) if driver.adopts_hosts() => Vec::new(),
         _ if !silent
             && target.machines.iter().all(|one| {
                 is_running(one) && spec.mounts_of(&target, one) == target.mounts_of(one)

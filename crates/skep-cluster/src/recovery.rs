@@ -7,7 +7,6 @@ use skep_access::{
     Cluster, ClusterError, Home, error::RecoveryError, state::survey::survey, store::marks,
 };
 pub use skep_lifecycle::machines::{gone::list_gone, unfinished};
-use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName, MachineState};
 use skep_recovery::backup::PROXY_VOLUME;
 #[doc(hidden)]
@@ -93,7 +92,7 @@ pub async fn find_moved_host(
 #[doc(hidden)]
 pub async fn list_unreachable_hosts(cluster: &Cluster) -> Vec<MachineName> {
     let record = cluster.record();
-    if record.driver != DriverKind::Ssh {
+    if !record.driver.adopts_hosts() {
         return Vec::new();
     }
     // The caller only chooses its advice by them.

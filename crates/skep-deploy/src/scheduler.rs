@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 use skep_access::{Cluster, ClusterError, store::network::NetworkSettings};
-use skep_machine::DriverKind;
 use skep_service::{
     api::Service,
     schedule::{SCHEDULER_SERVICE, SCHEDULER_STACK, has_schedule},
@@ -36,7 +35,7 @@ pub fn has_jobs(project: &Project) -> bool {
 /// [`ClusterError::Store`].
 pub fn exclude_earlier_releases(cluster: &Cluster, project: &Project) -> Result<(), ClusterError> {
     let record = cluster.record();
-    if record.driver == DriverKind::Ssh && has_jobs(project) {
+    if record.driver.is_shared() && has_jobs(project) {
         // A release refuses a cluster with a mark that it does not know. This mark came together with schedules, so a
         // mark of their own would also lock out the first release that has them.
         NetworkSettings::create_mark(cluster.home(), &record.name)?;

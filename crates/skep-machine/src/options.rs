@@ -37,6 +37,33 @@ pub enum DriverOptions {
 }
 
 impl DriverKind {
+    /// Returns whether strangers can reach its machines. They then need a firewall and public certificates, and publish
+    /// no port that a Compose file binds to 127.0.0.1.
+    pub fn is_public(self) -> bool {
+        match self {
+            Self::Ssh => true,
+            Self::Container | Self::Qemu | Self::Virtualbox | Self::None => false,
+        }
+    }
+
+    /// Returns whether several users and projects manage one of its clusters. The machines then keep the cluster's
+    /// record and lock, and identify the cluster.
+    pub fn is_shared(self) -> bool {
+        match self {
+            Self::Ssh => true,
+            Self::Container | Self::Qemu | Self::Virtualbox | Self::None => false,
+        }
+    }
+
+    /// Returns whether its machines are existing hosts with a login. skep configures and releases such a host, but
+    /// never starts or deletes it.
+    pub fn adopts_hosts(self) -> bool {
+        match self {
+            Self::Ssh => true,
+            Self::Container | Self::Qemu | Self::Virtualbox | Self::None => false,
+        }
+    }
+
     /// Returns whether the memory and processors of existing machines can change.
     pub fn can_resize(self) -> bool {
         match self {
@@ -69,7 +96,7 @@ impl DriverOptions {
     }
 
     /// Returns the login of an existing host.
-    pub fn host(&self) -> Option<&ssh::Host> {
+    pub fn login(&self) -> Option<&ssh::Host> {
         match self {
             DriverOptions::Ssh(host) => host.as_ref(),
             _ => None,

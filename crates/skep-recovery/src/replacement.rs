@@ -36,7 +36,6 @@ use skep_access::{Cluster, ClusterError};
 use skep_context::Context;
 use skep_deploy::{backups::Selector, proxy::Proxy};
 use skep_lifecycle::machines::NewMachine;
-use skep_machine::DriverKind;
 use skep_model::MachineName;
 use skep_spec::{ClusterFile, ClusterSpec, UserEnvironment};
 
@@ -168,7 +167,7 @@ impl ReplacementRequest {
         Ok(Self {
             names: names.to_vec(),
             time: cluster.home().now(),
-            hosts: if record.driver == DriverKind::Ssh {
+            hosts: if record.driver.adopts_hosts() {
                 list_hosts(&record.name, &spec)
             } else {
                 Vec::new()

@@ -222,7 +222,8 @@ impl ClusterFile {
             }
         };
         let drivers = [file.driver, record.as_ref().map(|record| record.driver)];
-        let mut deployments = Box::pin(self.read_stacks(drivers, environment, context)).await?;
+        let is_public = drivers.into_iter().flatten().any(DriverKind::is_public);
+        let mut deployments = Box::pin(self.read_stacks(is_public, environment, context)).await?;
         for (deployment, stack) in deployments.iter_mut().zip(file.stack.values()) {
             if stack.registry_auth {
                 credentials::add_credentials(deployment, environment, context).await?;
@@ -231,8 +232,7 @@ impl ClusterFile {
         deployments.extend(self.read_backup_stack(environment, context.events)?);
         let mut publish = file.publish.clone();
         let recorded = record.as_ref().map_or(&[][..], |record| &record.publish);
-        let local = (!drivers.contains(&Some(DriverKind::Ssh)))
-            .then_some(proxy::LocalPorts { of_file: &mut publish, recorded });
+        let local = (!is_public).then_some(proxy::LocalPorts { of_file: &mut publish, recorded });
         let mut checkout = self.read_checkout(context.cancel).await?;
         checkout.source.uses_proxy = file.proxy.is_some() || proxy::has_routes(&deployments);
         let cluster = record.clone().map(|record| Cluster::new(home, record));
@@ -263,7 +263,7 @@ impl ClusterFile {
             }
             resolve_mounts(self.directory(), node.mounts.iter_mut().flatten())?;
         }
-        if drivers.contains(&Some(DriverKind::Ssh)) {
+        if is_public {
             self.check_build_secrets(&mut deployments, &nodes, environment, context.events)?;
         }
         let user_ssh = self.resolve_hosts(&mut nodes, environment.home_directory, context).await?;
@@ -322,10 +322,9 @@ impl ClusterFile {
         if path.is_file() { path.display().to_string() } else { image.to_owned() }
     }
 
-    /// `drivers` are those of the file and of the existing cluster.
     async fn read_stacks(
         &self,
-        drivers: [Option<DriverKind>; 2],
+        is_public: bool,
         user: UserEnvironment<'_>,
         context: Context<'_>,
     ) -> Result<Vec<Deployment>, ClusterError> {
@@ -334,9 +333,9 @@ impl ClusterFile {
         for (name, stack) in &self.document.stack {
             let mut input = self.read_input(stack, user.variables)?;
             let options = &mut input.options;
-            options.has_private_nodes &= !drivers.contains(&Some(DriverKind::Ssh));
-            options.warns_of_default_env = drivers.contains(&Some(DriverKind::Ssh))
-                && !stack.env_file.iter().any(|path| path.ends_with(".env"));
+            options.has_private_nodes &= !is_public;
+            options.warns_of_default_env =
+                is_public && !stack.env_file.iter().any(|path| path.ends_with(".env"));
             options.reads_pull_policy = true;
             let (mut project, mut workflow) = access.load_stack(name, &input, context).await?;
             for service in project.services.iter_mut().filter(|_| self.document.has_edition()) {
@@ -379,7 +378,7 @@ impl ClusterFile {
             .map_err(|error| refuse(format!("cannot determine the current directory: {error}")))?;
         let mut options = self.options;
         options.builds_all |= stack.build;
-        options.has_private_nodes = self.document.driver != Some(DriverKind::Ssh);
+        options.has_private_nodes = !self.document.driver.is_some_and(DriverKind::is_public);
         options.unsupported = match stack.ignore_unsupported {
             true => Unsupported::Ignored,
             false => Unsupported::Refused,

@@ -58,7 +58,7 @@ pub fn engine_access(
     machine: &MachineRecord,
 ) -> Result<EngineAccess, ClusterError> {
     let home = cluster.home();
-    if let DriverOptions::Ssh(Some(host)) = &machine.options
+    if let Some(host) = machine.options.login()
         && cluster.has_engine_port(machine)
         && crate::store::owners::has_other_issuer(
             cluster.home(),

@@ -152,8 +152,7 @@ impl MachineRecord {
     /// Returns the address of an existing host for SSH, which is usually its public one.
     #[doc(hidden)]
     pub fn ssh_address(&self) -> Option<Ipv4Addr> {
-        let DriverOptions::Ssh(Some(host)) = &self.options else { return None };
-        Some(host.address)
+        Some(self.options.login()?.address)
     }
 
     /// Returns its operating system.

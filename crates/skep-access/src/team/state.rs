@@ -7,7 +7,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use skep_context::Context;
 use skep_guest::{Guest, adopt::team::SharedFacts};
-use skep_machine::{DriverKind, DriverOptions, Work, ssh::SshDriver};
+use skep_machine::{DriverKind, Work, ssh::SshDriver};
 use skep_model::ClusterName;
 use skep_service::stack::check_name;
 use skep_store::{Journal, Lock, StoreError, file};
@@ -105,8 +105,7 @@ impl SharedState {
             let text = format!("a newer skep ({release}) has changed cluster {name}");
             return Err(ClusterError::refusal(text, "upgrade skep on this host"));
         }
-        Ok(state
-            .filter(|state| state.record.name == *name && state.record.driver == DriverKind::Ssh))
+        Ok(state.filter(|state| state.record.name == *name && state.record.driver.is_shared()))
     }
 
     /// Returns the record, with the logins of the user who has published it.
@@ -280,7 +279,7 @@ async fn replace_state(
     let driver = SshDriver::new(home.layout().clone());
     let known = home.provider(DriverKind::Ssh).configured(&own.name)?;
     for machine in cluster.record().machines.iter().filter(|one| !known.contains_key(&one.name)) {
-        if let DriverOptions::Ssh(Some(host)) = &machine.options {
+        if let Some(host) = machine.options.login() {
             driver.record_host(&cluster.id(machine), host, Work { journal: &journal, context })?;
         }
     }

@@ -443,7 +443,8 @@ impl<'a> FileUp<'a> {
             Ok(applied) => self.finish(report, applied.is_some()).await,
             Err(ClusterError::Unconfirmed { .. }) => Ok(()),
             Err(error @ ClusterError::NoSwarm { .. })
-                if self.known_driver() == Some(DriverKind::Ssh) && self.before.is_some() =>
+                if self.known_driver().is_some_and(DriverKind::adopts_hosts)
+                    && self.before.is_some() =>
             {
                 Err(explain_lost_hosts(&Cluster::open(home, name)?, error).await)
             }

@@ -13,7 +13,6 @@ use skep_cluster::{
     spec::Certificates,
     store::network::NetworkSettings,
 };
-use skep_machine::DriverKind;
 use skep_model::{ClusterName, Reason};
 use skep_pki::Purpose;
 use skep_swarm::quorum;
@@ -181,8 +180,7 @@ pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> 
     if args.dry.dry_run {
         return context.session().show_plan(&down.plan().await?);
     }
-    let has_hosts =
-        Cluster::open(&home, &name).is_ok_and(|one| one.record().driver == DriverKind::Ssh);
+    let has_hosts = Cluster::open(&home, &name).is_ok_and(|one| one.record().driver.adopts_hosts());
     let has_firewall = NetworkSettings::load(&home, &name).is_ok_and(|one| one.has_firewall());
     let question = down_question(&home, &name, args.keep_machines);
     match submit_removal(context, args, question, async |consent| down.submit(consent).await)

@@ -10,7 +10,6 @@ use skep_lifecycle::{
     certificates::{Installed, Removal},
     restarts::RestartOptions,
 };
-use skep_machine::DriverKind;
 use skep_pki::{CaCertificate, Registry};
 
 use super::planned::Change;
@@ -55,7 +54,7 @@ pub fn revoke_client_certificates<'a>(
 ) -> Change<'a, ()> {
     Change::new(Executor::of_cluster(cluster, context), move || async move {
         let record = cluster.record();
-        if record.driver != DriverKind::Ssh {
+        if !record.driver.is_public() {
             return Err(ClusterError::request(
                 "only the engines of existing hosts work without client certificates",
             ));

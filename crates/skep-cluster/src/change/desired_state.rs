@@ -91,7 +91,7 @@ impl DesiredState<'_> {
                 hosts::attach(home, name, Some(file), *user, &consent, context).await.map(drop)
             }
             Self::Spec { spec, .. }
-                if spec.driver == Some(DriverKind::Ssh) && !home.has_cluster(name) =>
+                if spec.driver.is_some_and(DriverKind::is_shared) && !home.has_cluster(name) =>
             {
                 hosts::attach_hosts(home, name, spec, None, &consent, context).await.map(drop)
             }

@@ -9,7 +9,7 @@ use skep_deploy::{
     proxy::RouteUpdate,
     rollout::RolloutObserver,
 };
-use skep_machine::{DriverKind, HostEngine};
+use skep_machine::HostEngine;
 use skep_service::stack::{Plan, Stacks};
 use skep_swarm::Swarm;
 
@@ -37,7 +37,7 @@ pub fn deploy_stack<'a>(
         .with_lock_timeout(deployment.options.timeout.unwrap_or(context.timeout))
         .with_rollouts(on_rollout);
     Change::new(executor, move || async move {
-        if access.cluster.as_ref().is_some_and(|one| one.record().driver == DriverKind::Ssh) {
+        if access.cluster.as_ref().is_some_and(|one| one.record().driver.is_public()) {
             deployment.check_build_secrets(context.events)?;
         }
         let builds = plan_builds([deployment], host, Some(access), context).await;

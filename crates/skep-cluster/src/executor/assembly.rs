@@ -20,7 +20,7 @@ use skep_lifecycle::{
     },
     restarts,
 };
-use skep_machine::{DriverKind, MachineError, Provider, Work};
+use skep_machine::{MachineError, Provider, Work};
 use skep_model::{ClusterName, MachineName, MachineState, Role};
 use skep_pki::AnchorName;
 use skep_spec::ClusterSpec;
@@ -146,7 +146,7 @@ async fn prepare_and_assemble(
     let resumes = unfinished::load(home, name).is_some();
     let lost_swarm = unfinished::has_lost_swarm(home, name);
     // A host returns without skep, so no later command would clear the mark of an attempt to start it.
-    let only_awaits_hosts = record.driver == DriverKind::Ssh
+    let only_awaits_hosts = record.driver.adopts_hosts()
         && found.has_leader()
         && steps.iter().all(|step| matches!(step, Step::Start { .. }));
     if !only_awaits_hosts {

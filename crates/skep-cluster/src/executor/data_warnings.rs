@@ -5,7 +5,6 @@ use std::{collections::BTreeSet, fmt::Display};
 use skep_access::{Cluster, ClusterError};
 use skep_context::scaled;
 use skep_data::volumes::{Data, DataKind, Inventory, WARNING_TIMEOUT, read_machines};
-use skep_machine::DriverKind;
 use skep_model::MachineName;
 use skep_service::{api::Service, pins::list_pinned_volumes, stack::NAMESPACE_LABEL};
 use skep_swarm::{Availability, Node};
@@ -191,7 +190,7 @@ fn name_data(data: &Data) -> String {
 
 /// Says what the removal of a cluster does to its existing hosts.
 fn describe_release(cluster: &Cluster) -> Option<String> {
-    (cluster.record().driver == DriverKind::Ssh).then(|| {
+    (cluster.record().driver.adopts_hosts()).then(|| {
         "releasing the hosts restarts their engines, and with them every container; afterwards the swarm stays online, \
          with its services and secrets; if it uses autolock, its managers then need the unlock key"
             .into()

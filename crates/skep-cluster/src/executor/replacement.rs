@@ -9,7 +9,6 @@ use skep_access::{
     team,
 };
 use skep_lifecycle::network::state::Upcoming;
-use skep_machine::DriverKind;
 use skep_recovery::replacement::{Replacement, Stage};
 
 use super::Run;
@@ -86,7 +85,7 @@ impl Run<'_> {
                 })
             });
         self.run_nested(Phase::new(Order::Parallel, scripts)).await?;
-        if cluster.record().driver != DriverKind::Ssh || newcomers.is_empty() {
+        if !cluster.record().driver.is_public() || newcomers.is_empty() {
             return Ok(());
         }
         let mut settings = NetworkSettings::load(home, name)?;

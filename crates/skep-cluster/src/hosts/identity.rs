@@ -5,7 +5,7 @@
 use skep_access::{Cluster, ClusterError, Home, store::user_ssh::UserSsh, team};
 use skep_context::Context;
 use skep_lifecycle::machines::NewMachine;
-use skep_machine::{DriverKind, DriverOptions, ssh::Host};
+use skep_machine::ssh::Host;
 use skep_model::ClusterName;
 use skep_spec::{ClusterFile, UserEnvironment, find_origin};
 
@@ -55,7 +55,7 @@ pub async fn select_store(
     let is_local = content.driver.is_some() || !content.node.is_empty();
     // A file without a name says nothing against a local cluster that the user has selected.
     let may_differ =
-        content.name.is_some() || clusters.iter().any(|one| one.record().driver == DriverKind::Ssh);
+        content.name.is_some() || clusters.iter().any(|one| one.record().driver.is_shared());
     if clusters.is_empty() {
         Ok(home.clone())
     } else if has_hosts_of(file, name) && may_differ {
@@ -73,7 +73,7 @@ async fn select_local(
     context: Context<'_>,
 ) -> Result<Home, ClusterError> {
     for cluster in clusters {
-        if cluster.record().driver != DriverKind::Ssh
+        if !cluster.record().driver.is_shared()
             || compare_origin(cluster, file, context).await? == Origin::ThisFile
         {
             return Ok(cluster.home().clone());
@@ -183,11 +183,11 @@ pub async fn find_replaced(
 
 /// Private addresses repeat behind different jump hosts, proxies and ports.
 fn has_host(cluster: &Cluster, host: &NewMachine, ssh: &UserSsh) -> bool {
-    let Some(DriverOptions::Ssh(Some(own))) = &host.driver else { return false };
+    let Some(own) = host.login() else { return false };
     let proxy = ssh.find_route(&host.name, own.address).and_then(|route| route.proxy.clone());
     let locate = |host: &Host| (host.address, host.ssh_port, host.jump.clone());
     cluster.record().machines.iter().any(|machine| {
-        matches!(&machine.options, DriverOptions::Ssh(Some(known)) if locate(known) == locate(own))
+        machine.options.login().map(locate) == Some(locate(own))
             && cluster.ssh_route(machine).and_then(|route| route.proxy) == proxy
     })
 }
@@ -227,6 +227,7 @@ fn name_machines(cluster: &Cluster) -> String {
 
 #[cfg(test)]
 mod tests {
+    use skep_machine::{DriverKind, DriverOptions};
     use std::{collections::BTreeMap, fs, path::Path};
 
     use skep_access::{ClusterRecord, MachineRecord, Settings};

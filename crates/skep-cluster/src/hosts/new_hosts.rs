@@ -5,7 +5,6 @@ use skep_access::{Cluster, ClusterError, Home, team};
 use skep_context::Context;
 use skep_deploy::backups::{ListedBackup, Repository, Restic};
 use skep_lifecycle::machines::unknown_host::VisitedHost;
-use skep_machine::DriverOptions;
 use skep_model::ClusterName;
 use skep_spec::{ClusterFile, ClusterSpec, Nodes, UserEnvironment};
 
@@ -85,7 +84,7 @@ impl NewHosts<'_> {
         let Ok(cluster) = Cluster::open(self.home, self.name) else { return Ok(Vec::new()) };
         let mut names = Vec::new();
         for host in list_hosts(self.name, &self.read_hosts(context).await?) {
-            let Some(DriverOptions::Ssh(Some(login))) = &host.driver else { continue };
+            let Some(login) = host.login() else { continue };
             let machine = cluster.record().machine(host.name.as_str());
             let Some(machine) = machine.filter(|one| one.node.is_some()) else { continue };
             let is_blank = async || {

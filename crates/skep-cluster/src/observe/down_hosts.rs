@@ -4,7 +4,6 @@ use skep_access::{
     ClusterRecord, MachineRecord,
     state::survey::{Part, Survey},
 };
-use skep_machine::DriverKind;
 use skep_model::MachineName;
 use skep_spec::ClusterSpec;
 use skep_swarm::NodeState;
@@ -18,7 +17,7 @@ pub(crate) fn list_skipped_hosts(
     record: &ClusterRecord,
     survey: &Survey,
 ) -> Vec<MachineName> {
-    if !spec.skips_down_hosts || record.driver != DriverKind::Ssh {
+    if !spec.skips_down_hosts || !record.driver.adopts_hosts() {
         return Vec::new();
     }
     let nodes = survey.swarm_of_cluster(record).and_then(|swarm| swarm.nodes.as_deref());

@@ -52,7 +52,7 @@ pub(super) async fn inspect_hosts(
     context: Context<'_>,
 ) -> Result<NewHosts, ClusterError> {
     let mut hosts = NewHosts::default();
-    if spec.driver != Some(DriverKind::Ssh) {
+    if !spec.driver.is_some_and(DriverKind::adopts_hosts) {
         return Ok(hosts);
     }
     let home = &spec.configure_home(home);

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use skep_access::{ClusterError, ClusterRecord, Home, MachineRecord, state::survey::Survey};
-use skep_machine::DriverKind;
 use skep_model::{Check, MachineName, MachineState};
 use skep_service::pins::list_pinned_volumes;
 
@@ -19,7 +18,7 @@ pub(super) async fn check_lost_machines(
     let is_lost = |one: &&MachineRecord| one.node.is_some() && !states.contains_key(&one.name);
     let lost: Vec<_> = target.machines.iter().filter(is_lost).filter(|one| returns(one)).collect();
     // An existing host keeps its data without its record.
-    if lost.is_empty() || target.driver == DriverKind::Ssh {
+    if lost.is_empty() || target.driver.adopts_hosts() {
         return Ok((Vec::new(), Vec::new()));
     }
     let disks = home.provider(target.driver).disks(&target.name).await?;

@@ -7,7 +7,6 @@ use skep_deploy::{
     deployment::list_services,
     ownership::{Checkout, Ownership},
 };
-use skep_machine::DriverOptions;
 use skep_model::Check;
 use skep_spec::{
     ClusterSpec, Nodes,
@@ -59,10 +58,7 @@ pub(crate) fn keep_others(
         else {
             continue;
         };
-        let host = match &machine.options {
-            DriverOptions::Ssh(host) => host.clone().map(Address::At),
-            _ => None,
-        };
+        let host = machine.options.login().cloned().map(Address::At);
         nodes.push(Node { host, ..Node::new(machine.name.clone(), role) });
         let found = "it stays, because another project may need it";
         warnings.push(Check::warn(

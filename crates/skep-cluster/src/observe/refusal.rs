@@ -10,7 +10,6 @@ use skep_access::{
     swarms::SwarmConflict,
 };
 use skep_lifecycle::machines::unfinished;
-use skep_machine::DriverOptions;
 use skep_model::{MachineName, Role};
 use skep_spec::{
     ClusterSpec,
@@ -57,8 +56,7 @@ pub(crate) fn another_shape(
         return Err(Conflict::Mounts { machines });
     }
     for (node, own) in there() {
-        if let (Some(Address::At(asked)), DriverOptions::Ssh(Some(host))) =
-            (&node.host, &own.options)
+        if let (Some(Address::At(asked)), Some(host)) = (&node.host, own.options.login())
             && asked.address != host.address
         {
             let machine = own.name.clone();

@@ -243,7 +243,7 @@ impl<'a> Phases<'a> {
             return Ok(phases);
         }
         phases.push(Phase::new(Order::Parallel, self.revivals.iter().cloned()));
-        let is_ssh = self.spec.driver == Some(DriverKind::Ssh);
+        let is_ssh = self.spec.driver.is_some_and(DriverKind::adopts_hosts);
         if is_ssh {
             let hosts = hosts::new_hosts(home, name, self.spec)?.into_iter();
             phases.push(Phase::new(

@@ -18,7 +18,6 @@ use skep_deploy::{
 };
 use skep_engine::Engine;
 use skep_lifecycle::{guard::keep_registry, machines::unfinished::is_unfinished};
-use skep_machine::DriverKind;
 use skep_model::{ClusterName, MachineName, Role};
 use skep_service::{
     Kind, Services,
@@ -213,7 +212,7 @@ impl Preview {
             doubts: Vec::new(),
             skipped_hosts: observed.skipped_hosts.clone(),
             has_leader: observed.manager.is_some(),
-            has_hosts: observed.target.driver == DriverKind::Ssh,
+            has_hosts: observed.target.driver.adopts_hosts(),
         }
     }
 

@@ -6,7 +6,6 @@ use skep_access::{
     connect::nodes::{NodeEngine, Silence, SwarmAccess},
 };
 use skep_guest::Command;
-use skep_machine::DriverKind;
 use skep_service::{
     api::{FailureAction, RestartCondition, Service, Task, TaskState},
     stack::Project,
@@ -116,7 +115,7 @@ async fn is_configured(
     };
     let has_limit = async {
         // Only an existing host has settings that are not from skep.
-        if access.cluster.as_ref().is_none_or(|one| one.record().driver != DriverKind::Ssh) {
+        if access.cluster.as_ref().is_none_or(|one| !one.record().driver.adopts_hosts()) {
             return Ok(false);
         }
         let find = Command::script("reading the engine's log limit", FIND_LIMIT).as_root();

@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, fmt, path::Path};
 
 use serde::{Deserialize, Serialize};
 use skep_access::{Cluster, ClusterError, store::marks};
-use skep_machine::DriverOptions;
 use skep_service::{
     Kind,
     stack::{Action, Plan, Step},
@@ -56,10 +55,8 @@ pub(super) struct Deployer {
 impl Deployer {
     pub(super) fn of_store(cluster: &Cluster) -> Self {
         let first = cluster.record().machines.iter().min_by_key(|machine| &machine.name);
-        let host = first.and_then(|machine| match &machine.options {
-            DriverOptions::Ssh(Some(host)) => Some((cluster.files(&machine.name), host)),
-            _ => None,
-        });
+        let host = first
+            .and_then(|machine| Some((cluster.files(&machine.name), machine.options.login()?)));
         let key = host
             .as_ref()
             .and_then(|(files, _)| skep_read::bytes(files.ssh_key(), skep_read::limit::KEY).ok());

@@ -1,7 +1,6 @@
 //! What a deployment would undo of the one before it.
 
 use skep_access::{Cluster, ClusterError};
-use skep_machine::DriverKind;
 use skep_service::{
     Kind,
     stack::{Action, Plan, Step},
@@ -63,7 +62,7 @@ impl Checkout {
         cancel: &CancellationToken,
     ) -> Option<String> {
         // On a laptop, the user changes branches all day.
-        if cluster.record().driver != DriverKind::Ssh && record.is_from(cluster, self) {
+        if !cluster.record().driver.is_shared() && record.is_from(cluster, self) {
             return None;
         }
         let by = &record.deployer;

@@ -10,7 +10,6 @@ use futures_util::future::join_all;
 use skep_access::{ClusterError, ClusterRecord, MachineRecord, connect::nodes::SwarmAccess};
 use skep_context::scaled;
 use skep_guest::Command;
-use skep_machine::DriverKind;
 use skep_model::natural;
 use skep_service::{
     api::Service,
@@ -34,7 +33,7 @@ async fn find_machine<'r>(
     host: &str,
     record: &'r ClusterRecord,
 ) -> (Option<&'r MachineRecord>, BTreeSet<IpAddr>) {
-    if is_local(host) && record.driver != DriverKind::Ssh {
+    if is_local(host) && !record.driver.is_public() {
         return (record.machines.first(), BTreeSet::new());
     }
     let addresses = resolve_host(host).await;
@@ -64,7 +63,7 @@ impl Proxy {
         ))
         .await;
         let mut machines = Vec::from_iter(&record.machines);
-        if record.driver == DriverKind::Ssh {
+        if record.driver.adopts_hosts() {
             // Hosts are recorded in the order in which their adoption ends.
             machines.sort_by(|one, other| natural(one.name.as_str(), other.name.as_str()));
         }

@@ -3,7 +3,6 @@
 use std::time::SystemTime;
 
 use skep_access::{ClusterError, ClusterRecord, connect::nodes::SwarmAccess};
-use skep_machine::DriverKind;
 use skep_service::routes::PROXY_SERVICE;
 use tokio_util::sync::CancellationToken;
 
@@ -87,7 +86,7 @@ impl Proxy {
             None => {
                 let machine = self.choose_entrance(record).await;
                 if let Some(machine) =
-                    machine.filter(|_| access.is_none() && record.driver == DriverKind::Ssh)
+                    machine.filter(|_| access.is_none() && record.driver.adopts_hosts())
                 {
                     warnings = probe_ports(machine).await;
                 }

@@ -190,7 +190,7 @@ impl SelectedFile<'_> {
     /// If the store is damaged.
     pub fn warn_of_origin(&self, home: &Home, name: &ClusterName) -> Result<(), SelectionError> {
         // Hosts tell their cluster, and serve several projects.
-        let is_local = self.file.content().driver != Some(DriverKind::Ssh);
+        let is_local = !self.file.content().driver.is_some_and(DriverKind::is_shared);
         if let Some(origin) = find_other_origin(home, name, self.file.path())?.filter(|_| is_local)
         {
             let file = Some(self.file.path().to_owned());

@@ -78,8 +78,9 @@ impl Selection {
             Some(_) => own().or_else(find_file),
             None => find_file().or_else(own),
         }));
-        let has_hosts =
-            file.as_ref().is_some_and(|file| file.content().driver == Some(DriverKind::Ssh));
+        let has_hosts = file
+            .as_ref()
+            .is_some_and(|file| file.content().driver.is_some_and(DriverKind::is_shared));
         let Some(own) = (if has_hosts { Some(self.home()?) } else { self.existing_home() }) else {
             return Ok(None);
         };

@@ -18,7 +18,7 @@ use skep_guest::{
         team::{SharedFacts, read_state},
     },
 };
-use skep_machine::{DriverOptions, Work, ssh::SshDriver};
+use skep_machine::{Work, ssh::SshDriver};
 use skep_model::ClusterName;
 use skep_store::{Journal, file, kept, layout::ClusterLayout};
 use tempfile::TempDir;
@@ -253,7 +253,7 @@ pub async fn replace_logins(
         let files = cluster.files(&machine.name);
         copy_key(host, &files)?;
         prepare_access(home, name, host, home.layout().cluster(name).directory())?;
-        if let Some(DriverOptions::Ssh(Some(login))) = &host.driver {
+        if let Some(login) = host.login() {
             // The driver probes the host through the port and the jump hosts of its own record.
             let journal = Journal::open(&home.layout().cluster(name).journal())?;
             let work = Work { journal: &journal, context };
@@ -269,7 +269,7 @@ pub async fn replace_logins(
 }
 
 fn is_machine(host: &NewMachine, machine: &MachineRecord) -> bool {
-    let Some(DriverOptions::Ssh(Some(own))) = &host.driver else { return false };
+    let Some(own) = host.login() else { return false };
     machine.name == host.name
         && [machine.address, machine.ssh_address()].contains(&Some(own.address))
 }
@@ -321,7 +321,7 @@ fn choose_record(
 #[cfg(test)]
 mod tests {
     use skep_access::Settings;
-    use skep_machine::{DriverKind, ssh::Host};
+    use skep_machine::{DriverKind, DriverOptions, ssh::Host};
     use skep_model::Events;
 
     use super::*;

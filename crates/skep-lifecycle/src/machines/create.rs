@@ -307,10 +307,7 @@ fn add_to_record(
         record.add_for_all(&anchor);
     }
     let own = MachineRecord {
-        address: match asked {
-            DriverOptions::Ssh(Some(host)) => Some(host.address),
-            _ => None,
-        },
+        address: asked.login().map(|host| host.address),
         size: machine.size,
         engine: machine.engine.clone(),
         ..MachineRecord::new(machine.name.clone(), None, record.free_place(), asked.clone())

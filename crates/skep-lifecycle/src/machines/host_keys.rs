@@ -247,7 +247,7 @@ pub async fn refresh_pins(
     cancel: &CancellationToken,
 ) -> Result<Vec<MachineName>, ClusterError> {
     let mut revoked = Vec::new();
-    if cluster.record().driver != DriverKind::Ssh {
+    if !cluster.record().driver.adopts_hosts() {
         return Ok(revoked);
     }
     let team = file.map(KnownHosts::read).transpose()?;

@@ -9,7 +9,6 @@ use skep_access::{
 };
 use skep_context::Context;
 use skep_guest::{Command, adopt::team::read_state};
-use skep_machine::DriverOptions;
 use skep_model::MachineState;
 use skep_swarm::options::MANAGER_PORT;
 
@@ -26,7 +25,7 @@ pub async fn follow_hosts(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     for host in hosts {
-        let Some(DriverOptions::Ssh(Some(login))) = &host.driver else { continue };
+        let Some(login) = host.login() else { continue };
         let machine = cluster.record().machine(host.name.as_str());
         if machine.and_then(MachineRecord::ssh_address).is_some_and(|old| old != login.address) {
             Box::pin(follow_host(cluster, host, context)).await?;

@@ -55,7 +55,7 @@ pub fn set_aside(
     let machine = cluster.machine(name.as_str())?;
     let old =
         MachineRecord { name: name_replaced(name)?, place: record.free_place(), ..machine.clone() };
-    let DriverOptions::Ssh(Some(host)) = &old.options else { return Ok(()) };
+    let Some(host) = old.options.login() else { return Ok(()) };
     if record.machine(old.name.as_str()).is_some() {
         return Ok(());
     }

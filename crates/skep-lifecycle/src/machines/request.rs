@@ -49,6 +49,11 @@ impl NewMachine {
             force: false,
         }
     }
+
+    /// Returns the login of an existing host.
+    pub fn login(&self) -> Option<&skep_machine::ssh::Host> {
+        self.driver.as_ref()?.login()
+    }
 }
 
 /// A stage of the creation of a machine. docker-machine has its own messages for them.

@@ -31,7 +31,7 @@ pub(super) fn prepare_access(
     machine: &NewMachine,
     directory: &Path,
 ) -> Result<Access, ClusterError> {
-    let Some(DriverOptions::Ssh(Some(host))) = &machine.driver else {
+    let Some(host) = machine.login() else {
         return Err(ClusterError::request(format!("{} is not an existing host", machine.name)));
     };
     let id = MachineId { cluster: name.clone(), machine: machine.name.clone() };
@@ -105,12 +105,8 @@ fn list_changes(
     hosts: &[NewMachine],
 ) -> Vec<(usize, Host)> {
     let changes = record.machines.iter().enumerate().filter_map(|(index, machine)| {
-        let wanted = hosts.iter().find(|host| host.name == machine.name)?.driver.as_ref()?;
-        let (DriverOptions::Ssh(Some(old)), DriverOptions::Ssh(Some(wanted))) =
-            (&machine.options, wanted)
-        else {
-            return None;
-        };
+        let wanted = hosts.iter().find(|host| host.name == machine.name)?.login()?;
+        let old = machine.options.login()?;
         let new = Host { ssh_port: wanted.ssh_port, jump: wanted.jump.clone(), ..old.clone() };
         let stored = cluster.ssh_route(machine);
         let route = cluster.home().user_ssh.find_route(&machine.name, wanted.address);

@@ -10,7 +10,7 @@ use skep_guest::{
     Guest, KnownHosts,
     adopt::{self, HostFacts},
 };
-use skep_machine::{DriverOptions, ssh::Host};
+use skep_machine::ssh::Host;
 use skep_model::{ClusterName, Events};
 use tempfile::TempDir;
 
@@ -61,7 +61,7 @@ impl VisitedHost {
         let cancel = context.cancel;
         let staged = stage_directory(home)?;
         let access = prepare_visit(home, name, host, staged.path())?;
-        let Some(DriverOptions::Ssh(Some(login))) = host.driver.clone() else {
+        let Some(login) = host.login().cloned() else {
             return Err(ClusterError::request(format!("{} is not an existing host", host.name)));
         };
         let silent = Events::none();

@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 
 use ipnet::Ipv4Net;
 use skep_access::Cluster;
-use skep_machine::{
-    DriverKind,
-    subnet::{Taken, overlay_pools_beside},
-};
+use skep_machine::subnet::{Taken, overlay_pools_beside};
 use skep_model::{Check, MachineName};
 use tokio_util::sync::CancellationToken;
 
@@ -34,7 +31,7 @@ pub async fn choose_pools(
     cancel: &CancellationToken,
 ) -> (Vec<Ipv4Net>, Option<Check>) {
     let mut hosts = BTreeMap::new();
-    if cluster.record().driver == DriverKind::Ssh {
+    if cluster.record().driver.adopts_hosts() {
         hosts =
             NetworkState::observe_hosts(cluster, &Inspection::default(), &[], cancel).await.hosts;
     }

@@ -15,7 +15,6 @@ use skep_access::{
 };
 use skep_context::scaled;
 use skep_engine::Engine;
-use skep_machine::DriverOptions;
 use skep_model::MachineName;
 use skep_service::Services;
 use skep_swarm::{Node, Swarm};
@@ -210,10 +209,8 @@ impl NetworkState {
         rules.open.retain(|port| !closed.contains_key(port));
         rules.open.extend(public.keys());
         rules.closed.extend(closed.keys());
-        let (ssh_port, engine_port) = match &machine.options {
-            DriverOptions::Ssh(Some(login)) => (login.ssh_port, login.engine_port),
-            _ => (22, 2376),
-        };
+        let (ssh_port, engine_port) =
+            machine.options.login().map_or((22, 2376), |login| (login.ssh_port, login.engine_port));
         rules.closed.insert(HostPort(Transport::Tcp, engine_port));
         let mut other_ports = host.other_ports.clone();
         for container in containers.into_iter().flatten() {

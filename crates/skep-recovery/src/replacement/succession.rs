@@ -10,7 +10,6 @@ use skep_access::{
 };
 use skep_context::Context;
 use skep_lifecycle::machines::{NewMachine, replace::name_replaced, unknown_host::VisitedHost};
-use skep_machine::{DriverKind, DriverOptions};
 use skep_model::MachineName;
 
 use super::ReplacementRequest;
@@ -108,7 +107,7 @@ impl Machines<'_> {
             }
             return Ok(succession);
         }
-        if self.cluster.record().driver == DriverKind::Ssh {
+        if self.cluster.record().driver.adopts_hosts() {
             Box::pin(self.plan_host(machine, &mut succession, changes)).await?;
         } else if earlier.is_some_and(|earlier| !earlier.is_prepared) {
             changes.push(MachineChange::Recreate(name, false));
@@ -142,7 +141,7 @@ impl Machines<'_> {
     async fn check_lost(&self, machine: &MachineRecord) -> Result<bool, ClusterError> {
         let name = &machine.name;
         let record = self.cluster.record();
-        if record.driver == DriverKind::Ssh {
+        if record.driver.adopts_hosts() {
             let is_silent = matches!(self.survey.part(name), Some(Part::Silent(_)));
             if is_silent && self.cluster.guest(machine, self.context.cancel).await.is_ok() {
                 let text = format!("{name} accepts a login, but its engine does not respond");
@@ -254,7 +253,7 @@ fn begin_succession(machine: &MachineRecord) -> Result<Succession, ClusterError>
 }
 
 fn is_at(host: &NewMachine, machine: &MachineRecord) -> bool {
-    let Some(DriverOptions::Ssh(Some(login))) = &host.driver else { return false };
+    let Some(login) = host.login() else { return false };
     machine.ssh_address() == Some(login.address)
 }
 

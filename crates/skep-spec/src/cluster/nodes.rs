@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use skep_access::{ClusterRecord, EngineOptions, MachineRecord, error::conflict::Conflict};
-use skep_machine::{DriverKind, DriverOptions, subnet::MAX_MACHINES};
+use skep_machine::{DriverOptions, subnet::MAX_MACHINES};
 use skep_model::{MachineName, Role};
 
 use crate::file::{Address, DEFAULT_MANAGERS, DEFAULT_WORKERS, Node};
@@ -50,7 +50,7 @@ pub(super) fn include(
     record.machines.retain(|machine| is_meant(&machine.name) || made.contains(&machine.name));
     let machines = &record.machines;
     record.registry.take_if(|own| machines.iter().all(|machine| machine.name != own.machine));
-    if record.driver == DriverKind::Ssh {
+    if record.driver.adopts_hosts() {
         sort_new_hosts(&mut record.machines, nodes);
     }
     for node in nodes {
@@ -138,6 +138,8 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
+    use skep_machine::DriverKind;
+
     use super::*;
 
     #[test]

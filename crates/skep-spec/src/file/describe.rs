@@ -55,7 +55,7 @@ pub(super) async fn describe_cluster(
 }
 
 fn describe_host(cluster: &Cluster, machine: &MachineRecord) -> Option<Address> {
-    let host = machine.options.host()?;
+    let host = machine.options.login()?;
     Some(match cluster.ssh_route(machine) {
         // The address alone does not lead through a proxy.
         Some(route) if route.proxy.is_some() => {

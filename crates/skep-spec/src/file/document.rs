@@ -125,7 +125,9 @@ impl Document {
 
     fn check_network(&self) -> Result<(), FileError> {
         let has_addresses = !list_addresses(&self.node)?.is_empty();
-        if (has_addresses || self.network.is_some()) && self.driver != Some(DriverKind::Ssh) {
+        if (has_addresses || self.network.is_some())
+            && !self.driver.is_some_and(DriverKind::is_public)
+        {
             let text = "[network] and the `address` of a node need driver = \"ssh\"";
             return Err(FileError::Whole(text.into()));
         }

@@ -95,7 +95,7 @@ impl WrittenNodes {
 
     /// Returns the entry that keeps a machine as it is; `None` if the machine is not a node.
     pub(super) fn of_machine(machine: &MachineRecord) -> Option<Self> {
-        let host = machine.options.host().cloned().map(Address::At);
+        let host = machine.options.login().cloned().map(Address::At);
         Some(Self { host, ..Self::new(machine.name.as_str(), machine.role?) })
     }
 
@@ -240,7 +240,7 @@ pub(super) fn list_nodes(
 
 /// Checks that all nodes are different hosts with the driver ssh, and that none is a host with other drivers.
 fn check_hosts(nodes: &[Node], driver: Option<DriverKind>) -> Result<(), FileError> {
-    let is_ssh = driver == Some(DriverKind::Ssh);
+    let is_ssh = driver.is_some_and(DriverKind::adopts_hosts);
     for (place, node) in nodes.iter().enumerate() {
         let name = &node.name;
         match (&node.host, is_ssh) {

@@ -69,7 +69,7 @@ impl ClusterFile {
         user: UserEnvironment<'_>,
     ) -> Result<Proxy, ClusterError> {
         let written = self.document.proxy.clone().unwrap_or_default();
-        let is_local = self.document.driver != Some(skep_machine::DriverKind::Ssh);
+        let is_local = !self.document.driver.is_some_and(skep_machine::DriverKind::is_public);
         let mut proxy = read_proxy(&written, &|path| self.locate_file(path, user), is_local)?;
         proxy.has_safeguards = self.deploys_safely() == Some(true);
         let https = published.iter().find(|port| port.machine == proxy.https_port);

@@ -83,7 +83,7 @@ pub fn down_question(home: &Home, name: &ClusterName, keeps_machines: bool) -> O
     let machines = machines.join(", ");
     Some(if keeps_machines {
         format!("Remove the swarm of cluster {name} and all tasks on {machines}? [y/N] ")
-    } else if record.driver == DriverKind::Ssh {
+    } else if record.driver.adopts_hosts() {
         format!("Remove cluster {name}, and release its hosts: {machines}? [y/N] ")
     } else if record.driver == DriverKind::None {
         format!("Remove cluster {name}, and forget the URLs of its engines: {machines}? [y/N] ")

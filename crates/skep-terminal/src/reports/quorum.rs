@@ -127,7 +127,7 @@ fn quorum_failure(cluster: &Cluster, found: &Survey, quorum: Quorum) -> Failure 
         let is_manager =
             record.machine(name.as_str()).is_some_and(|one| one.role == Some(Role::Manager));
         match part {
-            Part::Off(_) if is_manager && record.driver == skep_machine::DriverKind::Ssh => {
+            Part::Off(_) if is_manager && record.driver.adopts_hosts() => {
                 causes.push(format!("{name}: the host is unreachable"));
             }
             Part::Off(state) if is_manager => {

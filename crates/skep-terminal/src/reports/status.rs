@@ -18,7 +18,6 @@ use skep_cluster::{
         survey::survey,
     },
 };
-use skep_machine::DriverKind;
 use skep_model::{MachineName, MachineState, Reading, ReadingKind, Reason, Role};
 use skep_swarm::LocalNodeState;
 
@@ -90,7 +89,7 @@ pub async fn explain_status(
 fn list_unreachable(cluster: &Cluster, status: &Status) -> Vec<MachineName> {
     let is_unreachable = |one: &&MachineStatus| {
         one.role.is_some()
-            && cluster.record().driver == DriverKind::Ssh
+            && cluster.record().driver.adopts_hosts()
             && (one.state != MachineState::Running
                 || matches!(&one.engine, Err(ClusterError::Guest(_) | ClusterError::Host(_))))
     };
@@ -143,7 +142,7 @@ fn not_as_desired(
             }
         }
         if let Err(error) = &machine.engine {
-            let is_host = cluster.record().driver == DriverKind::Ssh;
+            let is_host = cluster.record().driver.adopts_hosts();
             let line = match error {
                 ClusterError::Off { .. } if is_host => "the host is unreachable".into(),
                 error => line_of(error),

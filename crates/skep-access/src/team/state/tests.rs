@@ -1,3 +1,4 @@
+use skep_machine::DriverOptions;
 use skep_model::{Events, Role};
 use tokio_util::sync::CancellationToken;
 

@@ -3,7 +3,6 @@
 use skep_cluster::{
     Cluster, ClusterError, Home, error::conflict::Conflict, file::ClusterFile, hosts::NewHosts,
 };
-use skep_machine::DriverKind;
 use skep_model::ClusterName;
 use skep_terminal::advice::advise_taking_over;
 
@@ -16,7 +15,7 @@ pub(super) async fn explain_refusal(
     error: ClusterError,
 ) -> Failure {
     let has_hosts =
-        |name| Cluster::open(home, name).is_ok_and(|one| one.record().driver == DriverKind::Ssh);
+        |name| Cluster::open(home, name).is_ok_and(|one| one.record().driver.adopts_hosts());
     match &error {
         // The usual advice is to remove the machine of the same name, but a host may serve a site.
         ClusterError::MachineExists { cluster, .. } if has_hosts(cluster) => {

@@ -12,7 +12,6 @@ use skep_lifecycle::network::{
     ports::{Exposure, HostPort, describe_ports},
     state::{NetworkState, SwarmNetwork, Upcoming},
 };
-use skep_machine::DriverKind;
 use skep_model::{Reading, ReadingKind as Kind};
 use tokio_util::sync::CancellationToken;
 
@@ -74,7 +73,7 @@ pub async fn describe_open_ports(
 ) -> Result<Option<String>, ClusterError> {
     let record = cluster.record();
     let settings = NetworkSettings::load(cluster.home(), &record.name)?;
-    if record.driver != DriverKind::Ssh || settings.keys.firewall.is_some() {
+    if !record.driver.is_public() || settings.keys.firewall.is_some() {
         return Ok(None);
     }
     let swarm = SwarmNetwork::observe(&cluster.manager(cancel).await?.0, cancel).await?;

@@ -6,7 +6,7 @@ use secrecy::SecretString;
 use skep_access::{ClusterError, Home};
 use skep_context::Context;
 use skep_guest::{Access, Guest, GuestError, Obstacle, adopt::introduce::try_login};
-use skep_machine::{DriverKind, DriverOptions};
+use skep_machine::DriverKind;
 use skep_model::{Advice, Check, Setting};
 use tokio_util::sync::CancellationToken;
 
@@ -42,7 +42,7 @@ pub(super) async fn check_login(
     machine: &NewMachine,
     context: Context<'_>,
 ) -> Result<CheckedLogin, ClusterError> {
-    if !matches!(machine.driver, Some(DriverOptions::Ssh(Some(_)))) {
+    if machine.login().is_none() {
         return Ok(CheckedLogin::default());
     }
     let name = machine.cluster.as_ref().unwrap_or(&machine.default_cluster);
@@ -113,7 +113,7 @@ pub(super) async fn first_login(
             (why, if is_locked { add } else { NAME.to_owned() })
         }
     };
-    let Some(DriverOptions::Ssh(Some(host))) = &machine.driver else {
+    let Some(host) = machine.login() else {
         return match machine.key {
             None => Ok(FirstLogin::Seed),
             Some(_) => Err(refuse(why, fix)),
