@@ -16,7 +16,7 @@
 //! ```
 
 use skep_access::{
-    Cluster, ClusterError, Home,
+    Cluster, ClusterError, ClusterRecord, Home,
     connect::nodes::SwarmAccess,
     drivers,
     state::survey::survey,
@@ -30,6 +30,7 @@ use skep_deploy::{
 use skep_lifecycle::machines::{engine_versions::check_engines, unfinished};
 use skep_model::{ClusterName, MachineName};
 use skep_recovery::diagnosis::clear_obsolete_marks;
+use skep_service::api::Id;
 use skep_spec::{ClusterSpec, Nodes};
 use skep_store::Lock;
 use tokio_util::sync::CancellationToken;
@@ -123,96 +124,174 @@ pub(crate) async fn execute_plan(
     locked: Locked,
     plan: &Plan,
 ) -> Result<Report, ClusterError> {
-    let name = executor.place()?.1;
-    let context = executor.context();
     let Locked { spec, observed, lock, shared: _shared } = locked;
     let home = &spec.configure_home(home);
-    let spec = &spec;
-    let observed = &observed;
-    if spec.replace_swarm {
-        marks::recovery(home, name).clear_with_attachment()?;
-        marks::replacement::<marks::Nothing>(home, name).clear()?;
-    }
-    // A spec that lists all nodes may remove some, so the services are waited for.
-    let healthy = match &observed.cluster {
-        // The plan may be what brings the managers back. Until then, `None` says that the services are unknown.
-        Some(cluster) if matches!(spec.nodes, Nodes::Exactly(_)) => {
-            list_healthy(cluster, context).await.ok()
-        }
-        _ => Some(Vec::new()),
+    let run = PlanRun {
+        executor: &executor.with_home(home)?,
+        home,
+        name: executor.place()?.1,
+        spec: &spec,
+        observed: &observed,
+        plan,
+        phases: Phases::new(&plan.steps, &spec, &observed),
+        context: executor.context(),
     };
-    let executor = executor.with_home(home)?;
 
-    let phases = Phases::new(&plan.steps, spec, observed);
-    let assembles = phases.needs_assembly();
-    if !assembles && !plan.steps.is_empty() {
-        // Operations find nodes by their recorded IDs, and a machine may have joined again since.
-        update_record(home, name, context, |record| observed.survey.update(record)).await?;
-    }
-    let first = phases.for_machines(home, name, assembles)?;
-    let later = phases.for_swarm(&observed.target, &[]);
-    let additional = Box::pin(plan_additional(plan, spec, observed, context)).await;
-    let planned = first.iter().chain(&later).flat_map(|phase| &phase.operations);
-    executor.note_shown(planned.chain(&additional).flat_map(Operation::list_goals));
-    executor.note_shown(plan.steps.iter().cloned().map(Goal::from));
-    let assembled = run_each(&executor, first).await;
-    // A new cluster of hosts is shared from now on, also after a failure, which another store may have to repair.
-    let uncancelled = CancellationToken::new();
-    let shared = team::lock_hosts(home, name, context.ended_by(&uncancelled)).await;
-    assembled?;
-    let _shared = shared?;
-    let _lock = lock.map_or_else(|| locks::plan(home, name), Ok)?;
-    let cluster = Cluster::open(home, name)?;
-    let report = executor
-        .take_outputs()
-        .pop()
-        .unwrap_or_else(|| Report::unchanged(cluster.record().clone()));
+    run.forget_replaced_swarm()?;
+    let healthy_before = run.list_healthy_services().await;
+    let machine_phases = run.prepare().await?;
+    let _locks = run.assemble_and_lock(machine_phases, lock).await?;
+    let cluster = Cluster::open(home, run.name)?;
+    let report = run.take_report(&cluster);
+    let mut phases = run.supply_newcomers(&cluster, &report).await?;
+    let awaited = run.list_awaited_services(&cluster, healthy_before).await?;
+    phases.extend(run.plan_for_swarm(&cluster, &awaited).await?);
+    run.run_each(phases).await?;
+    Ok(Report { record: run.finish().await?, ..report })
+}
 
-    Box::pin(equip_machines(&cluster, &list_newcomers(&report), context)).await;
-    let copies = plan_copies_for_services(&cluster, &list_newcomers(&report), &[], context).await?;
-    let mut rest: Vec<_> =
-        copies.into_iter().map(|copy| Operation::copy_image(copy, false).into()).collect();
-    let healthy = match healthy {
-        Some(healthy) => healthy,
-        // Any service may need a machine that goes.
-        None if plan.steps.iter().any(|step| matches!(step, Step::Remove { .. }))
-            && cluster.record().swarm.is_some() =>
-        {
-            list_all(&cluster, context).await?
+/// What the steps of [`execute_plan`] share.
+struct PlanRun<'a> {
+    executor: &'a Executor<'a>,
+    home: &'a Home,
+    name: &'a ClusterName,
+    spec: &'a ClusterSpec,
+    /// The cluster before the first step.
+    observed: &'a Observed,
+    plan: &'a Plan,
+    phases: Phases<'a>,
+    context: Context<'a>,
+}
+
+impl PlanRun<'_> {
+    fn forget_replaced_swarm(&self) -> Result<(), ClusterError> {
+        if self.spec.replace_swarm {
+            marks::recovery(self.home, self.name).clear_with_attachment()?;
+            marks::replacement::<marks::Nothing>(self.home, self.name).clear()?;
         }
-        None => Vec::new(),
-    };
-    // Only a manager knows the swarm, and machines that return get roles, labels and availability from former nodes.
-    if observed.state.lacks_leader
-        || assembles && observed.cluster.is_some() && !spec.named().is_empty()
-    {
+        Ok(())
+    }
+
+    /// Returns the healthy services if the spec can remove nodes. They are unknown while no manager responds.
+    async fn list_healthy_services(&self) -> Option<Vec<Id>> {
+        match &self.observed.cluster {
+            Some(cluster) if matches!(self.spec.nodes, Nodes::Exactly(_)) => {
+                list_healthy(cluster, self.context).await.ok()
+            }
+            _ => Some(Vec::new()),
+        }
+    }
+
+    /// Tells the executor what the user has seen, and returns the phases that create, start and join machines.
+    async fn prepare(&self) -> Result<Vec<Phase>, ClusterError> {
+        let Self { executor, home, name, spec, observed, plan, context, .. } = *self;
+        let assembles = self.phases.needs_assembly();
+        if !assembles && !plan.steps.is_empty() {
+            // Operations find nodes by their recorded IDs, and a machine may have joined again since.
+            update_record(home, name, context, |record| observed.survey.update(record)).await?;
+        }
+        let first = self.phases.for_machines(home, name, assembles)?;
+        let later = self.phases.for_swarm(&observed.target, &[]);
+        let additional = Box::pin(plan_additional(plan, spec, observed, context)).await;
+        let planned = first.iter().chain(&later).flat_map(|phase| &phase.operations);
+        executor.note_shown(planned.chain(&additional).flat_map(Operation::list_goals));
+        executor.note_shown(plan.steps.iter().cloned().map(Goal::from));
+        Ok(first)
+    }
+
+    /// Runs the phases of the machines, and takes the locks that a new cluster did not have before.
+    async fn assemble_and_lock(
+        &self,
+        phases: Vec<Phase>,
+        held: Option<Lock>,
+    ) -> Result<(Lock, Option<SharedLock>), ClusterError> {
+        let assembled = self.run_each(phases).await;
+        // A new cluster of hosts is shared from now on, also after a failure, which another store may have to repair.
+        let uncancelled = CancellationToken::new();
+        let shared =
+            team::lock_hosts(self.home, self.name, self.context.ended_by(&uncancelled)).await;
+        assembled?;
+        let shared = shared?;
+        Ok((held.map_or_else(|| locks::plan(self.home, self.name), Ok)?, shared))
+    }
+
+    fn take_report(&self, cluster: &Cluster) -> Report {
+        self.executor
+            .take_outputs()
+            .pop()
+            .unwrap_or_else(|| Report::unchanged(cluster.record().clone()))
+    }
+
+    /// Installs the health check on new nodes, and returns the phases that send them the images of services.
+    async fn supply_newcomers(
+        &self,
+        cluster: &Cluster,
+        report: &Report,
+    ) -> Result<Vec<Phase>, ClusterError> {
+        let newcomers = list_newcomers(report);
+        Box::pin(equip_machines(cluster, &newcomers, self.context)).await;
+        let copies = plan_copies_for_services(cluster, &newcomers, &[], self.context).await?;
+        Ok(copies.into_iter().map(|copy| Operation::copy_image(copy, false).into()).collect())
+    }
+
+    /// Returns the services that must run elsewhere before a machine is removed: all, if their health was unknown.
+    async fn list_awaited_services(
+        &self,
+        cluster: &Cluster,
+        healthy_before: Option<Vec<Id>>,
+    ) -> Result<Vec<Id>, ClusterError> {
+        let removes = self.plan.steps.iter().any(|step| matches!(step, Step::Remove { .. }));
+        match healthy_before {
+            None if removes && cluster.record().swarm.is_some() => {
+                list_all(cluster, self.context).await
+            }
+            known => Ok(known.unwrap_or_default()),
+        }
+    }
+
+    /// Returns the remaining phases. They need a new plan if no manager could describe the swarm before, or if machines
+    /// have returned with the roles, labels and availability of former nodes.
+    async fn plan_for_swarm(
+        &self,
+        cluster: &Cluster,
+        awaited: &[Id],
+    ) -> Result<Vec<Phase>, ClusterError> {
+        let Self { home, name, spec, observed, context, .. } = *self;
+        let may_have_returned =
+            self.phases.needs_assembly() && observed.cluster.is_some() && !spec.named().is_empty();
+        if !observed.state.lacks_leader && !may_have_returned {
+            return Ok(self.phases.for_swarm(cluster.record(), awaited));
+        }
         let mut spec_now = spec.clone();
         spec_now.engine_versions = Default::default();
         let observed = observe_cluster(home, name, &mut spec_now, context).await?;
         let steps = preview_of(home, name, spec, &observed, context).await?.plan.steps;
         let phases = Phases::new(&steps, spec, &observed);
-        rest.extend(phases.for_machines(home, name, phases.changes_machines())?);
-        rest.extend(phases.for_swarm(cluster.record(), &healthy));
-    } else {
-        rest.extend(phases.for_swarm(cluster.record(), &healthy));
+        let mut remaining = phases.for_machines(home, name, phases.changes_machines())?;
+        remaining.extend(phases.for_swarm(cluster.record(), awaited));
+        Ok(remaining)
     }
-    run_each(&executor, rest).await?;
-    let cluster = Cluster::open(home, name)?;
-    Box::pin(clear_obsolete_marks(&cluster, context.cancel)).await?;
-    team::publish_state(home, name).await?;
-    if assembles && !spec.engine_versions.is_empty() {
-        check_engines(&survey(&cluster, context.cancel).await?, &spec.engine_versions, false)?;
-    }
-    Ok(Report { record: cluster.record().clone(), ..report })
-}
 
-/// Runs phases, each with its own locks and its own decision of the guard, which depends on those before it.
-async fn run_each(executor: &Executor<'_>, phases: Vec<Phase>) -> Result<(), ClusterError> {
-    executor.compare_with_shown(&phases)?;
-    for phase in phases {
-        executor.run(&[phase], &|_, _| {}).await?;
+    /// Runs phases, each with its own locks and its own decision of the guard, which depends on those before it.
+    async fn run_each(&self, phases: Vec<Phase>) -> Result<(), ClusterError> {
+        self.executor.compare_with_shown(&phases)?;
+        for phase in phases {
+            self.executor.run(&[phase], &|_, _| {}).await?;
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// Publishes the cluster's record to its hosts, checks the versions of new engines, and returns that record.
+    async fn finish(&self) -> Result<ClusterRecord, ClusterError> {
+        let Self { home, name, spec, context, .. } = *self;
+        let cluster = Cluster::open(home, name)?;
+        Box::pin(clear_obsolete_marks(&cluster, context.cancel)).await?;
+        team::publish_state(home, name).await?;
+        if self.phases.needs_assembly() && !spec.engine_versions.is_empty() {
+            check_engines(&survey(&cluster, context.cancel).await?, &spec.engine_versions, false)?;
+        }
+        Ok(cluster.record().clone())
+    }
 }
 
 /// Returns the nodes that may lack the images of services.
