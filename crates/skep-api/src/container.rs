@@ -1,10 +1,10 @@
 //! Containers, and what they mount.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use serde::Deserialize;
 
-use crate::or_default;
+use crate::{PortProtocol, or_default};
 
 /// A container in an engine's list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -23,6 +23,8 @@ pub struct Container {
     pub labels: BTreeMap<String, String>,
     #[serde(deserialize_with = "or_default")]
     pub mounts: Vec<MountPoint>,
+    #[serde(deserialize_with = "or_default")]
+    pub ports: Vec<ContainerPort>,
 }
 
 impl Container {
@@ -73,4 +75,25 @@ pub struct MountPoint {
     pub destination: String,
     #[serde(rename = "RW")]
     pub is_writable: bool,
+}
+
+/// A port that a container exposes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct ContainerPort {
+    #[serde(rename = "IP")]
+    address: String,
+    /// The port on the node; 0 if the port is not published.
+    pub public_port: u16,
+    #[serde(rename = "Type")]
+    pub protocol: PortProtocol,
+}
+
+impl ContainerPort {
+    /// Returns whether the port is published at an address that other hosts can reach.
+    pub fn is_open(&self) -> bool {
+        self.public_port != 0
+            && !self.address.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+    }
 }

@@ -16,7 +16,7 @@
 //! read.
 //!
 //! The objects ([`Node`], [`Service`], [`Task`] and the others) are read-only: they drop unknown fields, so do
-//! not send them back.
+//! not send them back. [`raw_spec`] edits the JSON of a service instead.
 //!
 //! **Never here:** requests to an engine, and decisions based on its responses.
 //!
@@ -24,15 +24,18 @@
 
 mod container;
 mod id;
+mod mount;
 mod node;
 mod port;
+pub mod raw_spec;
 mod service;
 mod task;
 mod volume;
 mod word;
 
-pub use container::{Container, MountPoint};
+pub use container::{Container, ContainerPort, MountPoint};
 pub use id::{Id, Version};
+pub use mount::{Mount, MountKind};
 pub use node::{
     Availability, ManagerStatus, Node, NodeId, NodeRole, NodeState, Platform, Reachability,
 };

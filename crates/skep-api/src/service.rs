@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{Id, Platform, PublishedPort, Version, or_default, word::words};
+use crate::{Id, Mount, Platform, PublishedPort, Version, or_default, word::words};
 
 /// A service.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -148,6 +148,13 @@ pub struct ContainerSpec {
     /// All other fields.
     #[serde(flatten)]
     pub rest: serde_json::Map<String, Value>,
+}
+
+impl ContainerSpec {
+    /// Returns its mounts.
+    pub fn mounts(&self) -> impl Iterator<Item = Mount<'_>> {
+        self.rest.get("Mounts").and_then(Value::as_array).into_iter().flatten().map(Mount::read)
+    }
 }
 
 /// Placement constraints and preferences.

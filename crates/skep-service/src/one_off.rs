@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     ServiceError, Services,
-    api::{Id, Service, Task, TaskState},
+    api::{Id, Service, Task, TaskState, raw_spec},
     converge::{Convergence, Shortfall, may_pass},
     job_labels::RUN_LABEL,
     logs::{LogItem, LogQuery, Stream},
@@ -211,7 +211,9 @@ fn join_command(container: &Value, image: &Value, given: &[String]) -> Vec<Strin
 
 /// Returns a service that gets none of the original's requests, and is not part of its stack. The swarm names it.
 fn derive_spec(original: &Value, one_off: &OneOff) -> Value {
-    let mut task = original["TaskTemplate"].clone();
+    let mut original = original.clone();
+    raw_spec::remove_mounts(&mut original, |mount| mount.source == NODE_DIRECTORY);
+    let mut task = original["TaskTemplate"].take();
     task["RestartPolicy"] = json!({"Condition": "none"});
     task["LogDriver"] = json!({"Name": "local", "Options": {"max-size": "1g"}});
     for network in task["Networks"].as_array_mut().into_iter().flatten() {
@@ -219,9 +221,6 @@ fn derive_spec(original: &Value, one_off: &OneOff) -> Value {
     }
     let container = &mut task["ContainerSpec"];
     container["Healthcheck"] = json!({"Test": ["NONE"]});
-    if let Some(mounts) = container.get_mut("Mounts").and_then(Value::as_array_mut) {
-        mounts.retain(|mount| mount["Source"] != NODE_DIRECTORY);
-    }
     for key in ["Labels", "TTY", "OpenStdin"] {
         container[key] = Value::Null;
     }

@@ -13,7 +13,9 @@ use tokio_util::sync::CancellationToken;
 pub use self::hold::is_held;
 use crate::{
     ServiceError, Services,
-    api::{Id, Mode, Node, RestartCondition, Service, ServiceSpec, Task, TaskState},
+    api::{
+        Id, Mode, Mount, Node, RestartCondition, Service, ServiceSpec, Task, TaskState, raw_spec,
+    },
     job_labels::{is_any_job, is_one_off},
     placement::{Obstacle, evaluate_nodes},
 };
@@ -51,35 +53,31 @@ pub fn is_pinned(spec: &ServiceSpec, volume: &str) -> bool {
 
 /// Adds the constraint for a volume to a `ServiceSpec`.
 pub fn add_constraint(spec: &mut Value, volume: &str) {
-    let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
-    let (mut all, new) =
-        (constraints.as_array().cloned().unwrap_or_default(), format_constraint(volume).into());
-    all.retain(|one| *one != new);
-    all.push(new);
-    *constraints = all.into();
+    let new = format_constraint(volume);
+    let mut constraints = raw_spec::read_placement(spec).constraints;
+    constraints.retain(|one| *one != new);
+    raw_spec::set_constraints(spec, constraints.into_iter().chain([new]));
 }
 
 /// Removes the constraints for all volumes from a `ServiceSpec`. Returns whether it had any.
 #[doc(hidden)]
 pub fn remove_constraints(spec: &mut Value) -> bool {
-    let Some(Value::Array(all)) = spec.pointer_mut("/TaskTemplate/Placement/Constraints") else {
-        return false;
-    };
     let prefix = format!("node.labels.{LABEL_PREFIX}");
-    all.extract_if(.., |one| one.as_str().is_some_and(|text| text.starts_with(&prefix))).count() > 0
+    let mut constraints = raw_spec::read_placement(spec).constraints;
+    let had_any = constraints.extract_if(.., |one| one.starts_with(&prefix)).count() > 0;
+    if had_any {
+        raw_spec::set_constraints(spec, constraints);
+    }
+    had_any
 }
 
-fn list_volume_mounts(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &Value)> {
-    let mounts = spec.task_template.container_spec.rest.get("Mounts").and_then(Value::as_array);
-    let volumes = mounts.into_iter().flatten().filter(|mount| mount["Type"] == "volume");
-    volumes.filter_map(|mount| {
-        Some((mount["Source"].as_str().filter(|name| !name.is_empty())?, mount))
-    })
+fn list_volume_mounts(spec: &ServiceSpec) -> impl Iterator<Item = Mount<'_>> {
+    spec.task_template.container_spec.mounts().filter(Mount::is_named_volume)
 }
 
 /// Whether a service mounts a volume. A template in a name, such as `data-{{.Task.Slot}}`, matches any text.
 pub fn uses_volume(spec: &ServiceSpec, volume: &str) -> bool {
-    list_volume_mounts(spec).any(|(name, _)| {
+    list_volume_mounts(spec).any(|Mount { source: name, .. }| {
         match (name.split_once("{{"), name.rsplit_once("}}")) {
             (Some((begin, _)), Some((_, end))) => {
                 volume.starts_with(begin) && volume.ends_with(end)
@@ -89,23 +87,16 @@ pub fn uses_volume(spec: &ServiceSpec, volume: &str) -> bool {
     })
 }
 
-/// With options, the driver `local` mounts other storage.
-fn is_local(mount: &Value) -> bool {
-    let driver = &mount["VolumeOptions"]["DriverConfig"];
-    matches!(driver["Name"].as_str(), None | Some("" | "local"))
-        && driver["Options"].as_object().is_none_or(|options| options.is_empty())
-}
-
 /// Returns the named volumes of a service whose data is on one node, without those whose names are templates.
 pub fn list_local_volumes(spec: &ServiceSpec) -> BTreeSet<String> {
     let local =
-        list_volume_mounts(spec).filter(|(name, mount)| is_local(mount) && !name.contains("{{"));
-    local.map(|(name, _)| name.to_owned()).collect()
+        list_volume_mounts(spec).filter(|mount| mount.is_local() && !mount.source.contains("{{"));
+    local.map(|mount| mount.source.to_owned()).collect()
 }
 
 /// Whether the tasks of a service have named volumes on their nodes.
 pub fn has_local_data(spec: &ServiceSpec) -> bool {
-    list_volume_mounts(spec).any(|(_, mount)| is_local(mount))
+    list_volume_mounts(spec).any(|mount| mount.is_local())
 }
 
 /// Volumes that must be on one node, with the services that connect them.

@@ -6,7 +6,10 @@
 
 use serde_json::{Value, json};
 
-use crate::{api::Task, routes::Route};
+use crate::{
+    api::{Task, raw_spec},
+    routes::Route,
+};
 
 /// The directory of a node that has the check's program. Stored specifications name it, so a program with other
 /// arguments needs another directory, and this one must still be installed for them.
@@ -51,10 +54,10 @@ pub fn add_check(spec: &mut Value, route: &Route, has_start_interval: bool) {
         // An update waits this long for each task in turn.
         check["StartInterval"] = (SECOND / 5).into();
     }
+    raw_spec::remove_mounts(spec, |mount| mount.target == TASK_DIRECTORY);
     let container = &mut spec["TaskTemplate"]["ContainerSpec"];
     container["Healthcheck"] = check;
     let mut mounts = container["Mounts"].as_array().cloned().unwrap_or_default();
-    mounts.retain(|mount| mount["Target"] != TASK_DIRECTORY);
     mounts.push(
         json!({"Type": "bind", "Source": NODE_DIRECTORY, "Target": TASK_DIRECTORY, "ReadOnly": true}),
     );
@@ -72,8 +75,7 @@ fn encode_path(path: &str) -> String {
 
 /// Returns whether the tasks of a `ServiceSpec` only start on nodes that have the program.
 pub fn needs_program(spec: &Value) -> bool {
-    let mounts = spec["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array();
-    mounts.into_iter().flatten().any(|mount| mount["Source"] == NODE_DIRECTORY)
+    raw_spec::list_mounts(spec).any(|mount| mount.source == NODE_DIRECTORY)
 }
 
 /// Returns whether a `Healthcheck` is the automatic one.

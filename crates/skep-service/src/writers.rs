@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 pub use crate::job_labels::is_one_off;
 use crate::{
-    api::{Mode, ServiceSpec, Task, TaskSpec},
+    api::{Mode, Mount, ServiceSpec, Task, TaskSpec, raw_spec},
     job_labels::{RULE_LABEL, is_scheduled},
 };
 
@@ -31,12 +31,9 @@ pub struct DataMount<'a> {
 
 /// Returns the mounts whose data outlasts a task.
 pub fn list_data_mounts(task: &TaskSpec) -> impl Iterator<Item = DataMount<'_>> {
-    let mounts = task.container_spec.rest.get("Mounts").and_then(Value::as_array);
-    mounts.into_iter().flatten().filter_map(|mount| {
-        let source = mount["Source"].as_str().filter(|source| !source.is_empty())?;
+    task.container_spec.mounts().filter_map(|Mount { source, target, is_writable, .. }| {
         let is_system = SYSTEM_PATHS.iter().any(|path| Path::new(source).starts_with(path));
-        let target = mount["Target"].as_str().unwrap_or_default();
-        (!is_system).then_some(DataMount { source, target, is_writable: mount["ReadOnly"] != true })
+        (!source.is_empty() && !is_system).then_some(DataMount { source, target, is_writable })
     })
 }
 
@@ -81,7 +78,7 @@ pub fn stop_writer(spec: &mut Value, source: &str) {
     spec["Labels"][STOP_LABEL] = source.into();
     spec["Labels"].as_object_mut().map(|labels| labels.remove(RULE_LABEL));
     if spec["Mode"].get("Global").is_some() {
-        spec["TaskTemplate"]["Placement"]["Constraints"] = json!([STOP_CONSTRAINT]);
+        raw_spec::set_constraints(spec, [STOP_CONSTRAINT.into()]);
     } else {
         spec["Mode"] = json!({"Replicated": {"Replicas": 0}});
     }

@@ -10,8 +10,9 @@ use std::{
 use skep_access::ClusterError;
 use skep_deploy::{deployment::list_host_binds, images::short_digest};
 use skep_model::ClusterName;
-use skep_service::stack::{
-    ComposeFile, LoadOptions, Project, Rules, SecretSources, StackInput, Unsupported,
+use skep_service::{
+    api::{PortProtocol, raw_spec},
+    stack::{ComposeFile, LoadOptions, Project, Rules, SecretSources, StackInput, Unsupported},
 };
 
 use super::load::read_compose_file;
@@ -149,16 +150,11 @@ fn fill_starter(name: &str, binds: bool, ports: &[String]) -> Option<String> {
 
 /// Returns the TCP ports that services publish under a fixed number. Not every driver forwards others.
 fn list_ports(project: &Project) -> Vec<String> {
-    let ports = project
-        .services
-        .iter()
-        .filter_map(|one| one.spec["EndpointSpec"]["Ports"].as_array())
-        .flatten();
-    let numbers = ports
-        .filter(|port| port["Protocol"] == "tcp")
-        .filter_map(|port| port["PublishedPort"].as_u64());
+    let ports = project.services.iter().flat_map(|one| raw_spec::read_endpoint(&one.spec).ports);
+    let numbers =
+        ports.filter(|port| port.protocol == PortProtocol::Tcp).map(|port| port.published_port);
     let numbers: BTreeSet<_> = numbers.filter(|number| *number > 0).collect();
-    numbers.iter().take(MAX_PORTS).map(u64::to_string).collect()
+    numbers.iter().take(MAX_PORTS).map(u16::to_string).collect()
 }
 
 #[cfg(test)]

@@ -8,7 +8,11 @@ use skep_context::{Context, scaled};
 use skep_guest::Command;
 use skep_machine::{DriverKind, System};
 use skep_model::Role;
-use skep_service::{Services, api::Id, cause::Cause};
+use skep_service::{
+    Services,
+    api::{EndpointMode, Id, PublishedPort, raw_spec},
+    cause::Cause,
+};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -104,11 +108,11 @@ fn networks_of<'n>(spec: &'n Value, networks: &'n [Value]) -> impl Iterator<Item
 }
 
 fn needs_ipvs(spec: &Value, networks: &[Value]) -> bool {
-    let mut ports = spec["EndpointSpec"]["Ports"].as_array().into_iter().flatten();
+    let endpoint = raw_spec::read_endpoint(spec);
     // A service without tasks or ports only exists for its image.
-    ports.any(|port| port["PublishMode"] != "host")
+    endpoint.ports.iter().any(PublishedPort::is_mesh)
         || spec["Mode"]["Replicated"]["Replicas"] != 0
-            && spec["EndpointSpec"]["Mode"] != "dnsrr"
+            && endpoint.mode != EndpointMode::Dnsrr
             && networks_of(spec, networks).any(|network| network["Driver"] == "overlay")
 }
 

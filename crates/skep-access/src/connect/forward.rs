@@ -1,14 +1,11 @@
 //! Opens published ports on this host while the machines run.
 
-use std::net::IpAddr;
-
-use serde::Deserialize;
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_model::{Advice, Events, Port, Protocol, Reason};
 use skep_service::{
     Services,
-    api::{Id, PortProtocol, Service},
+    api::{Container, Id, PortProtocol, Service},
 };
 use skep_store::{Lock, StoreError};
 use tokio_util::sync::CancellationToken;
@@ -50,8 +47,9 @@ impl Cluster {
         let cancel = context.cancel;
         let engine = self.engine(machine, cancel).await?;
         let containers: Vec<Container> = engine.get_json("/containers/json", &[], cancel).await?;
-        let containers: Vec<_> =
-            containers.iter().flat_map(|one| &one.ports).filter_map(ContainerPort::open).collect();
+        let open = containers.iter().flat_map(|one| &one.ports).filter(|port| port.is_open());
+        let containers =
+            Vec::from_iter(open.filter_map(|port| to_port(port.public_port, &port.protocol)));
         // Only managers list services.
         let services = Services::new(&engine).list(cancel).await.unwrap_or_default();
         let services = ports_of(&services);
@@ -157,32 +155,6 @@ impl Cluster {
             let again = Advice::All(ports.iter().map(again).collect());
             context.events.warn("", Reason::new(text, again));
         }
-    }
-}
-
-/// The published ports in the engine's list of containers.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Container {
-    #[serde(default)]
-    ports: Vec<ContainerPort>,
-}
-
-#[derive(Debug, Deserialize)]
-struct ContainerPort {
-    #[serde(rename = "IP")]
-    address: Option<IpAddr>,
-    #[serde(rename = "PublicPort", default)]
-    number: u16,
-    #[serde(rename = "Type")]
-    protocol: PortProtocol,
-}
-
-impl ContainerPort {
-    /// Returns the port, unless only the machine itself can reach it.
-    fn open(&self) -> Option<Port> {
-        let own = self.address.is_some_and(|address| address.is_loopback());
-        to_port(self.number, &self.protocol).filter(|_| !own)
     }
 }
 

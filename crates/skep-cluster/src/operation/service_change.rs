@@ -52,7 +52,7 @@ impl ServiceChange {
     /// Returns whether new tasks replace the present ones; `None` if no new task could lack data.
     fn replaces_tasks(&self) -> Option<bool> {
         let after = &self.after.as_ref()?.spec;
-        let has_mounts = after.task_template.container_spec.rest.contains_key("Mounts");
+        let has_mounts = after.task_template.container_spec.mounts().next().is_some();
         let adds_tasks = match &self.action {
             ServiceAction::Create(..) => true,
             ServiceAction::Restart(_) => return Some(true),

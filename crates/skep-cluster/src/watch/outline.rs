@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
 use skep_access::{Cluster, Home, connect::nodes::SwarmAccess};
 use skep_model::ClusterName;
-use skep_service::routes::Route;
+use skep_service::{
+    api::{EndpointSpec, raw_spec},
+    routes::Route,
+};
 use skep_spec::{ClusterFile, ClusterSpec, find_other_origin};
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 pub struct Outline {
     cluster_file: Vec<u8>,
     /// The ports and host names by service.
-    services: BTreeMap<String, (Value, Option<Route>)>,
+    services: BTreeMap<String, (EndpointSpec, Option<Route>)>,
 }
 
 impl Outline {
@@ -22,7 +24,7 @@ impl Outline {
     pub fn new(cluster_file: Vec<u8>, spec: &ClusterSpec) -> Self {
         let services = spec.stacks.iter().flatten().flat_map(|project| &project.services);
         let services = services.map(|one| {
-            (one.name.clone(), (one.spec["EndpointSpec"].clone(), Route::of_spec(&one.spec)))
+            (one.name.clone(), (raw_spec::read_endpoint(&one.spec), Route::of_spec(&one.spec)))
         });
         Self { cluster_file, services: services.collect() }
     }

@@ -107,8 +107,8 @@ impl StoredService {
         };
         let started = own.clone().filter(|task| task.status.state >= TaskState::Running);
         let container = &spec.task_template.container_spec;
-        let mounts = container.rest.get("Mounts").and_then(|all| all.as_array());
-        let sources = mounts.into_iter().flatten().filter_map(|mount| mount["Source"].as_str());
+        let sources =
+            container.mounts().map(|mount| mount.source).filter(|source| !source.is_empty());
         Self {
             name: spec.name.clone(),
             image: container.image.clone(),

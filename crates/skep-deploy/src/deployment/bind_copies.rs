@@ -20,7 +20,10 @@ use skep_access::{
 };
 use skep_context::Context;
 use skep_guest::Command;
-use skep_service::stack::{NAMESPACE_LABEL, Project, Release};
+use skep_service::{
+    api::Mount,
+    stack::{NAMESPACE_LABEL, Project, Release},
+};
 use tokio_util::sync::CancellationToken;
 
 use self::archive::{CONTENT, pack_tree};
@@ -178,8 +181,8 @@ pub(super) fn find_digests<'v>(objects: impl IntoIterator<Item = &'v Value>) -> 
     let places = ["/Spec/TaskTemplate", "/PreviousSpec/TaskTemplate", "/Spec", "/TaskTemplate"];
     let tasks =
         objects.into_iter().flat_map(|one| places.map(|place| one.pointer(place))).flatten();
-    let mounts = tasks.filter_map(|task| task["ContainerSpec"]["Mounts"].as_array()).flatten();
-    mounts.filter_map(|mount| read_digest(mount["Source"].as_str()?)).collect()
+    let mounts = tasks.flat_map(|task| Mount::list(&task["ContainerSpec"]));
+    mounts.filter_map(|mount| read_digest(mount.source)).collect()
 }
 
 /// Returns the digest in the source of a mount, if that is a copy.

@@ -6,24 +6,22 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use serde_json::Value;
 use skep_access::{ClusterError, ClusterRecord, connect::nodes::SwarmAccess};
 use skep_guest::Command;
 use skep_model::{Advice, Mount};
-use skep_service::stack::{Project, Workflow};
+use skep_service::{
+    api::{MountKind, raw_spec},
+    stack::{Project, Workflow},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{BindCopy, Deployment, Preparations};
 use crate::tree::{join_path, resolve_links};
 
-const MOUNTS: &str = "/TaskTemplate/ContainerSpec/Mounts";
-
 /// Returns the paths of this host that services bind.
 pub fn list_host_binds(project: &Project, workflow: &Workflow) -> BTreeSet<PathBuf> {
-    let mounts =
-        project.services.iter().filter_map(|one| one.spec.pointer(MOUNTS)?.as_array()).flatten();
-    let sources =
-        mounts.filter(|mount| mount["Type"] == "bind").filter_map(|mount| mount["Source"].as_str());
+    let mounts = project.services.iter().flat_map(|one| raw_spec::list_mounts(&one.spec));
+    let sources = mounts.filter(|mount| mount.kind == MountKind::Bind).map(|mount| mount.source);
     sources.map(PathBuf::from).filter(|path| workflow.paths.contains(path)).collect()
 }
 
@@ -56,6 +54,7 @@ impl Deployment {
         let mut unmounted = Vec::new();
         for path in list_host_binds(project, &self.workflow) {
             let inside = find_in_machine(&path, &mounts);
+            // The Compose file already names the path that a mount has in the machines.
             if inside.as_ref() != Some(&path)
                 && mounts.iter().any(|mount| path.starts_with(&mount.machine))
             {
@@ -115,23 +114,21 @@ impl Deployment {
     }
 }
 
-fn is_bind_of(mount: &Value, path: &Path) -> bool {
-    mount["Source"].as_str().map(Path::new) == Some(path)
-}
-
 fn replace_source(project: &mut Project, path: &Path, source: &str) {
-    let services = project.services.iter_mut();
-    let mounts = services.filter_map(|one| one.spec.pointer_mut(MOUNTS)?.as_array_mut()).flatten();
-    mounts
-        .filter(|mount| is_bind_of(mount, path))
-        .for_each(|mount| mount["Source"] = source.into());
+    for service in &mut project.services {
+        raw_spec::replace_sources(
+            &mut service.spec,
+            |mount| Path::new(mount.source) == path,
+            source,
+        );
+    }
 }
 
 /// Refuses a bind that a task can write to: each node would have other data, and lose it with the next change.
 fn check_copyable(project: &Project, path: &Path) -> Result<(), ClusterError> {
-    let is_written = |mount: &Value| is_bind_of(mount, path) && mount["ReadOnly"] != true;
     let writer = project.services.iter().find(|one| {
-        one.spec.pointer(MOUNTS).and_then(Value::as_array).into_iter().flatten().any(is_written)
+        raw_spec::list_mounts(&one.spec)
+            .any(|mount| mount.is_writable && Path::new(mount.source) == path)
     });
     let Some(writer) = writer else { return Ok(()) };
     let text =

@@ -3,7 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_access::ClusterError;
-use skep_service::{api::Service, placement::meets_constraints, stack::Project};
+use skep_service::{
+    api::{Service, raw_spec},
+    placement::meets_constraints,
+    stack::Project,
+};
 use skep_swarm::Node;
 
 use super::pins::list_desired;
@@ -67,7 +71,7 @@ pub(super) fn exclude_processors(
         let added: BTreeSet<_> = allowed.filter(is_unable).map(exclude).collect();
         if !added.is_empty() {
             let own = service.spec.task_template.placement.constraints.iter().cloned();
-            wanted.spec["TaskTemplate"]["Placement"]["Constraints"] = own.chain(added).collect();
+            raw_spec::set_constraints(&mut wanted.spec, own.chain(added));
         }
     }
 }

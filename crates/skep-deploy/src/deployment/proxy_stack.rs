@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, path::Path, sync::Arc};
 use serde_json::json;
 use skep_access::ClusterError;
 use skep_service::{
+    api::raw_spec,
     routes::{PROXY_SERVICE, PROXY_STACK},
     stack::{ComposeFile, Project, Workflow},
 };
@@ -80,11 +81,9 @@ fn check_stacks(deployments: &[Deployment]) -> Result<(), ClusterError> {
         ));
     }
     deployments.iter().flat_map(|one| &one.project.services).try_for_each(|service| {
-        let ports: Vec<_> = serde_json::from_value(service.spec["EndpointSpec"]["Ports"].clone())
-            .unwrap_or_default();
         services::check_ports(
             &service.name,
-            &ports,
+            &raw_spec::read_endpoint(&service.spec).ports,
             "remove it from `ports`; `x-skep-https` gives the service a host name",
         )
     })

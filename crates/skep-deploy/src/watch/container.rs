@@ -5,8 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use serde::Deserialize as _;
 use serde_json::Value;
 use skep_access::ClusterError;
+use skep_service::api::{Mount, MountPoint};
 use tokio_util::sync::CancellationToken;
 
 use super::{mirror::Destination, rules::list_bind_targets};
@@ -30,16 +32,14 @@ impl Layout {
         let found: Value = container.node.engine.get_json(&path, &[], cancel).await?;
         let text = |key: &str| found["Config"][key].as_str().unwrap_or_default();
         let owner = container.find_owner(text("User"), cancel).await?;
-        let binds = list_bind_targets(&found["HostConfig"]["Mounts"]);
-        let mounts = found["Mounts"].as_array().into_iter().flatten();
-        let volumes = mounts.filter(|mount| mount["Type"] == "volume");
+        let binds = list_bind_targets(Mount::list(&found["HostConfig"]));
+        let mounts = Vec::<MountPoint>::deserialize(&found["Mounts"]).unwrap_or_default();
+        let volumes = mounts.into_iter().filter(|mount| mount.kind == "volume");
         Ok(Self {
             image: text("Image").into(),
             owner,
             binds: binds.into_iter().map(Path::to_owned).collect(),
-            volumes: volumes
-                .filter_map(|one| one["Destination"].as_str().map(Into::into))
-                .collect(),
+            volumes: volumes.map(|mount| mount.destination.into()).collect(),
         })
     }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use skep_access::ClusterError;
 use skep_service::{
+    api::{Mount, MountKind, raw_spec},
     spec::image::with_tag,
     stack::{Build, StackService, WatchAction},
 };
@@ -106,15 +107,14 @@ impl Rule {
     }
 }
 
-/// Returns where a container has files of its node or of this host, from the `Mounts` of a service or container.
-pub(super) fn list_bind_targets(mounts: &Value) -> Vec<&Path> {
-    let is_bind = |mount: &&Value| {
-        let options = mount["VolumeOptions"]["DriverConfig"]["Options"]["o"].as_str();
-        mount["Type"] == "bind"
+/// Returns where a container has files of its node or of this host.
+pub(super) fn list_bind_targets<'m>(mounts: impl Iterator<Item = Mount<'m>>) -> Vec<&'m Path> {
+    let is_bind = |mount: &Mount<'_>| {
+        let options = mount.driver_options.and_then(|all| all.get("o")?.as_str());
+        mount.kind == MountKind::Bind
             || options.is_some_and(|all| all.split(',').any(|one| matches!(one, "bind" | "rbind")))
     };
-    let binds = mounts.as_array().into_iter().flatten().filter(is_bind);
-    binds.filter_map(|mount| mount["Target"].as_str()).map(Path::new).collect()
+    mounts.filter(is_bind).map(|mount| Path::new(mount.target)).collect()
 }
 
 /// Returns the directories of this host among a build's `additional_contexts`.
@@ -143,7 +143,7 @@ pub(super) fn list_rules(
             .filter(|path| path.is_file() && !bound.contains(*path) && !has_rule(path));
         rules.extend(read.map(|file| Rule::deploying(file)));
         for StackService { name: service, image, spec } in &deployment.project.services {
-            let binds = list_bind_targets(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]);
+            let binds = list_bind_targets(raw_spec::list_mounts(spec));
             let build = workflow.builds.get(service);
             let mut tags = workflow.builds.values().flat_map(|build| &build.tags);
             let is_built = build.is_some() || tags.any(|tag| with_tag(tag) == with_tag(image));
@@ -237,12 +237,15 @@ mod tests {
             let options = json!({"DriverConfig": {"Options": {"o": options}}});
             json!({"Type": "volume", "Target": target, "VolumeOptions": options})
         };
-        let mounts = json!([
-            {"Type": "bind", "Target": "/src"},
-            {"Type": "volume", "Target": "/data"},
+        let mounts = [
+            json!({"Type": "bind", "Target": "/src"}),
+            json!({"Type": "volume", "Target": "/data"}),
             volume("/conf", "ro,bind"),
             volume("/share", "addr=bind9"),
-        ]);
-        assert_eq!(list_bind_targets(&mounts), ["/src", "/conf"].map(Path::new));
+        ];
+        assert_eq!(
+            list_bind_targets(mounts.iter().map(Mount::read)),
+            ["/src", "/conf"].map(Path::new)
+        );
     }
 }

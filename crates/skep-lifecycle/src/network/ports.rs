@@ -8,7 +8,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use skep_access::store::network::NetworkSettings;
 use skep_service::{
-    api::{PublishedPort, Service},
+    api::{PublishedPort, Service, raw_spec},
     stack::{NAMESPACE_LABEL, PUBLIC_LABEL, Project},
 };
 
@@ -92,7 +92,8 @@ impl Publisher {
             Some(Self {
                 service: one.name.clone(),
                 stack: project.stack.clone(),
-                ports: Deserialize::deserialize(&one.spec["EndpointSpec"]["Ports"]).ok()?,
+                ports: Some(raw_spec::read_endpoint(&one.spec).ports)
+                    .filter(|ports| !ports.is_empty())?,
                 public: one.spec["Labels"][PUBLIC_LABEL].as_str().unwrap_or_default().into(),
             })
         });

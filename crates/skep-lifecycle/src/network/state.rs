@@ -8,6 +8,7 @@ use std::{
 
 use futures_util::future::join_all;
 use ipnet::Ipv4Net;
+use serde::Deserialize as _;
 use serde_json::Value;
 use skep_access::{
     Cluster, ClusterError, ClusterRecord, MachineRecord, error::with_causes,
@@ -16,7 +17,10 @@ use skep_access::{
 use skep_context::scaled;
 use skep_engine::Engine;
 use skep_model::MachineName;
-use skep_service::Services;
+use skep_service::{
+    Services,
+    api::{Container, ContainerPort},
+};
 use skep_swarm::{Node, Swarm};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -259,11 +263,10 @@ async fn observe_host(
 
 /// Returns the ports that a container publishes for other hosts.
 fn list_ports(container: &Value) -> impl Iterator<Item = HostPort> {
-    container["Ports"].as_array().into_iter().flatten().filter_map(|port| {
-        let address: IpAddr = port["IP"].as_str()?.parse().ok()?;
-        let number = port["PublicPort"].as_u64()?.try_into().ok()?;
-        HostPort::new(port["Type"].as_str()?, number).filter(|_| !address.is_loopback())
-    })
+    let ports = Container::deserialize(container).unwrap_or_default().ports.into_iter();
+    ports
+        .filter(ContainerPort::is_open)
+        .filter_map(|port| HostPort::new(port.protocol.as_str(), port.public_port))
 }
 
 fn is_in_swarm_network(container: &Value) -> bool {

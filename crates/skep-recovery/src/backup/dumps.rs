@@ -95,9 +95,8 @@ fn list_written(container: &Container) -> impl Iterator<Item = &String> {
 }
 
 fn may_write(service: &Service, volume: &str) -> bool {
-    let mounts = service.spec.task_template.container_spec.rest.get("Mounts");
-    let mut mounts = mounts.and_then(|all| all.as_array()).into_iter().flatten();
-    mounts.any(|mount| mount["Source"] == volume && mount["ReadOnly"] != true)
+    let mut mounts = service.spec.task_template.container_spec.mounts();
+    mounts.any(|mount| mount.source == volume && mount.is_writable)
 }
 
 /// Returns the container of a task that runs and should run. Such a task has passed its health check.

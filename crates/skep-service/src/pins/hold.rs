@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     ServiceError, Services,
-    api::{Id, Node, ServiceSpec, Task},
+    api::{Id, Node, ServiceSpec, Task, raw_spec},
 };
 
 const LABEL: &str = "skep.placement";
@@ -49,19 +49,11 @@ impl Services {
                 let own =
                     spec["TaskTemplate"]["Placement"].as_object().cloned().unwrap_or_default();
                 spec["Labels"][LABEL] = Value::Object(own).to_string().into();
-                let placement = &mut spec["TaskTemplate"]["Placement"];
-                let others = nodes
-                    .iter()
-                    .filter(|node| count_tasks(node) == 0)
-                    .map(|node| Value::from(exclude_node(node)));
-                placement["Constraints"] = placement["Constraints"]
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .cloned()
-                    .chain(others)
-                    .collect();
-                placement["MaxReplicas"] = nodes.iter().map(count_tasks).max().into();
+                let others = nodes.iter().filter(|node| count_tasks(node) == 0).map(exclude_node);
+                let constraints = raw_spec::read_placement(spec).constraints;
+                raw_spec::set_constraints(spec, constraints.into_iter().chain(others));
+                spec["TaskTemplate"]["Placement"]["MaxReplicas"] =
+                    nodes.iter().map(count_tasks).max().into();
             }
             Ok(())
         };

@@ -2,20 +2,24 @@
 
 use std::collections::HashSet;
 
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use crate::spec::{
-    FileReference, Options, Ports, Resolved, SpecError,
-    command::Command,
-    container::{CredentialSpec, host_removal},
-    json::{
-        edit_map, edit_strings, ensure_object, list_at, set_if_some, string_map, strings_at,
-        text_at,
+use crate::{
+    api::{Mount, PublishedPort},
+    spec::{
+        FileReference, Options, Ports, Resolved, SpecError,
+        command::Command,
+        container::{CredentialSpec, host_removal},
+        json::{
+            edit_map, edit_strings, ensure_object, list_at, set_if_some, string_map, strings_at,
+            text_at,
+        },
+        options::Removals,
+        policy::{to_nanoseconds, write_health, write_restart, write_rollout},
+        port::{self, Claims},
+        value::{KeyValue, Label},
     },
-    options::Removals,
-    policy::{to_nanoseconds, write_health, write_restart, write_rollout},
-    port::{self, Claims},
-    value::{KeyValue, Label},
 };
 
 /// A change of one service.
@@ -87,7 +91,7 @@ impl Edit<'_> {
         }
         let mut mounts = list_at(container, "Mounts");
         mounts.retain(|mount| {
-            let target = text_at(mount, "Target");
+            let target = Mount::read(mount).target;
             !remove.iter().any(|gone| gone == target) && !add.iter().any(|new| new.target == target)
         });
         self.each_once("mount target", add.iter().map(|mount| &mount.target))?;
@@ -97,10 +101,10 @@ impl Edit<'_> {
             }
         }
         if self.command == Command::Update {
-            let key = |mount: &Value| {
-                (text_at(mount, "Source").to_owned(), text_at(mount, "Target").to_owned())
-            };
-            mounts.sort_by_key(key);
+            mounts.sort_by_key(|mount| {
+                let Mount { source, target, .. } = Mount::read(mount);
+                (source.to_owned(), target.to_owned())
+            });
         }
         container["Mounts"] = mounts.into();
         Ok(())
@@ -376,9 +380,9 @@ impl Edit<'_> {
 
 /// Identifies a published port. docker sorts by this text.
 fn port_key(port: &Value) -> String {
-    let number = |name: &str| port[name].as_u64().unwrap_or_default();
-    let (protocol, mode) = (text_at(port, "Protocol"), text_at(port, "PublishMode"));
-    format!("{}:{}/{protocol}/{mode}", number("PublishedPort"), number("TargetPort"))
+    let PublishedPort { published_port, target_port, protocol, publish_mode } =
+        PublishedPort::deserialize(port).unwrap_or_default();
+    format!("{published_port}:{target_port}/{protocol}/{publish_mode}")
 }
 
 type Names<'a> =

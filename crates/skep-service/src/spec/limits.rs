@@ -3,12 +3,13 @@
 //!
 //! Source: swarmkit `manager/controlapi` (`service.go`, `common.go`) and `manager/constraint`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use crate::{
     Kind,
+    api::{EndpointMode, EndpointSpec, Mount, PublishedPort, raw_spec},
     spec::{image, is_job},
 };
 
@@ -34,13 +35,15 @@ pub(crate) fn find_refusals(spec: &Value) -> Vec<Refusal> {
     let mut found = Vec::new();
     found.extend(check_image(container));
     found.extend(check_templates(container));
-    found.extend(list_members(&task["Placement"]["Constraints"]).filter_map(check_constraint));
+    found.extend(
+        raw_spec::read_placement(spec).constraints.iter().filter_map(|one| check_constraint(one)),
+    );
     found.extend(check_resources(&task["Resources"]));
     found.extend(check_health(&container["Healthcheck"]));
     for (key, what) in [("volumes", "Mounts"), ("secrets", "Secrets"), ("configs", "Configs")] {
         found.extend(check_duplicate_targets(key, &container[what]));
     }
-    found.extend(check_endpoint(&spec["EndpointSpec"]));
+    found.extend(check_endpoint(&raw_spec::read_endpoint(spec)));
     if is_job(spec) && !spec["UpdateConfig"].is_null() {
         let problem = "jobs do not support rolling updates".into();
         found.push(new_refusal("deploy.update_config", "", problem, "remove it"));
@@ -62,9 +65,8 @@ fn check_image(container: &Value) -> Option<Refusal> {
 fn check_templates(container: &Value) -> impl Iterator<Item = Refusal> {
     let variables = list_members(&container["Env"]).filter_map(|one| one.as_str()?.split_once('='));
     let variables = variables.map(|(_, value)| ("environment", value));
-    let mounts =
-        list_members(&container["Mounts"]).flat_map(|mount| [&mount["Source"], &mount["Target"]]);
-    let mounts = mounts.filter_map(Value::as_str).map(|path| ("volumes", path));
+    let mounts = Mount::list(container).flat_map(|mount| [mount.source, mount.target]);
+    let mounts = mounts.map(|path| ("volumes", path));
     let hostname = container["Hostname"].as_str().map(|name| ("hostname", name));
     variables.chain(mounts).chain(hostname).filter_map(|(key, text)| {
         let problem = template_problem(text)?;
@@ -118,8 +120,7 @@ fn template_problem(text: &str) -> Option<String> {
 }
 
 /// `node.labels.zone == a`
-fn check_constraint(one: &Value) -> Option<Refusal> {
-    let text = one.as_str()?;
+fn check_constraint(text: &str) -> Option<Refusal> {
     let key = |text: &str| {
         let inner = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         let first = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
@@ -186,21 +187,17 @@ fn check_duplicate_targets(key: &'static str, list: &Value) -> impl Iterator<Ite
     })
 }
 
-fn check_endpoint(endpoint: &Value) -> Vec<Refusal> {
+fn check_endpoint(endpoint: &EndpointSpec) -> Vec<Refusal> {
     let mut found = Vec::new();
-    let mut seen = BTreeMap::new();
-    let dnsrr = endpoint["Mode"] == "dnsrr";
-    for port in list_members(&endpoint["Ports"]) {
-        let published = port["PublishedPort"].as_u64().unwrap_or_default();
-        let is_host = port["PublishMode"] == "host";
-        if dnsrr && !is_host {
+    let mut seen = BTreeSet::new();
+    for port @ PublishedPort { published_port: published, protocol, .. } in &endpoint.ports {
+        if endpoint.mode == EndpointMode::Dnsrr && port.is_mesh() {
             let problem = "a service in dnsrr mode cannot publish ports in the routing mesh";
             let fix = "publish them with `mode: host`, or remove `endpoint_mode`";
             found.push(new_refusal("deploy.endpoint_mode", "", problem.into(), fix));
             break;
         }
-        let protocol = port["Protocol"].as_str().unwrap_or("tcp");
-        if published != 0 && seen.insert((published, protocol), ()).is_some() {
+        if *published != 0 && !seen.insert((published, protocol)) {
             let problem = format!("port {published}/{protocol} is published twice");
             found.push(new_refusal("ports", &published.to_string(), problem, "use another port"));
         }

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Stacks, fault::StackError};
 use crate::{
     ServiceError,
-    api::{Id, PublishedPort, Service},
+    api::{Id, Service, raw_spec},
     converge::may_pass,
     drain::is_down,
     schedule::is_scheduled,
@@ -116,20 +116,13 @@ impl Stacks {
         successor: &Value,
         cancel: &CancellationToken,
     ) -> Result<(), ServiceError> {
-        let wanted: Vec<PublishedPort> =
-            serde_json::from_value(successor["EndpointSpec"]["Ports"].clone()).unwrap_or_default();
-        let claims: Claims = wanted.iter().collect();
-        let is_wanted = |port: &Value| {
-            serde_json::from_value(port.clone()).is_ok_and(|port| claims.collides(&port))
-        };
+        let claims: Claims = raw_spec::read_endpoint(successor).ports.iter().collect();
         let services = self.services();
         let Some(service) = services.existing(holder, cancel).await? else { return Ok(()) };
         let asked = service.spec.endpoint_spec.iter().flat_map(|spec| &spec.ports);
         if asked.into_iter().any(|port| claims.collides(port)) {
             let mut free = |spec: &mut Value| {
-                if let Some(ports) = spec["EndpointSpec"]["Ports"].as_array_mut() {
-                    ports.retain(|port| !is_wanted(port));
-                }
+                raw_spec::remove_ports(spec, |port| claims.collides(port));
                 Ok(())
             };
             services.change(holder, &mut free, cancel).await?;

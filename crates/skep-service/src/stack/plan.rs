@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     Kind, ServiceError,
-    api::Id,
+    api::{Id, Mount, raw_spec},
     change::{Change, PAUSED, diff_specs, force_update, is_ignored_placement},
 };
 
@@ -328,15 +328,9 @@ fn new_step(
 /// A named volume whose driver settings differ. An engine only applies them when it creates the volume.
 fn find_changed_volume<'s>(old: &Value, new: &'s Value) -> Option<&'s str> {
     fn named_volumes(spec: &Value) -> impl Iterator<Item = (&str, Value)> {
-        let mounts =
-            spec["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array().into_iter().flatten();
-        let named = mounts
-            .filter(|mount| mount["Type"] == "volume" && !text_at(mount, "/Source").is_empty());
+        let named = raw_spec::list_mounts(spec).filter(Mount::is_named_volume);
         named.map(|mount| {
-            let driver = Some(text_at(mount, "/VolumeOptions/DriverConfig/Name"))
-                .filter(|name| *name != "local");
-            let options = &mount["VolumeOptions"]["DriverConfig"]["Options"];
-            (text_at(mount, "/Source"), json!({ "Driver": driver, "Options": options }))
+            (mount.source, json!({ "Driver": mount.driver, "Options": mount.driver_options }))
         })
     }
     let old: BTreeMap<_, _> = named_volumes(old).collect();

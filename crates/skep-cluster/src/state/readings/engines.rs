@@ -3,7 +3,11 @@
 use serde_json::Value;
 use skep_access::ClusterError;
 use skep_engine::Engine;
-use skep_service::{routes::Route, schedule::has_schedule};
+use skep_service::{
+    api::{EndpointMode, PublishedPort, raw_spec},
+    routes::Route,
+    schedule::has_schedule,
+};
 use skep_swarm::Node;
 use tokio_util::sync::CancellationToken;
 
@@ -15,16 +19,19 @@ fn cuts_connections(release: &str) -> bool {
 
 /// Returns whether a service keeps serving through a load balancer while its tasks are replaced.
 fn is_balanced(spec: &Value) -> bool {
-    let endpoint = &spec["EndpointSpec"];
-    let mut ports = endpoint["Ports"].as_array().into_iter().flatten();
+    let endpoint = raw_spec::read_endpoint(spec);
     // The proxy connects to tasks directly.
     let has_clients =
-        ports.any(|port| port["PublishMode"] != "host") || Route::of_spec(spec).is_none();
+        endpoint.ports.iter().any(PublishedPort::is_mesh) || Route::of_spec(spec).is_none();
     let overlaps = spec["UpdateConfig"]["Order"] == "start-first"
         || spec["Mode"]["Replicated"]["Replicas"].as_u64() > Some(1)
         || spec["Mode"]["Global"].is_object();
     let is_own = spec["Name"].as_str().is_some_and(|name| name.starts_with("skep-"));
-    endpoint["Mode"] != "dnsrr" && has_clients && overlaps && !is_own && !has_schedule(spec)
+    endpoint.mode != EndpointMode::Dnsrr
+        && has_clients
+        && overlaps
+        && !is_own
+        && !has_schedule(spec)
 }
 
 /// Returns a note if updates of the cluster's services lose running requests.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::{ExistingObjects, is_of, new_obstacle, text_at};
 use crate::{
-    api::{Id, PublishedPort},
+    api::{Endpoint, Id, PublishedPort, raw_spec},
     routes::Route,
     spec::port::Claims,
     stack::{fault::Obstacle, project::Project, service::StackService},
@@ -21,19 +22,20 @@ pub(super) struct Conflicts {
     pub(super) holders: BTreeSet<String>,
 }
 
-fn read_ports(value: &Value) -> Vec<PublishedPort> {
-    serde_json::from_value(value.clone()).unwrap_or_default()
+/// Returns the ports that the swarm has given to a service.
+fn list_assigned(service: &Value) -> Vec<PublishedPort> {
+    Endpoint::deserialize(&service["Endpoint"]).unwrap_or_default().ports
 }
 
 /// Returns the other services of the stack that have a port of `wanted` now.
 pub(super) fn list_holders(stack: &str, wanted: &StackService, found: &ExistingObjects) -> Vec<Id> {
-    let ports = read_ports(&wanted.spec["EndpointSpec"]["Ports"]);
+    let ports = raw_spec::read_endpoint(&wanted.spec).ports;
     let claims: Claims = ports.iter().collect();
     let holders = found.services.iter().filter(|service| {
         !ports.is_empty()
             && is_of(stack, &service["Spec"]["Labels"])
             && text_at(service, "/Spec/Name") != wanted.name
-            && read_ports(&service["Endpoint"]["Ports"]).iter().any(|port| claims.collides(port))
+            && list_assigned(service).iter().any(|port| claims.collides(port))
     });
     holders.map(|service| Id::new(text_at(service, "/ID"))).collect()
 }
@@ -47,7 +49,7 @@ pub(super) fn find_conflicts(
     let mut all: Vec<(&str, Vec<PublishedPort>)> = project
         .services
         .iter()
-        .map(|wanted| (wanted.name.as_str(), read_ports(&wanted.spec["EndpointSpec"]["Ports"])))
+        .map(|wanted| (wanted.name.as_str(), raw_spec::read_endpoint(&wanted.spec).ports))
         .collect();
     let own = all.len();
     let mut obsolete = BTreeSet::new();
@@ -55,7 +57,7 @@ pub(super) fn find_conflicts(
     for service in &found.services {
         let name = text_at(service, "/Spec/Name");
         if !all.iter().any(|(known, _)| *known == name) {
-            all.push((name, read_ports(&service["Endpoint"]["Ports"])));
+            all.push((name, list_assigned(service)));
             if is_of(&project.stack, &service["Spec"]["Labels"]) {
                 obsolete.insert(name);
                 routed.extend(Route::of_spec(&service["Spec"]).map(|_| name));

@@ -1,0 +1,63 @@
+//! The mounts in the specification of a service or a container.
+
+use serde_json::{Map, Value};
+
+use crate::word::words;
+
+words! {
+    /// What a mount is of.
+    MountKind, default Bind {
+        /// A path of the node.
+        Bind = "bind",
+        Volume = "volume",
+        Tmpfs = "tmpfs",
+    }
+}
+
+/// The fields of a mount that decisions depend on. A field that is missing or invalid is empty.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Mount<'a> {
+    pub kind: MountKind,
+    /// The volume's name, or the path on the node. An anonymous volume has none.
+    pub source: &'a str,
+    /// The path in the container.
+    pub target: &'a str,
+    pub is_writable: bool,
+    /// The driver of a volume, unless it is `local`.
+    pub driver: Option<&'a str>,
+    /// The options of that driver, if there are any.
+    pub driver_options: Option<&'a Map<String, Value>>,
+}
+
+impl<'a> Mount<'a> {
+    /// Reads one item of `Mounts`.
+    pub fn read(mount: &'a Value) -> Self {
+        let text = |key| mount[key].as_str().unwrap_or_default();
+        let driver = &mount["VolumeOptions"]["DriverConfig"];
+        Self {
+            kind: text("Type").into(),
+            source: text("Source"),
+            target: text("Target"),
+            is_writable: mount["ReadOnly"] != true,
+            driver: driver["Name"].as_str().filter(|name| !matches!(*name, "" | "local")),
+            driver_options: driver["Options"].as_object().filter(|options| !options.is_empty()),
+        }
+    }
+
+    /// Reads the `Mounts` of a `ContainerSpec`, or of a container's `HostConfig`.
+    pub fn list(container: &'a Value) -> impl Iterator<Item = Self> {
+        container["Mounts"].as_array().into_iter().flatten().map(Self::read)
+    }
+
+    /// Returns whether it is of a volume with a name.
+    pub fn is_named_volume(&self) -> bool {
+        self.kind == MountKind::Volume && !self.source.is_empty()
+    }
+
+    /// Returns whether a volume's files are in the engine's directory. With options, the driver `local` mounts other
+    /// storage.
+    pub fn is_local(&self) -> bool {
+        self.driver.is_none() && self.driver_options.is_none()
+    }
+}
