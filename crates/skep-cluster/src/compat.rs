@@ -2,6 +2,10 @@
 
 #![expect(deprecated, reason = "they use each other")]
 
+use skep_deploy::rollout::StackChange;
+
+use crate::{operation::Step, planner::Plan};
+
 /// Formerly at the root of the crate.
 pub(crate) mod modules {
     pub use skep_access::engine_options;
@@ -267,5 +271,34 @@ pub(crate) mod plan {
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
         preview(home, name, wanted, context).await.map(drop)
+    }
+}
+
+impl Plan {
+    /// Returns all steps.
+    #[deprecated(note = "all steps do: use `steps`")]
+    pub fn changes(&self) -> impl Iterator<Item = &Step> {
+        self.steps.iter()
+    }
+
+    /// Returns the names of the services that the plan updates, from the texts of the steps.
+    pub fn updated_services(&self) -> Vec<&str> {
+        let changes = self.steps.iter().flat_map(|step| match step {
+            Step::Stack { changes, .. } => &changes[..],
+            _ => &[],
+        });
+        changes
+            .filter_map(|change| change.strip_prefix("update service ")?.split(':').next())
+            .collect()
+    }
+
+    /// As [`Preview::removes_services`], from the texts of the steps.
+    pub fn removes_services(&self) -> bool {
+        self.steps.iter().any(|step| match step {
+            Step::Stack { changes, .. } => {
+                changes.iter().any(|text| StackChange::parse(text).removes_service())
+            }
+            step => matches!(step, Step::RemoveStack { .. }),
+        })
     }
 }

@@ -164,33 +164,6 @@ pub struct UnhealthyService {
 }
 
 impl Plan {
-    /// Returns all steps.
-    #[deprecated(note = "all steps do: use `steps`")]
-    pub fn changes(&self) -> impl Iterator<Item = &Step> {
-        self.steps.iter()
-    }
-
-    /// Returns the names of the services that the plan updates, from the texts of the steps.
-    pub fn updated_services(&self) -> Vec<&str> {
-        let changes = self.steps.iter().flat_map(|step| match step {
-            Step::Stack { changes, .. } => &changes[..],
-            _ => &[],
-        });
-        changes
-            .filter_map(|change| change.strip_prefix("update service ")?.split(':').next())
-            .collect()
-    }
-
-    /// As [`Preview::removes_services`], from the texts of the steps.
-    pub fn removes_services(&self) -> bool {
-        self.steps.iter().any(|step| match step {
-            Step::Stack { changes, .. } => {
-                changes.iter().any(|text| StackChange::parse(text).removes_service())
-            }
-            step => matches!(step, Step::RemoveStack { .. }),
-        })
-    }
-
     /// Returns whether the plan loses data, a machine or all services.
     pub fn loses(&self) -> bool {
         self.stops_services || self.steps.iter().any(|step| step.cost() == Cost::Loss)

@@ -35,6 +35,7 @@
 
 #[doc(hidden)]
 pub mod backups;
+mod compat;
 pub mod deployment;
 mod digests;
 #[doc(hidden)]

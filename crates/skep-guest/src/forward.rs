@@ -12,11 +12,10 @@ use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    EngineTunnel, GuestError,
-    access::UNATTENDED,
-    check_user,
+    EngineTunnel, GuestError, check_user,
     command::quote,
     engine::{PingError, ping_socket},
+    login::UNATTENDED,
     tunnel::CONNECTION_TIMEOUT,
 };
 

@@ -34,7 +34,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Access, GuestError, SshConfig,
-    access::{FAST_CIPHER, FAST_KEY_EXCHANGE, GUEST_ENGINE_SOCKET},
+    access::GUEST_ENGINE_SOCKET,
+    login::{FAST_CIPHER, FAST_KEY_EXCHANGE},
     obstacle::Obstacle,
     probe::read_host_key,
 };

@@ -9,7 +9,7 @@ use skep_process::{ProcessError, Program};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Access, KnownHosts, Obstacle, Route, access::UNATTENDED, check_jump, command::for_login_shell,
+    Access, KnownHosts, Obstacle, Route, check_jump, command::for_login_shell, login::UNATTENDED,
 };
 
 /// The configuration can run commands, with `Match exec`.

@@ -7,7 +7,8 @@ use std::ffi::{OsStr, OsString};
 
 use crate::{
     Access, GuestError,
-    access::{COMMAND_SESSION, check_user, plain_path},
+    access::{check_user, plain_path},
+    login::COMMAND_SESSION,
 };
 
 /// The source or destination of a copy.

@@ -1,0 +1,280 @@
+//! The options for `ssh` with which skep logs in to a machine.
+
+use std::{ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
+
+use skep_context::scaled;
+
+use crate::{
+    Access, GuestError,
+    access::{
+        GUEST_ENGINE_SOCKET, MAX_SOCKET_PATH, bad_path, check_jump, check_user, jump_arguments,
+        key_options, plain_path,
+    },
+    command::quote,
+};
+
+/// Timeout for a connection and the SSH banner.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Interval between checks whether a machine responds. A connection ends after three without a response.
+const ALIVE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Overrides the settings of a user's configuration that only suit interactive logins.
+pub(crate) const UNATTENDED: [&str; 11] = [
+    // Older releases lack some of skep's options. A list of them would replace the user's own list.
+    "-oIgnoreUnknown=*",
+    "-oPermitLocalCommand=no",
+    "-oRemoteCommand=none",
+    "-oRequestTTY=auto",
+    COMMAND_SESSION,
+    "-oStdinNull=no",
+    "-oForkAfterAuthentication=no",
+    "-oForwardAgent=no",
+    "-oForwardX11=no",
+    "-oTunnel=no",
+    "-oLogLevel=info",
+];
+
+/// `ssh` refuses `-N` and `-s` after this option.
+pub(crate) const COMMAND_SESSION: &str = "-oSessionType=default";
+
+/// Disables the other ways in which a user's configuration can trust a host key.
+const ONLY_THE_PIN: [&str; 3] =
+    ["-oKnownHostsCommand=none", "-oVerifyHostKeyDNS=no", "-oNoHostAuthenticationForLocalhost=no"];
+
+/// Drops the forwardings of the configuration, and also those of the command line.
+const NO_FORWARDINGS: &str = "-oClearAllForwardings=yes";
+
+/// The hybrid key exchange, the default of OpenSSH 9.0 to 9.8, takes twice as long as the rest of a login.
+pub(crate) const FAST_KEY_EXCHANGE: &str = "curve25519-sha256";
+
+/// A master transfers images. OpenSSH's default cipher takes twice as long on a processor with AES instructions (100 MB
+/// into a container: 0.19 s instead of 0.09 s), and also longer into an emulated machine.
+pub(crate) const FAST_CIPHER: &str = "aes128-gcm@openssh.com";
+
+impl Access {
+    /// Returns the alias, or else the address. An IPv6 address is in brackets.
+    pub(crate) fn url_host(&self) -> String {
+        match (self.route(), self.host) {
+            (Some(route), _) => route.alias,
+            (None, IpAddr::V4(host)) => host.to_string(),
+            (None, IpAddr::V6(host)) => format!("[{host}]"),
+        }
+    }
+
+    /// The `ssh` command line of an interactive login, or of a command. The caller replaces itself
+    /// with it. Uses the running master, or connects directly without one.
+    ///
+    /// `terminal` requests a terminal in the machine; without `command` the login shell starts. As
+    /// with `ssh`, the words of `command` are joined with spaces and parsed by that shell.
+    ///
+    /// Options of `ssh` may precede the command (`-L 8080:localhost:8080`), up to the word `--`.
+    /// With options, `ssh` opens a connection of its own, and decides about the terminal.
+    ///
+    /// # Errors
+    /// [`GuestError::BadPath`].
+    pub fn interactive(
+        &self,
+        terminal: bool,
+        command: &[OsString],
+    ) -> Result<Vec<OsString>, GuestError> {
+        let mut argv = vec![OsString::from("ssh")];
+        argv.extend(self.options()?);
+        argv.push("-oControlMaster=no".into());
+        let has_options =
+            command.first().is_some_and(|word| word.as_encoded_bytes().starts_with(b"-"));
+        if has_options {
+            argv.retain(|word| word != NO_FORWARDINGS && word != COMMAND_SESSION);
+        }
+        if terminal && !has_options {
+            argv.retain(|word| word != "-oLogLevel=info");
+            // Otherwise each shell ends with "Shared connection to … closed."
+            argv.push("-oLogLevel=error".into());
+        }
+        argv.push(match (has_options, terminal) {
+            // The master would keep a forwarded port open after the login.
+            (true, _) => "-Snone".into(),
+            (false, true) => "-t".into(),
+            (false, false) => "-T".into(),
+        });
+        // Not after `--`, which also ends the options behind the host.
+        argv.push(self.ssh_host().into());
+        argv.extend_from_slice(command);
+        Ok(argv)
+    }
+
+    /// The arguments for a master that moves to the background after the login.
+    pub(crate) fn master_args(&self, persist_seconds: u64) -> Result<Vec<OsString>, GuestError> {
+        let mut args = self.options()?;
+        args.retain(|word| word != COMMAND_SESSION);
+        // With `-f`, `ssh` leaves its session, its process group and our pipes only after the
+        // login. Until then it is a normal child process, whose error can be read.
+        args.extend(["-f", "-N", "-T"].map(OsString::from));
+        args.push("-oControlMaster=yes".into());
+        args.push(format!("-oControlPersist={persist_seconds}").into());
+        args.push("-oExitOnForwardFailure=yes".into());
+        args.push("-oStreamLocalBindUnlink=yes".into());
+        args.push("-oStreamLocalBindMask=0177".into());
+        if self.route().is_none() {
+            args.push(format!("-oKexAlgorithms=^{FAST_KEY_EXCHANGE}").into());
+            args.push(format!("-oCiphers=^{FAST_CIPHER}").into());
+        }
+        if self.forwards_engine() && !self.reads_configuration() {
+            args.push("-L".into());
+            let local = plain_path(&self.engine)?.replace(':', "\\:");
+            args.push(format!("{local}:{GUEST_ENGINE_SOCKET}").into());
+        }
+        args.extend(self.destination());
+        Ok(args)
+    }
+
+    /// The options for the private key; none for the user's own keys.
+    pub(crate) fn identity(&self) -> Result<Vec<OsString>, GuestError> {
+        if self.has_own_keys() {
+            return Ok(Vec::new());
+        }
+        plain_path(&self.key).map(|_| key_options(&self.key))
+    }
+
+    /// Returns whether the login leaves the choice of a key to the user's configuration and agent.
+    fn has_own_keys(&self) -> bool {
+        self.key.as_os_str().is_empty()
+            || self.has_two_identities() && self.own_keys_mark().exists()
+    }
+
+    /// Returns whether the user's own keys are an alternative to [`Access::key`].
+    pub(crate) fn has_two_identities(&self) -> bool {
+        !self.key.as_os_str().is_empty() && self.route().is_some()
+    }
+
+    /// Returns the file that exists if the host has rejected [`Access::key`].
+    pub(crate) fn own_keys_mark(&self) -> PathBuf {
+        self.beside_control(".own")
+    }
+
+    /// Returns the path of the control socket with a suffix.
+    pub(crate) fn beside_control(&self, suffix: &str) -> PathBuf {
+        let mut path = self.control.clone().into_os_string();
+        path.push(suffix);
+        path.into()
+    }
+
+    /// Returns the options of another master to the same machine, which does not forward the engine's socket.
+    pub(crate) fn with_other_master(&self, suffix: &str) -> Self {
+        let key = if self.has_own_keys() { PathBuf::new() } else { self.key.clone() };
+        Self { key, control: self.beside_control(suffix), engine: PathBuf::new(), ..self.clone() }
+    }
+
+    /// Returns the options of a [visit](crate::Guest::visit), whose pin is beside its socket.
+    pub(crate) fn for_visit(&self) -> Self {
+        Self {
+            key: self.key.clone(),
+            known_hosts: self.beside_control("+.pin"),
+            ..self.with_other_master("+")
+        }
+    }
+
+    /// Gives this host's route to a login whose pin is in another place.
+    pub(crate) fn copy_route(&self, other: &Self) -> Result<(), GuestError> {
+        let path = other.route_file();
+        let text = self.route().map(|route| route.to_json()).unwrap_or_default();
+        fs_err::write(&path, text).map_err(GuestError::local("write", &path))
+    }
+
+    pub(crate) fn forwards_engine(&self) -> bool {
+        !self.engine.as_os_str().is_empty()
+    }
+
+    pub(crate) fn reads_configuration(&self) -> bool {
+        self.key.as_os_str().is_empty() || self.route().is_some()
+    }
+
+    /// The path of the pinned host key, escaped for `ssh`.
+    pub(crate) fn pinned(&self) -> Result<String, GuestError> {
+        plain_path(&self.known_hosts)
+    }
+
+    /// The common options of all `ssh` commands, without the host.
+    pub(crate) fn options(&self) -> Result<Vec<OsString>, GuestError> {
+        for socket in [&self.control, &self.engine] {
+            if socket.as_os_str().len() > MAX_SOCKET_PATH {
+                return Err(bad_path(socket, "is too long for a socket; use a shorter directory"));
+            }
+        }
+        self.options_with_control(&plain_path(&self.control)?)
+    }
+
+    /// As [`Access::options`], with an escaped path of a control socket, or `none`.
+    pub(crate) fn options_with_control(&self, control: &str) -> Result<Vec<OsString>, GuestError> {
+        check_user(&self.user)?;
+        let mut options: Vec<OsString> = Vec::new();
+        if let Some(jump) = &self.jump {
+            // Not `-J`, with which `ssh` would pass `-F none` to the jump hosts, and would not pass `BatchMode`.
+            check_jump(jump)?;
+            let words = jump_arguments(jump, "[%h]:%p");
+            let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
+            options.push(format!("-oProxyCommand=ssh {}", words.join(" ")).into());
+        }
+        if self.reads_configuration() {
+            options.extend(self.override_configuration()?.into_iter().map(OsString::from));
+        } else {
+            options.extend(["-F".into(), "none".into()]);
+        }
+        options.extend(self.identity()?);
+        options.extend(["-S".into(), control.into()]);
+        options.extend(["-p".into(), self.port.to_string().into()]);
+        options.extend(["-l".into(), OsString::from(&self.user)]);
+        options.push(format!("-oUserKnownHostsFile=\"{}\"", plain_path(&self.known_hosts)?).into());
+        // Uses only this pin, and ignores the user's known hosts; never prompts or writes.
+        options.extend(
+            [
+                "-oGlobalKnownHostsFile=/dev/null",
+                "-oStrictHostKeyChecking=yes",
+                "-oUpdateHostKeys=no",
+                "-oCheckHostIP=no",
+            ]
+            .map(OsString::from),
+        );
+        if !self.has_own_keys() {
+            options.push("-oIdentitiesOnly=yes".into());
+        }
+        if !self.reads_configuration() {
+            options.push("-oIdentityAgent=none".into());
+            options.push("-oPreferredAuthentications=publickey".into());
+        }
+        options.extend(["-oBatchMode=yes", "-oServerAliveCountMax=3"].map(OsString::from));
+        options.push(format!("-oConnectTimeout={}", scaled(CONNECT_TIMEOUT).as_secs()).into());
+        options.push(format!("-oServerAliveInterval={}", scaled(ALIVE_INTERVAL).as_secs()).into());
+        Ok(options)
+    }
+
+    /// Returns the options that take priority over the user's configuration.
+    fn override_configuration(&self) -> Result<Vec<String>, GuestError> {
+        let hostname = self.route().and_then(|route| route.hostname);
+        // A `ProxyCommand` passes these names to a shell, as it does the user's name.
+        if let Some(name) =
+            hostname.iter().chain([&self.ssh_host()]).find(|name| check_user(name).is_err())
+        {
+            let host = name.escape_debug().to_string();
+            return Err(GuestError::BadHost { host, reason: "invalid host name".into() });
+        }
+        let fixed = UNATTENDED.into_iter().chain(ONLY_THE_PIN).chain([NO_FORWARDINGS]);
+        let mut options = Vec::from_iter(fixed.map(str::to_owned));
+        // The pin lists the host by its address.
+        options.push(match self.port {
+            22 => format!("-oHostKeyAlias={}", self.host),
+            port => format!("-oHostKeyAlias=[{}]:{port}", self.host),
+        });
+        options
+            .extend(hostname.iter().map(|name| format!("-oHostName={}", name.replace('%', "%%"))));
+        Ok(options)
+    }
+
+    fn ssh_host(&self) -> String {
+        self.route().map_or_else(|| self.host.to_string(), |route| route.alias)
+    }
+
+    pub(crate) fn destination(&self) -> [OsString; 2] {
+        ["--".into(), self.ssh_host().into()]
+    }
+}
