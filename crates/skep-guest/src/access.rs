@@ -54,14 +54,6 @@ impl Access {
     pub fn address(&self) -> SocketAddr {
         SocketAddr::new(self.host, self.port)
     }
-
-    /// Returns the machine as the user's own `ssh` knows it, for `DOCKER_HOST`: `ssh://ann@web1`, or
-    /// `ssh://root@192.0.2.1:2222` for a host without an alias.
-    #[doc(hidden)]
-    pub fn ssh_url(&self) -> String {
-        let port = if self.port == 22 { String::new() } else { format!(":{}", self.port) };
-        format!("ssh://{}@{}{port}", self.user, self.url_host())
-    }
 }
 
 /// Whether `ssh` supports the path of a directory. Check this before creating a machine with keys
@@ -163,6 +155,7 @@ pub use self::jump_arguments as through;
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::login::Login;
 
     pub(crate) fn access(directory: &str) -> Access {
         let directory = Path::new(directory);
@@ -185,7 +178,7 @@ pub(crate) mod tests {
 
     #[test]
     fn the_path_of_every_file_survives_expansion_by_ssh() {
-        let args = text(access("/s p/50%:x").master_args(600).unwrap());
+        let args = text(Login::from(&access("/s p/50%:x")).master_args(600).unwrap());
         assert!(args.contains(&"-oIdentityFile=\"/s p/50%%:x/id_ed25519\"".to_owned()), "{args:?}");
         assert!(args.contains(&"/s p/50%%\\:x/eng:/run/docker.sock".to_owned()), "{args:?}");
         let hosts = "-oUserKnownHostsFile=\"/s p/50%%:x/known_hosts\"".to_owned();
@@ -211,7 +204,7 @@ pub(crate) mod tests {
             let access = Access { user: user.into(), ..access("/k") };
             let error = access.interactive(false, &[]).unwrap_err();
             assert!(matches!(error, GuestError::BadUser { .. }), "{user:?}: {error}");
-            assert!(access.master_args(1).is_err(), "{user:?}");
+            assert!(Login::from(&access).master_args(1).is_err(), "{user:?}");
             assert!(!error.to_string().contains(char::is_control), "{user:?}: {error}");
         }
     }
@@ -220,7 +213,7 @@ pub(crate) mod tests {
     fn a_host_between_is_logged_in_to_as_its_user_does() {
         let through = |jump: &str| {
             let access = Access { jump: Some(jump.into()), ..access("/k") };
-            let options = text(access.options()?);
+            let options = text(Login::from(&access).options()?);
             Ok::<_, GuestError>(options.into_iter().find(|one| one.contains("Proxy")).unwrap())
         };
         assert_eq!(

@@ -33,7 +33,7 @@ impl Guest {
     /// # Errors
     /// As [`Guest::forward`].
     pub async fn engine_socket(&self, cancel: &CancellationToken) -> Result<&Path, GuestError> {
-        let engine = &self.access.engine;
+        let engine = &self.login.engine;
         self.forward(engine, Path::new(GUEST_ENGINE_SOCKET), cancel).await?;
         Ok(engine)
     }
@@ -59,7 +59,7 @@ impl Guest {
             return Ok(());
         }
         let _lock =
-            master::acquire_lock(&self.access, skep_context::scaled(PING_TIMEOUT), cancel).await?;
+            master::acquire_lock(&self.login, skep_context::scaled(PING_TIMEOUT), cancel).await?;
         if master::is_listening(here).await {
             return Ok(());
         }
@@ -83,9 +83,9 @@ impl Guest {
     pub(crate) async fn ping_engine(&self) -> Result<(), PingError> {
         #[cfg(feature = "fake")]
         if let Some(machines) = crate::fake::installed_machines() {
-            return if machines.has_engine(&self.access) { Ok(()) } else { Err(PingError::Absent) };
+            return if machines.has_engine(&self.login) { Ok(()) } else { Err(PingError::Absent) };
         }
-        ping_socket(&self.access.engine).await
+        ping_socket(&self.login.engine).await
     }
 }
 

@@ -13,7 +13,9 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Access, GuestError, master,
+    Access, GuestError,
+    login::Login,
+    master,
     obstacle::Obstacle,
     probe::probe_way,
     sessions::{RATE_LIMIT_INTERVAL, is_refusal},
@@ -43,7 +45,7 @@ const SESSIONS: usize = 6;
 /// stays open for the next command.
 #[derive(Debug, Clone)]
 pub struct Guest {
-    pub(crate) access: Arc<Access>,
+    pub(crate) login: Arc<Login>,
     pub(crate) session: Arc<Session>,
     pub(crate) slots: Arc<Semaphore>,
 }
@@ -62,6 +64,7 @@ impl Guest {
             let refuse = |obstacle| Err(Self::unreachable(access, obstacle, None));
             return obstacle.map_or_else(|| Ok(Self::over(access)), refuse);
         }
+        let login = &Login::from(access);
         let silent = match Self::resume(access, cancel).await? {
             ResumeOutcome::Guest(guest) => return Ok(guest),
             ResumeOutcome::Silent(master) => Some(master),
@@ -76,7 +79,7 @@ impl Guest {
                 .ok_or_else(|| Self::cancelled(access, "logging in"))?
                 .map_err(|obstacle| Self::unreachable(access, obstacle, None))?;
         }
-        master::start(access, silent, skep_context::scaled(LOGIN_TIMEOUT), cancel).await?;
+        master::start(login, silent, skep_context::scaled(LOGIN_TIMEOUT), cancel).await?;
         Ok(Self::over(access))
     }
 
@@ -115,6 +118,7 @@ impl Guest {
             }
             return Ok(Self::over(access));
         }
+        let login = &Login::from(access);
         let silent = match Self::resume(access, cancel).await? {
             ResumeOutcome::Guest(guest) => return Ok(guest),
             ResumeOutcome::Silent(master) => Some(master),
@@ -124,7 +128,7 @@ impl Guest {
         let mut rejected = 0;
         let mut speechless = 0;
         // The firewall of an existing host may count connections.
-        let is_counted = access.reads_configuration();
+        let is_counted = login.reads_configuration();
         loop {
             // The longer a machine takes, the slower it is: limits and intervals grow with the wait.
             let waited = begin.elapsed();
@@ -137,7 +141,7 @@ impl Guest {
                     probe_way(access, patience).await.map_err(LoginFailure::Obstacle)?;
                 }
                 Ok(master::start(
-                    access,
+                    login,
                     silent,
                     skep_context::scaled(LOGIN_TIMEOUT).max(waited).min(left),
                     cancel,
@@ -179,7 +183,7 @@ impl Guest {
         access: &Access,
         cancel: &CancellationToken,
     ) -> Result<(), GuestError> {
-        master::stop(access, cancel).await
+        master::stop(&access.into(), cancel).await
     }
 
     /// As [`Guest::close_master`], for a machine that is being removed: also deletes the lock file
@@ -188,15 +192,16 @@ impl Guest {
     /// # Errors
     /// As [`Guest::close_master`].
     pub async fn forget(access: &Access, cancel: &CancellationToken) -> Result<(), GuestError> {
-        master::stop(access, cancel).await?;
-        let visit = access.for_visit();
+        let login = &Login::from(access);
+        master::stop(login, cancel).await?;
+        let visit = login.for_visit();
         if visit.known_hosts.exists() {
             master::stop(&visit, cancel).await?;
             master::remove_files(&visit)?;
             master::remove_if_present(&visit.known_hosts)?;
             master::remove_if_present(&visit.route_file())?;
         }
-        master::remove_files(access)
+        master::remove_files(login)
     }
 
     /// Closes the connection, which otherwise stays open for the next login.
@@ -204,17 +209,17 @@ impl Guest {
     /// # Errors
     /// As [`Guest::forget`].
     pub async fn log_out(self) -> Result<(), GuestError> {
-        Self::forget(&self.access, &CancellationToken::new()).await
+        Self::forget(&self.login, &CancellationToken::new()).await
     }
 
     /// The machine's connection options.
     pub fn access(&self) -> &Access {
-        &self.access
+        &self.login
     }
 
     /// The machine's name.
     pub fn machine(&self) -> &str {
-        &self.access.machine
+        &self.login.machine
     }
 
     /// Returns whether the machine responds through a running master, without a new connection.
@@ -259,7 +264,7 @@ impl Guest {
     /// [`Guest::connect`] checks that. Without a master, commands fail.
     pub fn over(access: &Access) -> Self {
         Self {
-            access: Arc::new(access.clone()),
+            login: Arc::new(access.into()),
             session: Arc::new(Session::resume_mux(access.control.clone().into(), None)),
             slots: Arc::new(Semaphore::new(SESSIONS)),
         }

@@ -1,11 +1,11 @@
 //! The options for `ssh` with which skep logs in to a machine.
 
-use std::{ffi::OsString, net::IpAddr, path::PathBuf, time::Duration};
+use std::{ffi::OsString, net::IpAddr, ops::Deref, path::PathBuf, time::Duration};
 
 use skep_context::scaled;
 
 use crate::{
-    Access, GuestError,
+    Access, GuestError, Route,
     access::{
         GUEST_ENGINE_SOCKET, MAX_SOCKET_PATH, bad_path, check_jump, check_user, jump_arguments,
         key_options, plain_path,
@@ -52,28 +52,34 @@ pub(crate) const FAST_KEY_EXCHANGE: &str = "curve25519-sha256";
 /// into a container: 0.19 s instead of 0.09 s), and also longer into an emulated machine.
 pub(crate) const FAST_CIPHER: &str = "aes128-gcm@openssh.com";
 
-impl Access {
+/// The settings of a login. A new one is a field of this type, because [`Access`] cannot grow.
+#[derive(Debug, Clone)]
+pub(crate) struct Login {
+    pub(crate) access: Access,
+    /// The host's entry in the user's SSH configuration, if the login uses one.
+    pub(crate) route: Option<Route>,
+}
+
+impl Deref for Login {
+    type Target = Access;
+
+    fn deref(&self) -> &Access {
+        &self.access
+    }
+}
+
+impl Login {
     /// Returns the alias, or else the address. An IPv6 address is in brackets.
     pub(crate) fn url_host(&self) -> String {
-        match (self.route(), self.host) {
-            (Some(route), _) => route.alias,
+        match (&self.route, self.host) {
+            (Some(route), _) => route.alias.clone(),
             (None, IpAddr::V4(host)) => host.to_string(),
             (None, IpAddr::V6(host)) => format!("[{host}]"),
         }
     }
 
-    /// The `ssh` command line of an interactive login, or of a command. The caller replaces itself
-    /// with it. Uses the running master, or connects directly without one.
-    ///
-    /// `terminal` requests a terminal in the machine; without `command` the login shell starts. As
-    /// with `ssh`, the words of `command` are joined with spaces and parsed by that shell.
-    ///
-    /// Options of `ssh` may precede the command (`-L 8080:localhost:8080`), up to the word `--`.
-    /// With options, `ssh` opens a connection of its own, and decides about the terminal.
-    ///
-    /// # Errors
-    /// [`GuestError::BadPath`].
-    pub fn interactive(
+    /// See [`Access::interactive`].
+    pub(crate) fn interactive(
         &self,
         terminal: bool,
         command: &[OsString],
@@ -115,7 +121,7 @@ impl Access {
         args.push("-oExitOnForwardFailure=yes".into());
         args.push("-oStreamLocalBindUnlink=yes".into());
         args.push("-oStreamLocalBindMask=0177".into());
-        if self.route().is_none() {
+        if self.route.is_none() {
             args.push(format!("-oKexAlgorithms=^{FAST_KEY_EXCHANGE}").into());
             args.push(format!("-oCiphers=^{FAST_CIPHER}").into());
         }
@@ -144,7 +150,7 @@ impl Access {
 
     /// Returns whether the user's own keys are an alternative to [`Access::key`].
     pub(crate) fn has_two_identities(&self) -> bool {
-        !self.key.as_os_str().is_empty() && self.route().is_some()
+        !self.key.as_os_str().is_empty() && self.route.is_some()
     }
 
     /// Returns the file that exists if the host has rejected [`Access::key`].
@@ -162,23 +168,23 @@ impl Access {
     /// Returns the options of another master to the same machine, which does not forward the engine's socket.
     pub(crate) fn with_other_master(&self, suffix: &str) -> Self {
         let key = if self.has_own_keys() { PathBuf::new() } else { self.key.clone() };
-        Self { key, control: self.beside_control(suffix), engine: PathBuf::new(), ..self.clone() }
+        let control = self.beside_control(suffix);
+        self.with(Access { key, control, engine: PathBuf::new(), ..self.access.clone() })
     }
 
     /// Returns the options of a [visit](crate::Guest::visit), whose pin is beside its socket.
     pub(crate) fn for_visit(&self) -> Self {
-        Self {
+        let known_hosts = self.beside_control("+.pin");
+        self.with(Access {
             key: self.key.clone(),
-            known_hosts: self.beside_control("+.pin"),
-            ..self.with_other_master("+")
-        }
+            known_hosts,
+            ..self.with_other_master("+").access
+        })
     }
 
-    /// Gives this host's route to a login whose pin is in another place.
-    pub(crate) fn copy_route(&self, other: &Self) -> Result<(), GuestError> {
-        let path = other.route_file();
-        let text = self.route().map(|route| route.to_json()).unwrap_or_default();
-        fs_err::write(&path, text).map_err(GuestError::local("write", &path))
+    /// Returns a login to the same host with other paths.
+    pub(crate) fn with(&self, access: Access) -> Self {
+        Self { access, ..self.clone() }
     }
 
     pub(crate) fn forwards_engine(&self) -> bool {
@@ -186,7 +192,7 @@ impl Access {
     }
 
     pub(crate) fn reads_configuration(&self) -> bool {
-        self.key.as_os_str().is_empty() || self.route().is_some()
+        self.key.as_os_str().is_empty() || self.route.is_some()
     }
 
     /// The path of the pinned host key, escaped for `ssh`.
@@ -204,7 +210,7 @@ impl Access {
         self.options_with_control(&plain_path(&self.control)?)
     }
 
-    /// As [`Access::options`], with an escaped path of a control socket, or `none`.
+    /// As [`Login::options`], with an escaped path of a control socket, or `none`.
     pub(crate) fn options_with_control(&self, control: &str) -> Result<Vec<OsString>, GuestError> {
         check_user(&self.user)?;
         let mut options: Vec<OsString> = Vec::new();
@@ -250,10 +256,10 @@ impl Access {
 
     /// Returns the options that take priority over the user's configuration.
     fn override_configuration(&self) -> Result<Vec<String>, GuestError> {
-        let hostname = self.route().and_then(|route| route.hostname);
+        let hostname = self.hostname();
         // A `ProxyCommand` passes these names to a shell, as it does the user's name.
         if let Some(name) =
-            hostname.iter().chain([&self.ssh_host()]).find(|name| check_user(name).is_err())
+            hostname.into_iter().chain([&*self.ssh_host()]).find(|name| check_user(name).is_err())
         {
             let host = name.escape_debug().to_string();
             return Err(GuestError::BadHost { host, reason: "invalid host name".into() });
@@ -270,8 +276,13 @@ impl Access {
         Ok(options)
     }
 
+    /// Returns the `HostName` that the route has recorded.
+    pub(crate) fn hostname(&self) -> Option<&str> {
+        self.route.as_ref()?.hostname.as_deref()
+    }
+
     fn ssh_host(&self) -> String {
-        self.route().map_or_else(|| self.host.to_string(), |route| route.alias)
+        self.route.as_ref().map_or_else(|| self.host.to_string(), |route| route.alias.clone())
     }
 
     pub(crate) fn destination(&self) -> [OsString; 2] {

@@ -33,9 +33,9 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Access, GuestError, SshConfig,
+    GuestError, SshConfig,
     access::GUEST_ENGINE_SOCKET,
-    login::{FAST_CIPHER, FAST_KEY_EXCHANGE},
+    login::{FAST_CIPHER, FAST_KEY_EXCHANGE, Login},
     obstacle::Obstacle,
     probe::read_host_key,
 };
@@ -75,80 +75,79 @@ pub(crate) async fn query_pid(control: &Path) -> Option<Pid> {
 ///
 /// Returns after the login, when both sockets exist.
 pub(crate) fn start<'a>(
-    access: &'a Access,
+    login: &'a Login,
     silent: Option<Pid>,
     deadline: Duration,
     cancel: &'a CancellationToken,
 ) -> Pin<Box<dyn Future<Output = Result<(), GuestError>> + Send + 'a>> {
     // Every command can start a master, so its type would push callers over the compiler's recursion limit.
-    Box::pin(lock_and_start(access, silent, deadline, cancel))
+    Box::pin(lock_and_start(login, silent, deadline, cancel))
 }
 
 async fn lock_and_start(
-    access: &Access,
+    login: &Login,
     silent: Option<Pid>,
     deadline: Duration,
     cancel: &CancellationToken,
 ) -> Result<(), GuestError> {
     let begin = Instant::now();
     // An invalid path is reported before a lock file is created beside it.
-    access.options()?;
-    let _lock = acquire_lock(access, deadline, cancel).await?;
-    match query_pid(&access.control).await {
-        Some(master) if silent == Some(master) => terminate_master(&access.control, master).await,
+    login.options()?;
+    let _lock = acquire_lock(login, deadline, cancel).await?;
+    match query_pid(&login.control).await {
+        Some(master) if silent == Some(master) => terminate_master(&login.control, master).await,
         Some(_) => return Ok(()),
         None => {}
     }
-    remove_sockets(access)?;
+    remove_sockets(login)?;
     let unreachable = |obstacle| {
-        let machine = access.machine.clone();
-        GuestError::Unreachable { machine, address: access.address(), obstacle, waited: None }
+        let machine = login.machine.clone();
+        GuestError::Unreachable { machine, address: login.address(), obstacle, waited: None }
     };
     if let Some((.., obstacle)) =
-        list_rejections().iter().find(|(control, ..)| *control == access.control)
+        list_rejections().iter().find(|(control, ..)| *control == login.control)
     {
         return Err(unreachable(obstacle.clone()));
     }
-    let options = adapt_to_configuration(access, cancel).await;
+    let options = adapt_to_configuration(login, cancel).await;
     let left = || deadline.saturating_sub(begin.elapsed()).max(Duration::from_millis(100));
-    let mut obstacle = try_login(access, &options, left(), cancel).await?;
-    if access.has_two_identities() && obstacle.as_ref().is_some_and(Obstacle::is_about_login_key) {
+    let mut obstacle = try_login(login, &options, left(), cancel).await?;
+    if login.has_two_identities() && obstacle.as_ref().is_some_and(Obstacle::is_about_login_key) {
         // Both identities in one login could exceed the host's `MaxAuthTries`.
-        switch_identity(access)?;
-        obstacle = try_login(access, &options, left(), cancel).await?;
+        switch_identity(login)?;
+        obstacle = try_login(login, &options, left(), cancel).await?;
         if obstacle.is_some() {
-            switch_identity(access)?;
+            switch_identity(login)?;
         }
     }
     let Some(obstacle) = obstacle else {
-        forward_engine(access).await;
+        forward_engine(login).await;
         return Ok(());
     };
     if matches!(&obstacle, Obstacle::Ssh(text) if text.contains("UNKNOWN port")) {
         // A master discards the error output of its proxy, which a plain `ssh` shows.
-        Box::pin(read_host_key(access, cancel)).await?;
+        Box::pin(read_host_key(login, cancel)).await?;
     }
-    if access.route().is_some() && obstacle.is_about_login_key() {
-        list_rejections().push((access.control.clone(), Instant::now(), obstacle.clone()));
+    if login.route.is_some() && obstacle.is_about_login_key() {
+        list_rejections().push((login.control.clone(), Instant::now(), obstacle.clone()));
     }
     Err(unreachable(obstacle))
 }
 
 /// Returns the options of a master that depend on the user's configuration.
-async fn adapt_to_configuration(access: &Access, cancel: &CancellationToken) -> Vec<String> {
-    let config = SshConfig::of_host(access, cancel).await;
+async fn adapt_to_configuration(login: &Login, cancel: &CancellationToken) -> Vec<String> {
+    let config = SshConfig::of_login(login, cancel).await;
     let mut options = Vec::from_iter(config.prefer_algorithm("kexalgorithms", FAST_KEY_EXCHANGE));
     options.extend(config.prefer_algorithm("ciphers", FAST_CIPHER));
-    let hostname = access.route().and_then(|route| route.hostname);
-    if let Some(name) = hostname.filter(|_| access.jump.is_none() && !config.is_indirect()) {
+    if let Some(name) = login.hostname().filter(|_| login.jump.is_none() && !config.is_indirect()) {
         let found = timeout(scaled(LOCAL_TIMEOUT), lookup_host((name, 0))).await;
         let found = Vec::from_iter(found.into_iter().flatten().flatten());
         // A host stays reachable after its DNS name has moved to its successor.
         if found.is_empty()
             || found.iter().any(std::net::SocketAddr::is_ipv4)
-                && found.iter().all(|one| one.ip() != access.host)
+                && found.iter().all(|one| one.ip() != login.host)
         {
-            options.push(format!("-oHostName={}", access.host));
+            options.push(format!("-oHostName={}", login.host));
         }
     }
     options
@@ -156,12 +155,12 @@ async fn adapt_to_configuration(access: &Access, cancel: &CancellationToken) -> 
 
 /// Starts the process of a master. Returns the obstacle if the login fails.
 async fn try_login(
-    access: &Access,
+    login: &Login,
     options: &[String],
     deadline: Duration,
     cancel: &CancellationToken,
 ) -> Result<Option<Obstacle>, GuestError> {
-    let ssh = Program::new("ssh").args(options).args(access.master_args(IDLE_TIMEOUT.as_secs())?);
+    let ssh = Program::new("ssh").args(options).args(login.master_args(IDLE_TIMEOUT.as_secs())?);
     match ssh.deadline(deadline).run_any(cancel).await {
         Ok((status, _)) if status.success() => Ok(None),
         Ok((_, output)) => Ok(Some(Obstacle::from_ssh(&String::from_utf8_lossy(&output.stderr)))),
@@ -169,14 +168,14 @@ async fn try_login(
             let text = format!("the login did not finish within {:.0} s", deadline.as_secs_f32());
             Ok(Some(Obstacle::Ssh(text)))
         }
-        Err(ProcessError::Cancelled { .. }) => Err(cancelled_error(access)),
-        Err(source) => Err(GuestError::Ssh { machine: access.machine.clone(), source }),
+        Err(ProcessError::Cancelled { .. }) => Err(cancelled_error(login)),
+        Err(source) => Err(GuestError::Ssh { machine: login.machine.clone(), source }),
     }
 }
 
 /// Switches later logins between the stored key and the user's own keys.
-fn switch_identity(access: &Access) -> Result<(), GuestError> {
-    let mark = access.own_keys_mark();
+fn switch_identity(login: &Login) -> Result<(), GuestError> {
+    let mark = login.own_keys_mark();
     if mark.exists() {
         return remove_if_present(&mark);
     }
@@ -184,12 +183,12 @@ fn switch_identity(access: &Access) -> Result<(), GuestError> {
 }
 
 /// Forwards the engine's socket through a master that has cleared all forwardings at its start.
-async fn forward_engine(access: &Access) {
-    if access.forwards_engine()
-        && access.reads_configuration()
-        && let Ok(mut master) = Connection::connect(&access.control).await
+async fn forward_engine(login: &Login) {
+    if login.forwards_engine()
+        && login.reads_configuration()
+        && let Ok(mut master) = Connection::connect(&login.control).await
     {
-        let from = Socket::UnixSocket { path: access.engine.as_path().into() };
+        let from = Socket::UnixSocket { path: login.engine.as_path().into() };
         let to = Socket::UnixSocket { path: Path::new(GUEST_ENGINE_SOCKET).into() };
         // `Guest::engine_socket` repeats a failed request, and reports its error.
         let _ = timeout(
@@ -201,33 +200,33 @@ async fn forward_engine(access: &Access) {
 }
 
 /// Returns the masters that take the sessions for which the first one has no room, whether they run or not.
-pub(crate) fn list_spares(access: &Access) -> impl Iterator<Item = Access> {
-    ('a'..='p').map(|letter| access.with_other_master(&format!("+{letter}")))
+pub(crate) fn list_spares(login: &Login) -> impl Iterator<Item = Login> {
+    ('a'..='p').map(|letter| login.with_other_master(&format!("+{letter}")))
 }
 
 /// Stops the master and its spares, if they run, and removes their sockets.
-pub(crate) async fn stop(access: &Access, cancel: &CancellationToken) -> Result<(), GuestError> {
+pub(crate) async fn stop(login: &Login, cancel: &CancellationToken) -> Result<(), GuestError> {
     #[cfg(feature = "fake")]
     if crate::fake::installed_machines().is_some() {
         return Ok(());
     }
-    if !access.control.parent().is_some_and(Path::exists) {
+    if !login.control.parent().is_some_and(Path::exists) {
         return Ok(());
     }
-    for spare in list_spares(access).filter(|spare| lock_path(spare).exists()) {
+    for spare in list_spares(login).filter(|spare| lock_path(spare).exists()) {
         stop_one(&spare, cancel).await?;
         remove_files(&spare)?;
     }
-    stop_one(access, cancel).await
+    stop_one(login, cancel).await
 }
 
-async fn stop_one(access: &Access, cancel: &CancellationToken) -> Result<(), GuestError> {
-    list_rejections().retain(|(control, ..)| *control != access.control);
-    let _lock = acquire_lock(access, LOCAL_TIMEOUT * 5, cancel).await?;
-    if let Some(master) = query_pid(&access.control).await {
-        terminate_master(&access.control, master).await;
+async fn stop_one(login: &Login, cancel: &CancellationToken) -> Result<(), GuestError> {
+    list_rejections().retain(|(control, ..)| *control != login.control);
+    let _lock = acquire_lock(login, LOCAL_TIMEOUT * 5, cancel).await?;
+    if let Some(master) = query_pid(&login.control).await {
+        terminate_master(&login.control, master).await;
     }
-    remove_sockets(access)
+    remove_sockets(login)
 }
 
 /// Stops a master. It removes its sockets when it exits, the control socket last. Until then, their
@@ -246,9 +245,9 @@ pub(crate) async fn is_listening(path: &Path) -> bool {
     UnixStream::connect(path).await.is_ok()
 }
 
-fn remove_sockets(access: &Access) -> Result<(), GuestError> {
-    remove_if_present(&access.control)?;
-    remove_if_present(&access.engine)
+fn remove_sockets(login: &Login) -> Result<(), GuestError> {
+    remove_if_present(&login.control)?;
+    remove_if_present(&login.engine)
 }
 
 /// Removes a local file. A missing file is not an error.
@@ -262,23 +261,23 @@ pub(crate) fn remove_if_present(path: &Path) -> Result<(), GuestError> {
 }
 
 /// The lock file, which remains; the lock itself ends with its process.
-fn lock_path(access: &Access) -> PathBuf {
-    access.beside_control(".lock")
+fn lock_path(login: &Login) -> PathBuf {
+    login.beside_control(".lock")
 }
 
 /// Removes the files beside the sockets. Processes that still wait for the lock fail anyway, because the machine no
 /// longer exists.
-pub(crate) fn remove_files(access: &Access) -> Result<(), GuestError> {
-    remove_if_present(&access.own_keys_mark())?;
-    remove_if_present(&lock_path(access))
+pub(crate) fn remove_files(login: &Login) -> Result<(), GuestError> {
+    remove_if_present(&login.own_keys_mark())?;
+    remove_if_present(&lock_path(login))
 }
 
 pub(crate) async fn acquire_lock(
-    access: &Access,
+    login: &Login,
     deadline: Duration,
     cancel: &CancellationToken,
 ) -> Result<File, GuestError> {
-    let path = lock_path(access);
+    let path = lock_path(login);
     let failed = |source| GuestError::local("lock", &path)(source);
     let mut options = OpenOptions::new();
     let options = options.read(true).write(true).create(true).truncate(false).mode(0o600);
@@ -295,12 +294,12 @@ pub(crate) async fn acquire_lock(
         Polled::Late(()) => {
             Err(failed(io::Error::other("another skep process is connecting and does not finish")))
         }
-        Polled::Cancelled(()) => Err(cancelled_error(access)),
+        Polled::Cancelled(()) => Err(cancelled_error(login)),
     }
 }
 
-fn cancelled_error(access: &Access) -> GuestError {
-    GuestError::Cancelled { machine: access.machine.clone(), what: "logging in".into() }
+fn cancelled_error(login: &Login) -> GuestError {
+    GuestError::Cancelled { machine: login.machine.clone(), what: "logging in".into() }
 }
 
 /// Waits until `condition` is true, at most for `time`. Returns whether it is.

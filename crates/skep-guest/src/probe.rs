@@ -12,7 +12,8 @@ use skep_process::{ProcessError, Program};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Access, GuestError, KnownHosts, SshConfig, access::jump_arguments, obstacle::Obstacle,
+    Access, GuestError, KnownHosts, SshConfig, access::jump_arguments, login::Login,
+    obstacle::Obstacle,
 };
 
 /// Maximum length of the first line, in bytes; RFC 4253, section 4.2, allows 255 for the banner.
@@ -27,16 +28,15 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Returns the key that a host shows to `ssh`. Unlike `ssh-keyscan`, this takes the route of a login, and opens only one
 /// connection.
 pub(crate) async fn read_host_key(
-    access: &Access,
+    login: &Login,
     cancel: &CancellationToken,
 ) -> Result<String, GuestError> {
     let directory =
         tempfile::tempdir().map_err(GuestError::local("create", "a temporary directory"))?;
     let known_hosts = directory.path().join("known_hosts");
     // A machine may have no key yet, and an empty path would enable the user's configuration.
-    let key = if access.reads_configuration() { PathBuf::new() } else { "/dev/null".into() };
-    let stranger = Access { key, known_hosts, ..access.clone() };
-    access.copy_route(&stranger)?;
+    let key = if login.reads_configuration() { PathBuf::new() } else { "/dev/null".into() };
+    let stranger = login.with(Access { key, known_hosts, ..login.access.clone() });
     // `ssh` uses the first value of a setting.
     let ssh = Program::new("ssh")
         .args(["-oStrictHostKeyChecking=accept-new", "-oPreferredAuthentications=none"])
@@ -44,7 +44,7 @@ pub(crate) async fn read_host_key(
         .args(stranger.destination())
         .arg("true")
         .deadline(skep_context::scaled(HANDSHAKE_TIMEOUT));
-    let machine = access.machine.clone();
+    let machine = login.machine.clone();
     let obstacle = match Box::pin(ssh.run_any(cancel)).await {
         Ok((_, output)) => Obstacle::from_ssh(&String::from_utf8_lossy(&output.stderr)),
         Err(ProcessError::Deadline { .. }) => Obstacle::NoAnswer,
@@ -54,12 +54,7 @@ pub(crate) async fn read_host_key(
         Err(source) => return Err(GuestError::Ssh { machine, source }),
     };
     let key = KnownHosts::read(&stranger.known_hosts)?.list_keys().into_iter().next();
-    key.ok_or(GuestError::Unreachable {
-        machine,
-        address: access.address(),
-        obstacle,
-        waited: None,
-    })
+    key.ok_or(GuestError::Unreachable { machine, address: login.address(), obstacle, waited: None })
 }
 
 /// Probes a host with `ssh`, if the user's configuration does not lead straight to its address. Returns `None` for
@@ -68,11 +63,13 @@ pub(crate) async fn read_host_key(
 pub async fn probe_configured(access: &Access) -> Option<Result<(), Obstacle>> {
     // The caller cancels by dropping this.
     let cancel = CancellationToken::new();
-    let has_name = access.route()?.hostname.is_some_and(|name| name != access.host.to_string());
-    if !has_name && !SshConfig::of_host(access, &cancel).await.is_indirect() {
+    let login = &Login::from(access);
+    login.route.as_ref()?;
+    let has_name = login.hostname().is_some_and(|name| name != login.host.to_string());
+    if !has_name && !SshConfig::of_login(login, &cancel).await.is_indirect() {
         return None;
     }
-    Some(match read_host_key(access, &cancel).await {
+    Some(match read_host_key(login, &cancel).await {
         Ok(_) => Ok(()),
         Err(GuestError::Unreachable { obstacle, .. }) => Err(obstacle),
         Err(error) => Err(Obstacle::Ssh(error.to_string())),

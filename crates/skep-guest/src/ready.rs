@@ -273,7 +273,7 @@ async fn until_met(
     let mut next_tunnel = TUNNEL_DELAY;
     loop {
         let tries_tunnel =
-            guest.access().reads_configuration() || begin.elapsed() >= next_tunnel.min(deadline);
+            guest.login.reads_configuration() || begin.elapsed() >= next_tunnel.min(deadline);
         if tries_tunnel {
             next_tunnel = begin.elapsed() * 2;
         }

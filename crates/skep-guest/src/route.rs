@@ -1,7 +1,6 @@
 //! A host's entry in the user's SSH configuration: the file `known_hosts.route`, schema 1.
 //!
-//! [`Access`](crate::Access) cannot get new fields, so a login finds its route in a file beside its pinned key. Records
-//! do not have it, because they are shared with colleagues, whose configurations differ.
+//! Records do not have it, because they are shared with colleagues, whose configurations differ.
 
 use std::path::Path;
 

@@ -164,14 +164,14 @@ impl Guest {
             tokio::io::copy(input, &mut piped).await.map_err(Interruption::Pipe)?;
             let command = &command.clone().stdin(piped);
             let (code, output) =
-                machines.run(&self.access, command).await.ok_or(Interruption::Lost)?;
+                machines.run(&self.login, command).await.ok_or(Interruption::Lost)?;
             stdout.write_all(&output).await.map_err(Interruption::Pipe)?;
             return Ok(code);
         }
         // The semaphore is never closed: waiting for a slot cannot fail.
         let _slot = self.slots.acquire().await;
-        let line = format!("echo '{BEGIN}'; {}", command.line(&self.access.user));
-        let mut child = match Box::pin(spawn_command(&self.access, &line)).await {
+        let line = format!("echo '{BEGIN}'; {}", command.line(&self.login.user));
+        let mut child = match Box::pin(spawn_command(&self.login, &line)).await {
             Ok(child) => child,
             // A master that exits during a request causes various errors, so check whether it still
             // responds.
@@ -208,7 +208,7 @@ impl Guest {
             Err(_) => return Err(Interruption::Lost),
         };
         // `ssh` also exits with 255 for its own errors. Then the master no longer runs.
-        if code == 255 && master::query_pid(&self.access.control).await.is_none() {
+        if code == 255 && master::query_pid(&self.login.control).await.is_none() {
             return Err(Interruption::Lost);
         }
         Ok(code)

@@ -15,7 +15,7 @@ use skep_context::{pause, scaled};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Access, master};
+use crate::{login::Login, master};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -33,16 +33,16 @@ static NEXT_SPARE: Mutex<BTreeMap<PathBuf, Instant>> = Mutex::new(BTreeMap::new(
 type Spawned = Result<Child<Arc<Session>>, openssh::Error>;
 
 /// Starts a command line with three pipes. The caller limits the wait, and cancels by dropping the future.
-pub(crate) async fn spawn_command(access: &Access, line: &str) -> Spawned {
+pub(crate) async fn spawn_command(login: &Login, line: &str) -> Spawned {
     let begin = Instant::now();
     let uncancelled = CancellationToken::new();
     loop {
-        match spawn_through(access, line).await {
+        match spawn_through(login, line).await {
             Err(error) if is_refusal(&error) => {}
             spawned => return spawned,
         }
         let mut absent = None;
-        for spare in master::list_spares(access) {
+        for spare in master::list_spares(login) {
             match spawn_through(&spare, line).await {
                 Ok(child) => return Ok(child),
                 Err(error) if is_refusal(&error) => {}
@@ -51,11 +51,11 @@ pub(crate) async fn spawn_command(access: &Access, line: &str) -> Spawned {
         }
         if let Some(spare) = absent
             && begin.elapsed() >= SPARE_DELAY
-            && claim_login(access)
+            && claim_login(login)
             && master::start(&spare, None, scaled(LOGIN_TIMEOUT), &uncancelled).await.is_ok()
         {
             let mut next = NEXT_SPARE.lock().unwrap_or_else(PoisonError::into_inner);
-            next.insert(access.control.clone(), Instant::now() + SPARE_DELAY);
+            next.insert(login.control.clone(), Instant::now() + SPARE_DELAY);
         } else {
             pause(&uncancelled, RETRY_INTERVAL).await;
         }
@@ -68,17 +68,17 @@ pub(crate) fn is_refusal(error: &openssh::Error) -> bool {
 }
 
 /// Returns whether the caller may start a spare now, and makes other callers wait.
-fn claim_login(access: &Access) -> bool {
+fn claim_login(login: &Login) -> bool {
     let mut next = NEXT_SPARE.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_due = next.get(&access.control).is_none_or(|time| *time <= Instant::now());
+    let is_due = next.get(&login.control).is_none_or(|time| *time <= Instant::now());
     if is_due {
-        next.insert(access.control.clone(), Instant::now() + RATE_LIMIT_INTERVAL);
+        next.insert(login.control.clone(), Instant::now() + RATE_LIMIT_INTERVAL);
     }
     is_due
 }
 
-async fn spawn_through(access: &Access, line: &str) -> Spawned {
-    let session = Arc::new(Session::resume_mux(access.control.clone().into(), None));
+async fn spawn_through(login: &Login, line: &str) -> Spawned {
+    let session = Arc::new(Session::resume_mux(login.control.clone().into(), None));
     let mut command = session.arc_raw_command(line);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().await
 }

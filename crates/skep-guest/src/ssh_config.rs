@@ -9,7 +9,9 @@ use skep_process::{ProcessError, Program};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Access, KnownHosts, Obstacle, Route, check_jump, command::for_login_shell, login::UNATTENDED,
+    Access, KnownHosts, Obstacle, Route, check_jump,
+    command::for_login_shell,
+    login::{Login, UNATTENDED},
 };
 
 /// The configuration can run commands, with `Match exec`.
@@ -55,8 +57,12 @@ impl SshConfig {
 
     /// Returns the settings for a host with an alias, and none for other machines.
     pub async fn of_host(access: &Access, cancel: &CancellationToken) -> Self {
-        let Some(Route { alias, .. }) = access.route() else { return Self::default() };
-        let name = format!("{}@{alias}:{}", access.user, access.port);
+        Self::of_login(&access.into(), cancel).await
+    }
+
+    pub(crate) async fn of_login(login: &Login, cancel: &CancellationToken) -> Self {
+        let Some(Route { alias, .. }) = &login.route else { return Self::default() };
+        let name = format!("{}@{alias}:{}", login.user, login.port);
         // The login reports an invalid configuration.
         Box::pin(Self::read(&name, cancel)).await.unwrap_or_default()
     }

@@ -8,7 +8,7 @@ use std::ffi::{OsStr, OsString};
 use crate::{
     Access, GuestError,
     access::{check_user, plain_path},
-    login::COMMAND_SESSION,
+    login::{COMMAND_SESSION, Login},
 };
 
 /// The source or destination of a copy.
@@ -45,7 +45,9 @@ pub fn scp(from: End<'_>, to: End<'_>, how: Copying) -> Result<Vec<OsString>, Gu
     // Two machines share their options, so only their addresses tell them apart.
     let by_address = ends.iter().all(Option::is_some);
     match ends {
-        [Some(one), None] | [None, Some(one)] => argv.extend(scp_options(one.options()?)),
+        [Some(one), None] | [None, Some(one)] => {
+            argv.extend(scp_options(Login::from(one).options()?));
+        }
         [Some(one), Some(other)] => {
             argv.push("-3".into());
             argv.extend(two_host_options(one, other)?);
@@ -115,7 +117,7 @@ pub fn rsync(
         [None, None] => {}
         [Some(one), None] | [None, Some(one)] => {
             let mut ssh = OsString::from("ssh");
-            for word in one.options()? {
+            for word in Login::from(one).options()? {
                 ssh.push(" ");
                 ssh.push(quote_for_rsync(&word));
             }
@@ -143,7 +145,7 @@ pub fn sshfs(
 ) -> Result<Vec<OsString>, GuestError> {
     End::There { access, user, path }.check()?;
     let mut command = OsString::from("ssh_command=ssh");
-    for word in access.options()?.into_iter().filter(|word| word != COMMAND_SESSION) {
+    for word in Login::from(access).options()?.into_iter().filter(|word| word != COMMAND_SESSION) {
         let text = word.to_string_lossy();
         if text.contains([' ', ',', '\'']) {
             return Err(GuestError::BadPath {
@@ -189,7 +191,7 @@ impl<'a> End<'a> {
                 let user = user.unwrap_or(&access.user);
                 let place = match by_address {
                     true => access.address().to_string(),
-                    false => format!("{}:{}", access.url_host(), access.port),
+                    false => format!("{}:{}", Login::from(access).url_host(), access.port),
                 };
                 format!("scp://{user}@{place}/{}", percent_encode(path)).into()
             }
@@ -211,7 +213,7 @@ impl<'a> End<'a> {
 /// The user and the host. IPv6 addresses are in brackets.
 fn user_at_host(access: &Access, user: Option<&str>) -> String {
     let user = user.unwrap_or(&access.user);
-    format!("{user}@{}", access.url_host())
+    format!("{user}@{}", Login::from(access).url_host())
 }
 
 /// A path that cannot look like an option.
@@ -285,7 +287,7 @@ fn scp_options(options: Vec<OsString>) -> Vec<OsString> {
 /// The options for two machines at once: both private keys, both pinned host keys, and no master.
 fn two_host_options(one: &Access, other: &Access) -> Result<Vec<OsString>, GuestError> {
     let mut argv = Vec::new();
-    for word in scp_options(one.options()?) {
+    for word in scp_options(Login::from(one).options()?) {
         let text = word.to_string_lossy().into_owned();
         // These would also lead the second connection to the first machine.
         if text.starts_with("-oHostName=") || text.starts_with("-oHostKeyAlias=") {
@@ -294,13 +296,13 @@ fn two_host_options(one: &Access, other: &Access) -> Result<Vec<OsString>, Guest
         if text.starts_with("-oControlPath=") {
             argv.push("-oControlPath=none".into());
         } else if let Some(file) = text.strip_prefix("-oUserKnownHostsFile=") {
-            let second = other.pinned()?;
+            let second = Login::from(other).pinned()?;
             argv.push(format!("-oUserKnownHostsFile={file} \"{second}\"").into());
         } else {
             argv.push(word);
         }
     }
-    argv.extend(other.identity()?);
+    argv.extend(Login::from(other).identity()?);
     Ok(argv)
 }
 

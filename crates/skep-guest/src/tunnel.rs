@@ -65,14 +65,14 @@ impl Guest {
     pub fn open_engine_tunnel(&self) -> Result<EngineTunnel, GuestError> {
         #[cfg(feature = "fake")]
         if crate::fake::installed_machines().is_some() {
-            return Err(GuestError::local("listen on", &self.access.engine)(
+            return Err(GuestError::local("listen on", &self.login.engine)(
                 std::io::ErrorKind::Unsupported.into(),
             ));
         }
         // Connections can last for hours, so they do not take turns as commands do.
         let guest =
             Self { slots: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS)), ..self.clone() };
-        let directory = self.access.control.parent().unwrap_or(&self.access.control);
+        let directory = self.login.control.parent().unwrap_or(&self.login.control);
         EngineTunnel::listen(directory, move |stream| guest.clone().dial_engine(stream))
     }
 

@@ -14,6 +14,7 @@ use crate::{
     Access, Command, Guest, GuestError, Obstacle,
     access::{key_options, plain_path},
     command::{for_login_shell, quote},
+    login::Login,
 };
 
 /// Timeout of a login.
@@ -118,8 +119,9 @@ fn ssh_arguments(access: &Access, key: Option<&Path>) -> Result<Vec<OsString>, G
     // Only a visit is linked there.
     let control =
         if access.control.is_symlink() { plain_path(&access.control)? } else { "none".into() };
-    words.extend(Access { key: PathBuf::new(), ..access.clone() }.options_with_control(&control)?);
-    words.extend(access.destination());
+    let login = Login::from(&Access { key: PathBuf::new(), ..access.clone() });
+    words.extend(login.options_with_control(&control)?);
+    words.extend(login.destination());
     Ok(words)
 }
 

@@ -83,7 +83,9 @@ pub async fn explain(
         return error.into();
     }
     // Without the new key, the original error stays.
-    let Ok(shown) = Box::pin(read_host_key(access, cancel)).await else { return error.into() };
+    let Ok(shown) = Box::pin(read_host_key(&access.into(), cancel)).await else {
+        return error.into();
+    };
     let pinned = KnownHosts::parse(pinned).list_keys();
     let same = pinned.iter().find(|key| key.split(' ').next() == shown.split(' ').next());
     let Some(pinned) = same.or(pinned.first()) else { return error.into() };
@@ -99,13 +101,13 @@ pub async fn explain(
 async fn wait_for_key(access: &Access, context: Context<'_>) -> Result<String, GuestError> {
     // A firewall may count a probe as a connection. A local port may accept connections while its machine boots.
     if !access.host.is_loopback() {
-        match Box::pin(read_host_key(access, context.cancel)).await {
+        match Box::pin(read_host_key(&access.into(), context.cancel)).await {
             Err(GuestError::Unreachable { .. }) if !context.timeout.is_zero() => {}
             read => return read,
         }
     }
     wait_for_sshd(access, context).await?;
-    Box::pin(read_host_key(access, context.cancel)).await
+    Box::pin(read_host_key(&access.into(), context.cancel)).await
 }
 
 async fn wait_for_sshd(access: &Access, context: Context<'_>) -> Result<(), GuestError> {
