@@ -142,6 +142,9 @@ mod tests {
             Advice::RemoveRegistry,
             Advice::LoadImage,
             Advice::UseVirtualMachines,
+            skep_model::Hint::ImportGuestSystem.into(),
+            skep_model::Hint::InstallOrImport.into(),
+            skep_model::Hint::PinHostKeys.into(),
         ];
         for command in ["up", "plan"] {
             let flags = Flags::of(&format!("skep {command}"), list_flags);

@@ -282,6 +282,7 @@ impl Plan {
     }
 
     /// Returns the names of the services that the plan updates, from the texts of the steps.
+    #[deprecated(note = "use `Preview::updates`")]
     pub fn updated_services(&self) -> Vec<&str> {
         let changes = self.steps.iter().flat_map(|step| match step {
             Step::Stack { changes, .. } => &changes[..],
@@ -292,7 +293,8 @@ impl Plan {
             .collect()
     }
 
-    /// As [`Preview::removes_services`], from the texts of the steps.
+    /// As [`Preview::removes_services`](crate::plan::Preview::removes_services), from the texts of the steps.
+    #[deprecated(note = "use `Preview::removes_services`")]
     pub fn removes_services(&self) -> bool {
         self.steps.iter().any(|step| match step {
             Step::Stack { changes, .. } => {

@@ -132,15 +132,12 @@ impl Preview {
 
     /// Returns the line of a step of the plan, and its consequence.
     pub fn describe(&self, step: &Step) -> (String, &'static str) {
-        let (line, usual) = step.to_line();
-        let consequence = match self.find_effect(step) {
-            Some(TaskEffect::Keeps) => "",
-            Some(effect) => effect.as_str(),
-            None if self.has_hosts && matches!(step, Step::Remove { .. }) => RELEASES_HOST,
-            None if self.has_hosts && matches!(step, Step::Start { .. }) => NEEDS_HOST,
-            None => usual,
-        };
-        (line, consequence)
+        match (self.find_effect(step), step) {
+            (Some(effect), _) => step.to_line_with(effect),
+            (None, Step::Remove { .. }) if self.has_hosts => (step.to_line().0, RELEASES_HOST),
+            (None, Step::Start { .. }) if self.has_hosts => (step.to_line().0, NEEDS_HOST),
+            (None, _) => step.to_line(),
+        }
     }
 
     /// Returns whether nothing must be changed, and every service is healthy.

@@ -70,19 +70,26 @@ pub fn is_known_hosts(text: &str) -> bool {
 /// # Errors
 /// The reason, in a few words, without any part of the text.
 pub fn check_private_key(text: &str) -> Result<(), &'static str> {
-    let begin = text
-        .lines()
-        .map(str::trim)
-        .find_map(|line| line.strip_prefix("-----BEGIN ")?.strip_suffix("PRIVATE KEY-----"));
-    let Some(kind) = begin else { return Err("it is not a private key") };
-    let has_passphrase = match kind.trim() {
+    match find_key_format(text) {
+        None => Err("it is not a private key"),
+        Some(_) if has_passphrase(text) => {
+            Err("it has a passphrase: use an SSH agent or another key")
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+/// Returns whether a text is a private key with a passphrase.
+pub fn has_passphrase(text: &str) -> bool {
+    find_key_format(text).is_some_and(|format| match format.trim() {
         "OPENSSH" => PrivateKey::from_openssh(text).is_ok_and(|key| key.is_encrypted()),
         _ => text.contains("ENCRYPTED"),
-    };
-    if has_passphrase {
-        return Err("it has a passphrase: use an SSH agent or another key");
-    }
-    Ok(())
+    })
+}
+
+fn find_key_format(text: &str) -> Option<&str> {
+    text.lines()
+        .find_map(|line| line.trim().strip_prefix("-----BEGIN ")?.strip_suffix("PRIVATE KEY-----"))
 }
 
 /// The line (with a newline) that pins `public`, a machine's public host key, in a `known_hosts`

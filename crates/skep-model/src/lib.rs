@@ -25,6 +25,7 @@
 
 pub mod advice;
 pub mod check;
+mod compat;
 mod engine_version;
 pub mod event;
 pub mod listed;
@@ -39,6 +40,7 @@ pub mod size;
 
 pub use advice::{Advice, Advise, Reason, Setting};
 pub use check::{Check, Verdict};
+pub use compat::Hint;
 pub use engine_version::{EngineVersion, EngineVersionError};
 pub use event::{Event, Events, Span, StepId};
 pub use machine::{MachineState, Transition};

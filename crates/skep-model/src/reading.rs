@@ -2,6 +2,8 @@
 
 use serde::{Serialize, Serializer};
 
+use crate::Advice;
+
 /// What is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -108,6 +110,9 @@ pub struct Reading {
     /// What the user should know, although it is not a problem.
     #[serde(skip)]
     pub notes: Vec<String>,
+    /// The fix for its problem, if that is not the usual one of its kind.
+    #[serde(skip)]
+    pub advice: Option<Advice>,
 }
 
 impl Reading {
@@ -127,6 +132,7 @@ impl Reading {
             is_problem,
             volumes: Vec::new(),
             notes: Vec::new(),
+            advice: None,
         }
     }
 }

@@ -157,7 +157,7 @@ impl Builder {
             Fallback::Build => {}
             Fallback::Other(own) => return own.preflight_build(),
             Fallback::Unsupported(error) => {
-                let fix = crate::IMPORT_ADVICE;
+                let fix = skep_model::Hint::ImportGuestSystem;
                 return vec![Check::fail("guest system", error.to_string(), fix)];
             }
         }

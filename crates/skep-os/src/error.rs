@@ -101,7 +101,7 @@ impl Advise for OsError {
         match self {
             Self::Preflight(check) => check.reason().advice(),
             Self::Damaged { digest, .. } => Some(Advice::RemoveImage(digest.clone())),
-            Self::Prebuilt(_) => Some(crate::IMPORT_ADVICE.into()),
+            Self::Prebuilt(_) => Some(skep_model::Hint::ImportGuestSystem.into()),
             Self::NotFound(_) => Some(Advice::ListImages),
             _ => None,
         }

@@ -79,8 +79,11 @@ pub use image::Image;
 pub use import::Import;
 pub use iso::IsoImage;
 pub use prebuilt::Prebuilt;
-pub use preflight::IMPORT_ADVICE;
 pub use seed::{Interface, Seed, SeedError, TlsFiles};
 pub use source::{Release, Source, SourceError};
 pub use template::{Template, TemplateKey};
 pub use vm::VmImage;
+
+/// The end of the advice for a host that cannot build a guest system.
+#[deprecated(note = "use `Advice::hint`")]
+pub const IMPORT_ADVICE: &str = skep_model::Hint::ImportGuestSystem.words();

@@ -2,10 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use skep_model::{Check, Verdict};
-
-/// The end of the advice for a host that cannot build a guest system. A program can append its command for imports.
-pub const IMPORT_ADVICE: &str = "import the guest system from a release or from another host";
+use skep_model::{Check, Hint, Verdict};
 
 /// Space for unpacking in the scratch directory, in bytes: the root file system and its packages,
 /// with a margin.
@@ -84,8 +81,7 @@ pub(crate) fn check_installed(program: &Path, path: &[std::path::PathBuf]) -> Ch
     if found {
         Check::pass(what, "installed")
     } else {
-        let fix = format!("install it with `apt-get install mmdebstrap`, or {IMPORT_ADVICE}");
-        Check::fail(what, "it is not installed", fix)
+        Check::fail(what, "it is not installed", Hint::InstallOrImport)
     }
 }
 

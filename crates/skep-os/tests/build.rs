@@ -221,9 +221,10 @@ async fn without_mmdebstrap_nothing_is_touched() {
         error.to_string(),
         "the guest system cannot be built: mmdebstrap: it is not installed"
     );
-    let fix =
-        format!("install it with `apt-get install mmdebstrap`, or {}", skep_os::IMPORT_ADVICE);
-    assert_eq!(error.advice(), Some(fix.into()));
+    assert_eq!(
+        error.advice().and_then(|advice| advice.hint()),
+        Some(skep_model::Hint::InstallOrImport)
+    );
     assert_eq!(host.leftovers(), [""; 0]);
 }
 

@@ -10,14 +10,11 @@ use crate::{
     error::ServiceError,
 };
 
-/// Begins the error of such a service's cause. Programs match on [`Reason`], which therefore cannot get a variant.
-const UNREACHED: &str = "the proxy cannot connect for ";
-
 impl Shortfall {
-    /// Returns whether it is a result of [`Services::describe_unreached`].
+    /// Returns whether it is a result of [`Services::describe_unreached`]. No other cause is a task that runs.
     #[doc(hidden)]
     pub fn is_unreached(&self) -> bool {
-        self.cause.as_ref().is_some_and(|cause| cause.error.starts_with(UNREACHED))
+        self.cause.as_ref().is_some_and(|cause| cause.state == TaskState::Running)
     }
 }
 
@@ -43,7 +40,7 @@ impl Services {
         let running = current.clone().find(|task| task.status.state == TaskState::Running);
         let cause = match running {
             Some(task) => Some(Cause {
-                error: format!("{UNREACHED}{url}: {error}"),
+                error: format!("the proxy cannot connect for {url}: {error}"),
                 ..self.describe(&service, task, &nodes, cancel).await?
             }),
             None => self.find_cause(&service, &tasks, &nodes, |_| true, cancel).await?,

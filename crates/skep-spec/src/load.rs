@@ -94,6 +94,13 @@ impl ClusterFile {
         self
     }
 
+    /// Omits the warnings about Compose keys without which a service works the same.
+    #[must_use]
+    pub fn without_harmless_notes(mut self) -> Self {
+        self.options.omits_harmless_notes = true;
+        self
+    }
+
     /// Reads also the rules for a [`FileWatcher`](skep_deploy::watch::FileWatcher).
     #[must_use]
     pub fn with_watch_rules(mut self, watches: bool) -> Self {

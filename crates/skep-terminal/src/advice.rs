@@ -8,7 +8,7 @@ use std::error::Error;
 use skep_cluster::ClusterError;
 use skep_guest::adopt::AdoptError;
 use skep_machine::MachineError;
-use skep_model::{Advice, Advise, MachineName, Reason, Setting};
+use skep_model::{Advice, Advise, Hint, MachineName, Reason, Setting};
 use skep_os::{OsError, import::ImportError};
 
 pub use self::{
@@ -134,11 +134,11 @@ pub fn advice_phrase(advice: &Advice, persona: Persona, flags: &Flags) -> (&'sta
     };
     let forced = |text: &str| if flags.take("--force") { text.to_owned() } else { String::new() };
     match advice {
-        // `Advice` is released, and cannot get a variant for this.
-        Advice::Words(words) if words.ends_with(skep_os::IMPORT_ADVICE) => {
-            ("; ", format!("{words} with `skep os import FILE`"))
-        }
-        Advice::Words(words) => ("; ", words.to_string()),
+        Advice::Words(words) => ("; ", match advice.hint() {
+            Some(Hint::ImportGuestSystem | Hint::InstallOrImport) => format!("{words} with `skep os import FILE`"),
+            Some(Hint::PinHostKeys) => "`skep file pin` adds the missing keys; revoked keys do not count".into(),
+            _ => words.to_string(),
+        }),
         Advice::All(list) => ("; ", all(list, "; ")),
         Advice::First(list) => {
             let forced = forced(", or use --force to proceed anyway");

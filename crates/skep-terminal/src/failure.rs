@@ -282,9 +282,6 @@ impl From<ClusterError> for Failure {
             ClusterError::Proxy { .. } => Failure::of(Exit::NotConverged, &error).with_fix(
                 "correct that, and run `skep up` again; `skep service logs skep-proxy_caddy` has details",
             ),
-            ClusterError::Preflight { checks, .. } if checks.iter().any(|one| one.what.ends_with("host key")) => {
-                Failure::of(Exit::Preflight, &error).with_fix("`skep file pin` adds the missing keys")
-            }
             ClusterError::Preflight { .. } => Failure::of(Exit::Preflight, &error),
             ClusterError::Partly { failures, of } => {
                 let exit = if failures.len() < *of { Exit::Partly } else { Exit::Failed };

@@ -26,9 +26,7 @@ use skep_model::{ClusterName, Events, Reason};
 use skep_terminal::cluster::plan::to_json;
 use skep_terminal::reports::{
     rollouts::Rollouts,
-    up::{
-        UpReport, advise_skipping, describe_preview, not_applied, not_named, without_known_notes,
-    },
+    up::{UpReport, advise_skipping, describe_preview, not_applied, not_named, only_warnings},
 };
 use skep_terminal::session::no_answer_error;
 use skep_terminal::{advice::advise_replacing, reports::replacement::explain_lost_hosts};
@@ -159,7 +157,7 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     found.file = unlock_file(context, found.file.with_pulls(args.pull)).await?;
     let (home, name) = found.select_target()?;
     found.warn_of_origin(&home, &name)?;
-    let notes = without_known_notes(&context.events, &home, &name, &found.file);
+    let notes = only_warnings(&context.events);
     let adjust = |spec: &mut ClusterSpec| {
         spec.skips_down_hosts = args.skip_down_hosts;
         for deployment in &mut spec.deployments {
@@ -361,7 +359,7 @@ impl<'a> FileUp<'a> {
             name,
             of_flags: machine_options::to_spec(&args.machines)?,
             before: Cluster::open(home, name).ok(),
-            notes: without_known_notes(&context.events, home, name, &found.file),
+            notes: only_warnings(&context.events),
             watched: Mutex::new(watched),
         })
     }

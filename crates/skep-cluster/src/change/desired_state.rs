@@ -9,7 +9,7 @@ use skep_deploy::{
     scheduler::exclude_earlier_releases,
 };
 use skep_machine::DriverKind;
-use skep_model::Events;
+use skep_model::{ClusterName, Events};
 use skep_service::stack::Project;
 use skep_spec::{
     ClusterFile, ClusterSpec, UserEnvironment, find_origin, record_origin, set_protection,
@@ -35,7 +35,8 @@ pub struct FileOptions<'a> {
     /// Receives the plan before it runs.
     pub on_plan: &'a (dyn Fn(&Preview) + Sync),
     pub on_rollout: RolloutObserver<'a>,
-    /// Receives the warnings about the files, instead of the context.
+    /// Receives the warnings about the files, instead of the context. Once the cluster has all stacks of the file,
+    /// it no longer receives [harmless ones](ClusterFile::without_harmless_notes).
     pub notes: Option<&'a Events>,
     /// Whether the caller has [attached](hosts::attach) the cluster.
     pub is_attached: bool,
@@ -107,6 +108,10 @@ impl DesiredState<'_> {
             Self::File { file, user, options } => {
                 let context = executor.context();
                 let events = options.notes.unwrap_or(context.events);
+                let file = match options.notes.is_some() && has_all_stacks(home, name, file) {
+                    true => &(*file).clone().without_harmless_notes(),
+                    false => *file,
+                };
                 let mut spec =
                     Box::pin(file.to_spec(home, name, *user, Context { events, ..context }))
                         .await?;
@@ -263,4 +268,12 @@ impl UpPlan {
         }
         set_protection(home, name, spec.protects, context).await
     }
+}
+
+/// The plan reports a damaged record.
+fn has_all_stacks(home: &Home, name: &ClusterName, file: &ClusterFile) -> bool {
+    let record = ClusterRecord::load(home, name).ok().flatten();
+    record.is_some_and(|record| {
+        file.content().stack.keys().all(|stack| record.stacks.contains(stack))
+    })
 }

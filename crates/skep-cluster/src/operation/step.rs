@@ -201,6 +201,11 @@ impl Step {
         (format!("{sign} {self}"), self.consequence())
     }
 
+    /// As [`Step::to_line`], for a stack whose changes have this effect.
+    pub(crate) fn to_line_with(&self, effect: TaskEffect) -> (String, &'static str) {
+        (format!("~ {self}"), if effect == TaskEffect::Keeps { "" } else { effect.as_str() })
+    }
+
     /// Describes the effect on running tasks; empty if there is none.
     pub fn consequence(&self) -> &'static str {
         match self {

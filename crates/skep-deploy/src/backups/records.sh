@@ -11,6 +11,7 @@ WORK=$(mktemp -d)
 
 # Progress goes to the log, even where standard error is kept for an error record.
 exec 3>&2
+# A line that ends with "..." begins a step of `backup now`, and one that begins with "..." ends that step.
 say() { echo "$NODE: $*" >&3; }
 
 fail() {

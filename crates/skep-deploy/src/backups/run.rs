@@ -98,20 +98,21 @@ async fn start_and_follow(
         }
     };
     let step = events.step("", "taking a backup");
-    let mut pause = None;
+    let mut own_step = None;
     let show_log = async {
         await_task(client, job, &id, TaskState::Running, context).await?;
         let source = client.log_source(id.as_str(), cancel).await?;
         let show = |item| {
             let LogItem::Entry(entry) = item else { return };
             let line = String::from_utf8_lossy(&entry.text);
-            // A pause is a step of its own, because a display may skip details.
-            match line.trim().split_once(": ") {
-                Some((node, text)) if text.starts_with("pausing ") => {
-                    pause = Some(events.step(node, text));
+            // The job marks the steps that a display must not skip: see `say` in `records.sh`.
+            let (node, text) = line.trim().split_once(": ").unwrap_or_default();
+            match text.strip_suffix(" ...") {
+                Some(text) => own_step = Some(events.step(node, text)),
+                None if text.starts_with("... ") => {
+                    own_step.take().into_iter().for_each(Span::done);
                 }
-                Some((_, "resumed")) => pause.take().into_iter().for_each(Span::done),
-                _ => step.progress(line.trim()),
+                None => step.progress(line.trim()),
             }
         };
         client
@@ -125,7 +126,7 @@ async fn start_and_follow(
         Ok(never) = Box::pin(show_log) => never,
     };
     // The task can end before its last lines arrive.
-    pause.into_iter().for_each(Span::done);
+    own_step.into_iter().for_each(Span::done);
     let judged = async {
         let task = ended?;
         let report = Report::read(client.engine(), cancel).await?;

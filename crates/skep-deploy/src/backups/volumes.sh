@@ -129,7 +129,7 @@ copy_paused_group() {
   wait $! || watched=$?
   # The watchdog itself may have been killed.
   [ $watched = 0 ] || docker unpause "$@" >/dev/null 2>&1
-  say resumed
+  say "... resumed"
   [ $watched != 0 ] || return $status
   if [ $(($(date +%s) - begun)) -ge "$MAX_PAUSE" ]; then
     fail "the pause has reached its limit of $MAX_PAUSE s: raise \`max-pause\`, or declare a dump"
@@ -148,7 +148,7 @@ copy_at_one_instant() {
   if [ -z "$running" ]; then
     copy_still_group sync_and_copy_volumes
   else
-    say "pausing $(awk '$2 == "running" && !seen[$4]++ { print $4 }' "$WORK/writers" | xargs) for up to $MAX_PAUSE s"
+    say "pausing $(awk '$2 == "running" && !seen[$4]++ { print $4 }' "$WORK/writers" | xargs) for up to $MAX_PAUSE s ..."
     # shellcheck disable=SC2086
     copy_paused_group $running
   fi

@@ -7,7 +7,7 @@ use skep_access::{Cluster, ClusterError, Home};
 use skep_context::Context;
 use skep_guest::{Access, Guest, KnownHosts, Route, SshConfig, adopt};
 use skep_machine::DriverKind;
-use skep_model::{Check, ClusterName, Events, MachineName};
+use skep_model::{Advice, Check, ClusterName, Events, Hint, MachineName};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -57,8 +57,8 @@ pub(super) async fn look_up(
     file.pin_keys(&Vec::from_iter(config.value("hostkeyalias").map(str::to_owned)), access)
 }
 
-fn refuse_key(what: &str, found: String, fix: &str) -> ClusterError {
-    let checks = vec![Check::fail(what, found, fix.to_owned())];
+fn refuse_key(what: &str, found: String, fix: impl Into<Advice>) -> ClusterError {
+    let checks = vec![Check::fail(what, found, fix)];
     ClusterError::Preflight { driver: DriverKind::Ssh.to_string(), checks }
 }
 
@@ -76,7 +76,7 @@ fn refuse_authority(known: &KnownHosts, file: &Path, access: &Access) -> Result<
         "add a line with `{}` and the content of the host's /etc/ssh/ssh_host_ed25519_key.pub",
         list_names(access)[0]
     );
-    Err(refuse_key("known-hosts", found, &fix))
+    Err(refuse_key("known-hosts", found, fix))
 }
 
 /// Returns a host's lines in the file of [`Home::known_hosts`], if there is one.
@@ -98,11 +98,7 @@ pub(super) async fn require_keys(
             return Err(ClusterError::refusal(text, "give the host new keys, and pin them"));
         }
         let found = format!("{} has no key of {}", file.display(), access.host);
-        return Err(refuse_key(
-            "host key",
-            found,
-            "add its keys to that file; revoked keys do not count",
-        ));
+        return Err(refuse_key("host key", found, Hint::PinHostKeys));
     }
     let lines = home.user_ssh.read_known_hosts().mark_revoked(&lines);
     if KnownHosts::parse(&lines).list_keys().is_empty() {

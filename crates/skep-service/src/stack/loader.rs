@@ -214,6 +214,7 @@ impl Loader {
         let Entry { key, place, value } = entry;
         match key.as_str() {
             key if key == "include" || SECTIONS.contains(&key) => return !value.is_null(),
+            "version" | "name" if context.options.omits_harmless_notes => {}
             "version" => self.warnings.push(format!("{place}: `version` is obsolete; remove it")),
             "name" => {
                 if let Some(stack) = stack.filter(|_| context.options.rules == Rules::Stack)

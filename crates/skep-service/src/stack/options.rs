@@ -38,6 +38,8 @@ pub struct LoadOptions {
     /// Whether `pull_policy: always` becomes part of the workflow, instead of causing a warning.
     #[doc(hidden)]
     pub reads_pull_policy: bool,
+    /// Whether keys cause no warning if a service works the same without them, such as `expose` and `version`.
+    pub omits_harmless_notes: bool,
 }
 
 impl From<Unsupported> for LoadOptions {

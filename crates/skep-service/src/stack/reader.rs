@@ -280,16 +280,19 @@ impl<'n> Fields<'n> {
         self.take(key).filter(|cursor| !is_empty(cursor.node))
     }
 
-    /// Takes keys that have no effect, and adds a warning with the reason.
-    pub(super) fn ignore(&mut self, keys: &[&str], why: &str) {
-        keys.iter().filter_map(|key| self.take(key)).for_each(|cursor| cursor.note(why));
+    /// Takes keys that have no effect, and adds a warning if there is a reason.
+    pub(super) fn ignore<'w>(&mut self, keys: &[&str], why: impl Into<Option<&'w str>>) {
+        let why = why.into();
+        for cursor in keys.iter().filter_map(|key| self.take(key)) {
+            why.into_iter().for_each(|why| cursor.note(why));
+        }
     }
 
-    /// Takes a key if its value has no effect, and adds a warning with the reason.
-    pub(super) fn ignore_if(
+    /// Takes a key if its value has no effect, and adds a warning if there is a reason.
+    pub(super) fn ignore_if<'w>(
         &mut self,
         key: &str,
-        why: &str,
+        why: impl Into<Option<&'w str>>,
         is_true: impl Fn(&Cursor<'n>) -> bool,
     ) {
         if self.left.iter().any(|(entry, cursor)| entry.key == key && is_true(cursor)) {

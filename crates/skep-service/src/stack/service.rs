@@ -112,7 +112,7 @@ pub(super) fn parse_service(
     let route = fields.take("x-skep-https");
     let public = fields.take("x-skep-public");
     let schedule = fields.take("x-skep-schedule");
-    pass_over(&mut fields, !image.is_empty(), context.options.rules);
+    pass_over(&mut fields, !image.is_empty(), context.options);
     fields.end(service_key);
     if image.is_empty() {
         return cursor.report("the service has no image", "use `image: NAME:TAG`");

@@ -8,34 +8,39 @@ use skep_model::Advice;
 use super::{
     fault::Fault,
     normalize::{LoadContext, scalar_text},
-    options::{Rules, Unsupported},
+    options::{LoadOptions, Rules, Unsupported},
     reader::{Fields, parse_bool},
     yaml::{Content, Entry, Node},
 };
 
 /// Removes a service's keys without an effect, with a warning for each.
-pub(super) fn pass_over(fields: &mut Fields<'_>, has_image: bool, rules: Rules) {
+pub(super) fn pass_over(fields: &mut Fields<'_>, has_image: bool, options: LoadOptions) {
+    let harmless = |why| (!options.omits_harmless_notes).then_some(why);
     fields.ignore(
         &["container_name"],
         "other services will not find this name, unless it is one of the `aliases` of a network",
     );
-    fields.ignore(&["expose"], "services of a network reach each other on every port");
-    fields.ignore(&["attach", "develop"], "it only affects `docker compose`");
+    fields.ignore(&["expose"], harmless("services of a network reach each other on every port"));
+    fields.ignore(&["attach", "develop"], harmless("it only affects `docker compose`"));
     if has_image {
         fields.ignore(&["build"], "a swarm does not build images, it runs `image`");
     }
-    const PULLS: &str = "nodes pull images that they do not have";
-    fields.ignore(&["pull_refresh_after"], PULLS);
-    fields.ignore_if("pull_policy", PULLS, |cursor| {
+    let pulls = harmless("nodes pull images that they do not have");
+    fields.ignore(&["pull_refresh_after"], pulls);
+    fields.ignore_if("pull_policy", pulls, |cursor| {
         let usual = ["always", "missing", "if_not_present"];
-        rules == Rules::Compose
+        options.rules == Rules::Compose
             || scalar_text(cursor.node).is_some_and(|text| usual.contains(&text))
     });
     let is_own_name = |link: &str| link.split_once(':').is_none_or(|(name, alias)| name == alias);
-    fields.ignore_if("links", "services of a network find each other by name", |cursor| {
-        let links = cursor.items().unwrap_or_default();
-        links.iter().filter_map(|link| link.text()).all(|link| is_own_name(&link))
-    });
+    fields.ignore_if(
+        "links",
+        harmless("services of a network find each other by name"),
+        |cursor| {
+            let links = cursor.items().unwrap_or_default();
+            links.iter().filter_map(|link| link.text()).all(|link| is_own_name(&link))
+        },
+    );
 }
 
 /// Service keys that a swarm does not support, with their replacements.
@@ -216,5 +221,37 @@ fn is_nothing(node: &Node) -> bool {
         Content::Scalar { text, .. } => node.is_null() || parse_bool(text) == Some(false),
         Content::List(items) => items.is_empty(),
         Content::Map(entries) => entries.is_empty(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::BTreeMap, path::Path};
+
+    use super::*;
+    use crate::stack::{ComposeFile, Project};
+
+    fn count_warnings(text: &str) -> [usize; 2] {
+        let files = [ComposeFile { name: "compose.yaml".into(), text: text.into() }];
+        [false, true].map(|omits_harmless_notes| {
+            let options = LoadOptions { omits_harmless_notes, ..Unsupported::Ignored.into() };
+            let loaded = Project::load_with_workflow(
+                "shop",
+                &files,
+                Path::new("/"),
+                &BTreeMap::new(),
+                options,
+            );
+            loaded.unwrap().0.warnings.len()
+        })
+    }
+
+    #[test]
+    fn only_keys_without_an_effect_are_harmless() {
+        let harmless = "version: '3'\nname: other\nservices:\n  db: {image: a}\n  web: {image: a, expose: [80], \
+                        attach: true, pull_policy: always, links: [db]}";
+        assert_eq!(count_warnings(harmless), [6, 0]);
+        let others = "services: {web: {image: 'a$UNSET', privileged: true, external_links: [db], container_name: a}}";
+        assert_eq!(count_warnings(others), [4, 4]);
     }
 }

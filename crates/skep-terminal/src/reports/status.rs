@@ -298,7 +298,10 @@ pub async fn list_recommendations(
     notes
 }
 
-fn describe_fix(Reading { kind, text, machine, volumes, .. }: &Reading, option: &str) -> String {
+fn describe_fix(Reading { kind, machine, volumes, advice, .. }: &Reading, option: &str) -> String {
+    if let Some(advice) = advice {
+        return crate::advice::format_advice(advice, crate::persona::Persona::Skep);
+    }
     let volume = volumes.first().map_or("VOLUME", String::as_str);
     match kind {
         ReadingKind::NodeCertificate | ReadingKind::SwarmCa => {
@@ -316,9 +319,6 @@ fn describe_fix(Reading { kind, text, machine, volumes, .. }: &Reading, option: 
         ),
         ReadingKind::Encryption => {
             "see the manual (encryption.md#encrypt-a-running-cluster)".into()
-        }
-        ReadingKind::Scheduler if text.contains("restore") => {
-            "run the restore again, unless it is still running".into()
         }
         ReadingKind::Scheduler => {
             format!("it needs an active manager, and `skep up{option}` with the jobs' cluster file")

@@ -68,9 +68,11 @@ pub(super) fn preview_rollout(deployment: &Deployment, rollout: &Rollout) -> Ste
     needs.builds = None;
     let mut steps: Steps =
         Operation::of_preparations(&needs).iter().flat_map(Operation::steps).collect();
-    let changes = rollout.list_changes();
-    if !changes.is_empty() {
-        steps.push(Step::Stack { stack: deployment.project.stack.clone(), changes }.to_line());
+    let changes = rollout.describe_changes();
+    if let Some(effect) = changes.iter().map(|change| change.effect).max() {
+        let changes = changes.into_iter().map(|change| change.text).collect();
+        let step = Step::Stack { stack: deployment.project.stack.clone(), changes };
+        steps.push(step.to_line_with(effect));
     }
     steps
 }

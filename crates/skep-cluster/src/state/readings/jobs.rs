@@ -58,7 +58,9 @@ fn judge_scheduler(
     if let Some(volumes) = values.find_map(|value| value.strip_prefix(RESTORING)) {
         let subject = if volumes.is_empty() { " the swarm" } else { volumes };
         let text = format!("on hold, because the restore of{subject} is unfinished");
-        return Reading::new(Kind::Scheduler, "", running.try_into().ok(), text, true);
+        let mut reading = Reading::new(Kind::Scheduler, "", running.try_into().ok(), text, true);
+        reading.advice = Some("run the restore again, unless it is still running".into());
+        return reading;
     }
     let text = match (holder, running) {
         (Some(node), _) => format!("on hold, because {} has the label {HOLD_LABEL}", node.called()),

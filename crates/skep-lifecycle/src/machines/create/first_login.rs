@@ -106,7 +106,7 @@ pub(super) async fn first_login(
             let Err(why) = skep_guest::check_private_key(&text) else {
                 return Ok(FirstLogin::Key(SecretString::from(text)));
             };
-            let is_locked = why.contains("passphrase");
+            let is_locked = skep_guest::keys::has_passphrase(&text);
             let path = path.display();
             let why = format!("{path}: {why}, and the host accepts no key of your SSH agent");
             let add = format!("add it to the agent with `ssh-add {path}`, or {NAME}");
