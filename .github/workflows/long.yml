@@ -200,7 +200,7 @@ jobs:
       # cargo-semver-checks does not see what `skep-cluster` re-exports from other crates. Its largest users are the
       # released command lines.
       - run: |
-          for release in 81998b12 aa8af321 3b8796a5; do
+          for release in 81998b12 aa8af321 3b8796a5 91d833e6 fd1db97c; do
             git restore --source "$release" --staged --worktree crates/skep-cli
             cargo check --package skep-cli
           done

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! [`file`](mod@file) is the format. [`ClusterFile`] reads a file with all that it names, and converts it to a
-//! [`ClusterSpec`]. Omitted values stay as they are in the cluster.
+//! [`ClusterSpec`]. Omitted values stay as they are in the cluster. [`file::Editor`] changes a file.
 //!
 //! **Never here:** changing a cluster, or comparing it with the desired state.
 //!
