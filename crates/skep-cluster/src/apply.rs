@@ -172,10 +172,11 @@ impl PlanRun<'_> {
         Ok(())
     }
 
-    /// Returns the healthy services if the spec can remove nodes. They are unknown while no manager responds.
+    /// Returns the healthy services if the spec can remove nodes.
     async fn list_healthy_services(&self) -> Option<Vec<Id>> {
         match &self.observed.cluster {
             Some(cluster) if matches!(self.spec.nodes, Nodes::Exactly(_)) => {
+                // The plan may be what brings the managers back. Until then, `None` says that the services are unknown.
                 list_healthy(cluster, self.context).await.ok()
             }
             _ => Some(Vec::new()),

@@ -231,10 +231,10 @@ mod tests {
     use super::*;
     use crate::stack::{ComposeFile, Project};
 
-    fn count_warnings(text: &str) -> [usize; 2] {
+    fn count_warnings(unsupported: Unsupported, text: &str) -> [usize; 2] {
         let files = [ComposeFile { name: "compose.yaml".into(), text: text.into() }];
         [false, true].map(|omits_harmless_notes| {
-            let options = LoadOptions { omits_harmless_notes, ..Unsupported::Ignored.into() };
+            let options = LoadOptions { omits_harmless_notes, ..unsupported.into() };
             let loaded = Project::load_with_workflow(
                 "shop",
                 &files,
@@ -250,8 +250,8 @@ mod tests {
     fn only_keys_without_an_effect_are_harmless() {
         let harmless = "version: '3'\nname: other\nservices:\n  db: {image: a}\n  web: {image: a, expose: [80], \
                         attach: true, pull_policy: always, links: [db]}";
-        assert_eq!(count_warnings(harmless), [6, 0]);
+        assert_eq!(count_warnings(Unsupported::Refused, harmless), [6, 0]);
         let others = "services: {web: {image: 'a$UNSET', privileged: true, external_links: [db], container_name: a}}";
-        assert_eq!(count_warnings(others), [4, 4]);
+        assert_eq!(count_warnings(Unsupported::Ignored, others), [4, 4]);
     }
 }
