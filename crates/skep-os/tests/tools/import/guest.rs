@@ -296,8 +296,8 @@ async fn a_host_that_cannot_build_takes_the_releases_iso() {
     let cache = host.path("cache");
     let checks = Builder::of_host(&cache, fedora(), None).unwrap().preflight_iso();
     assert_eq!(
-        checks.iter().map(|check| check.fix.words()).collect::<Vec<_>>(),
-        [Some(skep_os::IMPORT_ADVICE)]
+        checks.iter().map(|check| check.fix.hint()).collect::<Vec<_>>(),
+        [Some(skep_model::Hint::ImportGuestSystem)]
     );
 
     let builder = Builder::of_host(&cache, fedora(), prebuilt.map(Into::into)).unwrap();
