@@ -22,11 +22,11 @@ use skep_cluster::{
 };
 use skep_environment::selection::SelectedFile;
 use skep_machine::DriverKind;
-use skep_model::{ClusterName, Events, Reason};
+use skep_model::{ClusterName, Reason};
 use skep_terminal::cluster::plan::to_json;
 use skep_terminal::reports::{
     rollouts::Rollouts,
-    up::{UpReport, advise_skipping, describe_preview, not_applied, not_named, only_warnings},
+    up::{UpReport, advise_skipping, describe_preview, not_applied, not_named},
 };
 use skep_terminal::session::no_answer_error;
 use skep_terminal::{advice::advise_replacing, reports::replacement::explain_lost_hosts};
@@ -157,7 +157,6 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     found.file = unlock_file(context, found.file.with_pulls(args.pull)).await?;
     let (home, name) = found.select_target()?;
     found.warn_of_origin(&home, &name)?;
-    let notes = only_warnings(&context.events);
     let adjust = |spec: &mut ClusterSpec| {
         spec.skips_down_hosts = args.skip_down_hosts;
         for deployment in &mut spec.deployments {
@@ -166,7 +165,7 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
         Ok(())
     };
     let mut options = FileOptions::default();
-    options.notes = Some(&notes);
+    options.omits_known_notes = true;
     options.adjust = &adjust;
     let change = to_change(context, &found, (&home, &name), options, context.operation().timeout);
     let mut preview = preview_change(context, &found, (&home, &name), change).await?;
@@ -339,7 +338,6 @@ struct FileUp<'a> {
     /// The desired state that the flags describe.
     of_flags: ClusterSpec,
     before: Option<Cluster>,
-    notes: Events,
     watched: Mutex<Option<&'a mut Watched>>,
 }
 
@@ -359,7 +357,6 @@ impl<'a> FileUp<'a> {
             name,
             of_flags: machine_options::to_spec(&args.machines)?,
             before: Cluster::open(home, name).ok(),
-            notes: only_warnings(&context.events),
             watched: Mutex::new(watched),
         })
     }
@@ -397,7 +394,7 @@ impl<'a> FileUp<'a> {
         let adjust = |spec: &mut _| self.adjust(spec);
         let mut options = FileOptions::default();
         options.adjust = &adjust;
-        options.notes = Some(&self.notes);
+        options.omits_known_notes = true;
         let change =
             to_change(self.context, self.found, (self.home, self.name), options, self.args.timeout);
         let preview =
@@ -429,7 +426,7 @@ impl<'a> FileUp<'a> {
         };
         let mut options = FileOptions::default();
         options.adjust = &adjust;
-        options.notes = Some(&self.notes);
+        options.omits_known_notes = true;
         options.on_plan = &on_plan;
         options.on_rollout = &on_rollout;
         let change = to_change(context, found, (home, name), options, args.timeout);

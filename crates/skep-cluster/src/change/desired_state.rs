@@ -35,9 +35,10 @@ pub struct FileOptions<'a> {
     /// Receives the plan before it runs.
     pub on_plan: &'a (dyn Fn(&Preview) + Sync),
     pub on_rollout: RolloutObserver<'a>,
-    /// Receives the warnings about the files, instead of the context. Once the cluster has all stacks of the file,
-    /// it no longer receives [harmless ones](ClusterFile::without_harmless_notes).
+    /// Receives the warnings about the files, instead of the context.
     pub notes: Option<&'a Events>,
+    /// Whether [harmless warnings](ClusterFile::without_harmless_notes) end once the cluster has all stacks of the file.
+    pub omits_known_notes: bool,
     /// Whether the caller has [attached](hosts::attach) the cluster.
     pub is_attached: bool,
     /// Whether the user has given this file for once. An existing cluster then stays with the file beside it.
@@ -51,6 +52,7 @@ impl Default for FileOptions<'_> {
             on_plan: &|_| {},
             on_rollout: &|_| {},
             notes: None,
+            omits_known_notes: false,
             is_attached: false,
             is_exception: false,
         }
@@ -108,7 +110,7 @@ impl DesiredState<'_> {
             Self::File { file, user, options } => {
                 let context = executor.context();
                 let events = options.notes.unwrap_or(context.events);
-                let file = match options.notes.is_some() && has_all_stacks(home, name, file) {
+                let file = match options.omits_known_notes && has_all_stacks(home, name, file) {
                     true => &(*file).clone().without_harmless_notes(),
                     false => *file,
                 };

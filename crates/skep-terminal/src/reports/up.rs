@@ -11,9 +11,11 @@ use skep_cluster::{
     plan::{Operation, Preview, Step},
     rollout::RolloutEvent,
 };
-use skep_model::{ClusterName, Event, Events, MachineName, Reason};
+use skep_model::{ClusterName, MachineName};
 use skep_service::Services;
 
+#[expect(deprecated, reason = "its released path")]
+pub use super::compat::without_known_notes;
 use super::{
     plural_suffix,
     rollouts::{Rollouts, describe_restored_step},
@@ -187,22 +189,6 @@ fn is_preparation(operation: &Operation) -> bool {
             | Operation::CopyBind(_)
             | Operation::InstallHealthCheck(_)
     )
-}
-
-/// Returns the stream for reading a file, which only has warnings.
-pub fn only_warnings(events: &Events) -> Events {
-    let events = events.clone();
-    Events::new(move |event| {
-        if let Event::Warning { subject, text, advice } = event {
-            events.warn(subject, Reason { text, advice: advice.map(Box::new) });
-        }
-    })
-}
-
-/// Earlier form of [`only_warnings`]. A change that gets this stream as its `notes` omits the known ones itself.
-#[deprecated(note = "use `only_warnings`")]
-pub fn without_known_notes(events: &Events, _: &Home, _: &ClusterName, _: &ClusterFile) -> Events {
-    only_warnings(events)
 }
 
 /// A preview as text.
