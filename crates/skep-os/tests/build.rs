@@ -221,10 +221,8 @@ async fn without_mmdebstrap_nothing_is_touched() {
         error.to_string(),
         "the guest system cannot be built: mmdebstrap: it is not installed"
     );
-    assert_eq!(
-        error.advice().and_then(|advice| advice.hint()),
-        Some(skep_model::Hint::InstallOrImport)
-    );
+    let fix = "install it with `apt-get install mmdebstrap`, or import the guest system from a release or from another host";
+    assert_eq!(error.advice(), Some(fix.into()));
     assert_eq!(host.leftovers(), [""; 0]);
 }
 

@@ -245,7 +245,10 @@ proptest! {
         match skep_spec::file::File::parse(&text) {
             Err(error) => prop_assert!(!error.to_string().is_empty()),
             Ok(file) => {
-                let written = skep_spec::file::Editor::parse(&text).unwrap().to_string();
+                let edited = skep_spec::file::Editor::parse(&text).unwrap().to_string();
+                prop_assert_eq!(&skep_spec::file::File::parse(&edited).unwrap(), &file, "{}", edited);
+                #[expect(deprecated, reason = "released functions keep working")]
+                let written = file.to_text().unwrap();
                 prop_assert_eq!(&skep_spec::file::File::parse(&written).unwrap(), &file, "{}", written);
                 let nodes = file.nodes().unwrap();
                 let count = nodes.len();

@@ -215,12 +215,13 @@ impl JsonSchema for Engine {
 
 #[cfg(test)]
 mod tests {
-    use crate::file::document::{Document, to_text};
+    use crate::file::File;
 
+    #[expect(deprecated, reason = "released functions keep working")]
     fn read(engine: &str) -> Result<String, String> {
-        let file = Document::parse(&format!("[machine.engine]\n{engine}\n"));
+        let file = File::parse(&format!("[machine.engine]\n{engine}\n"));
         let file = file.map_err(|error| error.to_string())?;
-        assert_eq!(Document::parse(&to_text(&file).unwrap()).unwrap().machine, file.machine);
+        assert_eq!(File::parse(&file.to_text().unwrap()), Ok(file.clone()), "written and read");
         Ok(serde_json::to_string(&file.machine.engine).unwrap())
     }
 
