@@ -65,7 +65,7 @@ impl Guest {
             return obstacle.map_or_else(|| Ok(Self::over(access)), refuse);
         }
         let login = &Login::from(access);
-        let silent = match Self::resume(access, cancel).await? {
+        let silent = match Self::resume(login, cancel).await? {
             ResumeOutcome::Guest(guest) => return Ok(guest),
             ResumeOutcome::Silent(master) => Some(master),
             ResumeOutcome::Nothing => None,
@@ -80,7 +80,7 @@ impl Guest {
                 .map_err(|obstacle| Self::unreachable(access, obstacle, None))?;
         }
         master::start(login, silent, skep_context::scaled(LOGIN_TIMEOUT), cancel).await?;
-        Ok(Self::over(access))
+        Ok(Self::of_login(login.clone()))
     }
 
     /// Waits until a login succeeds, at most until the context's deadline. Retries a closed port
@@ -119,7 +119,7 @@ impl Guest {
             return Ok(Self::over(access));
         }
         let login = &Login::from(access);
-        let silent = match Self::resume(access, cancel).await? {
+        let silent = match Self::resume(login, cancel).await? {
             ResumeOutcome::Guest(guest) => return Ok(guest),
             ResumeOutcome::Silent(master) => Some(master),
             ResumeOutcome::Nothing => None,
@@ -150,7 +150,7 @@ impl Guest {
             };
             let attempt = cancel.run_until_cancelled(attempt).await;
             let obstacle = match attempt.ok_or_else(cancelled)? {
-                Ok(()) => return Ok(Self::over(access)),
+                Ok(()) => return Ok(Self::of_login(login.clone())),
                 Err(LoginFailure::Obstacle(obstacle)) => obstacle,
                 Err(LoginFailure::Failed(error)) => return Err(error),
             };
@@ -242,17 +242,17 @@ impl Guest {
 
     /// Resumes a running master.
     async fn resume(
-        access: &Access,
+        login: &Login,
         cancel: &CancellationToken,
     ) -> Result<ResumeOutcome, GuestError> {
-        let Some(master) = master::query_pid(&access.control).await else {
+        let Some(master) = master::query_pid(&login.control).await else {
             return Ok(ResumeOutcome::Nothing);
         };
-        let guest = Self::over(access);
+        let guest = Self::of_login(login.clone());
         let answer = cancel
             .run_until_cancelled(timeout(skep_context::scaled(PING_TIMEOUT), guest.ping()))
             .await;
-        let answer = answer.ok_or_else(|| Self::cancelled(access, "logging in"))?;
+        let answer = answer.ok_or_else(|| Self::cancelled(login, "logging in"))?;
         Ok(if answer.unwrap_or(false) {
             ResumeOutcome::Guest(guest)
         } else {
@@ -263,9 +263,13 @@ impl Guest {
     /// Uses the SSH master of a machine that has just responded through it, which saves the command with which
     /// [`Guest::connect`] checks that. Without a master, commands fail.
     pub fn over(access: &Access) -> Self {
+        Self::of_login(access.into())
+    }
+
+    fn of_login(login: Login) -> Self {
         Self {
-            login: Arc::new(access.into()),
-            session: Arc::new(Session::resume_mux(access.control.clone().into(), None)),
+            session: Arc::new(Session::resume_mux(login.control.clone().into(), None)),
+            login: Arc::new(login),
             slots: Arc::new(Semaphore::new(SESSIONS)),
         }
     }

@@ -286,6 +286,7 @@ fn scp_options(options: Vec<OsString>) -> Vec<OsString> {
 
 /// The options for two machines at once: both private keys, both pinned host keys, and no master.
 fn two_host_options(one: &Access, other: &Access) -> Result<Vec<OsString>, GuestError> {
+    let other = Login::from(other);
     let mut argv = Vec::new();
     for word in scp_options(Login::from(one).options()?) {
         let text = word.to_string_lossy().into_owned();
@@ -296,13 +297,13 @@ fn two_host_options(one: &Access, other: &Access) -> Result<Vec<OsString>, Guest
         if text.starts_with("-oControlPath=") {
             argv.push("-oControlPath=none".into());
         } else if let Some(file) = text.strip_prefix("-oUserKnownHostsFile=") {
-            let second = Login::from(other).pinned()?;
+            let second = other.pinned()?;
             argv.push(format!("-oUserKnownHostsFile={file} \"{second}\"").into());
         } else {
             argv.push(word);
         }
     }
-    argv.extend(Login::from(other).identity()?);
+    argv.extend(other.identity()?);
     Ok(argv)
 }
 
