@@ -17,10 +17,7 @@ use skep_access::{
 use skep_context::scaled;
 use skep_engine::Engine;
 use skep_model::MachineName;
-use skep_service::{
-    Services,
-    api::{Container, ContainerPort},
-};
+use skep_service::{Services, api::ContainerPort};
 use skep_swarm::{Node, Swarm};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -263,8 +260,9 @@ async fn observe_host(
 
 /// Returns the ports that a container publishes for other hosts.
 fn list_ports(container: &Value) -> impl Iterator<Item = HostPort> {
-    let ports = Container::deserialize(container).unwrap_or_default().ports.into_iter();
+    let ports = Vec::<ContainerPort>::deserialize(&container["Ports"]).unwrap_or_default();
     ports
+        .into_iter()
         .filter(ContainerPort::is_open)
         .filter_map(|port| HostPort::new(port.protocol.as_str(), port.public_port))
 }
