@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::{EndpointSpec, Mount, Placement, PublishedPort};
 
-fn read<'a, T: Default + Deserialize<'a>>(value: &'a Value) -> T {
+fn read_or_default<'a, T: Default + Deserialize<'a>>(value: &'a Value) -> T {
     T::deserialize(value).unwrap_or_default()
 }
 
@@ -39,13 +39,13 @@ pub fn replace_sources(spec: &mut Value, is_meant: impl Fn(Mount<'_>) -> bool, s
 
 /// Returns the service's name resolution and the ports that it asks for.
 pub fn read_endpoint(spec: &Value) -> EndpointSpec {
-    read(&spec["EndpointSpec"])
+    read_or_default(&spec["EndpointSpec"])
 }
 
 /// Removes the ports for which `is_removed` is true.
 pub fn remove_ports(spec: &mut Value, is_removed: impl Fn(&PublishedPort) -> bool) {
     if let Some(ports) = find_items(spec, "/EndpointSpec/Ports") {
-        ports.retain(|port| !is_removed(&read(port)));
+        ports.retain(|port| !is_removed(&read_or_default(port)));
     }
 }
 
@@ -53,10 +53,10 @@ pub fn remove_ports(spec: &mut Value, is_removed: impl Fn(&PublishedPort) -> boo
 pub fn read_placement(spec: &Value) -> Placement {
     let placement = &spec["TaskTemplate"]["Placement"];
     Placement {
-        constraints: read(&placement["Constraints"]),
-        preferences: read(&placement["Preferences"]),
-        max_replicas: read(&placement["MaxReplicas"]),
-        platforms: read(&placement["Platforms"]),
+        constraints: read_or_default(&placement["Constraints"]),
+        preferences: read_or_default(&placement["Preferences"]),
+        max_replicas: read_or_default(&placement["MaxReplicas"]),
+        platforms: read_or_default(&placement["Platforms"]),
     }
 }
 

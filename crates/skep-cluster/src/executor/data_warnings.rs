@@ -190,7 +190,7 @@ fn name_data(data: &Data) -> String {
 
 /// Says what the removal of a cluster does to its existing hosts.
 fn describe_release(cluster: &Cluster) -> Option<String> {
-    (cluster.record().driver.adopts_hosts()).then(|| {
+    cluster.record().driver.adopts_hosts().then(|| {
         "releasing the hosts restarts their engines, and with them every container; afterwards the swarm stays online, \
          with its services and secrets; if it uses autolock, its managers then need the unlock key"
             .into()

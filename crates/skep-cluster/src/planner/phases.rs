@@ -243,8 +243,8 @@ impl<'a> Phases<'a> {
             return Ok(phases);
         }
         phases.push(Phase::new(Order::Parallel, self.revivals.iter().cloned()));
-        let is_ssh = self.spec.driver.is_some_and(DriverKind::adopts_hosts);
-        if is_ssh {
+        let has_hosts = self.spec.driver.is_some_and(DriverKind::adopts_hosts);
+        if has_hosts {
             let hosts = hosts::new_hosts(home, name, self.spec)?.into_iter();
             phases.push(Phase::new(
                 Order::Parallel,
@@ -254,7 +254,7 @@ impl<'a> Phases<'a> {
         phases.push(firewall);
         let steps =
             self.assembly.iter().cloned().chain(renewals.map(|machine| Step::Renew { machine }));
-        let is_new = !is_ssh && !home.layout().cluster(name).directory().exists();
+        let is_new = !has_hosts && !home.layout().cluster(name).directory().exists();
         let machines =
             self.observed.target.machines.iter().map(|machine| machine.name.clone()).collect();
         let spec = self.spec.clone();
