@@ -12,10 +12,13 @@ pub enum Hint {
     InstallOrImport,
     /// The team's file of known hosts lacks a host.
     PinHostKeys,
+    /// A host shows another key than the pinned one.
+    PinNewHostKey,
 }
 
 impl Hint {
-    const ALL: [Self; 3] = [Self::ImportGuestSystem, Self::InstallOrImport, Self::PinHostKeys];
+    const ALL: [Self; 4] =
+        [Self::ImportGuestSystem, Self::InstallOrImport, Self::PinHostKeys, Self::PinNewHostKey];
 
     /// Returns the advice without a command.
     pub const fn words(self) -> &'static str {
@@ -27,6 +30,9 @@ impl Hint {
                 "install it with `apt-get install mmdebstrap`, or import the guest system from a release or from another host"
             }
             Self::PinHostKeys => "add its keys to that file; revoked keys do not count",
+            Self::PinNewHostKey => {
+                "if its admin has renewed its keys, pin those instead; if it was reinstalled, replace its node"
+            }
         }
     }
 }

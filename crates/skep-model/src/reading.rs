@@ -51,9 +51,22 @@ pub enum ReadingKind {
     OffSiteBackup,
     /// Seconds since the newest off-site snapshot of one volume.
     VolumeBackup,
+    /// One change that others have made to an existing host.
+    Host,
+    /// Deployed services that were removed, or that have a route and were scaled to 0.
+    MissingServices,
+    /// A drained or paused node without which a service cannot run.
+    InactiveNode,
+    /// A volume whose label no node has.
+    LostPin,
 }
 
 impl ReadingKind {
+    /// Returns whether its problems explain those of other kinds.
+    pub fn is_cause(self) -> bool {
+        matches!(self, Self::Host | Self::MissingServices | Self::InactiveNode | Self::LostPin)
+    }
+
     /// Its name in tables, JSON and metrics.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -81,6 +94,10 @@ impl ReadingKind {
             Self::VolumeBackup => "volume-backup",
             Self::Scheduler => "scheduler",
             Self::ScheduledJob => "scheduled-job",
+            Self::Host => "host",
+            Self::MissingServices => "missing-services",
+            Self::InactiveNode => "inactive-node",
+            Self::LostPin => "lost-pin",
         }
     }
 }
@@ -104,6 +121,9 @@ pub struct Reading {
     pub text: String,
     #[serde(rename = "problem")]
     pub is_problem: bool,
+    /// Whether another reading has the cause of its problem, and the fix.
+    #[serde(skip)]
+    pub is_symptom: bool,
     /// The volumes that its problem is about.
     #[serde(skip)]
     pub volumes: Vec<String>,
@@ -130,6 +150,7 @@ impl Reading {
             value,
             text,
             is_problem,
+            is_symptom: false,
             volumes: Vec::new(),
             notes: Vec::new(),
             advice: None,
