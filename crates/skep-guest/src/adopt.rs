@@ -9,6 +9,7 @@
 //! - [`mod@name`] calls it by the machine's name, which is its node's.
 //! - [`mod@settings`] has the engine listen with TLS, and gives it options, beside what its owner set;
 //!   the previous state is kept, and restored by [`release`].
+//! - [`drift`] finds what others have changed since.
 //! - [`team`] has the state and the lock that the users of its cluster share.
 //!
 //! Each step checks the state and only does what is missing, so repeating it is safe and resumes an interrupted run.
@@ -16,6 +17,8 @@
 //! input.
 
 pub mod daemon;
+#[doc(hidden)]
+pub mod drift;
 pub mod engine;
 mod environment;
 mod error;

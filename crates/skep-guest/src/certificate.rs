@@ -17,6 +17,7 @@ pub mod verify;
 pub(crate) use install::remove_all;
 pub use install::{
     Changed, Listed, bring_up_to_date, list, of_engine, restart_due, restart_engine,
+    restart_engine_within,
 };
 pub(crate) use script::RESTART as RESTART_SCRIPT;
 pub use script::{REGISTRY_DIRECTORY, SYSTEM_DIRECTORY};

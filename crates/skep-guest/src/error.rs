@@ -84,7 +84,7 @@ pub enum GuestError {
         /// Unmet requirements, each with its reason and a hint.
         unmet: Vec<Unmet>,
     },
-    /// The engine crashes at each start for the same reason: an invalid setting.
+    /// The engine ends at its start, usually because of an invalid setting.
     #[error("the engine of {machine} does not start: {reason}")]
     EngineRefuses {
         machine: String,

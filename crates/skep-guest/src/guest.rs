@@ -266,7 +266,8 @@ impl Guest {
         Self::of_login(access.into())
     }
 
-    fn of_login(login: Login) -> Self {
+    fn of_login(mut login: Login) -> Self {
+        login.access.user = login.current_user().into();
         Self {
             session: Arc::new(Session::resume_mux(login.control.clone().into(), None)),
             login: Arc::new(login),

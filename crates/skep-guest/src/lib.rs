@@ -41,7 +41,10 @@ pub mod certificate;
 pub mod command;
 mod compat;
 mod copy;
+#[doc(hidden)]
+pub mod data_root;
 pub mod engine;
+mod engine_log;
 pub mod error;
 mod exclusive;
 #[cfg(feature = "fake")]
@@ -57,7 +60,10 @@ pub mod obstacle;
 pub mod probe;
 pub mod ready;
 pub mod registry;
+mod rejections;
 pub mod relay;
+#[doc(hidden)]
+pub mod restart;
 mod route;
 pub mod run;
 mod sessions;

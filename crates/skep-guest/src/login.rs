@@ -148,12 +148,29 @@ impl Login {
             || self.has_two_identities() && self.own_keys_mark().exists()
     }
 
-    /// Returns whether the user's own keys are an alternative to [`Access::key`].
+    /// Returns whether the login of the user's own `ssh` is an alternative to the stored key and user.
     pub(crate) fn has_two_identities(&self) -> bool {
-        !self.key.as_os_str().is_empty() && self.route.is_some()
+        let has_key = !self.key.as_os_str().is_empty();
+        self.route.as_ref().is_some_and(|route| has_key || route.user.is_some())
     }
 
-    /// Returns the file that exists if the host has rejected [`Access::key`].
+    /// Returns the user of the identity that is in use.
+    pub(crate) fn current_user(&self) -> &str {
+        let is_marked = |user: &&str| self.read_mark().as_deref() == Some(user);
+        self.other_user().filter(is_marked).unwrap_or(&self.user)
+    }
+
+    /// Returns the user of the user's own `ssh`, if it is not the stored one.
+    pub(crate) fn other_user(&self) -> Option<&str> {
+        self.route.as_ref()?.user.as_deref()
+    }
+
+    /// Returns the content of the [mark](Self::own_keys_mark): the other user that has logged in, if any.
+    pub(crate) fn read_mark(&self) -> Option<String> {
+        skep_read::text(self.own_keys_mark(), skep_read::limit::KEY).ok()
+    }
+
+    /// Returns the file that exists if the host has rejected the stored key and user.
     pub(crate) fn own_keys_mark(&self) -> PathBuf {
         self.beside_control(".own")
     }
@@ -169,7 +186,8 @@ impl Login {
     pub(crate) fn with_other_master(&self, suffix: &str) -> Self {
         let key = if self.has_own_keys() { PathBuf::new() } else { self.key.clone() };
         let control = self.beside_control(suffix);
-        self.with(Access { key, control, engine: PathBuf::new(), ..self.access.clone() })
+        let user = self.current_user().into();
+        self.with(Access { user, key, control, engine: PathBuf::new(), ..self.access.clone() })
     }
 
     /// Returns the options of a [visit](crate::Guest::visit), whose pin is beside its socket.
@@ -212,7 +230,7 @@ impl Login {
 
     /// As [`Login::options`], with an escaped path of a control socket, or `none`.
     pub(crate) fn options_with_control(&self, control: &str) -> Result<Vec<OsString>, GuestError> {
-        check_user(&self.user)?;
+        check_user(self.current_user())?;
         let mut options: Vec<OsString> = Vec::new();
         if let Some(jump) = &self.jump {
             // Not `-J`, with which `ssh` would pass `-F none` to the jump hosts, and would not pass `BatchMode`.
@@ -229,7 +247,7 @@ impl Login {
         options.extend(self.identity()?);
         options.extend(["-S".into(), control.into()]);
         options.extend(["-p".into(), self.port.to_string().into()]);
-        options.extend(["-l".into(), OsString::from(&self.user)]);
+        options.extend(["-l".into(), OsString::from(self.current_user())]);
         options.push(format!("-oUserKnownHostsFile=\"{}\"", plain_path(&self.known_hosts)?).into());
         // Uses only this pin, and ignores the user's known hosts; never prompts or writes.
         options.extend(

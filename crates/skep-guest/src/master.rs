@@ -18,7 +18,6 @@ use std::{
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     pin::Pin,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -37,7 +36,8 @@ use crate::{
     access::GUEST_ENGINE_SOCKET,
     login::{FAST_CIPHER, FAST_KEY_EXCHANGE, Login},
     obstacle::Obstacle,
-    probe::read_host_key,
+    probe::{probe_sshd, read_host_key},
+    rejections,
 };
 
 /// Time until an unused master exits.
@@ -48,18 +48,6 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Interval for polling a condition on this host.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// A login that an existing host has rejected is not repeated for this time. A command needs each host several times,
-/// and both sshd's `PerSourcePenalties` and fail2ban block a client after a few failures.
-const REJECTION_COOLDOWN: Duration = Duration::from_secs(30);
-
-/// Returns the recent rejections of this process.
-fn list_rejections() -> MutexGuard<'static, Vec<(PathBuf, Instant, Obstacle)>> {
-    static REJECTIONS: Mutex<Vec<(PathBuf, Instant, Obstacle)>> = Mutex::new(Vec::new());
-    let mut rejections = REJECTIONS.lock().unwrap_or_else(PoisonError::into_inner);
-    rejections.retain(|(_, time, _)| time.elapsed() < REJECTION_COOLDOWN);
-    rejections
-}
 
 /// Queries the master behind `control` for its process ID. A response only shows that the master
 /// runs, not its machine.
@@ -104,33 +92,43 @@ async fn lock_and_start(
         let machine = login.machine.clone();
         GuestError::Unreachable { machine, address: login.address(), obstacle, waited: None }
     };
-    if let Some((.., obstacle)) =
-        list_rejections().iter().find(|(control, ..)| *control == login.control)
-    {
-        return Err(unreachable(obstacle.clone()));
+    if let Some(rejection) = rejections::find(login) {
+        return Err(unreachable(rejection.obstacle));
     }
     let options = adapt_to_configuration(login, cancel).await;
     let left = || deadline.saturating_sub(begin.elapsed()).max(Duration::from_millis(100));
     let mut obstacle = try_login(login, &options, left(), cancel).await?;
     if login.has_two_identities() && obstacle.as_ref().is_some_and(Obstacle::is_about_login_key) {
         // Both identities in one login could exceed the host's `MaxAuthTries`.
-        switch_identity(login)?;
+        let before = login.read_mark();
+        let own = login.other_user().unwrap_or_default();
+        let has_tried_own =
+            before.is_some() && login.other_user().is_none_or(|user| user == login.current_user());
+        mark_identity(login, (!has_tried_own).then_some(own))?;
         obstacle = try_login(login, &options, left(), cancel).await?;
         if obstacle.is_some() {
-            switch_identity(login)?;
+            mark_identity(login, before.as_deref())?;
         }
     }
-    let Some(obstacle) = obstacle else {
+    let Some(mut obstacle) = obstacle else {
         forward_engine(login).await;
         return Ok(());
     };
-    if matches!(&obstacle, Obstacle::Ssh(text) if text.contains("UNKNOWN port")) {
+    match &obstacle {
         // A master discards the error output of its proxy, which a plain `ssh` shows.
-        Box::pin(read_host_key(login, cancel)).await?;
+        Obstacle::Ssh(text) if text.contains("UNKNOWN port") => {
+            Box::pin(read_host_key(login, cancel)).await?;
+        }
+        // `ssh` does not print why an sshd has closed the connection.
+        Obstacle::Ssh(text)
+            if text.starts_with("Connection ") && login.route.is_some() && login.jump.is_none() =>
+        {
+            let probed = probe_sshd(login.address(), scaled(LOCAL_TIMEOUT)).await;
+            obstacle = probed.err().filter(Obstacle::is_penalty).unwrap_or(obstacle);
+        }
+        _ => {}
     }
-    if login.route.is_some() && obstacle.is_about_login_key() {
-        list_rejections().push((login.control.clone(), Instant::now(), obstacle.clone()));
-    }
+    rejections::note(login, &obstacle);
     Err(unreachable(obstacle))
 }
 
@@ -173,13 +171,13 @@ async fn try_login(
     }
 }
 
-/// Switches later logins between the stored key and the user's own keys.
-fn switch_identity(login: &Login) -> Result<(), GuestError> {
+/// Gives later logins the user's own keys with the user `own`, or else the stored key and user.
+fn mark_identity(login: &Login, own: Option<&str>) -> Result<(), GuestError> {
     let mark = login.own_keys_mark();
-    if mark.exists() {
-        return remove_if_present(&mark);
+    match own {
+        Some(user) => fs_err::write(&mark, user).map_err(GuestError::local("write", mark)),
+        None => remove_if_present(&mark),
     }
-    fs_err::write(&mark, "").map_err(GuestError::local("write", mark))
 }
 
 /// Forwards the engine's socket through a master that has cleared all forwardings at its start.
@@ -221,7 +219,7 @@ pub(crate) async fn stop(login: &Login, cancel: &CancellationToken) -> Result<()
 }
 
 async fn stop_one(login: &Login, cancel: &CancellationToken) -> Result<(), GuestError> {
-    list_rejections().retain(|(control, ..)| *control != login.control);
+    rejections::forget(login);
     let _lock = acquire_lock(login, LOCAL_TIMEOUT * 5, cancel).await?;
     if let Some(master) = query_pid(&login.control).await {
         terminate_master(&login.control, master).await;

@@ -92,6 +92,12 @@ impl Obstacle {
         matches!(self, Obstacle::KeyRejected | Obstacle::KeyUnusable(_))
     }
 
+    /// Returns whether the sshd blocks this host for a while after failed logins (`PerSourcePenalties` of OpenSSH 9.8).
+    #[doc(hidden)]
+    pub fn is_penalty(&self) -> bool {
+        matches!(self, Obstacle::NotSsh(line) if line.starts_with("Not allowed at this time"))
+    }
+
     /// Whether the obstacle is permanent until something is changed.
     pub(crate) fn is_final(&self) -> bool {
         match self {

@@ -13,6 +13,7 @@ use crate::{
     Command, Guest, GuestError,
     access::GUEST_ENGINE_SOCKET,
     engine::{PingError, ping_socket},
+    engine_log::ENGINE_LOG,
 };
 
 /// The shortest and the longest interval for checking unmet requirements. It grows with the wait, because the checks
@@ -22,14 +23,6 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Timeout of one check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Prints the end of the engine's log: runit's svlogd, a plain file, or systemd's journal.
-const ENGINE_LOG: &str = r#"
-for log in /var/log/docker/current /var/log/docker.log /var/log/skep/docker.log; do
-    if [ -s "$log" ]; then tail -n 10 "$log"; exit; fi
-done
-if command -v journalctl >/dev/null; then journalctl -q -u docker -n 10 --no-pager; fi
-"#;
 
 /// Prints the fix for an engine that does not respond on the socket `$1`.
 const ENGINE_FIX: &str = r#"

@@ -19,12 +19,15 @@ pub struct Route {
     pub hostname: Option<String>,
     /// A digest of the `ProxyCommand`, because private addresses repeat behind different proxies.
     pub proxy: Option<String>,
+    /// The user that the cluster file or the configuration names now, if it is not the stored one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
 }
 
 impl Route {
     /// Returns a route that leaves everything to the configuration of `alias`.
     pub fn new(alias: impl Into<String>) -> Self {
-        Self { alias: alias.into(), hostname: None, proxy: None }
+        Self { alias: alias.into(), hostname: None, proxy: None, user: None }
     }
 
     /// Returns the content of its file.

@@ -124,6 +124,7 @@ impl SshConfig {
             alias: self.alias.clone(),
             hostname: Some(hostname.to_owned()).filter(|name| !name.contains(' ')),
             proxy: proxy.map(|digest| URL_SAFE_NO_PAD.encode(&digest.as_ref()[..9])),
+            user: None,
         }
     }
 

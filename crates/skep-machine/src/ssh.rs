@@ -17,7 +17,7 @@ use std::{
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use skep_context::{Context, scaled};
-use skep_guest::Guest;
+use skep_guest::{Guest, Obstacle};
 use skep_model::{Advice, Check, ClusterName, MachineName, MachineState, Reason, Setting};
 use skep_store::{Layout, Resource};
 
@@ -76,7 +76,11 @@ impl SshDriver {
             }
         }
         let pin = self.storage.layout.cluster(&id.cluster).machine(&id.machine).known_hosts();
-        matches!(probe_host(host, pin, patience).await, ProbeResult::Banner(_))
+        match probe_host(host, pin, patience).await {
+            ProbeResult::Banner(_) => true,
+            ProbeResult::NotSsh(line) => Obstacle::NotSsh(line).is_penalty(),
+            ProbeResult::Closed(_) => false,
+        }
     }
 
     /// Records which host a machine is that another store has added.
@@ -111,8 +115,7 @@ fn check_sshd(host: &Host, answer: ProbeResult) -> Check {
             let fix = "check that the host is on and its sshd runs; {} sets another port";
             Check::fail(what, reason, Advice::set(fix, [Setting::SshPort]))
         }
-        // OpenSSH 9.8 and later send this instead of a banner (`PerSourcePenalties`).
-        ProbeResult::NotSsh(said) if said.starts_with("Not allowed at this time") => {
+        ProbeResult::NotSsh(said) if Obstacle::NotSsh(said.clone()).is_penalty() => {
             let fix = "its sshd blocks this host temporarily after failed logins: try again in a \
                        minute";
             Check::fail(what, format!("{said:?}"), fix)

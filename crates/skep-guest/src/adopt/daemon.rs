@@ -8,6 +8,8 @@ use serde_json::{Map, Value};
 
 use super::Damage;
 
+pub(super) const DAEMON: &str = "/etc/docker/daemon.json";
+
 /// The newest supported schema of [`OriginalSettings`].
 const SCHEMA: u64 = 1;
 
@@ -140,16 +142,44 @@ pub(crate) fn own_settings(before: &str) -> Result<Map<String, Value>, Damage> {
     Ok(own.collect())
 }
 
+/// Returns a record for a `daemon.json` that has skep's addresses, after the original record was deleted. Without it, they
+/// would count as the owner's, and outlast the files that they need. `has_drop_in` is whether systemd has skep's command.
+pub(crate) fn recover_record(found: &str, has_drop_in: bool) -> Option<String> {
+    let mut written = parse(found).ok()?;
+    let has_port = written.get("tlscacert").is_some_and(|path| path == "/etc/skep/tls/ca.pem");
+    let own: &[&str] = if has_port {
+        &["hosts", "tlsverify", "tlscacert", "tlscert", "tlskey"]
+    } else {
+        &["hosts"]
+    };
+    written.retain(|key, _| own.contains(&key.as_str()));
+    let mut theirs =
+        Vec::from_iter(written.get("hosts")?.as_array()?.iter().filter_map(Value::as_str));
+    theirs.retain(|host| {
+        !(OWN_SOCKETS.contains(host) || has_port && host.starts_with("tcp://0.0.0.0:"))
+    });
+    let keys = Map::from_iter(
+        (!theirs.is_empty())
+            .then(|| ("hosts".into(), [&OWN_SOCKETS[2..3], &theirs].concat().into())),
+    );
+    let record = OriginalSettings { schema: SCHEMA, existed: true, keys, written };
+    serde_json::to_string(&record).ok().filter(|_| has_port || has_drop_in)
+}
+
+/// Parses the text of a `daemon.json`, which may be empty.
+pub(crate) fn parse(text: &str) -> Result<Map<String, Value>, Damage> {
+    if text.trim().is_empty() {
+        return Ok(Map::new());
+    }
+    serde_json::from_str(text).map_err(Damage::NoObject)
+}
+
 fn give_back_keys(
     found: Option<&str>,
     before: Option<&str>,
 ) -> Result<Option<Map<String, Value>>, Damage> {
     let Some(found) = found else { return Ok(None) };
-    let mut keys: Map<String, Value> = if found.trim().is_empty() {
-        Map::new()
-    } else {
-        serde_json::from_str(found).map_err(Damage::NoObject)?
-    };
+    let mut keys = parse(found)?;
     let Some(before) = before else { return Ok(Some(keys)) };
     let before: OriginalSettings = serde_json::from_str(before).map_err(Damage::Before)?;
     for (key, written) in &before.written {
@@ -235,6 +265,27 @@ mod tests {
         assert_eq!(back.as_deref(), Some("{\n  \"debug\": false\n}\n"));
         assert_eq!(give_back(Some(&merged.text), Some(&merged.before)).unwrap(), None);
         assert_eq!(give_back(None, Some(&merged.before)).unwrap(), None);
+    }
+
+    #[test]
+    fn skeps_addresses_also_go_after_their_record_was_deleted() {
+        let release = |settings: Value, has_drop_in| {
+            let text = settings.to_string();
+            let back = give_back(Some(&text), recover_record(&text, has_drop_in).as_deref());
+            serde_json::from_str::<Value>(&back.unwrap().unwrap()).unwrap()
+        };
+        let socket = "unix:///var/run/docker.sock";
+        let with_port = |hosts: Value| json!({"debug": true, "hosts": hosts, "tlsverify": true, "tlscacert": "/etc/skep/tls/ca.pem"});
+        assert_eq!(
+            release(with_port(json!([socket, "tcp://0.0.0.0:2376"])), false),
+            json!({"debug": true})
+        );
+        assert_eq!(
+            release(with_port(json!([socket, "tcp://0.0.0.0:2376", "unix:///a"])), false),
+            json!({"debug": true, "hosts": [socket, "unix:///a"]})
+        );
+        assert_eq!(release(json!({"hosts": [socket]}), true), json!({}));
+        assert_eq!(release(json!({"hosts": [socket]}), false), json!({"hosts": [socket]}));
     }
 
     #[test]

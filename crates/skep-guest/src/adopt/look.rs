@@ -1,17 +1,19 @@
 //! Facts about a host, collected by one read-only script.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    AdoptError, Init, Packages, System, flags,
+    AdoptError, Init, Packages, System, daemon, flags,
     paths::HostPaths,
     sudo,
     system::Release,
     unit::{Unit, UnitVariables},
 };
-use crate::{Command, Guest};
+use crate::{Command, Guest, data_root::FIND_DATA};
 
 /// Prints facts about a host whose root directory is `$1` (empty except in tests) as lines `@ NAME
 /// WORDS`. A file is a line `@ file NAME` followed by its lines, each with the prefix `|`. `$2` is
@@ -19,8 +21,11 @@ use crate::{Command, Guest};
 ///
 /// Swarm membership is read from the node's certificate, which exists even if the engine is
 /// stopped.
+pub(super) fn look_script() -> String {
+    format!("\nroot=$1 user=$2{FIND_DATA}{LOOK}")
+}
+
 const LOOK: &str = r#"
-root=$1 user=$2
 say() { echo "@ $*"; }
 file() { if [ -f "$2" ]; then say file "$1"; sed 's/^/|/' "$2"; echo; fi; }
 has() { command -v "$1" >/dev/null 2>&1; }
@@ -43,7 +48,7 @@ if grep -Eqs '^ID="?(rocky|almalinux|rhel|centos|ol)"?$' "$root/etc/os-release" 
 
 if has dockerd; then say engine "$(dockerd --version 2>/dev/null || :)"; fi
 for pid in "$root/run/docker.pid" "$root/var/run/docker.pid"; do
-    if [ -f "$pid" ] && kill -0 "$(cat "$pid")" 2>/dev/null; then say running; break; fi
+    if [ -f "$pid" ] && kill -0 "$(cat "$pid")" 2>/dev/null; then is_running=yes; say running; break; fi
 done
 say hostname "$(uname -n)"
 case " $(id -nG "$user" 2>/dev/null || :) " in *" docker "*) say member ;; esac
@@ -55,6 +60,7 @@ if [ -d "$root/run/systemd/system" ]; then
 fi
 for name in default conf.d sysconfig; do file "$name" "$root/etc/$name/docker"; done
 file daemon.json "$root/etc/docker/daemon.json"
+file drop-in "$root/etc/systemd/system/docker.service.d/90-skep.conf"
 
 for state in /etc/skep /var/lib/boot2docker/skep; do
     file owner "$root$state/owner.json"
@@ -68,9 +74,8 @@ for tls in /etc/skep/tls /var/lib/boot2docker; do
     file certificate "$root$tls/server.pem"
 done
 
-data=$(sed -n 's/.*"data-root"[^"]*"\([^"]*\)".*/\1/p' "$root/etc/docker/daemon.json" 2>/dev/null || :)
-file node "$root${data:-/var/lib/docker}/swarm/certificates/swarm-node.crt"
-file managers "$root${data:-/var/lib/docker}/swarm/state.json"
+file node "$root$data/swarm/certificates/swarm-node.crt"
+file managers "$root$data/swarm/state.json"
 "#;
 
 /// Facts about a host.
@@ -136,33 +141,67 @@ pub async fn collect_facts(
     cancel: &CancellationToken,
 ) -> Result<HostFacts, AdoptError> {
     sudo::check(guest, cancel).await?;
-    let look = Command::script("inspecting the host", LOOK)
+    let look = Command::script("inspecting the host", look_script())
         .args([String::new(), guest.access().user.clone()])
         .as_root();
     let output = guest.run(&look, cancel).await?;
     Ok(HostFacts::parse(&String::from_utf8_lossy(&output.stdout)))
 }
 
-impl HostFacts {
-    /// Parses the output of [`LOOK`]; unknown lines are ignored.
-    fn parse(text: &str) -> Self {
-        let mut facts: Vec<(&str, &str)> = Vec::new();
-        let mut files: Vec<(&str, String)> = Vec::new();
+/// The output of [`look_script`]. Its files can contain passwords.
+#[derive(Clone, Default)]
+pub(super) struct Answer {
+    facts: Vec<(String, String)>,
+    files: Vec<(String, String)>,
+}
+
+impl Answer {
+    /// Unknown lines are ignored.
+    pub(super) fn parse(text: &str) -> Self {
+        let mut answer = Self::default();
         for line in text.lines() {
             if let Some(line) = line.strip_prefix('|') {
-                if let Some((_, content)) = files.last_mut() {
+                if let Some((_, content)) = answer.files.last_mut() {
                     content.push_str(line);
                     content.push('\n');
                 }
             } else if let Some(fact) = line.strip_prefix("@ ") {
                 match fact.split_once(' ').unwrap_or((fact, "")) {
-                    ("file", name) => files.push((name, String::new())),
-                    fact => facts.push(fact),
+                    ("file", name) => answer.files.push((name.into(), String::new())),
+                    (name, words) => answer.facts.push((name.into(), words.trim().into())),
                 }
             }
         }
-        let fact = |name| facts.iter().find(|fact| fact.0 == name).map(|fact| fact.1.trim());
-        let file = |name| files.iter().find(|file| file.0 == name).map(|file| file.1.clone());
+        answer
+    }
+
+    pub(super) fn fact(&self, name: &str) -> Option<&str> {
+        self.facts.iter().find(|fact| fact.0 == name).map(|fact| fact.1.as_str())
+    }
+
+    pub(super) fn file(&self, name: &str) -> Option<&str> {
+        self.files.iter().find(|file| file.0 == name).map(|file| file.1.as_str())
+    }
+
+    pub(super) fn lines(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.file(name).unwrap_or_default().lines()
+    }
+}
+
+impl fmt::Debug for Answer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Answer").field("facts", &self.facts).finish_non_exhaustive()
+    }
+}
+
+impl HostFacts {
+    fn parse(text: &str) -> Self {
+        Self::of_answer(&Answer::parse(text))
+    }
+
+    pub(super) fn of_answer(answer: &Answer) -> Self {
+        let fact = |name| answer.fact(name);
+        let file = |name| answer.file(name).map(str::to_owned);
         let Release { system, name } = Release::parse(&file("os-release").unwrap_or_default());
         let variables = ["default", "conf.d", "sysconfig"];
         let variables = variables.into_iter().filter_map(|name| Some((name.into(), file(name)?)));
@@ -183,7 +222,12 @@ impl HostFacts {
             restart_due: fact("restart").is_some(),
             lacks_repository: fact("no-repository").is_some(),
             daemon: file("daemon.json"),
-            before: file("before"),
+            before: file("before").or_else(|| {
+                daemon::recover_record(
+                    answer.file("daemon.json")?,
+                    answer.file("drop-in").is_some(),
+                )
+            }),
             environment: file("environment"),
             variables: variables.collect(),
             unit: Unit::parse(&file("unit").unwrap_or_default()),
@@ -194,20 +238,25 @@ impl HostFacts {
     /// An engine setting that is incompatible with swarm mode, with its place, if there is one:
     /// `--live-restore in /etc/sysconfig/docker`.
     pub fn swarm_conflict(&self) -> Option<String> {
-        if let Some(setting) = self.excludes_swarm() {
-            return Some(format!("{setting} in /etc/docker/daemon.json"));
+        self.find_setting("live-restore", &true.into())
+            .or_else(|| self.find_setting("firewall-backend", &"nftables".into()))
+    }
+
+    /// Returns a setting of the engine with its place, if it has this value.
+    pub(super) fn find_setting(&self, key: &str, value: &Value) -> Option<String> {
+        let settings = self.daemon.as_deref().and_then(|text| daemon::parse(text).ok());
+        if settings.is_some_and(|settings| settings.get(key) == Some(value)) {
+            return Some(format!("\"{key}\": {value} in {}", daemon::DAEMON));
         }
-        let options = [("live-restore", Value::Bool(true)), ("firewall-backend", Value::Null)];
-        let options = options.map(|(key, value)| (key.to_owned(), value)).into_iter().collect();
+        let options = Map::from_iter([(key.to_owned(), value.clone())]);
+        let word = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let flag = if *value == true { format!("--{key}") } else { format!("--{key}={word}") };
         let command = self.unit.command.clone().unwrap_or_default();
-        let sources = std::iter::once(("docker.service".to_owned(), command));
-        sources.chain(self.flags()).find_map(|(place, command)| {
+        let mut sources =
+            std::iter::once(("docker.service".to_owned(), command)).chain(self.flags());
+        sources.find_map(|(place, command)| {
             let (set, _) = flags::remove(&command, &options);
-            set.iter().find_map(|(key, value)| match (*key, value.as_str()) {
-                ("live-restore", "true") => Some(format!("--live-restore in {place}")),
-                ("firewall-backend", "nftables") => Some(format!("--{key}={value} in {place}")),
-                _ => None,
-            })
+            set.iter().any(|(_, own)| *own == word).then(|| format!("{flag} in {place}"))
         })
     }
 
@@ -243,7 +292,7 @@ fn release_of(text: &str) -> String {
 
 /// Parses a node certificate: its subject contains the swarm as organization and the node as common
 /// name.
-fn parse_membership(pem: &str) -> Option<Membership> {
+pub(super) fn parse_membership(pem: &str) -> Option<Membership> {
     let (swarm, node) = skep_pki::organization_and_common_name(pem)?;
     Some(Membership { swarm, node })
 }
@@ -281,7 +330,7 @@ pub(super) mod tests {
 
     /// Looks at a directory that stands for a host's root.
     pub(in crate::adopt) async fn look_below(root: &Path) -> HostFacts {
-        let sh = Program::new("sh").args(["-euc", LOOK, "sh"]).arg(root).arg("nobody");
+        let sh = Program::new("sh").args(["-euc", &look_script(), "sh"]).arg(root).arg("nobody");
         // A host brings its own programs.
         let path = format!("{}/bin:/usr/sbin:/usr/bin:/sbin:/bin", root.display());
         let output = sh.env("PATH", path).run(&CancellationToken::new()).await.unwrap();
@@ -294,7 +343,7 @@ pub(super) mod tests {
         std::fs::write(path, text).unwrap();
     }
 
-    fn node_certificate() -> String {
+    pub(in crate::adopt) fn node_certificate() -> String {
         let mut params = rcgen::CertificateParams::new(Vec::new()).unwrap();
         params.distinguished_name.push(rcgen::DnType::OrganizationName, "swarm0");
         params.distinguished_name.push(rcgen::DnType::OrganizationalUnitName, "swarm-worker");

@@ -83,7 +83,9 @@ pub async fn explain(
         return error.into();
     }
     // Without the new key, the original error stays.
-    let Ok(shown) = Box::pin(read_host_key(&access.into(), cancel)).await else {
+    let login = &access.into();
+    let known = crate::rejections::find(login).map(|one| one.shown_key).unwrap_or_default();
+    let Ok(shown) = known.get_or_try_init(|| Box::pin(read_host_key(login, cancel))).await else {
         return error.into();
     };
     let pinned = KnownHosts::parse(pinned).list_keys();
@@ -93,7 +95,7 @@ pub async fn explain(
         machine: access.machine.clone(),
         address: access.address(),
         pinned: fingerprint(pinned),
-        shown: fingerprint(&shown),
+        shown: fingerprint(shown),
         file: access.known_hosts.clone(),
     }
 }

@@ -13,24 +13,23 @@
 //! before the first change and removed once the engine has loaded the new settings, so that the next command
 //! completes an interrupted one.
 
-use std::time::Duration;
-
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::{Map, Value};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    AdoptError, Damage, HostFacts, Init, Owner, daemon, environment, flags, name, paths::HostPaths,
+    AdoptError, Damage, HostFacts, Init, Owner,
+    daemon::{self, DAEMON},
+    environment, flags, name,
+    paths::HostPaths,
     profile, unit,
 };
 use crate::{
     Command, Guest,
     certificate::{RESTART_SCRIPT, remove_all},
     file::{Member, build_archive},
+    restart::run_restart,
 };
-
-/// Timeout for an engine's restart.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Installs an archive's files below the root directory `$1`, except identical ones: the first `$3` names of `$4…`,
 /// in order; removes the files named after them. Prints the changes. `$2` is the directory of skep's own files.
@@ -141,8 +140,6 @@ pub struct Settings {
     pub options: Map<String, Value>,
 }
 
-const DAEMON: &str = "/etc/docker/daemon.json";
-
 #[derive(Debug, Clone)]
 struct File {
     path: String,
@@ -219,8 +216,7 @@ pub async fn restart_for_settings(
 ) -> Result<(), AdoptError> {
     let script = format!("{RESTART_SCRIPT}\nrm -f -- \"$1/restart-due\"\n");
     let restart = Command::exclusive("restarting the engine", script).arg(found.paths().state);
-    guest.run(&restart.deadline(RESTART_TIMEOUT), cancel).await?;
-    Ok(())
+    Ok(run_restart(guest, restart, cancel).await?)
 }
 
 /// Restores a host's state from before its adoption: the engine's settings, CA certificates and

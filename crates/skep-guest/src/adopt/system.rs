@@ -90,6 +90,17 @@ impl System {
 }
 
 impl Init {
+    /// Returns the command with which a user restarts the engine.
+    pub(super) fn restart_command(self) -> String {
+        let restart = match self {
+            Self::Systemd => "systemctl restart docker",
+            Self::Openrc => "rc-service docker restart",
+            Self::Runit => "sv restart docker",
+            Self::Sysv => "/etc/init.d/docker restart",
+        };
+        format!("sudo {restart}")
+    }
+
     pub(super) fn parse(word: &str) -> Option<Self> {
         Some(match word {
             "systemd" => Init::Systemd,

@@ -34,9 +34,12 @@ printf 'locked %s\n' "$last"
 while [ -n "$(timeout "$3" head -n 1)" ]; do :; done
 "#;
 
-/// Prints the groups of the user `$1`, the host's owner and the state, separated by zero bytes.
+/// Prints the groups of the user `$1`, the host's owner and the state, separated by zero bytes. The word `skep:configured`
+/// follows the groups if the host has settings that a release removes.
 const READ: &str = r#"
 id -nG "$1"
+if grep -qs ' # skep$' /etc/hosts || grep -qs '"/etc/skep/tls/' /etc/docker/daemon.json ||
+    [ -e /etc/systemd/system/docker.service.d/90-skep.conf ]; then echo skep:configured; fi
 for file in /etc/skep/owner.json /etc/skep/cluster.json; do
     printf '\0'
     [ ! -f "$file" ] || cat "$file"
@@ -62,6 +65,8 @@ pub struct SharedFacts {
     pub state: Vec<u8>,
     /// Whether the login user has access to the engine.
     pub is_member: bool,
+    /// Whether it has settings of skep outside of `/etc/skep`. Without an owner, that directory was deleted by hand.
+    pub is_configured: bool,
 }
 
 /// Reads what a host knows of its cluster.
@@ -79,6 +84,7 @@ pub async fn read_state(
     let groups = String::from_utf8_lossy(parts.next().unwrap_or_default());
     Ok(SharedFacts {
         is_member: user == "root" || groups.split_whitespace().any(|group| group == "docker"),
+        is_configured: groups.split_whitespace().any(|word| word == "skep:configured"),
         owner: parts.next().and_then(|text| serde_json::from_slice(text).ok()),
         state: parts.next().unwrap_or_default().to_vec(),
     })

@@ -11,15 +11,12 @@ use skep_pki::{Anchor, AnchorName, CaCertificate, Registry};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Command, Guest, GuestError, Requirement,
+    Command, Guest, GuestError,
     file::{Member, build_archive},
-    wait_until_ready,
+    restart::{RESTART_TIMEOUT, await_started_engine, run_restart},
 };
 
 use super::script::{self, State};
-
-/// Timeout for an engine's restart.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Changes to a machine's certificates.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -177,14 +174,27 @@ pub async fn of_engine(
 /// Restarts the machine's engine and waits for it.
 ///
 /// # Errors
-/// As [`Guest::run`]; [`GuestError::NotReady`].
+/// As [`Guest::run`]; [`GuestError::NotReady`], [`GuestError::EngineRefuses`].
 pub async fn restart_engine(guest: &Guest, cancel: &CancellationToken) -> Result<(), GuestError> {
-    let restart = Command::exclusive("restarting the engine", script::RESTART);
-    guest.run(&restart.deadline(RESTART_TIMEOUT), cancel).await?;
+    restart_engine_within(guest, Duration::MAX, cancel).await
+}
+
+/// As [`restart_engine`], but waits for the engine at most for `timeout`.
+///
+/// # Errors
+/// As [`restart_engine`].
+#[doc(hidden)]
+pub async fn restart_engine_within(
+    guest: &Guest,
+    timeout: Duration,
+    cancel: &CancellationToken,
+) -> Result<(), GuestError> {
+    run_restart(guest, Command::exclusive("restarting the engine", script::RESTART), cancel)
+        .await?;
     // The caller already reports a step.
     let events = Events::none();
-    let context = Context::new(&events, cancel).within(skep_context::scaled(RESTART_TIMEOUT));
-    wait_until_ready(guest, &[Requirement::engine()], context).await
+    let timeout = timeout.min(skep_context::scaled(RESTART_TIMEOUT));
+    await_started_engine(guest, Context::new(&events, cancel).within(timeout)).await
 }
 
 /// Moves system roots to a separate directory, and deletes those of registries.
