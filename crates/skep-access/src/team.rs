@@ -21,9 +21,9 @@ use skep_model::ClusterName;
 use skep_store::StoreError;
 use tokio::time::timeout_at;
 
-#[doc(hidden)]
-pub use self::lock::admit_host;
 use self::state::lock_cache;
+#[doc(hidden)]
+pub use self::{lock::admit_host, state::mark_unpublished};
 pub use self::{
     lock::{SharedLock, check_lock, lock_hosts, publish_state},
     state::SharedState,

@@ -11,7 +11,7 @@ use std::{ops::ControlFlow, time::Duration};
 use futures_util::future::join_all;
 use skep_context::{Context, Polled, deadline_after, poll_for, scaled};
 use skep_model::{Events, MachineState, Role};
-use skep_swarm::{Cause, Node, NodeState, Swarm, SwarmError};
+use skep_swarm::{Cause, Node, NodeState, Selector, Swarm, SwarmError};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Cluster, ClusterError, MachineRecord};
@@ -89,6 +89,18 @@ impl Cluster {
             }
             Polled::Cancelled(_) => Err(ClusterError::Cancelled),
         }
+    }
+
+    /// Returns the selector for a user's word. The name of a machine also finds its node after its host was renamed.
+    #[doc(hidden)]
+    pub fn to_selector(&self, word: &str, nodes: &[Node]) -> Selector {
+        let Ok(selector) = word.parse::<Selector>();
+        let own = self.record().machine(word).and_then(|machine| machine.node.as_ref());
+        let renamed = own.filter(|id| {
+            nodes.iter().any(|node| node.id == **id)
+                && nodes.iter().all(|node| node.hostname != word)
+        });
+        renamed.map_or(selector, Selector::from)
     }
 
     /// Returns the machine of a node, if it is one of the cluster's.

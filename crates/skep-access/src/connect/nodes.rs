@@ -7,12 +7,12 @@ use serde_json::Value;
 use skep_context::scaled;
 use skep_engine::Engine;
 use skep_guest::Guest;
-use skep_model::natural;
+use skep_model::{Advice, natural};
 use skep_service::Services;
 use skep_swarm::{Node, NodeId, NodeState};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cluster, ClusterError, error::with_causes};
+use crate::{Cluster, ClusterError, MachineRecord, error::with_causes};
 
 /// An engine that takes longer counts as unreachable.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -144,6 +144,26 @@ impl SwarmAccess {
         cancel: &CancellationToken,
     ) -> Result<Self, ClusterError> {
         Self::connect(&Box::pin(cluster.manager(cancel)).await?.0, Some(cluster), cancel).await
+    }
+
+    /// Refuses a node whose host has lost the name of its machine, which constraints depend on.
+    ///
+    /// # Errors
+    /// [`ClusterError::Guarded`].
+    #[doc(hidden)]
+    pub fn check_hostname(&self, node: &Node) -> Result<(), ClusterError> {
+        let Some(cluster) = self.cluster.as_ref().filter(|one| one.record().driver.adopts_hosts())
+        else {
+            return Ok(());
+        };
+        let machine = cluster.machine_of(node).filter(|one| one.name.as_str() != node.hostname);
+        let Some(MachineRecord { name, .. }) = machine else { return Ok(()) };
+        let text = format!("{name}: its host name has changed to {}", node.hostname);
+        let fix = Advice::ThenUp(
+            "check that no constraint requires that name".into(),
+            cluster.record().name.clone(),
+        );
+        Err(ClusterError::refusal(text, fix))
     }
 
     /// Returns a client for the swarm's services.

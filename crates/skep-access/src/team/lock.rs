@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     HOST_TIMEOUT, open_shared,
-    state::{SharedState, lock_cache, update_store},
+    state::{SharedState, lock_cache, mark_unpublished, update_store},
 };
 use crate::{
     Cluster, ClusterError, Home, MachineRecord,
@@ -133,7 +133,11 @@ async fn lock_and_refresh(
         return Box::pin(lock_and_refresh(cluster, false, context)).await;
     }
     // Without any answer, an outdated store would overwrite the hosts' state.
-    update_store(&current, &keep_successes(answers)?, context).await?;
+    let answers = keep_successes(answers)?;
+    update_store(&current, &answers, context).await?;
+    if answers.iter().any(|facts| is_machine_of(facts, name) && facts.state.is_empty()) {
+        mark_unpublished(home, name)?;
+    }
     let Some(refreshed) = open_shared(home, name) else { return Ok(None) };
     let held = Arc::new(Held { hosts: hosts.into(), silent: silent.into(), _cache: cache });
     HELD.lock()
@@ -145,7 +149,11 @@ async fn lock_and_refresh(
 }
 
 fn is_excluded(facts: &SharedFacts, cluster: &ClusterName) -> bool {
-    !facts.is_member && facts.owner.as_ref().is_some_and(|owner| owner.cluster == cluster.as_str())
+    !facts.is_member && is_machine_of(facts, cluster)
+}
+
+fn is_machine_of(facts: &SharedFacts, cluster: &ClusterName) -> bool {
+    facts.owner.as_ref().is_some_and(|owner| owner.cluster == cluster.as_str())
 }
 
 /// Adds the user to the engine's group. A login keeps the groups that it began with, so it is closed, and with it the lock.

@@ -181,6 +181,15 @@ fn read_store(
     Ok((record, files))
 }
 
+/// Lets the next publication write the state even if it has not changed, for a host that has lost its copy.
+///
+/// # Errors
+/// [`StoreError`].
+pub fn mark_unpublished(home: &Home, name: &ClusterName) -> Result<(), StoreError> {
+    let mark = synced(home, name);
+    mark.get()?.map_or(Ok(()), |last| mark.set(Synced { digest: String::new(), ..last }))
+}
+
 /// Replaces the store's state if the hosts have a newer one. Otherwise it keeps what a killed command has not published.
 pub(super) async fn update_store(
     cluster: &Cluster,
@@ -198,7 +207,7 @@ pub(super) async fn update_store(
         return Ok(());
     }
     let is_released = |facts: &SharedFacts| {
-        facts.owner.as_ref().is_none_or(|owner| owner.cluster != name.as_str())
+        facts.owner.as_ref().map_or(!facts.is_configured, |owner| owner.cluster != name.as_str())
     };
     let layout = home.layout().cluster(name);
     // This store's own removal has a mark, and is resumed.

@@ -108,6 +108,12 @@ async fn a_cluster_is_only_forgotten_if_all_hosts_say_so() {
     update(&ann, &[""]).await.expect("it was never shared");
     let ann = update(&ann, &[OF_SCHEMA_1]).await.unwrap();
     update(&ann, &[]).await.expect("no host has answered");
+    let mut cleaned = SharedFacts::default();
+    cleaned.is_configured = true;
+    update_store(&ann, &[cleaned], Context::new(&Events::none(), &CancellationToken::new()))
+        .await
+        .unwrap();
+    update(&ann, &[]).await.expect("only skep's directory was deleted");
     assert!(matches!(update(&ann, &[""]).await, Err(ClusterError::NoCluster { .. })));
 }
 
