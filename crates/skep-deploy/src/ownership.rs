@@ -16,7 +16,8 @@ use skep_service::{routes::PROXY_STACK, schedule::SCHEDULER_STACK};
 use tokio_util::sync::CancellationToken;
 
 pub use self::records::{
-    find_project_of_file, list_replaced_versions, list_source_files, record_unchanged_stacks,
+    find_project_of_file, list_deployed_services, list_replaced_versions, list_source_files,
+    record_services, record_unchanged_stacks,
 };
 pub(crate) use self::records::{name_deployer, record_rollback, record_stack};
 use self::{git::Repository, records::StackRecord};

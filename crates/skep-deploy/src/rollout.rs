@@ -43,7 +43,7 @@ use crate::{
         remove_expired_images, warn_of_new_anonymous_volumes,
     },
     images::{ImageSource, ImageTransfer},
-    ownership::{record_rollback, record_stack},
+    ownership::{record_rollback, record_services, record_stack},
     scheduler::exclude_earlier_releases,
 };
 
@@ -207,6 +207,7 @@ impl Rollout {
         } else {
             Box::pin(record_stack(cluster, checkout, &self.plan, cancel)).await?;
         }
+        record_services(cluster, &self.deployment.project)?;
         record_deployment(cluster, &self.access.manager, &self.plan, is_rollback, cancel).await
     }
 

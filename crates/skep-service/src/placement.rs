@@ -129,6 +129,14 @@ pub fn evaluate_nodes(service: &Service, nodes: &[Node], tasks: &[Task]) -> Vec<
     sites
 }
 
+/// Returns a drained or paused node that could run a service, if no other node can.
+pub fn find_inactive_node<'n>(service: &Service, nodes: &'n [Node]) -> Option<&'n Node> {
+    let obstacles = |node| find_obstacles(service, node, &[]);
+    let inactive =
+        nodes.iter().find(|node| matches!(obstacles(node)[..], [Obstacle::Unavailable { .. }]));
+    inactive.filter(|_| nodes.iter().all(|node| !obstacles(node).is_empty()))
+}
+
 /// Whether a node is eligible for tasks of the service: it is ready, not drained, and satisfies the
 /// constraints. A global service has a task on each eligible node.
 pub(crate) fn is_eligible(service: &Service, node: &Node) -> bool {

@@ -143,6 +143,11 @@ impl ClusterFile {
         self.document.safe_deploy
     }
 
+    /// Returns whether the file has the key `edition`.
+    pub fn has_edition(&self) -> bool {
+        self.document.has_edition()
+    }
+
     /// Returns the path of `known-hosts`.
     pub fn known_hosts(&self) -> Option<PathBuf> {
         Some(self.directory().join(self.document.known_hosts.as_ref()?))

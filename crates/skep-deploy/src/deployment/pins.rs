@@ -154,6 +154,7 @@ impl Deployment {
                         .or_else(|| group.choose_node(staying, &running))
                 }
                 [node] if is_excluded(node) && !self.outlook.changes_labels => {
+                    current.access.check_hostname(node)?;
                     let text = format!(
                         "the constraints of {} exclude {}, which has the data of {volumes}",
                         format_services(&group),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use skep_access::{Cluster, ClusterError, store::marks};
 use skep_service::{
     Kind,
-    stack::{Action, Plan, Step},
+    stack::{Action, Plan, Project, StackService, Step},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +30,9 @@ pub(super) struct StackRecord {
     pub(super) secrets: BTreeMap<String, SecretRecord>,
     /// For each service, the version that its last deployment has replaced. A backup with that version is outdated.
     replaced: BTreeMap<String, u64>,
+    /// Its services, each with whether it has tasks behind a route. Empty if an earlier release has written the record.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    services: BTreeMap<String, bool>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -233,4 +236,31 @@ pub(crate) fn record_rollback(cluster: &Cluster, plan: &Plan) -> Result<(), Clus
 #[doc(hidden)]
 pub fn list_replaced_versions(cluster: &Cluster) -> Result<BTreeMap<String, u64>, ClusterError> {
     Ok(read(cluster)?.into_values().flat_map(|record| record.replaced).collect())
+}
+
+/// Records the services that a stack has after a deployment or a rollback.
+///
+/// # Errors
+/// [`ClusterError::Store`].
+#[doc(hidden)]
+pub fn record_services(cluster: &Cluster, project: &Project) -> Result<(), ClusterError> {
+    let cluster = &Cluster::open(cluster.home(), &cluster.record().name)?;
+    let mut stacks = read(cluster)?;
+    if let Some(record) = stacks.get_mut(&project.stack) {
+        let serves = |one: &StackService| {
+            one.find_served_route().is_some() && one.spec["Mode"]["Replicated"]["Replicas"] != 0
+        };
+        record.services =
+            project.services.iter().map(|one| (one.name.clone(), serves(one))).collect();
+    }
+    write(cluster, stacks)
+}
+
+/// Returns the services of the stacks from cluster files, each with whether it should have tasks behind a route.
+///
+/// # Errors
+/// [`ClusterError::Store`].
+#[doc(hidden)]
+pub fn list_deployed_services(cluster: &Cluster) -> Result<BTreeMap<String, bool>, ClusterError> {
+    Ok(read(cluster)?.into_values().flat_map(|record| record.services).collect())
 }
