@@ -10,6 +10,8 @@ pub mod clone_secrets;
 pub mod create;
 pub mod dissolution;
 pub mod down;
+#[doc(hidden)]
+pub mod drift;
 pub mod engine_versions;
 pub mod gone;
 pub mod host_keys;

@@ -17,9 +17,9 @@ use skep_access::{
 use skep_context::{Context, scaled};
 use skep_engine::Engine;
 use skep_guest::{
-    Guest, Requirement,
+    Guest,
     adopt::{self, AdoptError, HostFacts, Owner, Settings, Tls},
-    wait_until_ready,
+    restart::await_started_engine,
 };
 use skep_machine::{System, first_sight};
 use skep_model::{Advice, ClusterName, MachineName, Reason};
@@ -84,7 +84,8 @@ pub(crate) async fn adopt_host(
     let found = found.await;
     let found = step.end_with(found)?;
 
-    let new = found.owner.is_none();
+    // A node that has only lost skep's files is not new.
+    let new = found.owner.is_none() && !is_own_node(machine, &found);
     let adoption = Adoption { cluster, machine, authority, allowed, context };
     let taken = Box::pin(adoption.take(guest, found, settings)).await;
     // A host that was adopted earlier keeps its settings: the next `provision` resumes from there.
@@ -200,7 +201,7 @@ impl Adoption<'_> {
             step.end_with(restarted)?;
         }
         let guest = self.let_user_in(guest, &found).await?;
-        wait_until_ready(&guest, &[Requirement::engine()], self.context).await?;
+        await_started_engine(&guest, self.context).await?;
         self.cluster.engine(self.machine, cancel).await
     }
 
@@ -323,7 +324,8 @@ async fn check_adoptable(
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     let ours = owner_of(cluster, machine);
-    if allowed.take_over || found.owner.as_ref() == Some(&ours) {
+    let is_own = found.owner.as_ref().map_or(is_own_node(machine, found), |owner| *owner == ours);
+    if allowed.take_over || is_own {
         return Ok(());
     }
     check_no_other_cluster(&cluster.record().name, &machine.name, found)?;
@@ -389,6 +391,14 @@ async fn check_adoptable(
     Err(taken(text, None))
 }
 
+fn is_own_node(machine: &MachineRecord, found: &HostFacts) -> bool {
+    found
+        .swarm
+        .as_ref()
+        .zip(machine.node.as_ref())
+        .is_some_and(|(member, own)| member.node == own.as_str())
+}
+
 /// Whether this store has the machine that a host claims to be. If not, its creation or removal was
 /// interrupted, and the host is free.
 fn is_recorded(cluster: &Cluster, owner: &Owner) -> bool {
@@ -411,7 +421,7 @@ fn owner_of(cluster: &Cluster, machine: &MachineRecord) -> Owner {
 /// Returns the engine's environment variables and its options. Unlike skep's own guest, a host
 /// takes any variable, and gets proxies as variables, because its engine may be too old for them as
 /// options.
-fn engine_settings(
+pub(super) fn engine_settings(
     options: &EngineOptions,
 ) -> Result<(Vec<String>, Map<String, Value>), OptionError> {
     for variable in &options.env {

@@ -18,7 +18,11 @@ use skep_access::{
 };
 use skep_context::{Context, Polled, Unmet, deadline_after, poll_for, scaled};
 use skep_engine::Engine;
-use skep_guest::{Command, certificate::restart_engine, settings};
+use skep_guest::{
+    Command,
+    certificate::{restart_engine, restart_engine_within},
+    settings,
+};
 use skep_machine::{MachineError, Provider, Readiness, System, Work};
 use skep_model::MachineState;
 use skep_pki::Authority;
@@ -244,7 +248,7 @@ pub async fn revive_engine(
             let wanted = engine_options::daemon_json(&machine.engine)?;
             settings::set(&guest, &[], &wanted, cancel).await?;
         }
-        Ok::<_, ClusterError>(restart_engine(&guest, cancel).await?)
+        Ok::<_, ClusterError>(restart_engine_within(&guest, context.timeout, cancel).await?)
     };
     step.end_with(started.await)
 }

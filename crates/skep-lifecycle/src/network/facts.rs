@@ -7,7 +7,11 @@ use std::{
 
 use ipnet::Ipv4Net;
 use skep_access::ClusterRecord;
-use skep_guest::{Command, Guest, GuestError};
+use skep_guest::{
+    Command, Guest, GuestError,
+    adopt::drift::{HostSetup, inspect_beside},
+    data_root::FIND_DATA,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -22,12 +26,20 @@ const INSPECT: &str = include_str!("inspect.sh");
 pub struct Inspection {
     nodes: BTreeSet<String>,
     tests_esp: bool,
+    reads_setup: bool,
 }
 
 impl Inspection {
     /// Asks for the paths to the machines of `record`, and with `tests_esp` whether the host can encrypt.
     pub fn new(record: &ClusterRecord, tests_esp: bool) -> Self {
-        Self { nodes: record.addresses(), tests_esp }
+        Self { nodes: record.addresses(), tests_esp, reads_setup: false }
+    }
+
+    /// Also reads what else skep relies on, in the same round trip.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_setup(self) -> Self {
+        Self { reads_setup: true, ..self }
     }
 
     /// Asks one host.
@@ -39,9 +51,14 @@ impl Inspection {
         guest: &Guest,
         cancel: &CancellationToken,
     ) -> Result<HostNetwork, GuestError> {
-        let inspect = Command::script("inspecting its network", INSPECT)
-            .arg(self.tests_esp.to_string())
-            .args(&self.nodes);
+        let what = "inspecting its network";
+        let script = format!("root={FIND_DATA}{INSPECT}");
+        let arguments = [self.tests_esp.to_string()].into_iter().chain(self.nodes.clone());
+        if self.reads_setup {
+            let (setup, text) = inspect_beside(guest, what, &script, arguments, cancel).await?;
+            return Ok(HostNetwork { setup: Some(setup), ..HostNetwork::parse(&text) });
+        }
+        let inspect = Command::script(what, script).args(arguments);
         Ok(HostNetwork::parse(&guest.run(&inspect.as_root(), cancel).await?.text()))
     }
 }
@@ -76,6 +93,8 @@ pub struct HostNetwork {
     pub(super) engine: Option<String>,
     pub(super) running_engine: Option<String>,
     pub(super) has_esp: bool,
+    /// Only an inspection [with the setup](Inspection::with_setup) has it.
+    pub(crate) setup: Option<HostSetup>,
 }
 
 impl HostNetwork {

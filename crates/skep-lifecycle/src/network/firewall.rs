@@ -81,9 +81,23 @@ impl FirewallUpdate {
     /// [`ClusterError::Partly`] or [`ClusterError::Guest`] for hosts that refuse their rules; [`ClusterError::Guarded`] for a
     /// planned host that does not respond; errors of a swarm that has a leader.
     pub async fn run(&self, cluster: &Cluster, context: Context<'_>) -> Result<bool, ClusterError> {
+        self.run_and_warn(cluster, context.events, context).await
+    }
+
+    /// As [`run`](Self::run). `silence` receives the warnings about hosts and managers that do not respond.
+    ///
+    /// # Errors
+    /// As [`run`](Self::run).
+    #[doc(hidden)]
+    pub async fn run_and_warn(
+        &self,
+        cluster: &Cluster,
+        silence: &Events,
+        context: Context<'_>,
+    ) -> Result<bool, ClusterError> {
         let record = cluster.record();
         let mut settings = NetworkSettings::load(cluster.home(), &record.name)?;
-        let state = self.observe(cluster, context).await?;
+        let state = self.observe(cluster, Context::new(silence, context.cancel)).await?;
         if self.is_last
             && let Some(swarm) = &state.swarm
         {
@@ -101,9 +115,7 @@ impl FirewallUpdate {
                 ));
             }
             let text = format!("its firewall may be out of date: {reason}");
-            context
-                .events
-                .warn(name, Reason::new(text, Advice::from("apply the cluster file again")));
+            silence.warn(name, Reason::new(text, Advice::from("apply the cluster file again")));
         }
         let changes = state.plan_rules(record, &settings, &self.upcoming);
         let each = changes.iter().map(|(name, rules)| async move {

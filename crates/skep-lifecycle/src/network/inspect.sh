@@ -1,6 +1,6 @@
 # shellcheck shell=sh
 # Prints facts about a host's network, each with a word in front: inspect TESTS_ESP NODE_ADDRESS…
-# A missing program only leaves its facts out.
+# The variable `data` has the engine's directory. A missing program only leaves its facts out.
 PATH=$PATH:/usr/sbin:/sbin
 export LC_ALL=C
 exec 2>/dev/null
@@ -12,7 +12,7 @@ ip -o -4 address | say address
 ip -4 route show table all | say route
 for node; do ip -o route get "$node" || :; done | say path
 ss -Hlnptu | say socket
-grep -o '"DataPathAddr":"[^"]*' /var/lib/docker/swarm/docker-state.json | say node
+grep -o '"DataPathAddr":"[^"]*' "${data:?}/swarm/docker-state.json" | say node
 
 [ ! -e /etc/skep/tls/ca.pem ] || echo tls
 [ ! -e /etc/skep/restart-due ] || echo restart-due

@@ -16,6 +16,7 @@ use skep_access::{
 };
 use skep_context::scaled;
 use skep_engine::Engine;
+use skep_guest::adopt::{AdoptError, drift::Finding};
 use skep_model::MachineName;
 use skep_service::{Services, api::ContainerPort};
 use skep_swarm::{Node, Swarm};
@@ -42,6 +43,8 @@ pub struct NetworkState {
     pub hosts: BTreeMap<MachineName, HostNetwork>,
     /// The hosts that have not answered, each with the reason.
     pub silent: BTreeMap<MachineName, String>,
+    /// The silent hosts that refuse the login or `sudo`.
+    pub(crate) refusals: BTreeMap<MachineName, Finding>,
     /// The running containers of each engine that has answered.
     containers: BTreeMap<MachineName, Vec<Value>>,
     /// `None` without a manager.
@@ -95,19 +98,30 @@ impl NetworkState {
     ) -> Self {
         let machines = cluster.record().machines.iter().filter(|one| !skipped.contains(&one.name));
         let each = machines.map(|machine| async move {
-            (machine.name.clone(), observe_host(cluster, machine, inspection, cancel).await)
+            (machine, observe_host(cluster, machine, inspection, cancel).await)
         });
         let mut state = Self::default();
-        for (name, answer) in join_all(Vec::from_iter(each)).await {
+        for (machine, answer) in join_all(Vec::from_iter(each)).await {
+            let name = machine.name.clone();
             match answer {
                 Ok((host, containers)) => {
                     state.containers.extend(containers.map(|all| (name.clone(), all)));
                     state.hosts.insert(name, host);
                 }
-                Err(error) => drop(state.silent.insert(name, with_causes(&error))),
+                Err(error) => {
+                    state
+                        .refusals
+                        .extend(find_refusal(machine, &error).map(|one| (name.clone(), one)));
+                    state.silent.insert(name, with_causes(&error));
+                }
             }
         }
         state
+    }
+
+    /// Returns whether the engine of a host has answered.
+    pub(crate) fn has_engine(&self, name: &MachineName) -> bool {
+        self.containers.contains_key(name)
     }
 
     /// Returns the services of the swarm; none if they are unknown.
@@ -256,6 +270,14 @@ async fn observe_host(
     let (host, containers) = tokio::join!(inspection.run(&guest, cancel), containers);
     // A host whose engine is down still needs its rules.
     Ok((host?, containers.ok().and_then(Result::ok)))
+}
+
+fn find_refusal(machine: &MachineRecord, error: &ClusterError) -> Option<Finding> {
+    match error {
+        ClusterError::Guest(error) => Finding::of_error(error, &machine.options.login()?.user),
+        ClusterError::Host(AdoptError::HostKeyChanged { .. }) => Some(Finding::HostKeyChanged),
+        _ => None,
+    }
 }
 
 /// Returns the ports that a container publishes for other hosts.
