@@ -145,6 +145,7 @@ mod tests {
             skep_model::Hint::ImportGuestSystem.into(),
             skep_model::Hint::InstallOrImport.into(),
             skep_model::Hint::PinHostKeys.into(),
+            skep_model::Hint::PinNewHostKey.into(),
         ];
         for command in ["up", "plan"] {
             let flags = Flags::of(&format!("skep {command}"), list_flags);

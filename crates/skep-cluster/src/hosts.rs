@@ -25,7 +25,7 @@ use skep_lifecycle::{
         attach,
         host_keys::{self, refresh_pins},
         moved_hosts::follow_hosts,
-        ssh_routes::update_routes,
+        ssh_routes::{follow_users, update_routes},
     },
     network::{encryption::list_obstacles, facts::Inspection},
 };
@@ -74,6 +74,9 @@ pub async fn attach(
         let own_file = own_file.as_deref();
         let mut revoked =
             Box::pin(refresh_pins(&cluster, team_file, own_file, context.cancel)).await?;
+        if let Some(Ok(spec)) = &hosts {
+            Box::pin(follow_users(&cluster, &list_hosts(name, spec), context)).await?;
+        }
         Box::pin(team::refresh_store(home, name, context)).await?;
         // The hosts that colleagues have added come with their pins.
         if let Ok(cluster) = Cluster::open(home, name)

@@ -4,6 +4,8 @@
 #[doc(hidden)]
 #[deprecated(note = "use `connect::engines`")]
 pub use skep_access::connect::engines::{engine_release, swarm_part};
+#[doc(hidden)]
+pub use skep_lifecycle::machines::drift;
 pub use skep_lifecycle::machines::{
     NewMachine, Stage, adopt, can_take, check_name, create, down, place_for,
 };

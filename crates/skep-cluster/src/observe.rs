@@ -1,6 +1,7 @@
 //! Observes a cluster before anything is changed: its record, driver, engines and swarm.
 
 pub(crate) mod down_hosts;
+mod drift;
 pub(crate) mod hosts;
 mod logins;
 mod lost_machines;
@@ -72,7 +73,7 @@ pub(crate) struct Observed {
     pub(crate) logins: Logins,
     pub(crate) network: NetworkPlan,
     pub(crate) ownership: Ownership,
-    /// The pinned volumes whose data was deleted with the disks of machines that return.
+    /// The pinned volumes whose data was deleted with the disks of machines that return, and the restarts for repairs.
     pub(crate) risks: Vec<String>,
     pub(crate) skipped_hosts: Vec<MachineName>,
     /// The volumes that hosts have before they join the cluster.
@@ -179,7 +180,7 @@ async fn query_cluster(
     let grows = target.machines.len() > before.machines.len();
     let mut checks = if grows { checks } else { Vec::new() };
     let returns = |machine: &MachineRecord| !survey.has_leader() || !is_omitted(spec, machine);
-    let (lost, risks) =
+    let (lost, mut risks) =
         Box::pin(check_lost_machines(home, &target, &states, &survey, returns)).await?;
     checks.extend(lost.into_iter().chain(of_others).chain(new_hosts.warnings));
     let Some(cluster) = &cluster else {
@@ -206,9 +207,11 @@ async fn query_cluster(
         Box::pin(Logins::check(cluster, &target, spec, &survey, cancel))
     );
     let logins = logins?;
-    let (mut state, manager) = looked?;
+    // A change of a host explains why its engine or its swarm is missing.
     let mut network = network?;
+    let (mut state, manager) = looked?;
     checks.append(&mut network.warnings);
+    risks.extend(network.drift.list_risks());
     for (_, machine) in state.machines.iter_mut().filter(|(name, _)| logins.failing.contains(name))
     {
         machine.health = Health::Node;

@@ -29,6 +29,7 @@ use skep_deploy::{
     images::{ImageCopy, ImageSource, ImageTransfer},
     rollout::{DeployPhase, Rollout, ServiceRestart},
 };
+use skep_lifecycle::machines::drift::HostRepair;
 use skep_lifecycle::{
     import::machine::ImportedMachine,
     machines::{NewMachine, switch::Power, switch_all::StandbyMode},
@@ -171,6 +172,8 @@ pub enum Operation {
         machine: MachineName,
         is_open: bool,
     },
+    /// Undoes a change that others have made to what is skep's own on an existing host.
+    RepairHost(HostRepair),
     /// Tests the overlay traffic between existing hosts, perhaps in a new ingress network.
     #[non_exhaustive]
     ConfigureOverlay {

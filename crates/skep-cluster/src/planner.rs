@@ -67,9 +67,11 @@ pub struct Preview {
     pub skipped_hosts: Vec<MachineName>,
     /// Warnings about stacks that may belong to another project.
     pub(crate) doubts: Vec<String>,
+    /// The warnings about changes of hosts that no step repairs.
+    pub(crate) drift: Vec<Reason>,
     /// Whether the machines are existing hosts.
     has_hosts: bool,
-    has_leader: bool,
+    pub(crate) has_leader: bool,
 }
 
 impl Preview {
@@ -155,6 +157,9 @@ pub struct UnhealthyService {
     pub trouble: String,
     /// The error of its most relevant task, in full; empty if there is none.
     pub cause: String,
+    /// The node that could run it, if it were not drained or paused.
+    #[serde(skip)]
+    pub inactive_node: Option<String>,
     /// Whether a node has rejected that task, as it does for an image that it cannot pull.
     #[serde(skip)]
     is_rejected: bool,

@@ -135,6 +135,7 @@ pub fn advice_phrase(advice: &Advice, persona: Persona, flags: &Flags) -> (&'sta
     let forced = |text: &str| if flags.take("--force") { text.to_owned() } else { String::new() };
     match advice {
         Advice::Words(words) => ("; ", match advice.hint() {
+            Some(Hint::PinNewHostKey) => "if its admin has renewed its keys, delete its lines from your files of known hosts, run `skep file pin`, and compare the fingerprint; if it was reinstalled, run `skep node replace HOST`".to_owned(),
             Some(Hint::ImportGuestSystem | Hint::InstallOrImport) => format!("{words} with `skep os import FILE`"),
             Some(Hint::PinHostKeys) => "`skep file pin` adds the missing keys; revoked keys do not count".into(),
             _ => words.to_string(),

@@ -75,6 +75,13 @@ async fn preview_change(
     };
     let preview = plan.preview.ok_or_else(|| Failure::failed("the file has no plan"))?;
     preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
+    for one in &preview.unhealthy {
+        let Some(node) = &one.inactive_node else { continue };
+        let text = format!("only {node} can run {}, and it takes no tasks", one.service);
+        context
+            .events
+            .warn("", Reason::new(text, format!("run `skep node activate {node}`").into()));
+    }
     let missing = Some(preview.list_missing_hosts()).filter(|hosts| !hosts.is_empty());
     if let Some(advice) =
         advise_skipping(&preview.list_awaited_hosts()).or(missing.as_deref().map(advise_replacing))

@@ -95,7 +95,7 @@ async fn inspect_nodes(
     let swarm = Swarm::new(&context.manager().await?);
     let mut inspected = Inspected::default();
     for node in nodes {
-        match swarm.node(&parse_selector(node), &context.cancel).await {
+        match find_node(context, &swarm, node).await {
             Ok(node) => inspected.found.push(swarm.inspect(&node.id, &context.cancel).await?),
             Err(error) => inspected.missing.push(not_there(error)?),
         }
@@ -113,7 +113,7 @@ async fn list_tasks(context: &Context, args: &NodePsArgs) -> Result<(), Failure>
     let nodes = if args.nodes.is_empty() { &own[..] } else { &args.nodes };
     let (mut found, mut unknown) = (Vec::new(), Vec::new());
     for node in nodes {
-        match swarm.node(&parse_selector(node), &context.cancel).await {
+        match find_node(context, &swarm, node).await {
             Ok(node) => found.push(node.id),
             Err(error) => unknown.push(not_there(error)?),
         }
@@ -139,7 +139,19 @@ fn all_there(unknown: Vec<String>) -> Result<(), Failure> {
     if unknown.is_empty() { Ok(()) } else { Err(Failure::failed(unknown.join("\n"))) }
 }
 
-fn parse_selector(text: &str) -> Selector {
-    let Ok(selector) = text.parse();
-    selector
+/// Finds a node as docker does, or else by the name of its machine.
+async fn find_node(
+    context: &Context,
+    swarm: &Swarm,
+    word: &str,
+) -> Result<skep_swarm::Node, SwarmError> {
+    let Ok(selector) = word.parse::<Selector>();
+    let found = swarm.node(&selector, &context.cancel).await;
+    if let Err(SwarmError::UnknownNode { .. }) = found
+        && let Ok(Some(cluster)) = context.own_cluster()
+    {
+        let selector = cluster.to_selector(word, &swarm.nodes(&context.cancel).await?);
+        return swarm.node(&selector, &context.cancel).await;
+    }
+    found
 }

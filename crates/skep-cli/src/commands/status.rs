@@ -1,15 +1,18 @@
 //! `skep status`
 
+use std::io::{self, IsTerminal as _};
+
 use skep_cluster::{
     Cluster,
-    state::{readings::take_readings, status::status as look},
+    state::{readings::take_readings_for, status::status as look},
 };
+use skep_model::Reading;
 use skep_service::Services;
 use skep_terminal::{
-    cluster::status::{render_readings, render_table, to_json},
+    cluster::status::{render_brief_readings, render_readings, render_table, to_json},
     reports::{
         services::warn_of_unhealthy,
-        status::{explain_readings, explain_status, find_failed_nodes, list_recommendations},
+        status::{explain_checks, explain_status, find_failed_nodes, list_recommendations},
     },
 };
 
@@ -33,32 +36,38 @@ pub(super) async fn run(context: &Context, args: view::Status) -> Result<(), Fai
     let cluster = context.cluster()?;
     let status = look(&cluster, &context.cancel).await?;
     let failed = find_failed_nodes(context.session(), &cluster, &status).await;
-    let mut problems = None;
+    if args.check {
+        let readings = Box::pin(print_readings(context, &cluster, args)).await?;
+        return explain_checks(context.session(), &cluster, &status, &failed, &readings).await;
+    }
     match args.format {
-        _ if args.check => problems = Box::pin(print_readings(context, &cluster, args)).await?,
         _ if args.quiet => print_lines(status.machines.iter().map(|machine| &machine.name))?,
         StatusFormat::Json => print_json("machines", to_json(&status, &failed, one_line))?,
         _ => print_text(&render_table(&status))?,
     }
-    if status.swarm.is_ok() && !status.are_alone() && !args.quiet && !args.check {
+    if status.swarm.is_ok() && !status.are_alone() && !args.quiet {
         // The machines are already printed, so an unresponsive manager is not an error.
         if let Ok((engine, _)) = cluster.manager(&context.cancel).await {
             let _ = warn_of_unhealthy(context.session(), &Services::new(&engine)).await;
         }
     }
-    explain_status(context.session(), &cluster, &status, &failed, problems).await
+    explain_status(context.session(), &cluster, &status, &failed, None).await
 }
 
-/// Prints the readings, and returns their problems as a failure.
+/// Prints the readings, and returns them.
 async fn print_readings(
     context: &Context,
     cluster: &Cluster,
     args: view::Status,
-) -> Result<Option<Failure>, Failure> {
-    let readings = take_readings(cluster, args.max_backup_age, &context.cancel).await;
+) -> Result<Vec<Reading>, Failure> {
+    // The checks need no valid file.
+    let file = context.selection.cluster_with_file(None).ok().and_then(|(_, file)| file);
+    let readings =
+        take_readings_for(cluster, file.as_ref(), args.max_backup_age, &context.cancel).await;
     match args.format {
         _ if args.quiet => {}
         StatusFormat::Json => print_json("checks", &readings)?,
+        _ if io::stdout().is_terminal() => print_text(&render_brief_readings(&readings))?,
         _ => print_text(&render_readings(&readings))?,
     }
     if !args.quiet {
@@ -69,5 +78,5 @@ async fn print_readings(
             context.say(&format!("note: {note}"));
         }
     }
-    Ok(explain_readings(cluster, &readings))
+    Ok(readings)
 }

@@ -5,7 +5,8 @@ use std::fmt;
 use skep_access::{Cluster, ClusterError, ClusterRecord, Home, rebuild::rebuild, team};
 use skep_context::Context;
 use skep_deploy::{
-    ownership::record_unchanged_stacks, rollout::RolloutObserver,
+    ownership::{record_services, record_unchanged_stacks},
+    rollout::RolloutObserver,
     scheduler::exclude_earlier_releases,
 };
 use skep_machine::DriverKind;
@@ -215,7 +216,10 @@ impl UpPlan {
         self.record_unchanged(context).await?;
         let ended = async {
             let locked = match locked {
-                _ if self.is_done => return Ok(None),
+                _ if self.is_done => {
+                    self.preview.drift.iter().for_each(|one| context.events.warn("", one.clone()));
+                    return Ok(None);
+                }
                 Some(locked) => locked,
                 None => recover_and_observe(home, &plan.cluster, spec.clone(), context).await?,
             };
@@ -225,7 +229,12 @@ impl UpPlan {
         let recorded = self.record_file(context).await;
         executor.add_output(ended?);
         recorded?;
-        Box::pin(executor.request_unchanged_routes(&self.list_unchanged())).await
+        // Without a leader, each stack had a step, which deploys nothing if the swarm returns with that stack.
+        let stacks = match self.preview.has_leader || plan.managers.0 == 0 {
+            true => self.list_unchanged(),
+            false => spec.stacks.iter().flatten().collect(),
+        };
+        Box::pin(executor.request_unchanged_routes(&stacks)).await
     }
 
     /// Returns the stacks that no step deploys.
@@ -252,6 +261,9 @@ impl UpPlan {
             stacks.push(project.stack.clone());
         }
         record_unchanged_stacks(&cluster, checkout, &stacks, context.cancel).await?;
+        self.list_unchanged()
+            .into_iter()
+            .try_for_each(|project| record_services(&cluster, project))?;
         team::publish_state(&self.home, name).await
     }
 

@@ -80,7 +80,9 @@ impl SelectedNodes {
         }
         let own = self.swarm.local(context.cancel).await?.node;
         for name in names {
-            let Ok(selector) = name.parse();
+            let Ok(plain) = name.parse();
+            let selector =
+                self.cluster.as_ref().map_or(plain, |one| one.to_selector(name, &self.all));
             let node = find(&self.all, &selector, own.as_ref())?;
             if self.selected.iter().all(|(_, other)| other.id != node.id) {
                 self.selected.push((name.clone(), node.clone()));

@@ -105,6 +105,9 @@ impl Run<'_> {
             Operation::Provision { machine } => boxed(async move {
                 maintenance::provision_machine(&open()?, machine, false, context).await
             }),
+            Operation::RepairHost(repair) => {
+                boxed(async move { repair.run(&open()?, context).await })
+            }
             Operation::UpgradeEngine { machine } => {
                 boxed(
                     async move { maintenance::upgrade_engine(&open()?, machine, "", context).await },

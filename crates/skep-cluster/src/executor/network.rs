@@ -17,7 +17,7 @@ use skep_lifecycle::network::{
     ports::Publisher,
     state::{NetworkState, Upcoming},
 };
-use skep_model::{Check, MachineName};
+use skep_model::{Check, Events, MachineName};
 
 use super::Executor;
 use crate::operation::{Operation, ServiceAction, ServiceChange};
@@ -116,7 +116,11 @@ impl Executor<'_> {
 
     /// Updates the rules of the hosts before a change, if the cluster has a firewall.
     pub(super) async fn update_firewall(&self, upcoming: Upcoming) -> Result<(), ClusterError> {
-        self.run_update(FirewallUpdate { upcoming, ..FirewallUpdate::default() }).await
+        self.run_update(
+            FirewallUpdate { upcoming, ..FirewallUpdate::default() },
+            self.context.events,
+        )
+        .await
     }
 
     /// As [`update_firewall`](Self::update_firewall), for a rollback or a recovery, which one full disk must not prevent.
@@ -135,16 +139,24 @@ impl Executor<'_> {
 
     /// As [`update_firewall`](Self::update_firewall), after a change.
     pub(crate) async fn finish_firewall(&self) -> Result<(), ClusterError> {
-        self.run_update(FirewallUpdate { is_last: true, ..FirewallUpdate::default() }).await
+        self.run_update(
+            FirewallUpdate { is_last: true, ..FirewallUpdate::default() },
+            self.context.events,
+        )
+        .await
     }
 
-    async fn run_update(&self, update: FirewallUpdate) -> Result<(), ClusterError> {
+    async fn run_update(
+        &self,
+        update: FirewallUpdate,
+        silence: &Events,
+    ) -> Result<(), ClusterError> {
         let Some((home, name)) = &self.place else { return Ok(()) };
         if !NetworkSettings::load(home, name)?.has_firewall() {
             return Ok(());
         }
         let _lock = team::lock_hosts(home, name, self.context).await?;
-        Box::pin(update.run(&Cluster::open(home, name)?, self.context)).await?;
+        Box::pin(update.run_and_warn(&Cluster::open(home, name)?, silence, self.context)).await?;
         team::publish_state(home, name).await
     }
 
@@ -193,7 +205,9 @@ impl Executor<'_> {
         if self.context.cancel.is_cancelled() || !operations.iter().any(affects_firewall) {
             return ended;
         }
-        // The first error is the one to act on.
-        ended.and(Box::pin(self.finish_firewall()).await)
+        // The first error is the one to act on, and it names the hosts that do not respond.
+        let silence = if ended.is_ok() { self.context.events } else { &Events::none() };
+        let update = FirewallUpdate { is_last: true, ..FirewallUpdate::default() };
+        ended.and(Box::pin(self.run_update(update, silence)).await)
     }
 }

@@ -299,6 +299,7 @@ impl Executor<'_> {
             | Operation::ReconnectNode { .. }
             | Operation::ConfigureNetwork { .. }
             | Operation::UpdateFirewall(_)
+            | Operation::RepairHost(_)
             | Operation::ConfigureOverlay { .. }
             | Operation::AwaitServices { .. }
             | Operation::RenewStoreCertificates { .. }

@@ -1,5 +1,5 @@
 //! Compares the network of existing hosts with the desired one: their firewall, their engines' port, and their overlay
-//! networks. A cluster without such settings is only asked when a host joins.
+//! networks. The same inspection finds what others have [changed](super::drift) on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +10,7 @@ use skep_access::{
     store::network::{NetworkSettings, closed_engine_port},
 };
 use skep_deploy::overlay::{contradicts_keys, is_ingress_outdated, list_overlays};
+use skep_lifecycle::machines::drift::list_drift;
 use skep_lifecycle::network::{
     encryption,
     facts::{HostNetwork, Inspection},
@@ -24,7 +25,7 @@ use skep_service::{api::PublishedPort, routes::PROXY_STACK};
 use skep_spec::ClusterSpec;
 use tokio_util::sync::CancellationToken;
 
-use super::{down_hosts::list_skipped_hosts, is_omitted};
+use super::{down_hosts::list_skipped_hosts, drift::DriftPlan, is_omitted};
 use crate::operation::Operation;
 
 /// The operations for the network.
@@ -34,6 +35,7 @@ pub(crate) struct NetworkPlan {
     pub(crate) before_joins: Vec<Operation>,
     pub(crate) engine_ports: Vec<Operation>,
     pub(crate) overlay: Option<Operation>,
+    pub(crate) drift: DriftPlan,
     pub(super) warnings: Vec<Check>,
 }
 
@@ -90,10 +92,19 @@ impl<'a> NetworkComparison<'a> {
         let has_settings = self.current != NetworkSettings::default()
             || self.spec.network != Default::default()
             || !self.spec.private_addresses.is_empty();
-        if !has_settings && new_hosts.is_empty() {
+        let compares_network = has_settings || !new_hosts.is_empty();
+        if !compares_network && !self.target.driver.adopts_hosts() {
             return Ok(NetworkPlan::default());
         }
-        self.observe(survey, cancel).await?;
+        self.observe(survey, compares_network, cancel).await?;
+        let drift = self.plan_drift();
+        let mut warnings = self.require_passed(drift.checks.clone())?;
+        if !compares_network {
+            let upcoming =
+                Upcoming { services: Vec::new(), data_port: self.spec.swarm.data_path_port };
+            warnings.extend(self.check_firewalls(&self.current, &upcoming));
+            return Ok(NetworkPlan { drift, warnings, ..NetworkPlan::default() });
+        }
         self.state.hosts.extend(new_hosts);
         let mut settings = self.choose_settings();
         let upcoming = Upcoming {
@@ -106,14 +117,9 @@ impl<'a> NetworkComparison<'a> {
                 .collect(),
             data_port: self.spec.swarm.data_path_port,
         };
-        let checks = self
-            .check_hosts(&settings, &upcoming)
-            .into_iter()
-            .chain(self.check_joined_addresses(survey));
-        let (checks, warnings): (Vec<_>, _) = checks.partition(|one| one.verdict == Verdict::Fail);
-        if !checks.is_empty() {
-            return Err(ClusterError::Preflight { driver: self.target.driver.to_string(), checks });
-        }
+        let mut checks = self.check_hosts(&settings, &upcoming);
+        checks.extend(self.check_joined_addresses(survey));
+        warnings.extend(self.require_passed(checks)?);
         self.refuse_undeployed_labels(&settings, &upcoming)?;
         let overlay = self.plan_overlay(&settings)?;
         settings.is_untested |= overlay.is_some();
@@ -122,13 +128,40 @@ impl<'a> NetworkComparison<'a> {
             before_joins: before_joins.into_iter().flatten().collect(),
             engine_ports: self.plan_engine_ports(&settings),
             overlay,
+            drift,
             warnings,
         })
+    }
+
+    /// Returns the warnings among `checks`, or the failed ones as an error.
+    fn require_passed(&self, checks: Vec<Check>) -> Result<Vec<Check>, ClusterError> {
+        let (checks, warnings): (Vec<_>, _) =
+            checks.into_iter().partition(|one| one.verdict == Verdict::Fail);
+        let driver = self.target.driver.to_string();
+        if checks.is_empty() {
+            Ok(warnings)
+        } else {
+            Err(ClusterError::Preflight { driver, checks })
+        }
+    }
+
+    /// Judges the hosts that stay. A user who abandons the swarm needs no way back to it.
+    fn plan_drift(&self) -> DriftPlan {
+        let cluster = self.cluster.filter(|_| !self.spec.replace_swarm);
+        let mut hosts = cluster.map(|cluster| list_drift(cluster, &self.state)).unwrap_or_default();
+        hosts.retain(|host| {
+            self.target
+                .machine(host.machine.as_str())
+                .is_some_and(|one| !is_omitted(self.spec, one))
+        });
+        let has_firewall = self.spec.network.firewall.unwrap_or(self.current.has_firewall());
+        DriftPlan::new(&hosts, self.spec.stacks.as_deref().unwrap_or_default(), has_firewall)
     }
 
     async fn observe(
         &mut self,
         survey: &Survey,
+        asks_swarm: bool,
         cancel: &CancellationToken,
     ) -> Result<(), ClusterError> {
         let Some(cluster) = self.cluster else { return Ok(()) };
@@ -137,8 +170,9 @@ impl<'a> NetworkComparison<'a> {
             names.filter(|name| matches!(survey.part(name), Some(Part::Off(_)))).collect();
         self.skipped.extend(list_skipped_hosts(self.spec, self.target, survey));
         let swarm = survey.swarm_of_cluster(cluster.record()).filter(|swarm| swarm.nodes.is_some());
-        let manager =
-            swarm.and_then(|swarm| swarm.managers.iter().find_map(|one| survey.engine(one)));
+        let manager = swarm
+            .filter(|_| asks_swarm)
+            .and_then(|swarm| swarm.managers.iter().find_map(|one| survey.engine(one)));
         let swarm = async {
             let Some(manager) = manager else { return Ok((None, Vec::new())) };
             let swarm = SwarmNetwork::observe(manager, cancel).await?;
@@ -149,7 +183,7 @@ impl<'a> NetworkComparison<'a> {
             };
             Ok::<_, ClusterError>((Some(swarm), overlays))
         };
-        let inspection = self.inspection();
+        let inspection = self.inspection().with_setup();
         let hosts = NetworkState::observe_hosts(cluster, &inspection, &self.skipped, cancel);
         let (state, swarm) = tokio::join!(hosts, swarm);
         self.state = state;
@@ -213,10 +247,9 @@ impl<'a> NetworkComparison<'a> {
             let pools = state.swarm.as_ref().map_or(&spec.swarm.address_pool, |swarm| &swarm.pools);
             checks.extend(check_pools(pools, &state.hosts));
         }
+        checks.extend(self.check_firewalls(settings, upcoming));
         for machine in &target.machines {
             let Some(host) = state.hosts.get(&machine.name) else { continue };
-            let port = state.data_port(upcoming);
-            checks.extend(check_other_firewalls(target, machine, host, port, settings.encrypts()));
             if host.has_firewall && settings.keys.firewall.or(spec.network.firewall).is_none() {
                 let fix = format!(
                     "set `firewall = true` in [network], or run `{REMOVAL_COMMAND}` on the host"
@@ -229,6 +262,17 @@ impl<'a> NetworkComparison<'a> {
             }
         }
         checks
+    }
+
+    /// Returns a warning for each of the admin's firewalls that blocks other nodes.
+    fn check_firewalls(&self, settings: &NetworkSettings, upcoming: &Upcoming) -> Vec<Check> {
+        let port = self.state.data_port(upcoming);
+        let machines = self.target.machines.iter();
+        let hosts = machines.filter_map(|one| Some((one, self.state.hosts.get(&one.name)?)));
+        let check = |(machine, host)| {
+            check_other_firewalls(self.target, machine, host, port, settings.encrypts())
+        };
+        hosts.flat_map(check).collect()
     }
 
     fn check_joined_addresses(&self, survey: &Survey) -> Vec<Check> {

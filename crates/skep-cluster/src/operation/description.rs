@@ -160,6 +160,13 @@ impl Operation {
                 step(format!("{verb} the TLS port of {machine}"), "restarts its engine")
                     .restarting(machine)
             }
+            Self::RepairHost(repair) => {
+                let shown = Description::of_steps([repair.to_line()]);
+                match repair.interrupts {
+                    true => shown.restarting(&repair.machine),
+                    false => shown.for_machine(&repair.machine, Locks::Machines),
+                }
+            }
             Self::ConfigureOverlay { replaces_ingress } => {
                 step(network::describe_overlay(*replaces_ingress), "")
             }

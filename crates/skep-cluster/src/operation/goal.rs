@@ -95,6 +95,7 @@ impl Operation {
             | Self::SupplyMachines(_)
             | Self::RestoreData { .. }
             | Self::ReplaceNodes { .. } => findings.collect(),
+            Self::RepairHost(repair) => vec![Subject::Named(repair.to_line().0)],
             Self::RestartSwarm(recovery) => vec![Subject::Machine(recovery.manager.clone())],
             Self::BackUpSwarm { manager: machine, .. }
             | Self::AwaitLogin { machine }

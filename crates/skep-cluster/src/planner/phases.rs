@@ -1,8 +1,9 @@
 //! The operations for the steps of a plan, and their order.
 //!
 //! ```text
-//!  for the machines:  clocks ─► stuck nodes ─► silent engines ─► hosts ─► firewall ─► assembly: create, start, join
-//!  for the swarm:     certificates ─► mounts ─► scripts ─► engine settings and ports ─► overlay
+//!  for the machines:  clocks ─► repairs of hosts ─► stuck nodes ─► silent engines ─► hosts ─► firewall
+//!                     ─► assembly: create, start, join
+//!  for the swarm:     certificates ─► repairs that restart ─► mounts ─► scripts ─► engine settings and ports ─► overlay
 //!                     ─► roles, sizes, labels, registry, images
 //!                     ─► stacks ─► services run ─► demotions ─► removals ─► services still run
 //! ```
@@ -15,7 +16,7 @@ use skep_deploy::{
     deployment::{Deployment, Outlook},
     rollout::DeployPhase,
 };
-use skep_lifecycle::restarts::RestartOptions;
+use skep_lifecycle::{machines::drift::Repair, restarts::RestartOptions};
 use skep_machine::{DriverKind, HostEngine};
 use skep_model::{ClusterName, MachineName};
 use skep_service::{
@@ -178,6 +179,21 @@ impl<'a> Phases<'a> {
             .map(|machine| Operation::SetClock { machine })
     }
 
+    /// Returns the repairs of hosts that do or do not restart a running engine. Each kind is a phase, because a phase has
+    /// one operation for each machine.
+    fn repair_hosts(&self, interrupts: bool) -> Vec<Phase> {
+        let repairs = &self.observed.network.drift.repairs;
+        let order =
+            || if interrupts { Order::Rolling(RestartOptions::default()) } else { Order::Parallel };
+        let kinds = [Repair::Name, Repair::Forwarding, Repair::Setup, Repair::Restart];
+        let phases = kinds.map(|kind| {
+            let own =
+                repairs.iter().filter(|one| one.repair == kind && one.interrupts == interrupts);
+            Phase::new(order(), own.cloned().map(Operation::RepairHost))
+        });
+        phases.into()
+    }
+
     fn reconnect_nodes(&self) -> impl Iterator<Item = Operation> {
         self.observed
             .logins
@@ -200,6 +216,7 @@ impl<'a> Phases<'a> {
     pub(super) fn list_additional(&self) -> Vec<Operation> {
         let network = &self.observed.network;
         self.set_clocks()
+            .chain(network.drift.repairs.iter().cloned().map(Operation::RepairHost))
             .chain(self.reconnect_nodes())
             .chain(self.await_logins())
             .chain(
@@ -229,10 +246,9 @@ impl<'a> Phases<'a> {
         name: &ClusterName,
         assembles: bool,
     ) -> Result<Vec<Phase>, ClusterError> {
-        let mut phases = vec![
-            Phase::new(Order::Parallel, self.set_clocks()),
-            Phase::new(Order::Sequence, self.reconnect_nodes()),
-        ];
+        let mut phases = vec![Phase::new(Order::Parallel, self.set_clocks())];
+        phases.extend(self.repair_hosts(false));
+        phases.push(Phase::new(Order::Sequence, self.reconnect_nodes()));
         let renewals = self.renewals.iter().cloned();
         let firewall = Phase::new(Order::Sequence, self.observed.network.before_joins.clone());
         if !assembles {
@@ -286,7 +302,8 @@ impl<'a> Phases<'a> {
             is_last: false,
             is_forced: false,
         });
-        let mut phases = vec![
+        let mut phases = self.repair_hosts(true);
+        phases.extend([
             Phase::new(
                 Order::Rolling(RestartOptions { drain: false, certain: true }),
                 self.remount_machines(record),
@@ -298,7 +315,7 @@ impl<'a> Phases<'a> {
                 self.observed.network.engine_ports.clone(),
             ),
             Phase::new(Order::Sequence, self.observed.network.overlay.clone()),
-        ];
+        ]);
         let changes = self.changes.iter().cloned().chain([wait(false)]);
         let losses = self.demotions.iter().cloned().chain(removal).chain([wait(true)]);
         phases.extend(changes.chain(losses).map(Phase::from));

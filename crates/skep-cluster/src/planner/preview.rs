@@ -17,11 +17,15 @@ use skep_deploy::{
     rollout::{Rollout, StackChange},
 };
 use skep_engine::Engine;
-use skep_lifecycle::{guard::keep_registry, machines::unfinished::is_unfinished};
+use skep_lifecycle::{
+    guard::keep_registry,
+    machines::{drift::Repair, unfinished::is_unfinished},
+};
 use skep_model::{ClusterName, MachineName, Role};
 use skep_service::{
     Kind, Services,
-    api::{Service, TaskState},
+    api::{Node, Service, TaskState},
+    placement::find_inactive_node,
     routes::PROXY_STACK,
     schedule::SCHEDULER_STACK,
     spec::image::registry,
@@ -146,7 +150,9 @@ async fn plan_observed(
     };
     let unhealthy = match (cluster, manager) {
         (Some(cluster), Some(manager)) if !stacks.is_empty() => {
-            unhealthy_services(cluster, manager, kept, context.cancel).await?
+            let swarm = observed.survey.swarm_of_cluster(cluster.record());
+            let nodes = swarm.and_then(|swarm| swarm.nodes.as_deref()).unwrap_or_default();
+            unhealthy_services(cluster, manager, nodes, kept, context.cancel).await?
         }
         _ => Vec::new(),
     };
@@ -210,6 +216,7 @@ impl Preview {
             refusal: observed.ownership.find_refusal(),
             effects: Default::default(),
             doubts: Vec::new(),
+            drift: drivers::check_warnings(&observed.network.drift.checks).collect(),
             skipped_hosts: observed.skipped_hosts.clone(),
             has_leader: observed.manager.is_some(),
             has_hosts: observed.target.driver.adopts_hosts(),
@@ -416,6 +423,7 @@ async fn image_steps(
 async fn unhealthy_services(
     cluster: &Cluster,
     engine: &Engine,
+    nodes: &[Node],
     is_meant: impl Fn(&String) -> bool,
     cancel: &CancellationToken,
 ) -> Result<Vec<UnhealthyService>, ClusterError> {
@@ -431,6 +439,7 @@ async fn unhealthy_services(
         Ok(UnhealthyService {
             service: one.service.spec.name.clone(),
             trouble: one.trouble.to_string(),
+            inactive_node: find_inactive_node(&one.service, nodes).map(|node| node.called().into()),
             is_rejected: cause.as_ref().is_some_and(|cause| {
                 cause.state == TaskState::Rejected || cause.missing_image().is_some()
             }),
@@ -478,7 +487,15 @@ async fn stack_changes(
             deployment.plan_for_new_cluster(&observed.target, home.engine(), context).await?;
         return Ok(StackChanges { changes, needs, updated: Vec::new() });
     };
-    let access = SwarmAccess::connect(engine, observed.cluster.as_ref(), context.cancel).await?;
+    let mut access =
+        SwarmAccess::connect(engine, observed.cluster.as_ref(), context.cancel).await?;
+    // The hosts have their names back before the stacks are deployed.
+    for repair in observed.network.drift.repairs.iter().filter(|one| one.repair == Repair::Name) {
+        let id = observed.target.machine(repair.machine.as_str()).and_then(|one| one.node.as_ref());
+        for node in access.nodes.iter_mut().filter(|node| Some(&node.id) == id) {
+            node.hostname = repair.machine.to_string();
+        }
+    }
     let stacks = deployment.connect(&access);
     let rollout =
         Rollout::observe(deployment, &stacks, &access, home.engine(), loaded, context).await?;

@@ -2,6 +2,7 @@
 
 mod backups;
 mod data;
+mod drift;
 mod engines;
 mod https;
 mod jobs;
@@ -24,6 +25,7 @@ use skep_guest::Vitals;
 use skep_model::{MachineName, Reading, ReadingKind as Kind};
 use skep_pki::{store::AUTHORITY, valid_until};
 use skep_service::{Services, health::Trouble};
+use skep_spec::{ClusterFile, find_origin};
 use skep_swarm::{Node, Quorum};
 use tokio_util::sync::CancellationToken;
 
@@ -38,9 +40,20 @@ const CERTIFICATE_MARGIN: i64 = 30 * DAY;
 const MAX_DISK_PERCENT: u64 = 90;
 
 /// Takes all readings in parallel. `unanswered` names the machines whose readings are missing. The age of the last
-/// backup is only a problem beyond `max_backup_age`.
+/// backup is only a problem beyond `max_backup_age`. The edition is that of the file that this store has last applied.
 pub async fn take_readings(
     cluster: &Cluster,
+    max_backup_age: Option<Duration>,
+    cancel: &CancellationToken,
+) -> Vec<Reading> {
+    take_readings_for(cluster, None, max_backup_age, cancel).await
+}
+
+/// As [`take_readings`], with the edition of `file` if there is one.
+#[doc(hidden)]
+pub async fn take_readings_for(
+    cluster: &Cluster,
+    file: Option<&ClusterFile>,
     max_backup_age: Option<Duration>,
     cancel: &CancellationToken,
 ) -> Vec<Reading> {
@@ -58,18 +71,25 @@ pub async fn take_readings(
         let (swarm, data, network) = tokio::join!(
             read_swarm(&manager, home.now(), cancel),
             data::read_data(cluster, &manager, cancel),
-            network::read_network(cluster, &manager, cancel)
+            network::read_swarm(cluster, &manager, cancel)
         );
         Ok::<_, ClusterError>((swarm?, data?, network?))
     };
-    let (machines, certificates, swarm) =
-        tokio::join!(join_all(machines), lifetimes(cluster, cancel), Box::pin(swarm));
+    let hosts = Box::pin(network::inspect_hosts(cluster, cancel));
+    let (machines, certificates, swarm, hosts) =
+        tokio::join!(join_all(machines), lifetimes(cluster, cancel), Box::pin(swarm), hosts);
+    let has_edition = has_edition(cluster, file);
     let mut unanswered = BTreeSet::new();
     if swarm.is_err() && record.swarm.is_some() {
         unanswered.insert("the managers".to_owned());
     }
     let ((mut all, node_margin), data, network) = swarm.unwrap_or_default();
-    all.extend(data.readings.into_iter().chain(network));
+    all.extend(data.readings.into_iter().chain(network::judge_network(
+        cluster,
+        hosts,
+        network,
+        has_edition,
+    )));
     all.extend(data::judge_marks(cluster, &data.held));
     unanswered.extend(data.unanswered);
     for (machine, readings) in record.machines.iter().zip(machines) {
@@ -78,7 +98,13 @@ pub async fn take_readings(
             _ => unanswered.extend(machine.system().has_login().then(|| machine.name.to_string())),
         }
     }
-    all.push(judge_names(Kind::Unanswered, &Vec::from_iter(unanswered)));
+    let changed = drift::list_changed(&all);
+    let machines = BTreeSet::from_iter(
+        unanswered.iter().filter(|name| record.machine(name).is_some()).cloned(),
+    );
+    let mut silence = judge_names(Kind::Unanswered, &Vec::from_iter(unanswered));
+    silence.is_symptom = !changed.is_empty() && machines.is_subset(&changed);
+    all.push(silence);
     all.extend(certificates.into_iter().map(|one| match one.holder {
         "node" => judge_certificate(
             Kind::NodeCertificate,
@@ -103,8 +129,22 @@ pub async fn take_readings(
         }),
     );
     all.extend(backups::judge_backups(cluster, data.backups.as_ref(), max_backup_age));
-    all.sort_by_key(|reading| reading.kind);
+    for reading in all.iter_mut().filter(|one| one.kind == Kind::MissingServices) {
+        reading.is_problem = has_edition;
+    }
+    // The metrics have one value for all changes of a host, which is that of the last.
+    all.sort_by_key(|one| (!one.kind.is_cause(), one.kind, one.kind.is_cause() && one.is_problem));
     all
+}
+
+fn has_edition(cluster: &Cluster, file: Option<&ClusterFile>) -> bool {
+    // The checks need no valid file.
+    let read_last =
+        || ClusterFile::read(find_origin(cluster.home(), &cluster.record().name).ok()??).ok();
+    file.map_or_else(
+        || read_last().is_some_and(|last| last.has_edition()),
+        ClusterFile::has_edition,
+    )
 }
 
 async fn read_machine(
@@ -142,7 +182,10 @@ async fn read_swarm(
             Trouble::UpdatePaused(_) | Trouble::RollbackPaused(_) => {
                 paused.push(one.service.spec.name);
             }
-            Trouble::Lacking { .. } | Trouble::Ended { .. } => lacking.push(one.service.spec.name),
+            Trouble::Lacking { .. } | Trouble::Ended { .. } => {
+                all.extend(drift::judge_placement(&one.service, &nodes));
+                lacking.push(one.service.spec.name);
+            }
             _ => {}
         }
     }
@@ -196,9 +239,7 @@ fn judge_nodes(nodes: &[Node]) -> [Reading; 2] {
 }
 
 fn judge_vitals(machine: &MachineName, vitals: &Vitals, now: SystemTime) -> [Reading; 2] {
-    let used = (vitals.disk.saturating_sub(vitals.free) * 100)
-        .checked_div(vitals.disk)
-        .unwrap_or_default();
+    let used = vitals.used_percent();
     let skew = seconds_between(now, vitals.clock);
     [
         Reading::new(

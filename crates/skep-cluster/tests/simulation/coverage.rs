@@ -14,7 +14,8 @@ use crate::{
 };
 
 /// The kinds that need real hosts, disks or a streamed response, each with the end-to-end test that covers it.
-const NOT_SIMULATED: [(&str, &str); 17] = [
+const NOT_SIMULATED: [(&str, &str); 18] = [
+    ("RepairHost", "production::changes_of_an_admin_are_repaired"),
     ("RestoreData", "production::hosts_are_replaced"),
     ("RunBackup", "production::backups_survive_their_faults"),
     ("SetEnginePort", "production::strangers_reach_only_public_ports"),

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use skep_cluster::{
+    machines::drift::HostRepair,
     network::{firewall::FirewallUpdate, ports::ServicePorts},
     plan::{Cost, Operation, Plan, Preview, Step, UnhealthyService},
     rollout::StackChange,
@@ -232,6 +233,9 @@ pub fn to_json(preview: &Preview) -> serde_json::Value {
             Operation::SetEnginePort { machine, is_open, .. } => {
                 json!({ "step": "set-engine-port", "machine": machine, "open": is_open })
             }
+            Operation::RepairHost(repair) => {
+                json!({ "step": "repair-host", "machine": repair.machine })
+            }
             Operation::UpdateFirewall(update) => firewall_to_json(update),
             _ => json!({ "step": "other" }),
         };
@@ -243,6 +247,7 @@ pub fn to_json(preview: &Preview) -> serde_json::Value {
             Operation::Remount { .. }
                 | Operation::ReconnectNode { .. }
                 | Operation::SetEnginePort { .. }
+                | Operation::RepairHost(HostRepair { interrupts: true, .. })
         ) {
             Cost::Tasks
         } else {

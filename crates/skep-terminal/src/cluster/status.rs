@@ -6,7 +6,11 @@ use skep_cluster::state::status::{MachineStatus, Status};
 use skep_model::{MachineName, Reading, Role};
 use skep_swarm::{Availability, LocalNodeState, LocalState};
 
-use crate::{DescribeError, table::Table};
+use crate::{
+    DescribeError,
+    screens::change_words::{MAX_WIDTH, wrap_line},
+    table::Table,
+};
 
 /// The nodes in the state `error`, with the states that their engines report.
 pub type FailedNodes = BTreeMap<MachineName, LocalState>;
@@ -33,12 +37,38 @@ pub fn render_table(status: &Status) -> String {
 
 /// A table with one line per reading.
 pub fn render_readings(readings: &[Reading]) -> String {
+    render_rows(readings)
+}
+
+/// As [`render_readings`], for a person: problems come first, and the checks that have found nothing share one line.
+#[doc(hidden)]
+pub fn render_brief_readings(readings: &[Reading]) -> String {
+    let (empty, mut others): (Vec<_>, Vec<_>) =
+        readings.iter().partition(|one| !one.is_problem && one.text == "none");
+    others.sort_by_key(|one| describe_result(one) == "ok");
+    let names = Vec::from_iter(empty.iter().map(|one| one.kind.as_str())).join(", ");
+    let folded =
+        wrap_line(&format!("None: {names}"), MAX_WIDTH).into_iter().filter(|_| !empty.is_empty());
+    render_rows(others) + &String::from_iter(folded.map(|line| line + "\n"))
+}
+
+fn render_rows<'a>(readings: impl IntoIterator<Item = &'a Reading>) -> String {
     let mut table = Table::new(["CHECK", "MACHINE", "RESULT", "FOUND"]);
     for one in readings {
-        let result = if one.is_problem { "problem" } else { "ok" };
-        table.row([one.kind.as_str(), &one.machine, result, &one.text].map(String::from));
+        table.row(
+            [one.kind.as_str(), &one.machine, describe_result(one), &one.text].map(String::from),
+        );
     }
     table.to_string()
+}
+
+fn describe_result(reading: &Reading) -> &'static str {
+    match reading {
+        Reading { is_problem: true, .. } => "problem",
+        // Such a reading only exists if something has changed.
+        Reading { kind, .. } if kind.is_cause() => "warning",
+        _ => "ok",
+    }
 }
 
 /// Shown as the node state of a machine that the swarm does not list.
@@ -100,7 +130,7 @@ pub fn to_json(
 
 #[cfg(test)]
 mod tests {
-    use skep_model::MachineState;
+    use skep_model::{MachineState, ReadingKind as Kind};
     use skep_swarm::{ManagerRank, NodeId, NodeRow, NodeState, TlsStatus};
 
     use super::*;
@@ -118,6 +148,29 @@ mod tests {
             node,
             ailments: Vec::new(),
         }
+    }
+
+    #[test]
+    fn a_person_sees_problems_first_and_no_empty_rows() {
+        let reading = |kind, machine, text: &str, is_problem| {
+            Reading::new(kind, machine, None, text.into(), is_problem)
+        };
+        let readings = [
+            reading(Kind::Host, "web2", "IP forwarding is off", false),
+            reading(Kind::Clock, "web1", "+0 s", false),
+            reading(Kind::PausedUpdates, "", "none", false),
+            reading(Kind::Backup, "", "none", true),
+            reading(Kind::StrayData, "", "none", false),
+        ];
+        assert_eq!(render_readings(&readings).lines().count(), 6);
+        assert_eq!(
+            render_brief_readings(&readings),
+            "CHECK     MACHINE   RESULT    FOUND\n\
+             host      web2      warning   IP forwarding is off\n\
+             backup              problem   none\n\
+             clock     web1      ok        +0 s\n\
+             None: paused-updates, stray-data\n"
+        );
     }
 
     #[test]

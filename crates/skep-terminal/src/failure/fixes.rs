@@ -34,6 +34,12 @@ pub fn of_cause(error: &(dyn Error + 'static)) -> Option<String> {
                  its data, `skep up --workers COUNT` or --managers creates another one"
             ));
         }
+        if let Some(GuestError::EngineRefuses { machine, .. }) = error.downcast_ref() {
+            return Some(format!(
+                "correct the engine's settings in the cluster file, or in /etc/docker/daemon.json on {machine}, and \
+                 run the command again"
+            ));
+        }
         if let Some(EngineError::Json { .. }) = error.downcast_ref() {
             return Some(REPORT.to_owned());
         }

@@ -39,6 +39,33 @@ pub async fn explain_status(
     failed: &FailedNodes,
     problems: Option<Failure>,
 ) -> Result<(), Failure> {
+    explain_machines(session, cluster, status, failed, problems, &[]).await
+}
+
+/// As [`explain_status`] with the problems of `readings`. A change of a host replaces what it explains of its machine.
+#[doc(hidden)]
+pub async fn explain_checks(
+    session: Session<'_>,
+    cluster: &Cluster,
+    status: &Status,
+    failed: &FailedNodes,
+    readings: &[Reading],
+) -> Result<(), Failure> {
+    let changes = readings.iter().filter(|one| one.kind == ReadingKind::Host && one.is_problem);
+    let changed = Vec::from_iter(changes.map(|one| one.machine.as_str()));
+    let problems = explain_readings(cluster, readings);
+    explain_machines(session, cluster, status, failed, problems, &changed).await
+}
+
+/// `changed` are the hosts whose changes are among the `problems`.
+async fn explain_machines(
+    session: Session<'_>,
+    cluster: &Cluster,
+    status: &Status,
+    failed: &FailedNodes,
+    problems: Option<Failure>,
+    changed: &[&str],
+) -> Result<(), Failure> {
     let behind = outdated_machines(cluster.home(), cluster.record());
     let unfinished = match check_replaced(cluster) {
         Err(ClusterError::Recovery(error)) => Some(error),
@@ -59,6 +86,21 @@ pub async fn explain_status(
         _ => true,
     };
     let mut failure = not_as_desired(cluster, status, failed, are_own);
+    // The advice for lost machines and a lost swarm would destroy what the repair of their hosts brings back.
+    let lacks_node = |one: &&MachineStatus| {
+        one.engine.is_err() || one.membership == Some(LocalNodeState::Inactive)
+    };
+    let lost = Vec::from_iter(status.machines.iter().filter(lacks_node));
+    if let Some(problems) = problems.as_ref().filter(|_| !lost.is_empty())
+        && lost.iter().all(|one| changed.contains(&one.name.as_str()))
+    {
+        return Err(Failure {
+            message: problems.message.clone(),
+            causes: problems.causes.clone(),
+            fix: None,
+            ..failure
+        });
+    }
     if let Some(fix) = way_out_of_lost_quorum(session, cluster, status).await {
         failure = failure.with_fix(fix);
     }
@@ -248,13 +290,19 @@ async fn way_out_of_lost_quorum(
 /// The readings that need attention, as a failure.
 pub fn explain_readings(cluster: &Cluster, readings: &[Reading]) -> Option<Failure> {
     let mut failure = Failure::new(Exit::NotConverged, "the cluster needs attention");
-    for reading in readings.iter().filter(|one| one.is_problem) {
-        let Reading { kind, machine, text, .. } = reading;
-        let of = if machine.is_empty() { "" } else { " of " };
-        let fix = describe_fix(reading, &name_option(&cluster.record().name));
-        failure.causes.push(format!("{}{of}{machine}: {text}; {fix}", kind.as_str()).into());
-    }
+    let problems = readings.iter().filter(|one| one.is_problem && !one.is_symptom);
+    failure.causes.extend(problems.map(|one| describe_problem(cluster, one).into()));
     Some(failure).filter(|failure| !failure.causes.is_empty())
+}
+
+fn describe_problem(cluster: &Cluster, reading: &Reading) -> String {
+    let Reading { kind, machine, text, .. } = reading;
+    let fix = describe_fix(reading, &name_option(&cluster.record().name));
+    match kind {
+        ReadingKind::Host | ReadingKind::InactiveNode => format!("{machine}: {text}; {fix}"),
+        _ if machine.is_empty() => format!("{}: {text}; {fix}", kind.as_str()),
+        _ => format!("{} of {machine}: {text}; {fix}", kind.as_str()),
+    }
 }
 
 /// Returns recommendations that are not problems. Only with `asks_registry` does it look for a newer image of the proxy.
@@ -265,7 +313,9 @@ pub async fn list_recommendations(
     readings: &[Reading],
     asks_registry: bool,
 ) -> Vec<String> {
-    let mut notes = Vec::from_iter(readings.iter().flat_map(|reading| reading.notes.clone()));
+    let warnings = readings.iter().filter(|one| one.kind.is_cause() && !one.is_problem);
+    let mut notes = Vec::from_iter(warnings.map(|one| describe_problem(cluster, one)));
+    notes.extend(readings.iter().flat_map(|reading| reading.notes.clone()));
     // The checks need neither a valid file nor a registry, so an error only omits a note.
     if let Ok((_, Some(file))) = session.selection.cluster_with_file(None)
         && !file.content().stack.is_empty()
@@ -326,6 +376,7 @@ fn describe_fix(Reading { kind, machine, volumes, advice, .. }: &Reading, option
         ReadingKind::ScheduledJob => format!(
             "read `skep service logs{option} SERVICE`, and run the job again with `skep service restart{option} SERVICE`"
         ),
+        ReadingKind::InactiveNode => format!("run `skep node activate{option} {machine}`"),
         ReadingKind::Disk => {
             format!("free space with `skep image prune{option} --all --machine {machine}`")
         }

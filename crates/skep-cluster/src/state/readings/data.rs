@@ -89,6 +89,7 @@ pub(super) async fn read_data(
             judge_volumes(Kind::StrayData, strays),
             judge_volumes(Kind::UnfinishedMove, moves),
             of_proxy,
+            Vec::from_iter(super::drift::judge_services(cluster, &inventory.services)),
         ]
         .concat(),
         held: held.map(|service| service.spec.name.clone()).collect(),

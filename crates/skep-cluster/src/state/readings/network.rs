@@ -1,5 +1,6 @@
 //! Reads the firewall and the encryption of existing hosts.
 
+use serde_json::Value;
 use skep_access::{
     Cluster, ClusterError,
     store::network::{ENCRYPTED_OPTION, NetworkSettings},
@@ -15,21 +16,57 @@ use skep_lifecycle::network::{
 use skep_model::{Reading, ReadingKind as Kind};
 use tokio_util::sync::CancellationToken;
 
-/// Returns no reading for a cluster without a firewall and without encryption.
-pub(super) async fn read_network(
+use super::drift::{judge_hosts, list_changed};
+
+/// What a manager knows of the network, and its overlay networks if they should be encrypted.
+pub(super) type SwarmSide = Option<(SwarmNetwork, Vec<Value>)>;
+
+fn is_inspected(cluster: &Cluster, settings: &NetworkSettings) -> bool {
+    cluster.record().driver.adopts_hosts() || settings.has_firewall() || settings.encrypts()
+}
+
+/// Inspects the hosts, which needs no manager.
+pub(super) async fn inspect_hosts(
+    cluster: &Cluster,
+    cancel: &CancellationToken,
+) -> (NetworkSettings, NetworkState) {
+    let record = cluster.record();
+    // `read_swarm` reports damaged settings.
+    let settings = NetworkSettings::load(cluster.home(), &record.name).unwrap_or_default();
+    if !is_inspected(cluster, &settings) {
+        return Default::default();
+    }
+    let inspection = Inspection::new(record, settings.encrypts()).with_setup();
+    (settings, NetworkState::observe_hosts(cluster, &inspection, &[], cancel).await)
+}
+
+pub(super) async fn read_swarm(
     cluster: &Cluster,
     manager: &Engine,
     cancel: &CancellationToken,
-) -> Result<Vec<Reading>, ClusterError> {
-    let record = cluster.record();
-    let settings = NetworkSettings::load(cluster.home(), &record.name)?;
-    let mut all = Vec::new();
-    if !settings.has_firewall() && !settings.encrypts() {
-        return Ok(all);
+) -> Result<SwarmSide, ClusterError> {
+    let settings = NetworkSettings::load(cluster.home(), &cluster.record().name)?;
+    if !is_inspected(cluster, &settings) {
+        return Ok(None);
     }
-    let inspection = Inspection::new(record, settings.encrypts());
-    let mut state = NetworkState::observe_hosts(cluster, &inspection, &[], cancel).await;
-    state.swarm = Some(SwarmNetwork::observe(manager, cancel).await?);
+    let networks =
+        if settings.encrypts() { list_overlays(manager, cancel).await? } else { Vec::new() };
+    Ok(Some((SwarmNetwork::observe(manager, cancel).await?, networks)))
+}
+
+/// Returns the changes of hosts, and with a manager the readings of the firewall and the encryption.
+pub(super) fn judge_network(
+    cluster: &Cluster,
+    (settings, mut state): (NetworkSettings, NetworkState),
+    swarm: SwarmSide,
+    has_edition: bool,
+) -> Vec<Reading> {
+    let record = cluster.record();
+    let networks;
+    (state.swarm, networks) = swarm.unzip();
+    let mut all = judge_hosts(cluster, &state, settings.encrypts(), has_edition);
+    let changed = list_changed(&all);
+    let Some(networks) = networks else { return all };
     if settings.has_firewall() {
         let outdated = state.list_outdated(record, &settings, &Upcoming::default());
         let public = Exposure::new(state.services(), &[], &settings).public;
@@ -42,11 +79,14 @@ pub(super) async fn read_network(
             let text =
                 problem.map_or_else(|| format!("public: {}", describe_ports(&public)), Into::into);
             let count = public.len().try_into().ok().filter(|_| problem.is_none());
-            Reading::new(Kind::Firewall, machine.name.as_str(), count, text, problem.is_some())
+            let mut reading =
+                Reading::new(Kind::Firewall, machine.name.as_str(), count, text, problem.is_some());
+            reading.is_symptom =
+                !state.hosts.contains_key(&machine.name) && changed.contains(&reading.machine);
+            reading
         }));
     }
     if settings.encrypts() {
-        let networks = list_overlays(manager, cancel).await?;
         let plain = networks.iter().filter(|one| one["Options"][ENCRYPTED_OPTION].is_null());
         let plain = plain
             .filter_map(|one| Some(format!("network {} is not encrypted", one["Name"].as_str()?)));
@@ -60,7 +100,7 @@ pub(super) async fn read_network(
         reading.notes.extend(describe_shared_fault(&state.hosts));
         all.push(reading);
     }
-    Ok(all)
+    all
 }
 
 /// Returns the ports that skep leaves open on existing hosts whose files have not decided about the firewall.

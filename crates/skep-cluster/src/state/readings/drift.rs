@@ -1,0 +1,102 @@
+//! Finds what was changed without skep: on the hosts, and in the swarm. There is only a reading for what has changed.
+
+use std::collections::BTreeSet;
+
+use skep_access::Cluster;
+use skep_deploy::ownership::list_deployed_services;
+use skep_lifecycle::{
+    machines::drift::{HostDrift, Remedy, list_drift},
+    network::{
+        other_firewalls::check_other_firewalls,
+        state::{NetworkState, Upcoming},
+    },
+};
+use skep_model::{Advice, Reading, ReadingKind as Kind};
+use skep_service::{
+    api::{Mode, Service},
+    pins::LABEL_PREFIX,
+    placement::{Obstacle, evaluate_nodes, find_inactive_node},
+    routes::{PROXY_SERVICE, PROXY_STACK},
+};
+use skep_swarm::Node;
+
+/// Returns a reading for each change of a host. Without the edition, a change is only a problem if it has taken a node
+/// away, for which the check fails in any case. `encrypts` is the cluster's setting.
+pub(super) fn judge_hosts(
+    cluster: &Cluster,
+    state: &NetworkState,
+    encrypts: bool,
+    has_edition: bool,
+) -> Vec<Reading> {
+    let record = cluster.record();
+    let judge = |machine: &str, text: String, advice: Option<Advice>, is_problem| {
+        let mut reading = Reading::new(Kind::Host, machine, Some(1), text, is_problem);
+        reading.advice = advice;
+        reading
+    };
+    let mut all = Vec::new();
+    for HostDrift { machine, findings, is_running } in list_drift(cluster, state) {
+        all.extend(findings.iter().map(|finding| {
+            let advice = match finding.remedy(machine.as_str()) {
+                Remedy::Skep(_) => None,
+                // A plan starts an engine that has ended.
+                Remedy::Admin(fix) if !is_running => Some(Advice::ThenUp(fix, record.name.clone())),
+                Remedy::Admin(fix) => Some(fix.into()),
+            };
+            let has_failed = !is_running || finding.hides_data() || finding.prevents_login();
+            judge(machine.as_str(), finding.to_string(), advice, has_edition || has_failed)
+        }));
+    }
+    let port = state.data_port(&Upcoming::default());
+    for machine in record.machines.iter().filter(|one| one.node.is_some()) {
+        let Some(host) = state.hosts.get(&machine.name) else { continue };
+        // Rules outside of the firewall's own commands may let the traffic pass, so these are only warnings.
+        let checks = check_other_firewalls(record, machine, host, port, encrypts).into_iter();
+        all.extend(checks.map(|check| judge(&check.what, check.found, Some(check.fix), false)));
+    }
+    all
+}
+
+/// Returns the hosts whose changes are problems.
+pub(super) fn list_changed(readings: &[Reading]) -> BTreeSet<String> {
+    let changes = readings.iter().filter(|one| one.kind == Kind::Host && one.is_problem);
+    changes.map(|one| one.machine.clone()).collect()
+}
+
+/// Returns a reading for the services that were deployed, and that are gone or serve no visitors.
+pub(super) fn judge_services(cluster: &Cluster, services: &[Service]) -> Option<Reading> {
+    // The next deployment reports damaged records.
+    let mut deployed = list_deployed_services(cluster).unwrap_or_default();
+    if cluster.record().stacks.iter().any(|stack| stack == PROXY_STACK) {
+        deployed.insert(PROXY_SERVICE.into(), true);
+    }
+    let missing = Vec::from_iter(deployed.iter().filter_map(|(name, serves)| {
+        match services.iter().find(|one| one.spec.name == *name) {
+            None => Some(format!("{name} was removed")),
+            Some(one) => (*serves
+                && matches!(one.spec.mode, Mode::Replicated { replicas: Some(0) }))
+            .then(|| format!("{name} was scaled to 0")),
+        }
+    }));
+    (!missing.is_empty()).then(|| super::judge_names(Kind::MissingServices, &missing))
+}
+
+/// Returns why no node can run a service that lacks tasks, if an update of a node is the cause.
+pub(super) fn judge_placement(service: &Service, nodes: &[Node]) -> Option<Reading> {
+    let name = &service.spec.name;
+    if let Some(node) = find_inactive_node(service, nodes) {
+        let text =
+            format!("its availability is {}, and no other node can run {name}", node.availability);
+        return Some(Reading::new(Kind::InactiveNode, node.called(), Some(1), text, true));
+    }
+    let sites = evaluate_nodes(service, nodes, &[]);
+    let volume = sites.first()?.obstacles.iter().find_map(|obstacle| {
+        let Obstacle::Constraint { constraint, .. } = obstacle else { return None };
+        let label = constraint.strip_prefix("node.labels.")?.split_once("==")?.0.trim();
+        label
+            .strip_prefix(LABEL_PREFIX)
+            .filter(|_| nodes.iter().all(|node| !node.labels.contains_key(label)))
+    })?;
+    let text = format!("no node has the label of volume {volume}, which {name} needs");
+    Some(Reading::new(Kind::LostPin, "", Some(1), text, true))
+}
