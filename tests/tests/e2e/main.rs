@@ -165,6 +165,7 @@ fn main() -> ExitCode {
         rollbacks_restore_whole_stacks,
         strangers_reach_only_public_ports,
         outages_hide_no_fault_and_undo_no_fix,
+        changes_of_an_admin_are_repaired,
         backups_have_volumes_that_belong_together,
         edits_cost_no_data,
         debian_12_gets_its_engine,
