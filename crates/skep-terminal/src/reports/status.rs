@@ -51,20 +51,22 @@ pub async fn explain_checks(
     failed: &FailedNodes,
     readings: &[Reading],
 ) -> Result<(), Failure> {
-    let changes = readings.iter().filter(|one| one.kind == ReadingKind::Host && one.is_problem);
-    let changed = Vec::from_iter(changes.map(|one| one.machine.as_str()));
     let problems = explain_readings(cluster, readings);
-    explain_machines(session, cluster, status, failed, problems, &changed).await
+    explain_machines(session, cluster, status, failed, problems, readings).await
 }
 
-/// `changed` are the hosts whose changes are among the `problems`.
+fn has_problem(readings: &[Reading], kind: ReadingKind, machine: &MachineName) -> bool {
+    readings.iter().any(|one| one.is_problem && one.kind == kind && one.machine == machine.as_str())
+}
+
+/// `problems` has those of the `readings`, which are not repeated.
 async fn explain_machines(
     session: Session<'_>,
     cluster: &Cluster,
     status: &Status,
     failed: &FailedNodes,
     problems: Option<Failure>,
-    changed: &[&str],
+    readings: &[Reading],
 ) -> Result<(), Failure> {
     let behind = outdated_machines(cluster.home(), cluster.record());
     let unfinished = match check_replaced(cluster) {
@@ -85,14 +87,14 @@ async fn explain_machines(
         }
         _ => true,
     };
-    let mut failure = not_as_desired(cluster, status, failed, are_own);
+    let mut failure = not_as_desired(cluster, status, failed, readings, are_own);
     // The advice for lost machines and a lost swarm would destroy what the repair of their hosts brings back.
     let lacks_node = |one: &&MachineStatus| {
         one.engine.is_err() || one.membership == Some(LocalNodeState::Inactive)
     };
     let lost = Vec::from_iter(status.machines.iter().filter(lacks_node));
     if let Some(problems) = problems.as_ref().filter(|_| !lost.is_empty())
-        && lost.iter().all(|one| changed.contains(&one.name.as_str()))
+        && lost.iter().all(|one| has_problem(readings, ReadingKind::Host, &one.name))
     {
         return Err(Failure {
             message: problems.message.clone(),
@@ -143,6 +145,7 @@ fn not_as_desired(
     cluster: &Cluster,
     status: &Status,
     failed: &FailedNodes,
+    readings: &[Reading],
     are_own: bool,
 ) -> Failure {
     let option = name_option(&cluster.record().name);
@@ -177,10 +180,17 @@ fn not_as_desired(
     for machine in &status.machines {
         let name = &machine.name;
         for ailment in &machine.ailments {
-            failure.causes.push(format!("{name}: {ailment}").into());
-            if let MachineProblem::DiskFull { .. } = ailment {
-                let fix = format!("`skep image ls{option} --size` shows the disk usage of images");
-                failure.fix = Some(fix.into());
+            let kind = match ailment {
+                MachineProblem::Clock { .. } => ReadingKind::Clock,
+                MachineProblem::DiskFull { .. } => {
+                    let fix =
+                        format!("`skep image ls{option} --size` shows the disk usage of images");
+                    failure.fix = Some(fix.into());
+                    ReadingKind::Disk
+                }
+            };
+            if !has_problem(readings, kind, name) {
+                failure.causes.push(format!("{name}: {ailment}").into());
             }
         }
         if let Err(error) = &machine.engine {
