@@ -129,7 +129,7 @@ async fn lock_and_refresh(
     if !excluded.is_empty() {
         drop((hosts, cache));
         // After a failure, the engine is still reached through `sudo`.
-        join_all(excluded.into_iter().map(|guest| admit_user(guest, context.cancel))).await;
+        join_all(excluded.into_iter().map(|guest| admit_user(guest, context))).await;
         return Box::pin(lock_and_refresh(cluster, false, context)).await;
     }
     // Without any answer, an outdated store would overwrite the hosts' state.
@@ -157,8 +157,11 @@ fn is_machine_of(facts: &SharedFacts, cluster: &ClusterName) -> bool {
 }
 
 /// Adds the user to the engine's group. A login keeps the groups that it began with, so it is closed, and with it the lock.
-async fn admit_user(guest: &Guest, cancel: &CancellationToken) -> Result<(), ClusterError> {
+async fn admit_user(guest: &Guest, context: Context<'_>) -> Result<(), ClusterError> {
+    let cancel = context.cancel;
     adopt::add_to_group(guest, &adopt::collect_facts(guest, cancel).await?, cancel).await?;
+    let text = format!("skep has added {} to the group docker", guest.access().user);
+    context.events.warn(guest.machine(), text);
     Ok(Guest::close_master(guest.access(), cancel).await?)
 }
 
