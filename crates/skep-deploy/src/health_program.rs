@@ -16,7 +16,7 @@ use skep_access::{
 use skep_context::Context;
 use skep_guest::{Command, Guest};
 use skep_model::MachineName;
-use skep_service::readiness::{NODE_DIRECTORY, needs_program};
+use skep_service::readiness::{FIND_PROGRAM, NODE_DIRECTORY, needs_program};
 use tokio_util::sync::CancellationToken;
 
 use self::launcher::build_launcher;
@@ -25,11 +25,9 @@ const CHECK: &str = include_str!("health_program/check.sh");
 
 const INSTALL: &str = include_str!("health_program/install.sh");
 
-/// Prints `installed`, or the node's processor if it has a shell to copy.
-const INSPECT: &str = r#"
-if [ -e "$1/check" ]; then echo installed
-elif ldd "$(command -v bash || command -v busybox)" >/dev/null 2>&1; then uname -m
-fi
+/// Prints the node's processor if it has a shell to copy.
+const FIND_PROCESSOR: &str = r#"
+if ldd "$(command -v bash || command -v busybox)" >/dev/null 2>&1; then uname -m; fi
 "#;
 
 const INSTALLING: &str = "installing the health check";
@@ -45,9 +43,10 @@ pub(crate) async fn inspect_program(
     guest: &Guest,
     cancel: &CancellationToken,
 ) -> Result<ProgramState, ClusterError> {
-    let inspect = Command::script("looking for the health check", INSPECT).arg(NODE_DIRECTORY);
-    Ok(match guest.run(&inspect, cancel).await?.text().trim() {
-        "installed" => ProgramState::Installed,
+    let inspect =
+        Command::script("looking for the health check", format!("{FIND_PROGRAM}{FIND_PROCESSOR}"));
+    Ok(match guest.run(&inspect, cancel).await?.text().lines().next().unwrap_or_default() {
+        "health-program" => ProgramState::Installed,
         processor => build_launcher(processor)
             .map_or(ProgramState::Unsupported, |launcher| ProgramState::Missing { launcher }),
     })

@@ -39,8 +39,6 @@ pub use self::{
     requests::{RouteAnswer, RouteOutcome, await_routes, request_routes},
 };
 
-pub(crate) const PORTS: [u16; 2] = [80, 443];
-
 /// Where the proxy has its volume.
 pub(crate) const VOLUME: &str = "/data";
 

@@ -98,7 +98,7 @@ async fn lock_and_start(
     let options = adapt_to_configuration(login, cancel).await;
     let left = || deadline.saturating_sub(begin.elapsed()).max(Duration::from_millis(100));
     let mut obstacle = try_login(login, &options, left(), cancel).await?;
-    if login.has_two_identities() && obstacle.as_ref().is_some_and(Obstacle::is_about_login_key) {
+    if login.has_two_identities() && obstacle.as_ref().is_some_and(Obstacle::is_about_identity) {
         // Both identities in one login could exceed the host's `MaxAuthTries`.
         let before = login.read_mark();
         let own = login.other_user().unwrap_or_default();

@@ -5,6 +5,9 @@ use std::{fmt, io};
 /// The text of [`Obstacle::Ssh`] for a revoked key.
 const REVOKED: &str = "the host key is revoked";
 
+/// The text of [`Obstacle::Ssh`] for a user whom PAM turns away.
+const EXPIRED: &str = "the account has expired";
+
 /// The furthest stage that a login has reached, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Obstacle {
@@ -54,6 +57,8 @@ impl Obstacle {
         }
         if has("REVOKED HOST KEY") || has("revoked by file") {
             Obstacle::Ssh(REVOKED.into())
+        } else if has("Your account has expired") {
+            Obstacle::Ssh(EXPIRED.into())
         } else if has("IDENTIFICATION HAS CHANGED") {
             Obstacle::HostKeyDiffers
         } else if has("host key is known for") {
@@ -87,9 +92,13 @@ impl Obstacle {
         Obstacle::Ssh(skep_pki::printable(line))
     }
 
-    /// Returns whether another key of the user could succeed.
-    pub(crate) fn is_about_login_key(&self) -> bool {
-        matches!(self, Obstacle::KeyRejected | Obstacle::KeyUnusable(_))
+    /// Returns whether another key or another user could succeed.
+    pub(crate) fn is_about_identity(&self) -> bool {
+        matches!(self, Obstacle::KeyRejected | Obstacle::KeyUnusable(_)) || self.is_expiry()
+    }
+
+    pub(crate) fn is_expiry(&self) -> bool {
+        matches!(self, Obstacle::Ssh(text) if text == EXPIRED)
     }
 
     /// Returns whether the sshd blocks this host for a while after failed logins (`PerSourcePenalties` of OpenSSH 9.8).
@@ -102,7 +111,7 @@ impl Obstacle {
     pub(crate) fn is_final(&self) -> bool {
         match self {
             Obstacle::HostKeyDiffers | Obstacle::HostKeyUnknown | Obstacle::KeyUnusable(_) => true,
-            Obstacle::Ssh(text) => text == REVOKED,
+            Obstacle::Ssh(text) => text == REVOKED || text == EXPIRED,
             Obstacle::Refused
             | Obstacle::NoAnswer
             | Obstacle::NoRoute
@@ -136,6 +145,7 @@ impl Obstacle {
                 "the machine's authorized_keys lacks this key or has another owner, or the key needs `ssh-add`"
             }
             Obstacle::Ssh(text) if text == REVOKED => "give the host new keys, and pin them",
+            Obstacle::Ssh(text) if text == EXPIRED => "ask the host's admin to extend it",
             Obstacle::Ssh(text) if text.contains("Permission denied (") => {
                 "the host must accept a login without a password or a one-time code"
             }
@@ -190,6 +200,10 @@ mod tests {
             (
                 "kex_exchange_identification: x\r\nConnection closed by 10.0.0.2 port 22\r\n",
                 Obstacle::Ssh("Connection closed by 10.0.0.2 port 22".into()),
+            ),
+            (
+                "Your account has expired; please contact your system administrator.\nConnection closed by 10.0.0.2 port 22",
+                Obstacle::Ssh(EXPIRED.into()),
             ),
             ("", Obstacle::Ssh("it exited without a message".into())),
         ];

@@ -40,7 +40,7 @@ fn read_pin(login: &Login) -> Option<String> {
 /// Remembers an obstacle that the host counts as a failure.
 pub(crate) fn note(login: &Login, obstacle: &Obstacle) {
     if login.route.is_some()
-        && (obstacle.is_about_login_key() || *obstacle == Obstacle::HostKeyDiffers)
+        && (obstacle.is_about_identity() || *obstacle == Obstacle::HostKeyDiffers)
     {
         list_recent().push(Rejection {
             control: login.control.clone(),

@@ -53,7 +53,7 @@ pub enum ReadingKind {
     VolumeBackup,
     /// One change that others have made to an existing host.
     Host,
-    /// Deployed services that were removed, or that have a route and were scaled to 0.
+    /// Deployed services that were removed, or scaled to 0.
     MissingServices,
     /// A drained or paused node without which a service cannot run.
     InactiveNode,

@@ -7,13 +7,20 @@
 use serde_json::{Value, json};
 
 use crate::{
-    api::{Task, raw_spec},
+    api::{Id, Node, Service, Task, raw_spec},
+    placement::is_eligible,
     routes::Route,
 };
 
 /// The directory of a node that has the check's program. Stored specifications name it, so a program with other
 /// arguments needs another directory, and this one must still be installed for them.
 pub const NODE_DIRECTORY: &str = "/var/lib/skep-health/1";
+
+/// Prints the line `health-program` if no cleanup job has deleted a part of the program.
+#[doc(hidden)]
+pub const FIND_PROGRAM: &str = "
+(cd /var/lib/skep-health/1 && ls start loader sh check) >/dev/null 2>&1 && echo health-program || :
+";
 
 /// The same directory in a container.
 pub const TASK_DIRECTORY: &str = "/.skep-health";
@@ -76,6 +83,23 @@ fn encode_path(path: &str) -> String {
 /// Returns whether the tasks of a `ServiceSpec` only start on nodes that have the program.
 pub fn needs_program(spec: &Value) -> bool {
     raw_spec::list_mounts(spec).any(|mount| mount.source == NODE_DIRECTORY)
+}
+
+/// Returns the nodes that can get a task which needs the program.
+#[doc(hidden)]
+pub fn list_checking_nodes(services: &[Service], nodes: &[Node]) -> Vec<Id> {
+    let binds_program = |service: &&Service| {
+        service
+            .spec
+            .task_template
+            .container_spec
+            .mounts()
+            .any(|mount| mount.source == NODE_DIRECTORY)
+    };
+    let is_checking = |node: &&Node| {
+        services.iter().filter(binds_program).any(|service| is_eligible(service, node))
+    };
+    nodes.iter().filter(is_checking).map(|node| node.id.clone()).collect()
 }
 
 /// Returns whether a `Healthcheck` is the automatic one.

@@ -13,6 +13,9 @@ pub const PROXY_STACK: &str = "skep-proxy";
 /// The proxy, which publishes ports 80 and 443 on its node.
 pub const PROXY_SERVICE: &str = "skep-proxy_caddy";
 
+#[doc(hidden)]
+pub const PROXY_PORTS: [u16; 2] = [80, 443];
+
 /// Names in ASCII, separated by commas.
 const HOSTS_LABEL: &str = "skep.https.hosts";
 

@@ -105,9 +105,14 @@ impl Run<'_> {
             Operation::Provision { machine } => boxed(async move {
                 maintenance::provision_machine(&open()?, machine, false, context).await
             }),
-            Operation::RepairHost(repair) => {
-                boxed(async move { repair.run(&open()?, context).await })
-            }
+            Operation::RepairHost(repair) => boxed(async move {
+                let cluster = open()?;
+                if repair.interrupts {
+                    // The restart waits for its tasks, and the same cleanup may have deleted their health check.
+                    equip_machines(&cluster, std::slice::from_ref(&repair.machine), context).await;
+                }
+                repair.run(&cluster, context).await
+            }),
             Operation::UpgradeEngine { machine } => {
                 boxed(
                     async move { maintenance::upgrade_engine(&open()?, machine, "", context).await },

@@ -97,7 +97,7 @@ impl<'a> NetworkComparison<'a> {
             return Ok(NetworkPlan::default());
         }
         self.observe(survey, compares_network, cancel).await?;
-        let drift = self.plan_drift();
+        let drift = self.plan_drift(survey);
         let mut warnings = self.require_passed(drift.checks.clone())?;
         if !compares_network {
             let upcoming =
@@ -146,9 +146,12 @@ impl<'a> NetworkComparison<'a> {
     }
 
     /// Judges the hosts that stay. A user who abandons the swarm needs no way back to it.
-    fn plan_drift(&self) -> DriftPlan {
+    fn plan_drift(&self, survey: &Survey) -> DriftPlan {
         let cluster = self.cluster.filter(|_| !self.spec.replace_swarm);
-        let mut hosts = cluster.map(|cluster| list_drift(cluster, &self.state)).unwrap_or_default();
+        let swarm = cluster.and_then(|cluster| survey.swarm_of_cluster(cluster.record()));
+        let nodes = swarm.and_then(|swarm| swarm.nodes.as_deref()).unwrap_or_default();
+        let mut hosts =
+            cluster.map(|cluster| list_drift(cluster, &self.state, nodes)).unwrap_or_default();
         hosts.retain(|host| {
             self.target
                 .machine(host.machine.as_str())

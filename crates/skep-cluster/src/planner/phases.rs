@@ -185,7 +185,8 @@ impl<'a> Phases<'a> {
         let repairs = &self.observed.network.drift.repairs;
         let order =
             || if interrupts { Order::Rolling(RestartOptions::default()) } else { Order::Parallel };
-        let kinds = [Repair::Name, Repair::Forwarding, Repair::Setup, Repair::Restart];
+        let kinds =
+            [Repair::Name, Repair::Forwarding, Repair::Interfaces, Repair::Setup, Repair::Restart];
         let phases = kinds.map(|kind| {
             let own =
                 repairs.iter().filter(|one| one.repair == kind && one.interrupts == interrupts);

@@ -84,12 +84,9 @@ pub async fn take_readings_for(
         unanswered.insert("the managers".to_owned());
     }
     let ((mut all, node_margin), data, network) = swarm.unwrap_or_default();
-    all.extend(data.readings.into_iter().chain(network::judge_network(
-        cluster,
-        hosts,
-        network,
-        has_edition,
-    )));
+    all.extend(data.readings);
+    all.extend(drift::judge_health_programs(cluster, &hosts.1, &data.checking, has_edition));
+    all.extend(network::judge_network(cluster, hosts, network, has_edition));
     all.extend(data::judge_marks(cluster, &data.held));
     unanswered.extend(data.unanswered);
     for (machine, readings) in record.machines.iter().zip(machines) {
@@ -130,7 +127,7 @@ pub async fn take_readings_for(
     );
     all.extend(backups::judge_backups(cluster, data.backups.as_ref(), max_backup_age));
     for reading in all.iter_mut().filter(|one| one.kind == Kind::MissingServices) {
-        reading.is_problem = has_edition;
+        reading.is_problem &= has_edition;
     }
     // The metrics have one value for all changes of a host, which is that of the last.
     all.sort_by_key(|one| (!one.kind.is_cause(), one.kind, one.kind.is_cause() && one.is_problem));

@@ -6,12 +6,12 @@ use serde_json::json;
 use skep_access::ClusterError;
 use skep_service::{
     api::raw_spec,
-    routes::{PROXY_SERVICE, PROXY_STACK},
+    routes::{PROXY_PORTS, PROXY_SERVICE, PROXY_STACK},
     stack::{ComposeFile, Project, Workflow},
 };
 
 use super::{Current, Deployment};
-use crate::proxy::{PORTS, Proxy, VOLUME, services};
+use crate::proxy::{Proxy, VOLUME, services};
 
 impl Proxy {
     /// Puts the proxy's stack before `deployments`, and gives it their routes.
@@ -34,7 +34,8 @@ impl Proxy {
 
     fn to_project(&self) -> Result<Project, ClusterError> {
         // The routing mesh would hide the address of the client.
-        let ports = PORTS.map(|port| json!({"target": port, "published": port, "mode": "host"}));
+        let ports =
+            PROXY_PORTS.map(|port| json!({"target": port, "published": port, "mode": "host"}));
         let caddy = json!({
             "image": self.image.replace('$', "$$"),
             "entrypoint": ["caddy", "run", "--resume"],

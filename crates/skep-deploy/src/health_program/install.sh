@@ -27,4 +27,5 @@ if ! "$new/start" SHELL=sh "$new/loader" --library-path "$new" "$new/sh" -n "$ne
     exit 1
 fi
 sync "$new"/* 2>/dev/null || sync
-mv -T -- "$new" "$directory" || [ -e "$directory/check" ]
+# Running tasks have bound a directory that has only lost some files.
+mv -T -- "$new" "$directory" 2>/dev/null || mv -f -- "$new"/* "$directory"

@@ -30,7 +30,7 @@ pub(super) struct StackRecord {
     pub(super) secrets: BTreeMap<String, SecretRecord>,
     /// For each service, the version that its last deployment has replaced. A backup with that version is outdated.
     replaced: BTreeMap<String, u64>,
-    /// Its services, each with whether it has tasks behind a route. Empty if an earlier release has written the record.
+    /// Its services, each with whether it should have tasks. Empty if an earlier release has written the record.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     services: BTreeMap<String, bool>,
 }
@@ -247,16 +247,14 @@ pub fn record_services(cluster: &Cluster, project: &Project) -> Result<(), Clust
     let cluster = &Cluster::open(cluster.home(), &cluster.record().name)?;
     let mut stacks = read(cluster)?;
     if let Some(record) = stacks.get_mut(&project.stack) {
-        let serves = |one: &StackService| {
-            one.find_served_route().is_some() && one.spec["Mode"]["Replicated"]["Replicas"] != 0
-        };
+        let has_tasks = |one: &StackService| one.spec["Mode"]["Replicated"]["Replicas"] != 0;
         record.services =
-            project.services.iter().map(|one| (one.name.clone(), serves(one))).collect();
+            project.services.iter().map(|one| (one.name.clone(), has_tasks(one))).collect();
     }
     write(cluster, stacks)
 }
 
-/// Returns the services of the stacks from cluster files, each with whether it should have tasks behind a route.
+/// Returns the services of the stacks from cluster files, each with whether it should have tasks.
 ///
 /// # Errors
 /// [`ClusterError::Store`].

@@ -13,12 +13,12 @@ use skep_guest::Command;
 use skep_model::natural;
 use skep_service::{
     api::Service,
-    routes::{Route, is_local},
+    routes::{PROXY_PORTS, Route, is_local},
 };
 use tokio::{net::TcpStream, time::timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{PORTS, Proxy, services::check_ports};
+use super::{Proxy, services::check_ports};
 
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -113,7 +113,7 @@ fn check_ipv6(host: &str, addresses: &BTreeSet<IpAddr>) -> Option<String> {
 
 /// Returns a warning for each port that answers on a host that cannot be asked yet.
 pub(super) async fn probe_ports(machine: &MachineRecord) -> Vec<String> {
-    let each = PORTS.map(async |port| {
+    let each = PROXY_PORTS.map(async |port| {
         let connected = timeout(
             scaled(NETWORK_TIMEOUT),
             TcpStream::connect(SocketAddr::from((machine.ssh_address()?, port))),
@@ -145,7 +145,7 @@ pub(crate) async fn check_free_ports(
     };
     let list = Command::script("listing the ports in use", "cat /proc/net/tcp*");
     let table = access.log_in(node, cancel).await?.run(&list, cancel).await?.text();
-    let Some(port) = PORTS.into_iter().find(|port| has_listener(&table, *port)) else {
+    let Some(port) = PROXY_PORTS.into_iter().find(|port| has_listener(&table, *port)) else {
         return Ok(());
     };
     let text = format!("a program on {} listens on port {port}, which the proxy needs", node.name);
@@ -167,7 +167,7 @@ mod tests {
     fn only_listeners_take_a_port() {
         let table = "  sl  local_address rem_address   st\n 0: 00000000:0050 00000000:0000 0A 0\n \
                      1: 0100007F:01BB 0100007F:0050 06 0\n";
-        assert_eq!(PORTS.map(|port| has_listener(table, port)), [true, false]);
+        assert_eq!(PROXY_PORTS.map(|port| has_listener(table, port)), [true, false]);
     }
 
     #[test]

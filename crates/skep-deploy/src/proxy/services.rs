@@ -4,11 +4,9 @@ use serde_json::json;
 use skep_access::ClusterError;
 use skep_service::{
     api::{PortProtocol, PublishedPort, Service},
-    routes::{PROXY_SERVICE, Route},
+    routes::{PROXY_PORTS, PROXY_SERVICE, Route},
     stack::{NAMESPACE_LABEL, Project},
 };
-
-use super::PORTS;
 
 pub(crate) const NETWORK: &str = "skep-proxy_default";
 
@@ -66,9 +64,9 @@ pub(crate) fn check_ports(
     ports: &[PublishedPort],
     fix: &'static str,
 ) -> Result<(), ClusterError> {
-    let taken = ports
-        .iter()
-        .find(|port| port.protocol == PortProtocol::Tcp && PORTS.contains(&port.published_port));
+    let taken = ports.iter().find(|port| {
+        port.protocol == PortProtocol::Tcp && PROXY_PORTS.contains(&port.published_port)
+    });
     let Some(port) = taken else { return Ok(()) };
     let text = format!("{service} publishes port {}, which the proxy needs", port.published_port);
     Err(ClusterError::refusal(text, fix))

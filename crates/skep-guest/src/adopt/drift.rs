@@ -73,6 +73,22 @@ pub async fn enable_forwarding(
     guest.run(&enable.as_root(), cancel).await.map(drop)
 }
 
+/// Removes network interfaces, unless they are gone.
+///
+/// # Errors
+/// As [`Guest::run`].
+pub async fn remove_interfaces(
+    guest: &Guest,
+    names: &[String],
+    cancel: &CancellationToken,
+) -> Result<(), GuestError> {
+    let script = r#"for name; do [ ! -e "/sys/class/net/$name" ] || ip link delete "$name"; done"#;
+    guest
+        .run(&Command::script("removing interfaces", script).args(names).as_root(), cancel)
+        .await
+        .map(drop)
+}
+
 impl HostSetup {
     fn parse(text: &str) -> Self {
         let answer = Answer::parse(text);
@@ -112,6 +128,8 @@ impl HostSetup {
         }
         if expected.has_responded {
             findings.extend(self.check_rules().into_iter().chain(self.check_forwarding()));
+            let names = Vec::from_iter(self.answer.lines("interfaces").map(skep_pki::printable));
+            findings.extend((!names.is_empty()).then_some(Finding::InterfacesLeft { names }));
         }
         findings.extend(self.find_dropping_chain());
         findings.extend(self.answer.lines("modules").filter_map(|line| {

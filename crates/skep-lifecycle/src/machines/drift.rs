@@ -8,14 +8,18 @@ pub use skep_guest::adopt::drift::{Finding, Remedy, Repair};
 use skep_guest::{
     adopt::{
         collect_facts,
-        drift::{Expectation, enable_forwarding, inspect_beside},
+        drift::{Expectation, enable_forwarding, inspect_beside, remove_interfaces},
         name::rename_node,
     },
     certificate::restart_engine_within,
 };
 use skep_machine::System;
 use skep_model::MachineName;
-use skep_swarm::{NodeState, Swarm, SwarmError};
+use skep_service::{
+    pins::list_pinned_volumes,
+    routes::{PROXY_PORTS, PROXY_STACK},
+};
+use skep_swarm::{Node, NodeState, Swarm, SwarmError};
 
 use super::adopt::{Allowed, REPLACED_SUFFIX, adopt_host, engine_settings};
 use crate::network::state::NetworkState;
@@ -32,8 +36,9 @@ pub struct HostDrift {
     pub is_running: bool,
 }
 
-/// Returns the hosts that have changed. Hosts that have not joined yet, or that wait for their successors, are not judged.
-pub fn list_drift(cluster: &Cluster, state: &NetworkState) -> Vec<HostDrift> {
+/// Returns the hosts that have changed, or whose engines do not run. Hosts that have not joined yet, or that wait for their
+/// successors, are not judged. `nodes` is empty if no manager has answered.
+pub fn list_drift(cluster: &Cluster, state: &NetworkState, nodes: &[Node]) -> Vec<HostDrift> {
     let record = cluster.record();
     let judge = |machine: &MachineRecord| {
         let name = &machine.name;
@@ -49,16 +54,45 @@ pub fn list_drift(cluster: &Cluster, state: &NetworkState) -> Vec<HostDrift> {
             node: machine.node.as_ref()?.as_str(),
             has_responded: state.has_engine(name),
         };
-        let (findings, is_running) = match state.hosts.get(name) {
+        let node = nodes.iter().find(|node| node.id.as_str() == expected.node);
+        let (mut findings, is_running) = match state.hosts.get(name) {
             Some(host) => {
                 let setup = host.setup.as_ref()?;
                 (setup.list_findings(expected), setup.is_running(expected))
             }
-            None => (vec![state.refusals.get(name)?.clone()], true),
+            None => (vec![explain_silence(machine, node, state)?], true),
         };
-        (!findings.is_empty()).then(|| HostDrift { machine: name.clone(), findings, is_running })
+        if record.stacks.iter().any(|stack| stack == PROXY_STACK)
+            && node.is_some_and(has_proxy_data)
+        {
+            let taken = PROXY_PORTS.into_iter().find(|port| state.is_taken(name, *port));
+            findings.extend(taken.map(|port| Finding::PortTaken { port }));
+        }
+        let has_changed = !findings.is_empty() || !is_running;
+        has_changed.then(|| HostDrift { machine: name.clone(), findings, is_running })
     };
     record.machines.iter().filter_map(judge).collect()
+}
+
+/// Returns why a host has not answered. One that may be off has no finding.
+fn explain_silence(
+    machine: &MachineRecord,
+    node: Option<&Node>,
+    state: &NetworkState,
+) -> Option<Finding> {
+    let finding = match state.silent.contains_key(&machine.name) {
+        true => state.refusals.get(&machine.name)?.clone(),
+        // A plan skips the hosts whose sshd its survey has not found.
+        false => Finding::SshSilent { port: machine.options.login()?.ssh_port },
+    };
+    let is_ready = node.is_some_and(|node| node.state == NodeState::Ready);
+    (is_ready || !matches!(finding, Finding::SshSilent { .. })).then_some(finding)
+}
+
+fn has_proxy_data(node: &Node) -> bool {
+    list_pinned_volumes(&node.labels)
+        .iter()
+        .any(|volume| volume.starts_with(&format!("{PROXY_STACK}_")))
 }
 
 /// The repair of one host, as a step of a plan.
@@ -104,6 +138,11 @@ impl HostRepair {
             Repair::Forwarding => {
                 let step = events.step(&machine.name, "turning on IP forwarding");
                 Ok(step.end_with(enable_forwarding(&guest, cancel).await)?)
+            }
+            Repair::Interfaces => {
+                let Finding::InterfacesLeft { names } = &self.cause else { return Ok(()) };
+                let step = events.step(&machine.name, "removing stale interfaces");
+                Ok(step.end_with(remove_interfaces(&guest, names, cancel).await)?)
             }
             Repair::Setup => {
                 let install_engine = self.cause == Finding::EngineRemoved;

@@ -119,6 +119,7 @@ pub async fn follow_users(
             return None;
         }
         let login = log_in_as_either(cluster, machine, &wanted.user, context);
+        // A host that does not answer keeps its user.
         let user = timeout(scaled(LOGIN_TIMEOUT), Box::pin(login)).await.ok()??;
         (user != old.user).then_some((machine, old, user))
     });

@@ -12,6 +12,7 @@ use skep_guest::{
     adopt::drift::{HostSetup, inspect_beside},
     data_root::FIND_DATA,
 };
+use skep_service::readiness::FIND_PROGRAM;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -52,7 +53,7 @@ impl Inspection {
         cancel: &CancellationToken,
     ) -> Result<HostNetwork, GuestError> {
         let what = "inspecting its network";
-        let script = format!("root={FIND_DATA}{INSPECT}");
+        let script = format!("root={FIND_DATA}{FIND_PROGRAM}{INSPECT}");
         let arguments = [self.tests_esp.to_string()].into_iter().chain(self.nodes.clone());
         if self.reads_setup {
             let (setup, text) = inspect_beside(guest, what, &script, arguments, cancel).await?;
@@ -80,6 +81,8 @@ pub struct HostNetwork {
     /// Whether its engine has skep's certificates for a TLS port.
     pub has_tls: bool,
     pub is_restart_due: bool,
+    #[doc(hidden)]
+    pub has_health_program: bool,
     /// Whether skep's firewall is installed, even if it is damaged.
     pub has_firewall: bool,
     pub(super) rules: Option<Rules>,
@@ -137,6 +140,7 @@ impl HostNetwork {
                 self.sources.insert(text.rsplit('"').next()?.parse().ok()?);
             }
             "tls" => self.has_tls = true,
+            "health-program" => self.has_health_program = true,
             "restart-due" => self.is_restart_due = true,
             "firewall" => {
                 self.has_firewall = true;

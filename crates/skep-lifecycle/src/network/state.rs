@@ -43,7 +43,7 @@ pub struct NetworkState {
     pub hosts: BTreeMap<MachineName, HostNetwork>,
     /// The hosts that have not answered, each with the reason.
     pub silent: BTreeMap<MachineName, String>,
-    /// The silent hosts that refuse the login or `sudo`.
+    /// The silent hosts whose login or `sudo` has failed for a known reason.
     pub(crate) refusals: BTreeMap<MachineName, Finding>,
     /// The running containers of each engine that has answered.
     containers: BTreeMap<MachineName, Vec<Value>>,
@@ -122,6 +122,14 @@ impl NetworkState {
     /// Returns whether the engine of a host has answered.
     pub(crate) fn has_engine(&self, name: &MachineName) -> bool {
         self.containers.contains_key(name)
+    }
+
+    /// Returns whether a program other than Docker has a TCP port of a host.
+    pub(crate) fn is_taken(&self, name: &MachineName, number: u16) -> bool {
+        let port = HostPort(Transport::Tcp, number);
+        let mut published = self.containers.get(name).into_iter().flatten().flat_map(list_ports);
+        self.hosts.get(name).is_some_and(|host| host.other_ports.contains(&port))
+            && published.all(|one| one != port)
     }
 
     /// Returns the services of the swarm; none if they are unknown.
@@ -273,8 +281,10 @@ async fn observe_host(
 }
 
 fn find_refusal(machine: &MachineRecord, error: &ClusterError) -> Option<Finding> {
+    let login = machine.options.login()?;
     match error {
-        ClusterError::Guest(error) => Finding::of_error(error, &machine.options.login()?.user),
+        ClusterError::Guest(error) => Finding::of_error(error, &login.user),
+        ClusterError::Silent { .. } => Some(Finding::SshSilent { port: login.ssh_port }),
         ClusterError::Host(AdoptError::HostKeyChanged { .. }) => Some(Finding::HostKeyChanged),
         _ => None,
     }

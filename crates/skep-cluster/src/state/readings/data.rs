@@ -10,8 +10,10 @@ use skep_model::{Reading, ReadingKind as Kind};
 use skep_service::schedule::{HOLD_LABEL, RESTORING};
 use skep_service::{
     pins::{LABEL_PREFIX, MOVING, is_held},
+    readiness::list_checking_nodes,
     routes::PROXY_SERVICE,
 };
+use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
 
 use super::{judge_names, query_timeout};
@@ -23,6 +25,8 @@ pub(super) struct DataReadings {
     /// The services whose placement an upgrade limits.
     pub(super) held: Vec<String>,
     pub(super) unanswered: Vec<String>,
+    /// The nodes that need the program of the health check.
+    pub(super) checking: Vec<NodeId>,
     /// `None` without off-site backups.
     pub(super) backups: Option<Report>,
 }
@@ -94,6 +98,7 @@ pub(super) async fn read_data(
         .concat(),
         held: held.map(|service| service.spec.name.clone()).collect(),
         unanswered,
+        checking: list_checking_nodes(&inventory.services, &inventory.nodes),
     })
 }
 

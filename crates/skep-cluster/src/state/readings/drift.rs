@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use skep_access::Cluster;
 use skep_deploy::ownership::list_deployed_services;
 use skep_lifecycle::{
-    machines::drift::{HostDrift, Remedy, list_drift},
+    machines::drift::{Finding, HostDrift, Remedy, list_drift},
     network::{
         other_firewalls::check_other_firewalls,
         state::{NetworkState, Upcoming},
@@ -16,9 +16,10 @@ use skep_service::{
     api::{Mode, Service},
     pins::LABEL_PREFIX,
     placement::{Obstacle, evaluate_nodes, find_inactive_node},
-    routes::{PROXY_SERVICE, PROXY_STACK},
+    readiness::NODE_DIRECTORY,
+    routes::{PROXY_SERVICE, PROXY_STACK, Route},
 };
-use skep_swarm::Node;
+use skep_swarm::{Node, NodeId};
 
 /// Returns a reading for each change of a host. Without the edition, a change is only a problem if it has taken a node
 /// away, for which the check fails in any case. `encrypts` is the cluster's setting.
@@ -35,7 +36,11 @@ pub(super) fn judge_hosts(
         reading
     };
     let mut all = Vec::new();
-    for HostDrift { machine, findings, is_running } in list_drift(cluster, state) {
+    let nodes = state.swarm.as_ref().map_or(&[][..], |swarm| &swarm.nodes);
+    for HostDrift { machine, findings, is_running } in list_drift(cluster, state, nodes) {
+        if findings.is_empty() {
+            all.push(judge(machine.as_str(), "its engine is stopped".into(), None, true));
+        }
         all.extend(findings.iter().map(|finding| {
             let advice = match finding.remedy(machine.as_str()) {
                 Remedy::Skep(_) => None,
@@ -43,7 +48,10 @@ pub(super) fn judge_hosts(
                 Remedy::Admin(fix) if !is_running => Some(Advice::ThenUp(fix, record.name.clone())),
                 Remedy::Admin(fix) => Some(fix.into()),
             };
-            let has_failed = !is_running || finding.hides_data() || finding.prevents_login();
+            let has_failed = !is_running
+                || finding.hides_data()
+                || finding.prevents_login()
+                || matches!(finding, Finding::SshSilent { .. });
             judge(machine.as_str(), finding.to_string(), advice, has_edition || has_failed)
         }));
     }
@@ -57,28 +65,55 @@ pub(super) fn judge_hosts(
     all
 }
 
+/// Returns a reading for each of the nodes `checking` that has lost the program of the health check.
+pub(super) fn judge_health_programs(
+    cluster: &Cluster,
+    state: &NetworkState,
+    checking: &[NodeId],
+    has_edition: bool,
+) -> Vec<Reading> {
+    let machines = cluster.record().machines.iter();
+    let lacking = machines.filter(|machine| {
+        machine.node.as_ref().is_some_and(|node| checking.contains(node))
+            && state.hosts.get(&machine.name).is_some_and(|host| !host.has_health_program)
+    });
+    let text =
+        format!("the health check in {NODE_DIRECTORY} is missing, so new tasks cannot start");
+    lacking
+        .map(|one| Reading::new(Kind::Host, one.name.as_str(), Some(1), text.clone(), has_edition))
+        .collect()
+}
+
 /// Returns the hosts whose changes are problems.
 pub(super) fn list_changed(readings: &[Reading]) -> BTreeSet<String> {
     let changes = readings.iter().filter(|one| one.kind == Kind::Host && one.is_problem);
     changes.map(|one| one.machine.clone()).collect()
 }
 
-/// Returns a reading for the services that were deployed, and that are gone or serve no visitors.
+/// Returns a reading for the services that were deployed, and that are gone or have no tasks. A user may have stopped a
+/// service on purpose, so that is only a problem if it has visitors.
 pub(super) fn judge_services(cluster: &Cluster, services: &[Service]) -> Option<Reading> {
     // The next deployment reports damaged records.
     let mut deployed = list_deployed_services(cluster).unwrap_or_default();
     if cluster.record().stacks.iter().any(|stack| stack == PROXY_STACK) {
         deployed.insert(PROXY_SERVICE.into(), true);
     }
-    let missing = Vec::from_iter(deployed.iter().filter_map(|(name, serves)| {
+    let is_stopped =
+        |one: &Service| matches!(one.spec.mode, Mode::Replicated { replicas: Some(0) });
+    let missing = deployed.iter().filter_map(|(name, has_tasks)| {
         match services.iter().find(|one| one.spec.name == *name) {
-            None => Some(format!("{name} was removed")),
-            Some(one) => (*serves
-                && matches!(one.spec.mode, Mode::Replicated { replicas: Some(0) }))
-            .then(|| format!("{name} was scaled to 0")),
+            None => Some((format!("{name} was removed"), true)),
+            Some(one) if *has_tasks && is_stopped(one) => Some((
+                format!("{name} was scaled to 0"),
+                name == PROXY_SERVICE || Route::of_service(one).is_some(),
+            )),
+            Some(_) => None,
         }
-    }));
-    (!missing.is_empty()).then(|| super::judge_names(Kind::MissingServices, &missing))
+    });
+    let (texts, are_problems): (Vec<_>, Vec<_>) = missing.unzip();
+    let mut reading = super::judge_names(Kind::MissingServices, &texts);
+    reading.is_problem = are_problems.contains(&true);
+    (!texts.is_empty()).then_some(reading)
 }
 
 /// Returns why no node can run a service that lacks tasks, if an update of a node is the cause.

@@ -17,6 +17,17 @@ pub enum Finding {
     LoginRejected {
         user: String,
     },
+    AccountExpired {
+        user: String,
+    },
+    /// The login succeeds, and then runs no command.
+    PasswordExpired {
+        user: String,
+    },
+    /// Its node is ready, so the host is on.
+    SshSilent {
+        port: u16,
+    },
     /// Its sshd turns this host away for a while.
     LoginBlocked,
     HostKeyChanged,
@@ -70,11 +81,19 @@ pub enum Finding {
         module: String,
         file: String,
     },
+    /// Another program listens on a port of the proxy.
+    PortTaken {
+        port: u16,
+    },
 
     Renamed {
         name: String,
     },
     ForwardingOff,
+    /// An engine has ended while it removed overlay networks, which the next one cannot create (moby/libnetwork#1765).
+    InterfacesLeft {
+        names: Vec<String>,
+    },
     EngineRemoved,
     FilesLost,
     SettingsLost {
@@ -90,6 +109,7 @@ pub enum Finding {
 pub enum Repair {
     Name,
     Forwarding,
+    Interfaces,
     /// Repeats the setup of the host, which installs the engine and writes skep's files.
     Setup,
     /// An engine only writes its packet rules at its start.
@@ -115,8 +135,19 @@ impl Finding {
             GuestError::Unreachable { obstacle: Obstacle::HostKeyDiffers, .. } => {
                 Some(Self::HostKeyChanged)
             }
+            GuestError::Unreachable { obstacle, .. } if obstacle.is_expiry() => {
+                Some(Self::AccountExpired { user })
+            }
+            GuestError::Unreachable {
+                address,
+                obstacle: Obstacle::Refused | Obstacle::NoAnswer,
+                ..
+            } => Some(Self::SshSilent { port: address.port() }),
             GuestError::Unreachable { obstacle, .. } => {
                 obstacle.is_penalty().then_some(Self::LoginBlocked)
+            }
+            GuestError::Failed { stderr, .. } if stderr.contains("Password change required") => {
+                Some(Self::PasswordExpired { user })
             }
             GuestError::Failed { stderr, .. } => {
                 // sudo still works if it cannot resolve the host's name.
@@ -135,6 +166,7 @@ impl Finding {
         Remedy::Admin(match self {
             Self::Renamed { .. } => return Remedy::Skep(Repair::Name),
             Self::ForwardingOff => return Remedy::Skep(Repair::Forwarding),
+Self::InterfacesLeft { .. } => return Remedy::Skep(Repair::Interfaces),
             Self::EngineRemoved
             | Self::FilesLost
             | Self::SettingsLost { .. }
@@ -145,9 +177,15 @@ impl Finding {
             Self::LoginRejected { .. } => format!(
                 "authorize your key on {name}, or name another user in the cluster file or in ~/.ssh/config"
             ),
-            Self::LoginBlocked => "wait ten minutes at most, and run the command again".into(),
+            Self::AccountExpired { user } => format!("as root on {name}, run `chage -E -1 {user}`, or name another user in the cluster file or in ~/.ssh/config"),
+Self::PasswordExpired { user } => format!("as root on {name}, run `passwd {user}`"),
+Self::SshSilent { .. } => "name its new port in the cluster file or in ~/.ssh/config, or check its sshd and its firewall".into(),
+Self::LoginBlocked => "wait ten minutes at most, and run the command again".into(),
             Self::HostKeyChanged => Hint::PinNewHostKey.words().into(),
-            Self::SudoRefused { user, .. } => format!(
+            Self::SudoRefused { user, message } if message.contains("have a tty") => format!(
+"as root on {name}, add the line `Defaults:{user} !requiretty` at the end of /etc/sudoers"
+),
+Self::SudoRefused { user, .. } => format!(
                 "as root on {name}, add the line `{user} ALL=(ALL) NOPASSWD: ALL` to a file in /etc/sudoers.d"
             ),
             Self::InvalidSettings { .. } => format!("correct that file on {name}"),
@@ -177,13 +215,21 @@ impl Finding {
             ),
             Self::ModuleDisabled { module, file } => {
                 run(format!(r"sudo sed -i '/^install\s*{module}\s/d' {}", quote(file)))
-            }
-        })
+}
+Self::PortTaken { port } => format!("stop and disable the program that `sudo ss -ltnp sport = {port}` shows on {name}"),
+})
     }
 
-    /// Returns whether skep cannot log in.
+    /// Returns whether the host answers, but runs no command for skep.
     pub fn prevents_login(&self) -> bool {
-        matches!(self, Self::LoginRejected { .. } | Self::LoginBlocked | Self::HostKeyChanged)
+        matches!(
+            self,
+            Self::LoginRejected { .. }
+                | Self::AccountExpired { .. }
+                | Self::PasswordExpired { .. }
+                | Self::LoginBlocked
+                | Self::HostKeyChanged
+        )
     }
 
     /// Returns whether the engine will not start.
@@ -202,6 +248,9 @@ impl fmt::Display for Finding {
         let list = |keys: &[String]| format!("`{}`", keys.join("`, `"));
         f.write_str(&match self {
             Self::LoginRejected { user } => format!("SSH login as {user} fails: key rejected"),
+            Self::AccountExpired { user } => format!("the account of {user} has expired"),
+            Self::PasswordExpired { user } => format!("the password of {user} has expired"),
+            Self::SshSilent { port } => format!("SSH does not respond on port {port}, but its node is ready"),
             Self::LoginBlocked => "its sshd blocks this computer after failed logins".into(),
             Self::HostKeyChanged => "its host key differs from the pinned one".into(),
             Self::SudoRefused { user, message } => format!("{user} cannot run commands as root ({message})"),
@@ -234,8 +283,10 @@ impl fmt::Display for Finding {
             Self::ModuleDisabled { module, file } => {
                 format!("{file} disables the kernel module {module}, which Docker needs")
             }
+            Self::PortTaken { port } => format!("another program listens on port {port}, which the proxy needs"),
             Self::Renamed { name } => format!("its host name has changed to {name}"),
             Self::ForwardingOff => "IP forwarding is off".into(),
+            Self::InterfacesLeft { names } => format!("an earlier engine has left {}, so an overlay network cannot start", names.join(", ")),
             Self::EngineRemoved => "its engine is not installed".into(),
             Self::FilesLost => "skep's files in /etc are missing or out of date".into(),
             Self::SettingsLost { keys } => format!("{DAEMON} has lost {}", list(keys)),

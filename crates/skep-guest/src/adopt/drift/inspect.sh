@@ -31,6 +31,12 @@ if rules=$(iptables-save); then
 fi
 [ ! -e /sys/class/net/docker_gwbridge ] || say gateway
 { nft --terse list ruleset inet || :; } | section nftables
+# A working engine has its VXLAN interfaces outside of their namespaces only for a moment.
+list_interfaces() { grep -H . /sys/class/net/vx-??????-?????/ifindex; }
+if earlier=$(list_interfaces); then
+  sleep 2
+  list_interfaces | grep -Fx "$earlier" | cut -d / -f 5 | section interfaces
+fi
 
 say forwarding "$(cat /proc/sys/net/ipv4/ip_forward)"
 grep -lE '^\s*net.ipv4.(ip_forward|conf.all.forwarding)\s*=\s*0' /etc/sysctl.conf /etc/sysctl.d/*.conf /etc/ufw/sysctl.conf |

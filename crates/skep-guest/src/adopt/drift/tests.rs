@@ -87,6 +87,7 @@ fn skep_repairs_what_is_its_own() {
     let all = [
         judge_with("@ hostname rented1"),
         judge_with("@ forwarding 0"),
+        judge_with("@ file interfaces\n|vx-001001-abcde"),
         judge_with("@ file rules"),
         // After a flush, a new network has brought the jumps back.
         judge_with("@ file rules\n|-A PREROUTING -j DOCKER\n|-A FORWARD -j DOCKER-USER"),
@@ -168,6 +169,11 @@ fn a_warning_of_sudo_is_not_a_refusal() {
     assert_eq!(
         find(&format!("{warning}sudo: a password is required")).unwrap(),
         "ann cannot run commands as root (sudo: a password is required)"
+    );
+    assert_eq!(
+        find("WARNING: Your password has expired.\nPassword change required but no TTY available.")
+            .unwrap(),
+        "the password of ann has expired"
     );
 }
 
