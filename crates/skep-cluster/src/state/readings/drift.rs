@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use skep_access::Cluster;
 use skep_deploy::ownership::list_deployed_services;
 use skep_lifecycle::{
-    machines::drift::{Finding, HostDrift, Remedy, list_drift},
+    machines::drift::{HostDrift, Remedy, list_drift},
     network::{
         other_firewalls::check_other_firewalls,
         state::{NetworkState, Upcoming},
@@ -48,10 +48,7 @@ pub(super) fn judge_hosts(
                 Remedy::Admin(fix) if !is_running => Some(Advice::ThenUp(fix, record.name.clone())),
                 Remedy::Admin(fix) => Some(fix.into()),
             };
-            let has_failed = !is_running
-                || finding.hides_data()
-                || finding.prevents_login()
-                || matches!(finding, Finding::SshSilent { .. });
+            let has_failed = !is_running || finding.hides_data() || finding.prevents_login();
             judge(machine.as_str(), finding.to_string(), advice, has_edition || has_failed)
         }));
     }
