@@ -32,7 +32,7 @@ async fn the_installed_program_says_why_a_server_does_not_answer() {
     let launcher = build_launcher(std::env::consts::ARCH).unwrap();
     assert!(!install(directory, &launcher[..40]).await);
     assert_eq!(std::fs::read_dir(&root).unwrap().count(), 0);
-    assert!(install(directory, &launcher).await);
+    assert!(install(directory, &launcher).await && install(directory, &launcher).await);
     std::fs::remove_file(format!("{directory}/check")).unwrap();
     assert!(install(directory, &launcher).await);
     assert_eq!(std::fs::read_dir(&root).unwrap().count(), 1);
