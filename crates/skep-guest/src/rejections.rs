@@ -13,7 +13,7 @@ use tokio::{sync::OnceCell, time::Instant};
 
 use crate::{Obstacle, login::Login};
 
-const COOLDOWN: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
 pub(crate) struct Rejection {
@@ -29,7 +29,7 @@ pub(crate) struct Rejection {
 fn list_recent() -> MutexGuard<'static, Vec<Rejection>> {
     static REJECTIONS: Mutex<Vec<Rejection>> = Mutex::new(Vec::new());
     let mut rejections = REJECTIONS.lock().unwrap_or_else(PoisonError::into_inner);
-    rejections.retain(|one| one.time.elapsed() < COOLDOWN);
+    rejections.retain(|one| one.time.elapsed() < RETRY_DELAY);
     rejections
 }
 

@@ -31,7 +31,7 @@ pub(crate) async fn run_restart(
     match guest.run(&restart.deadline(RESTART_TIMEOUT), cancel).await {
         Err(failed @ GuestError::Failed { .. }) => {
             let reason = read_last_words(guest, cancel).await.as_deref().and_then(find_failure);
-            Err(reason.map_or(failed, |reason| refuse(guest, reason)))
+            Err(reason.map_or(failed, |reason| to_refusal(guest, reason)))
         }
         ran => ran.map(drop),
     }
@@ -57,7 +57,7 @@ pub async fn await_started_engine(guest: &Guest, context: Context<'_>) -> Result
     let needed = [Requirement::engine()];
     tokio::select! {
         ready = Box::pin(wait_until_ready(guest, &needed, context)) => ready,
-        reason = Box::pin(ended) => Err(refuse(guest, reason)),
+        reason = Box::pin(ended) => Err(to_refusal(guest, reason)),
     }
 }
 
@@ -71,6 +71,6 @@ async fn read_last_words(guest: &Guest, cancel: &CancellationToken) -> Option<St
     guest.run(&read.as_root(), cancel).await.ok().map(|output| output.text())
 }
 
-fn refuse(guest: &Guest, reason: String) -> GuestError {
+fn to_refusal(guest: &Guest, reason: String) -> GuestError {
     GuestError::EngineRefuses { machine: guest.machine().to_owned(), reason }
 }

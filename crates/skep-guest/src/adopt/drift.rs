@@ -253,7 +253,7 @@ impl HostSetup {
         (self.answer.fact("forwarding") == Some("0")).then_some(finding)
     }
 
-    /// Finds a chain of nftables that drops all forwarded packets, whatever Docker's own rules accept.
+    /// Finds a chain of nftables that drops all forwarded packets, even those that Docker's rules accept.
     fn find_dropping_chain(&self) -> Option<Finding> {
         let mut tables = self.answer.file("nftables")?.split("table inet ").skip(1);
         tables.find_map(|table| {

@@ -166,7 +166,7 @@ impl Finding {
         Remedy::Admin(match self {
             Self::Renamed { .. } => return Remedy::Skep(Repair::Name),
             Self::ForwardingOff => return Remedy::Skep(Repair::Forwarding),
-Self::InterfacesLeft { .. } => return Remedy::Skep(Repair::Interfaces),
+            Self::InterfacesLeft { .. } => return Remedy::Skep(Repair::Interfaces),
             Self::EngineRemoved
             | Self::FilesLost
             | Self::SettingsLost { .. }
@@ -177,15 +177,19 @@ Self::InterfacesLeft { .. } => return Remedy::Skep(Repair::Interfaces),
             Self::LoginRejected { .. } => format!(
                 "authorize your key on {name}, or name another user in the cluster file or in ~/.ssh/config"
             ),
-            Self::AccountExpired { user } => format!("as root on {name}, run `chage -E -1 {user}`, or name another user in the cluster file or in ~/.ssh/config"),
-Self::PasswordExpired { user } => format!("as root on {name}, run `passwd {user}`"),
-Self::SshSilent { .. } => "name its new port in the cluster file or in ~/.ssh/config, or check its sshd and its firewall".into(),
-Self::LoginBlocked => "wait ten minutes at most, and run the command again".into(),
+            Self::AccountExpired { user } => format!(
+                "as root on {name}, run `chage -E -1 {user}`, or name another user in the cluster file or in ~/.ssh/config"
+            ),
+            Self::PasswordExpired { user } => format!("as root on {name}, run `passwd {user}`"),
+            Self::SshSilent { .. } => {
+                "name its new port in the cluster file or in ~/.ssh/config, or check its sshd and its firewall".into()
+            }
+            Self::LoginBlocked => "wait ten minutes at most, and run the command again".into(),
             Self::HostKeyChanged => Hint::PinNewHostKey.words().into(),
             Self::SudoRefused { user, message } if message.contains("have a tty") => format!(
-"as root on {name}, add the line `Defaults:{user} !requiretty` at the end of /etc/sudoers"
-),
-Self::SudoRefused { user, .. } => format!(
+                "as root on {name}, add the line `Defaults:{user} !requiretty` at the end of /etc/sudoers"
+            ),
+            Self::SudoRefused { user, .. } => format!(
                 "as root on {name}, add the line `{user} ALL=(ALL) NOPASSWD: ALL` to a file in /etc/sudoers.d"
             ),
             Self::InvalidSettings { .. } => format!("correct that file on {name}"),
@@ -215,9 +219,11 @@ Self::SudoRefused { user, .. } => format!(
             ),
             Self::ModuleDisabled { module, file } => {
                 run(format!(r"sudo sed -i '/^install\s*{module}\s/d' {}", quote(file)))
-}
-Self::PortTaken { port } => format!("stop and disable the program that `sudo ss -ltnp sport = {port}` shows on {name}"),
-})
+            }
+            Self::PortTaken { port } => {
+                format!("stop and disable the program that `sudo ss -ltnp sport = {port}` shows on {name}")
+            }
+        })
     }
 
     /// Returns whether the host answers, but runs no command for skep.
@@ -250,7 +256,9 @@ impl fmt::Display for Finding {
             Self::LoginRejected { user } => format!("SSH login as {user} fails: key rejected"),
             Self::AccountExpired { user } => format!("the account of {user} has expired"),
             Self::PasswordExpired { user } => format!("the password of {user} has expired"),
-            Self::SshSilent { port } => format!("SSH does not respond on port {port}, but its node is ready"),
+            Self::SshSilent { port } => {
+                format!("SSH does not respond on port {port}, but its node is ready")
+            }
             Self::LoginBlocked => "its sshd blocks this computer after failed logins".into(),
             Self::HostKeyChanged => "its host key differs from the pinned one".into(),
             Self::SudoRefused { user, message } => format!("{user} cannot run commands as root ({message})"),
@@ -283,10 +291,14 @@ impl fmt::Display for Finding {
             Self::ModuleDisabled { module, file } => {
                 format!("{file} disables the kernel module {module}, which Docker needs")
             }
-            Self::PortTaken { port } => format!("another program listens on port {port}, which the proxy needs"),
+            Self::PortTaken { port } => {
+                format!("another program listens on port {port}, which the proxy needs")
+            }
             Self::Renamed { name } => format!("its host name has changed to {name}"),
             Self::ForwardingOff => "IP forwarding is off".into(),
-            Self::InterfacesLeft { names } => format!("an earlier engine has left {}, so an overlay network cannot start", names.join(", ")),
+            Self::InterfacesLeft { names } => {
+                format!("an earlier engine has left {}, so an overlay network cannot start", names.join(", "))
+            }
             Self::EngineRemoved => "its engine is not installed".into(),
             Self::FilesLost => "skep's files in /etc are missing or out of date".into(),
             Self::SettingsLost { keys } => format!("{DAEMON} has lost {}", list(keys)),
