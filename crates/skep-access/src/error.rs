@@ -213,6 +213,10 @@ pub enum ClusterError {
     #[error("the backup has failed{}", lines_text(.reasons))]
     #[doc(hidden)]
     Backup { reasons: Vec<String> },
+    /// Some nodes cannot get the program that runs health checks, scheduled jobs and backups.
+    #[error("{problem}")]
+    #[doc(hidden)]
+    NodeProgram { problem: String, fix: String },
     /// The image of a service was not built.
     #[error("cannot build the image of {service}{}", lines_text(.output))]
     Build { service: String, output: Vec<String> },

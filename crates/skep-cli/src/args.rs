@@ -8,6 +8,7 @@ pub mod file;
 pub mod format;
 pub mod help;
 pub mod image;
+pub mod job;
 pub mod machine;
 pub mod network;
 pub mod node;
@@ -281,6 +282,9 @@ pub enum Command<V: Verbs = Eager> {
     /// Manage stacks (Compose files)
     #[command(subcommand, after_help = "Example: skep stack deploy -c compose.yaml shop")]
     Stack(V::Of<stack::Stack>),
+    /// List scheduled jobs
+    #[command(subcommand, after_help = "Example: skep job ls")]
+    Job(V::Of<job::Job>),
     /// Manage the volumes of all nodes
     #[command(subcommand, after_help = "Example: skep volume export shop_data -o data.tar")]
     Volume(V::Of<volume::Volume>),

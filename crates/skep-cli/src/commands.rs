@@ -13,6 +13,7 @@ mod encrypted;
 mod file;
 mod image;
 mod inspect;
+mod job;
 mod keys;
 mod lifecycle;
 mod live;
@@ -102,6 +103,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Service(command) => Box::pin(service::run(context, command)).await,
         Command::Secret(command) => objects::run_secret(context, command).await,
         Command::Config(command) => objects::run_config(context, command).await,
+        Command::Job(verb) => job::run(context, verb).await,
         Command::Network(command) => network::run(context, command).await,
         Command::Stack(command) => Box::pin(stack::run(context, command)).await,
         Command::Volume(verb) => Box::pin(volume::run(context, verb)).await,

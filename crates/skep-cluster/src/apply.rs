@@ -25,7 +25,7 @@ use skep_access::{
 };
 use skep_context::Context;
 use skep_deploy::{
-    deployment::Deployment, health_program::equip_machines, images::plan_copies_for_services,
+    deployment::Deployment, images::plan_copies_for_services, node_program::equip_machines,
 };
 use skep_lifecycle::machines::{engine_versions::check_engines, unfinished};
 use skep_model::{ClusterName, MachineName};
@@ -37,7 +37,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     executor::{
-        Executor, Report,
+        Executor, MissingProgram, Report,
         services::{list_all, list_healthy},
     },
     observe::{Observed, observe_cluster},
@@ -147,7 +147,11 @@ pub(crate) async fn execute_plan(
     let awaited = run.list_awaited_services(&cluster, healthy_before).await?;
     phases.extend(run.plan_for_swarm(&cluster, &awaited).await?);
     run.run_each(phases).await?;
-    Ok(Report { record: run.finish().await?, ..report })
+    let record = run.finish().await?;
+    match run.executor.take_outputs().pop() {
+        Some(MissingProgram(error)) => Err(error),
+        None => Ok(Report { record, ..report }),
+    }
 }
 
 /// What the steps of [`execute_plan`] share.
@@ -223,7 +227,7 @@ impl PlanRun<'_> {
             .unwrap_or_else(|| Report::unchanged(cluster.record().clone()))
     }
 
-    /// Installs the health check on new nodes, and returns the phases that send them the images of services.
+    /// Installs the node program on new nodes, and returns the phases that send them the images of services.
     async fn supply_newcomers(
         &self,
         cluster: &Cluster,

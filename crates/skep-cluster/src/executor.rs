@@ -69,6 +69,7 @@ use self::{clearance::Needs, locks::HostsLock, review::Reviewed};
 pub(crate) use self::{
     locks::{Claim, HeldLocks},
     review::Review,
+    stacks::MissingProgram,
 };
 use crate::operation::{Goal, Operation, Order, Phase};
 

@@ -78,6 +78,8 @@ pub(crate) struct Observed {
     pub(crate) skipped_hosts: Vec<MachineName>,
     /// The volumes that hosts have before they join the cluster.
     pub(crate) adopted_volumes: BTreeSet<String>,
+    /// The processors of these hosts, as `uname -m` names them.
+    pub(crate) adopted_processors: BTreeSet<String>,
 }
 
 impl Observed {
@@ -174,6 +176,8 @@ async fn query_cluster(
     let nodes = survey.swarm_of_cluster(&before).and_then(|swarm| swarm.nodes.as_deref());
     let nodes = nodes.filter(|_| !spec.replace_swarm).unwrap_or_default();
     let new_hosts = inspect_hosts(home, name, spec, &network.inspection(), nodes, context).await?;
+    let adopted_processors =
+        new_hosts.networks.values().map(|host| host.processor.clone()).collect();
     let network = Box::pin(network.plan(&survey, new_hosts.networks, cancel));
     let states = states?;
     Box::pin(choose_engines(home, &before, &target, &spec.engine_versions, context)).await?;
@@ -199,6 +203,7 @@ async fn query_cluster(
             risks,
             skipped_hosts: Vec::new(),
             adopted_volumes: new_hosts.volumes,
+            adopted_processors,
         });
     };
     let (network, looked, logins) = tokio::join!(
@@ -242,6 +247,7 @@ async fn query_cluster(
     Ok(Observed {
         skipped_hosts: list_skipped_hosts(spec, &target, &survey),
         adopted_volumes: new_hosts.volumes,
+        adopted_processors,
         cluster: Some(cluster.clone()),
         network,
         survey: Arc::new(survey),

@@ -364,7 +364,7 @@ pub enum Operation {
     /// Copies files that a service binds to nodes without a mount.
     CopyBind(Box<BindCopy>),
     /// Gives nodes the program of the automatic health check.
-    InstallHealthCheck(skep_deploy::health_program::HealthCheckInstall),
+    InstallHealthCheck(skep_deploy::node_program::ProgramInstall),
     /// Gives the proxy the host names of the services, and waits for their certificates.
     UpdateRoutes(Box<skep_deploy::proxy::RouteUpdate>),
 
@@ -441,6 +441,12 @@ impl Operation {
         let copies = needs.copies.iter().map(|copy| Self::CopyBind(Box::new(copy.clone())));
         let check = needs.health_check.clone().map(Self::InstallHealthCheck);
         needs.list_phases().into_iter().map(Self::from).chain(copies).chain(check).collect()
+    }
+
+    /// Returns whether only another release of skep causes it.
+    #[doc(hidden)]
+    pub fn is_upkeep(&self) -> bool {
+        matches!(self, Self::InstallHealthCheck(install) if install.is_upkeep())
     }
 
     /// Returns its steps, such as `~ stop worker1`, each with its consequence, if any. An operation that only waits, or

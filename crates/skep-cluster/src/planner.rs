@@ -16,9 +16,11 @@ mod preview;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use skep_deploy::rollout::StackChange;
+use skep_deploy::{backups::BACKUP_STACK, rollout::StackChange};
 use skep_model::{ClusterName, MachineName, Reason, Role, natural};
-use skep_service::{drain::DrainPlan, stack::TaskEffect};
+use skep_service::{
+    drain::DrainPlan, routes::PROXY_STACK, schedule::SCHEDULER_STACK, stack::TaskEffect,
+};
 use skep_spec::file::Availability;
 
 pub use self::preview::{plan, preview};
@@ -81,8 +83,8 @@ impl Preview {
             || self.plan.steps.iter().any(|step| matches!(step, Step::RemoveStack { .. }))
     }
 
-    /// Removes the steps that only update skep's own stacks to this release, and returns those stacks. These steps
-    /// do not count as a difference between the cluster and its file.
+    /// Removes the steps that only update skep's own stacks and its node program to this release, and returns those of
+    /// its own stacks. These steps do not count as a difference between the cluster and its file.
     #[doc(hidden)]
     pub fn take_upkeep(&mut self) -> Vec<String> {
         let upkeep =
@@ -92,7 +94,11 @@ impl Preview {
         self.plan
             .steps
             .retain(|step| !matches!(step, Step::Stack { stack, .. } if stacks.contains(stack)));
+        self.additional.retain(|operation| !operation.is_upkeep());
         stacks
+            .into_iter()
+            .filter(|stack| [PROXY_STACK, SCHEDULER_STACK, BACKUP_STACK].contains(&&**stack))
+            .collect()
     }
 
     /// Returns the existing hosts that do not respond, and that the plan needs although the swarm works without them.

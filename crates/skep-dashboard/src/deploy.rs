@@ -149,7 +149,7 @@ pub async fn deploy(
     };
     let service = build_service(deployment, &secret.name, has_mesh)?;
     remove_service(services, cancel).await?;
-    let created = services.create(&service, Resolve::Never, cancel).await?;
+    let created = services.clone().unconfined().create(&service, Resolve::Never, cancel).await?;
     // No error from here on, because it would lose the password.
     if let Ok(cluster) = reopen_cluster(cluster) {
         cluster.publish_services(services, [&created.id], context).await;

@@ -20,6 +20,7 @@ mod health_checks;
 mod images;
 mod log_limits;
 mod networks;
+mod own_stacks;
 mod pins;
 mod previous_versions;
 mod processors;
@@ -73,8 +74,8 @@ pub use self::{
     writers::{advise_compose_down, is_foreign_writer},
 };
 use crate::{
-    health_program::HealthCheckInstall,
     images::{ImageSource, ImageTransfer},
+    node_program::{ProgramInstall, Purpose},
     ownership::Checkout,
     proxy::{self, Proxy},
     scheduler,
@@ -90,6 +91,8 @@ pub struct Deployment {
     pub options: DeployOptions,
     workflow: Workflow,
     builds: Vec<build::ImageBuild>,
+    /// Whether the node program has turned out to be unavailable for some nodes.
+    lacks_program: bool,
     pub(crate) restoration: Option<Box<restoration::Restoration>>,
     /// What the plan of a cluster knows beyond the cluster's record. Its planner sets this.
     pub outlook: Outlook,
@@ -175,9 +178,9 @@ pub struct Preparations {
     pub directories: Vec<PathBuf>,
     /// Bound files that nodes lack.
     pub copies: Vec<BindCopy>,
-    /// The nodes that lack the program of the automatic health check.
+    /// The nodes that lack the node program, which is also the automatic health check.
     #[doc(hidden)]
-    pub health_check: Option<HealthCheckInstall>,
+    pub health_check: Option<ProgramInstall>,
     /// Services that Swarm may move away from their data, each with these volumes.
     pub unpinned: Vec<(String, String)>,
     /// The data that new tasks would lack.
@@ -247,6 +250,7 @@ impl Deployment {
             options: DeployOptions::default(),
             workflow,
             builds,
+            lacks_program: false,
             restoration: None,
             outlook: Outlook::default(),
         }
@@ -260,9 +264,14 @@ impl Deployment {
     /// Returns whether nodes that join need a deployment, even if the stack has not changed.
     pub fn prepares_new_nodes(&self) -> bool {
         !self.options.credentials.is_empty()
-            || self.may_check_health()
+            || self.find_purpose().is_some()
             || self.options.copies_binds
                 && !list_host_binds(&self.project, &self.workflow).is_empty()
+    }
+
+    /// Returns what the stack may need the node program for.
+    fn find_purpose(&self) -> Option<Purpose> {
+        self.find_own_purpose().or(self.may_check_health().then_some(Purpose::HealthCheck))
     }
 
     /// Returns the proxy, if this is its stack.
@@ -355,6 +364,7 @@ impl Deployment {
         Box::pin(self.plan_pins(&mut project, &current, &mut needs, &mut warnings, cancel)).await?;
         let checks = self.plan_health_checks(&mut project, &current, &choices, &mut needs, cancel);
         warnings.extend(Box::pin(checks).await?);
+        Box::pin(self.plan_own_stack(&mut project, &current, &mut needs, cancel)).await?;
         if self.as_proxy().is_some() && current.find_service(PROXY_SERVICE).is_none() {
             let node = needs.pins.iter().find_map(|pin| Some(pin.node.as_ref()?.id.as_str()));
             Box::pin(proxy::entrance::check_free_ports(access, &current.services, node, cancel))
@@ -364,6 +374,7 @@ impl Deployment {
         let pulled =
             self.workflow.always_pulled.iter().map(|name| (name.clone(), LocalImage::Pushed));
         let local = pulled.chain(choices.iter().map(images::ImageChoice::to_entry));
+        let local = local.chain(own_stacks::list_empty_images(&project));
         let stacks =
             stacks.clone().with_local_images(local.chain(self.list_restored_images()).collect());
         let mut plan = Box::pin(stacks.plan(&project, self.resolve, cancel)).await?;
@@ -448,7 +459,7 @@ impl Deployment {
         Ok(Preparations {
             builds: build::find_built(&self.builds, host, None, context.cancel).await?.1,
             pins: self.list_new_pins(),
-            health_check: self.may_check_health().then(|| HealthCheckInstall { to: Vec::new() }),
+            health_check: self.find_purpose().map(ProgramInstall::for_new_cluster),
             ..of_binds
         })
     }

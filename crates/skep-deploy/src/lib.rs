@@ -38,9 +38,9 @@ pub mod backups;
 mod compat;
 pub mod deployment;
 mod digests;
-#[doc(hidden)]
-pub mod health_program;
 pub mod images;
+#[doc(hidden)]
+pub mod node_program;
 #[doc(hidden)]
 pub mod overlay;
 #[doc(hidden)]
@@ -50,7 +50,12 @@ pub mod revisions;
 pub mod rollout;
 #[doc(hidden)]
 pub mod scheduler;
-mod script_stack;
 pub mod tasks;
 pub mod tree;
 pub mod watch;
+
+#[doc(hidden)]
+#[deprecated = "use `node_program`"]
+pub mod health_program {
+    pub use crate::node_program::{ProgramInstall as HealthCheckInstall, equip_machines};
+}

@@ -165,7 +165,7 @@ impl Rollout {
             self.plan.steps.iter().filter_map(StackChange::of_object).collect();
         if [SCHEDULER_STACK, BACKUP_STACK].contains(&self.plan.stack.as_str()) {
             for change in &mut changes {
-                change.is_upkeep = change.only_changes_configs();
+                change.is_upkeep = change.follows_from_release(&self.plan);
             }
         }
         if !changes.is_empty() {
@@ -229,6 +229,11 @@ impl Rollout {
             }
             observer(RolloutEvent::Object(step));
         };
+        if plan.stack == SCHEDULER_STACK
+            && self.describe_changes().iter().any(StackChange::replaces_scripts)
+        {
+            Box::pin(stacks.services().await_idle_scheduler(context.cancel)).await?;
+        }
         self.record(context.cancel).await?;
         self.begin_revision(now(), context).await;
         let applied = match deployment.options.detaches {

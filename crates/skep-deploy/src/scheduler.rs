@@ -1,9 +1,10 @@
-//! The stack that starts [scheduled jobs](skep_service::schedule): BusyBox crond and the docker CLI on each manager.
+//! The stack that starts [scheduled jobs](skep_service::schedule): the node program on each manager.
 
 use std::collections::BTreeMap;
 
 use serde_json::json;
 use skep_access::{Cluster, ClusterError, store::network::NetworkSettings};
+use skep_node::EMPTY_IMAGE;
 use skep_service::{
     api::Service,
     schedule::{SCHEDULER_SERVICE, SCHEDULER_STACK, has_schedule},
@@ -11,17 +12,11 @@ use skep_service::{
 };
 use skep_swarm::Node;
 
-use crate::script_stack::{add_scripts, load_stack};
+use crate::node_program::stacks::{add_program, load_stack};
 
-/// The default image.
+/// The image in which earlier releases run the scheduler.
+#[deprecated = "the scheduler needs no public image"]
 pub const IMAGE: &str = "docker:cli";
-
-const SCRIPTS: [(&str, &str); 4] = [
-    ("main.sh", include_str!("scheduler/main.sh")),
-    ("tick.sh", include_str!("scheduler/tick.sh")),
-    ("due.sh", include_str!("scheduler/due.sh")),
-    ("start.sh", include_str!("scheduler/start.sh")),
-];
 
 /// Returns whether a stack needs the scheduler.
 pub fn has_jobs(project: &Project) -> bool {
@@ -46,17 +41,28 @@ pub fn exclude_earlier_releases(cluster: &Cluster, project: &Project) -> Result<
 /// Returns the scheduler's stack. It is the same for all jobs, which it finds by their labels.
 ///
 /// # Errors
-/// [`ClusterError::Stack`] for an invalid image name.
-pub fn load_project(image: &str) -> Result<Project, ClusterError> {
-    let cron = json!({
-        "image": image,
+/// [`ClusterError::Stack`].
+pub fn build_project() -> Result<Project, ClusterError> {
+    let mut cron = json!({
+        "image": EMPTY_IMAGE,
         // Otherwise projects with and without `safe-deploy` would change the limit in turn.
         "logging": {"driver": "json-file", "options": {"max-size": "10m", "max-file": "3"}},
         "deploy": {"mode": "global"},
     });
-    let mut compose = json!({"services": {"cron": cron}});
-    add_scripts(&mut compose, "cron", &SCRIPTS);
-    load_stack(SCHEDULER_STACK, "[scheduler]", &compose, &BTreeMap::new())
+    add_program(&mut cron, "scheduler");
+    load_stack(
+        SCHEDULER_STACK,
+        "[scheduler]",
+        &json!({"services": {"cron": cron}}),
+        &BTreeMap::new(),
+    )
+}
+
+/// # Errors
+/// As [`build_project`].
+#[deprecated = "use `build_project`"]
+pub fn load_project(_image: &str) -> Result<Project, ClusterError> {
+    build_project()
 }
 
 /// Returns a warning if nothing would start the jobs of a stack. A cluster file brings its own scheduler.
@@ -90,6 +96,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn selinux_does_not_keep_the_scheduler_from_the_engine() {
+        let spec = &build_project().unwrap().services[0].spec;
+        assert_eq!(
+            spec["TaskTemplate"]["ContainerSpec"]["Privileges"]["SELinuxContext"]["Disable"],
+            true
+        );
+    }
+
+    #[test]
     fn jobs_that_nothing_would_start_get_a_warning() {
         let text = "services: {a: {image: a, x-skep-schedule: '@daily'}}".into();
         let files = [ComposeFile { name: "compose.yaml".into(), text }];
@@ -102,6 +117,6 @@ mod tests {
         assert_eq!(describe(&jobs, "active", true), None);
         assert!(describe(&jobs, "active", false).unwrap().contains("no scheduler"));
         assert!(describe(&jobs, "drain", true).unwrap().contains("no manager"));
-        assert_eq!(describe(&load_project(IMAGE).unwrap(), "drain", false), None);
+        assert_eq!(describe(&build_project().unwrap(), "drain", false), None);
     }
 }

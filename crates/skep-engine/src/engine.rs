@@ -198,7 +198,28 @@ impl Engine {
         query: &[(&str, &str)],
         cancel: &CancellationToken,
     ) -> Result<EngineStream, EngineError> {
-        let ask = WireRequest::new(Method::GET, path, query);
+        self.open_stream(WireRequest::new(Method::GET, path, query), cancel).await
+    }
+
+    /// As [`Engine::get_stream`], for a POST request without a body.
+    ///
+    /// # Errors
+    /// As [`Engine::get_stream`].
+    #[doc(hidden)]
+    pub async fn post_stream(
+        &self,
+        path: &str,
+        query: &[(&str, &str)],
+        cancel: &CancellationToken,
+    ) -> Result<EngineStream, EngineError> {
+        self.open_stream(WireRequest::new(Method::POST, path, query), cancel).await
+    }
+
+    async fn open_stream(
+        &self,
+        ask: WireRequest<'_>,
+        cancel: &CancellationToken,
+    ) -> Result<EngineStream, EngineError> {
         let request = ask.name();
         let answer = self.wire.open(Some(self.version), ask, self.deadline(), cancel).await?;
         Ok(EngineStream::new(self.wire.clone(), request, answer.into_body(), cancel.clone()))

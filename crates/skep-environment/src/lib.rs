@@ -134,7 +134,9 @@ pub fn settings(root: PathBuf, program: &str) -> Settings {
 pub fn open_home(settings: Settings) -> Result<Home, skep_store::StoreError> {
     let engine = HostEngine::new(settings.docker_socket.clone());
     let engine = engine.with_certificates(find_engine().1).with_proxies(find_proxies());
-    Ok(Home::open(settings)?.with_engine(engine).with_user(describe_user()))
+    let mut home = Home::open(settings)?.with_engine(engine).with_user(describe_user());
+    home.node_programs.extend(path("SKEP_NODE_PROGRAM").iter().flat_map(env::split_paths));
+    Ok(home)
 }
 
 /// Returns `ann@laptop`.

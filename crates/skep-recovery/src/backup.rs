@@ -13,7 +13,7 @@ mod file;
 mod health;
 mod index;
 mod manifest;
-mod schedules;
+pub(crate) mod schedules;
 mod services;
 mod short_names;
 mod single_volumes;
@@ -317,7 +317,7 @@ impl Backup {
     ) -> Result<(), ClusterError> {
         let context = with_services_timeout(context);
         let access = SwarmAccess::of_cluster(cluster, context.cancel).await?;
-        Box::pin(self.continue_backups(&access, self.is_copy_in(cluster), context.cancel)).await?;
+        Box::pin(self.continue_backups(&access, self.is_copy_in(cluster), context)).await?;
         let counts = self.list_services().map(|all| {
             all.into_iter().map(|service| (service.name, service.running_tasks)).collect()
         });
@@ -350,11 +350,13 @@ impl Backup {
         &self,
         access: &SwarmAccess,
         is_copy: bool,
-        cancel: &CancellationToken,
+        context: Context<'_>,
     ) -> Result<(), ClusterError> {
+        let cancel = context.cancel;
         Box::pin(schedules::reset_backups(access, is_copy, cancel)).await?;
         let (Storage::Repository(index), false) = (&self.storage, is_copy) else { return Ok(()) };
         let Index { repository, volumes, errors, .. } = &**index;
+        Box::pin(schedules::claim_repository(access, repository, context)).await?;
         let time = self.manifest.created;
         Report::write_restored(&access.manager, &repository.target, time, volumes, errors, cancel)
             .await

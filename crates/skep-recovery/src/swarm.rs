@@ -41,7 +41,7 @@ use super::{
     pins::{Corrections, Successors, compare_pins, read_disks},
     redirect::{warn_of_routing_mesh, with_redirected_workers},
 };
-use crate::backup::Backup;
+use crate::backup::{Backup, schedules::begin_backup_generation};
 
 /// A worker tries each lost manager before it finds the remaining one.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(180);
@@ -301,6 +301,7 @@ impl Recovery {
             for node in &self.dropped {
                 swarm.remove(node, true, cancel).await?;
             }
+            Box::pin(begin_backup_generation(cluster, &swarm, cancel)).await?;
             // Only a restoration must be told from a new one, which would replace the swarm again.
             let mark = marks::recovery(cluster.home(), &cluster.record().name);
             if mark.get()?.is_some_and(|mark| mark.backup.is_some()) {

@@ -1,21 +1,16 @@
 //! The labels that mark a service as a scheduled or one-off job.
 
 use serde_json::Value;
+pub(crate) use skep_node::{
+    RUN_LABEL,
+    schedule::{CLAIM_LABEL, RULE_LABEL},
+};
 
 use crate::api::ServiceSpec;
 
 /// The service label with the cron expression.
 pub(crate) const CRON_LABEL: &str = "skep.schedule";
 pub(crate) const ZONE_LABEL: &str = "skep.schedule.timezone";
-
-/// The service label that the scheduler reads: see `Schedule::to_rule`.
-pub(crate) const RULE_LABEL: &str = "skep.schedule.rule";
-
-/// The service label with the Unix time up to which no run is due any more. A scheduler appends its host name.
-pub(crate) const CLAIM_LABEL: &str = "skep.schedule.claim";
-
-/// The label of a temporary service, with the name of its original.
-pub(crate) const RUN_LABEL: &str = "skep.run-of";
 
 /// Returns whether a service is a scheduled job.
 pub fn is_scheduled(spec: &ServiceSpec) -> bool {

@@ -90,6 +90,7 @@ pub use skep_api as api;
 pub struct Services {
     engine: Engine,
     swapping: spec::Swapping,
+    is_unconfined: bool,
     /// Set by [`Services::watching`].
     overview: Option<Arc<Mutex<converge::Overview>>>,
     /// Set by [`Services::with_node_engines`].
@@ -102,6 +103,7 @@ impl Services {
         Self {
             engine: engine.clone(),
             swapping: spec::Swapping::default(),
+            is_unconfined: false,
             overview: None,
             node_engines: Arc::default(),
         }
@@ -111,6 +113,13 @@ impl Services {
     #[must_use]
     pub fn with_swapping(self, swapping: spec::Swapping) -> Self {
         Self { swapping, ..self }
+    }
+
+    /// The same client, whose new services SELinux does not confine. A confined container cannot use the engine's socket.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unconfined(self) -> Self {
+        Self { is_unconfined: true, ..self }
     }
 
     /// The engine.

@@ -64,6 +64,10 @@ impl Services {
         let resolved = self.resolve(&service.options, &none, cancel).await?;
         let mut spec = service.spec(&resolved)?;
         self.swapping.write(&mut spec);
+        if self.is_unconfined {
+            spec["TaskTemplate"]["ContainerSpec"]["Privileges"]["SELinuxContext"]["Disable"] =
+                true.into();
+        }
         self.check_ports(None, service.options.ports(), cancel).await?;
         let mut warnings = Vec::new();
         if resolve == Resolve::Registry {

@@ -16,6 +16,10 @@ use crate::{
 /// arguments needs another directory, and this one must still be installed for them.
 pub const NODE_DIRECTORY: &str = "/var/lib/skep-health/1";
 
+/// The label of a service that lacks the check, because the program was unavailable for a node.
+#[doc(hidden)]
+pub const UNCHECKED_LABEL: &str = "skep.unchecked";
+
 /// Prints the line `health-program` if no cleanup job has deleted a part of the program.
 #[doc(hidden)]
 pub const FIND_PROGRAM: &str = "
@@ -31,8 +35,8 @@ const PREFIX_LABEL: &str = "skep.https.path";
 
 const SECOND: u64 = 1_000_000_000;
 
-/// Returns the command that runs the program in `directory`, without its arguments. Without `SHELL`, bash would look up
-/// the user with the libraries of the image.
+/// Returns the command that runs the program in `directory`, without its arguments. The words after the first are for the
+/// check of earlier releases, which was a script. Other words would replace the tasks of each service.
 pub fn format_command(directory: &str) -> Vec<String> {
     let words = ["@/start", "SHELL=sh", "@/loader", "--library-path", "@", "@/sh", "@/check"];
     words.map(|word| word.replace('@', directory)).into()
@@ -119,7 +123,7 @@ pub(crate) struct Finding {
     pub(crate) text: String,
 }
 
-/// The meanings of the program's exit codes.
+/// The meanings of the program's exit codes, which `skep_node::health` defines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FindingKind {
     /// Every application looks like this while it starts.

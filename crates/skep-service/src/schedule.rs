@@ -4,12 +4,14 @@
 //! run, and one afterwards. `docs/internals/design/0021-a-run-is-an-empty-rollback.md` has the reasons.
 
 mod copies;
-mod expression;
+mod listing;
 mod outcome;
 mod runs;
 mod times;
 
-pub use self::{outcome::JobOutcome, runs::Run, times::Schedule};
+pub use skep_node::schedule::HOLD_LABEL;
+
+pub use self::{listing::ScheduledJob, outcome::JobOutcome, runs::Run, times::Schedule};
 pub use crate::job_labels::{forget_runs, has_schedule, is_any_job, is_scheduled};
 
 /// The stack that starts the runs of all jobs.
@@ -17,9 +19,6 @@ pub const SCHEDULER_STACK: &str = "skep-scheduler";
 
 /// The only service of [`SCHEDULER_STACK`].
 pub const SCHEDULER_SERVICE: &str = "skep-scheduler_cron";
-
-/// The scheduler starts nothing while any node has this label, with any value.
-pub const HOLD_LABEL: &str = "skep.schedules";
 
 /// The value of [`HOLD_LABEL`] while a restore has not loaded all data. The names of single volumes follow it, each
 /// after a space.

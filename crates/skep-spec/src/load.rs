@@ -241,7 +241,12 @@ impl ClusterFile {
                 credentials::add_credentials(deployment, environment, context).await?;
             }
         }
-        deployments.extend(self.read_backup_stack(environment, context.events)?);
+        if let Some(mut backups) = self.read_backup_stack(environment, context.events)? {
+            if file.backup.as_ref().is_some_and(|table| table.registry_auth) {
+                credentials::add_credentials(&mut backups, environment, context).await?;
+            }
+            deployments.push(backups);
+        }
         let mut publish = file.publish.clone();
         let recorded = record.as_ref().map_or(&[][..], |record| &record.publish);
         let local = (!is_public).then_some(proxy::LocalPorts { of_file: &mut publish, recorded });

@@ -279,6 +279,9 @@ impl From<ClusterError> for Failure {
             ClusterError::Backup { .. } => Failure::of(Exit::Failed, &error).with_fix(
                 "correct that, and run `skep backup now`; `skep service logs skep-backup_job` has details",
             ),
+            ClusterError::NodeProgram { fix, .. } => {
+                Failure::of(Exit::Partly, &error).with_fix(format!("{fix}; then run `skep up`"))
+            }
             ClusterError::Proxy { .. } => Failure::of(Exit::NotConverged, &error).with_fix(
                 "correct that, and run `skep up` again; `skep service logs skep-proxy_caddy` has details",
             ),

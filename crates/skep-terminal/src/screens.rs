@@ -8,6 +8,8 @@ mod docker_json;
 mod fields;
 pub mod go_types;
 pub mod inspect;
+#[doc(hidden)]
+pub mod job_ls;
 pub mod list;
 pub mod node_ls;
 pub mod node_pretty;

@@ -1,5 +1,7 @@
 //! Snapshots of all help texts.
 
+use std::collections::BTreeSet;
+
 use skep_cli::args::help;
 use skep_tests::Lab;
 
@@ -138,6 +140,8 @@ const COMMANDS: &[&str] = &[
     "stack history",
     "stack rollback",
     "stack rm",
+    "job",
+    "job ls",
     "volume",
     "volume ls",
     "volume inspect",
@@ -205,18 +209,17 @@ fn no_command_is_forgotten_here() {
         let listed = ran.stdout.lines().skip(3).take_while(|line| *line != "Options:");
         // A text too long for its line continues on the next, indented.
         let first = |line: &'_ str| Some(line.strip_prefix("  ")?.split(' ').next()?.to_owned());
-        let names: Vec<_> = listed
+        let names: BTreeSet<_> = listed
             .filter_map(first)
             .filter(|name| !["", "help"].contains(&name.as_str()))
             .collect();
-        assert!(names.len() > 1, "`{group}` lists {names:?}");
-        for name in names {
-            let command = format!("{group} {name}").trim().to_owned();
-            assert!(
-                COMMANDS.contains(&command.as_str()),
-                "`{command}` has no snapshot of its help"
-            );
-        }
+        let with_snapshot: BTreeSet<_> = COMMANDS
+            .iter()
+            .map(|command| command.rsplit_once(' ').unwrap_or(("", command)))
+            .filter(|(parent, name)| *parent == group && !name.is_empty())
+            .map(|(_, name)| name.to_owned())
+            .collect();
+        assert_eq!(names, with_snapshot, "each command of `{group}` needs a snapshot of its help");
     }
 }
 

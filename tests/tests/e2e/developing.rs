@@ -97,7 +97,6 @@ fn follow_with_small_app(driver: &str, more: &[&str]) {
     let lab = Lab::with_machines("dev");
     let base = BaseImage::import(&lab, "ping-latest");
     let caddy = BaseImage::import(&lab, "caddy-2");
-    let cli = BaseImage::import(&lab, "docker-cli");
     // The session runs on both image stores. Virtual machines keep their settings, with which they start from a template.
     let workers = match driver {
         "container" => format!(r"count = 1\n{CONTAINERD_WORKER}"),
@@ -113,7 +112,7 @@ fn follow_with_small_app(driver: &str, more: &[&str]) {
     let session = Session::new(
         &lab,
         "shop",
-        &format!("BASE={} CADDY={} CLI={}\n{JOB_FUNCTIONS}{adapt}", base.0, caddy.0, cli.0),
+        &format!("BASE={} CADDY={}\n{JOB_FUNCTIONS}{adapt}", base.0, caddy.0),
     );
     session.follow(&describe_small_app(&base));
     more.iter().for_each(|text| session.follow(text));

@@ -1,4 +1,4 @@
-//! Stand-ins for `docker:cli` and `restic/restic`, in which scheduled jobs and backups run.
+//! Stand-ins for `restic/restic`, in which backups run, and for `docker:cli`, in which earlier releases run their scripts.
 
 use anyhow::Result;
 

@@ -20,12 +20,18 @@ const BARE: [&str; 9] = [
 ];
 
 /// Exceptions, with the reason.
-const EXCEPTIONS: [(&str, &str, &str); 9] = [
+const EXCEPTIONS: [(&str, &str, &str); 11] = [
     ("crates/skep-read/", "", "the one place"),
     ("crates/skep-engine/src/fake.rs", "", "an engine of the tests, which ask it themselves"),
     ("crates/skep-machine/src/qemu/fake.rs", "", "a monitor of the tests, which ask it themselves"),
     ("crates/skep-recovery/src/backup/contents.rs", ".take(PIECE_BYTES", "one piece of a volume"),
     ("crates/skep-deploy/src/backups/restic.rs", ".take(MAX_BYTES", "a stream with a limit"),
+    (
+        "crates/skep-deploy/src/node_program/installation.rs",
+        ".take(MAX_PROGRAM",
+        "a stream with a limit",
+    ),
+    ("crates/skep-deploy/build.rs", "", "it reads skep's own source"),
     ("crates/skep-data/src/volumes/data.rs", "File::open(archive)", "streamed, and may be a pipe"),
     ("crates/skep-store/src/file.rs", "File::open(directory)", "a directory, to lock it"),
     (

@@ -73,6 +73,8 @@ pub struct Home {
     /// The user's SSH settings for the hosts that the store gets.
     #[doc(hidden)]
     pub user_ssh: Arc<UserSsh>,
+    /// Files with the program for the nodes, at most one for each processor, which count before skep's own.
+    pub node_programs: Vec<PathBuf>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -136,6 +138,7 @@ impl Home {
             known_hosts: None,
             engine_port: None,
             user_ssh: Arc::default(),
+            node_programs: Vec::new(),
         })
     }
 

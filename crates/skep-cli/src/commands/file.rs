@@ -13,7 +13,7 @@ use skep_cluster::{
     change::{self, Change, Consent, FileOptions, Question},
     execute::{Report, check_spec},
     file::File,
-    plan::Preview,
+    plan::{Operation, Preview},
     rollout::RolloutEvent,
     watch::Watcher,
 };
@@ -176,6 +176,9 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     options.adjust = &adjust;
     let change = to_change(context, &found, (&home, &name), options, context.operation().timeout);
     let mut preview = preview_change(context, &found, (&home, &name), change).await?;
+    if preview.additional.iter().any(Operation::is_upkeep) {
+        context.say("note: the next `skep up` installs this release's node program, and replaces none of your tasks");
+    }
     for stack in preview.take_upkeep() {
         context.say(&format!(
             "note: another release of skep has deployed its own stack {stack}; the next `skep up` updates that stack, and \

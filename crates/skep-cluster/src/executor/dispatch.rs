@@ -8,7 +8,7 @@ use skep_access::{
     state::{problems::set_clock, readiness::NodeWait},
 };
 use skep_data::volumes;
-use skep_deploy::{health_program::equip_machines, images};
+use skep_deploy::{images, node_program::equip_machines};
 use skep_guest::Guest;
 use skep_lifecycle::{
     certificates::update as certificates,

@@ -5,8 +5,8 @@ use std::time::Duration;
 use skep_access::{Cluster, ClusterError, MachineRecord, store::edit::update_record};
 use skep_context::{Context, scaled};
 use skep_deploy::{
-    health_program::equip_machines,
     images::{ImageCopy, copy_image, plan_copies_for_services},
+    node_program::equip_machines,
 };
 use skep_guest::Command;
 use skep_lifecycle::{

@@ -15,6 +15,9 @@ use skep_service::stack::Stacks;
 use super::{Executor, Observer, Review, Run, locks::HeldLocks};
 use crate::operation::{Operation, Order, Phase};
 
+/// Why a check, a job or a backup of a deployed stack does not run. The rest of the plan runs before this is reported.
+pub(crate) struct MissingProgram(pub(crate) ClusterError);
+
 impl Executor<'_> {
     /// Runs the phases that precede any change of a service.
     pub(crate) async fn prepare_stack(
@@ -44,8 +47,21 @@ impl Executor<'_> {
         let has_safeguards = deployment.options.has_safeguards;
         Box::pin(check_overlay(access, rollout.plan(), has_safeguards, self.context)).await?;
         let preparations = Phase::new(Order::Sequence, Operation::of_preparations(rollout.needs()));
-        self.run_holding(&[preparations], HeldLocks::default(), observer).await?;
-        Ok(rollout)
+        let prepared = self.run_holding(&[preparations], HeldLocks::default(), observer).await;
+        // The installation is the last of the preparations.
+        let (Err(error @ ClusterError::NodeProgram { .. }), Some(install)) =
+            (&prepared, &rollout.needs().health_check)
+        else {
+            return prepared.map(|()| rollout);
+        };
+        self.warn_once().warn("", error.to_string());
+        let rest = deployment.without_program(install);
+        let loses_changes = rest.project.services.is_empty()
+            && rollout.describe_changes().iter().any(|one| !one.is_upkeep);
+        if let Some(error) = prepared.err().filter(|_| !install.is_upkeep() || loses_changes) {
+            self.add_output(MissingProgram(error));
+        }
+        Rollout::observe(&rest, &rest.connect(access), access, host, &[], self.context).await
     }
 
     /// Returns what [`Run::deploy_stack`] would apply, or its refusal.

@@ -9,7 +9,7 @@ use skep_access::{
     state::{stale_nodes::orphaned_nodes, survey::remember},
 };
 use skep_context::scaled;
-use skep_deploy::health_program::equip_machines;
+use skep_deploy::node_program::equip_machines;
 use skep_lifecycle::{guard::enforce, machines::gone, network::state::Upcoming};
 use skep_model::{Advice, MachineName, Reason, Role};
 use skep_recovery::redirect::{warn_of_routing_mesh, with_redirected_workers};
@@ -174,6 +174,9 @@ impl Run<'_> {
         };
         if let (Some(cluster), Some(Role::Manager)) = (&cluster, update.role) {
             cluster.await_demotion(node, self.executor.context).await?;
+            // A new manager gets a task of the scheduler.
+            let machines = Vec::from_iter(cluster.machine_of(node).map(|one| one.name.clone()));
+            Box::pin(equip_machines(cluster, &machines, self.executor.context)).await;
         }
         let has_changed = swarm.update(&node.id, update, cancel).await?;
         if update.role.is_some() {

@@ -445,7 +445,7 @@ impl Operation {
                 step(format!("+ create {} on this host", path.display()), "")
             }
             Self::InstallHealthCheck(install) => {
-                step(format!("+ install the health check on {}", name_all(&install.nodes())), "")
+                Description::of_steps(install.list_steps(&name_all(&install.nodes())))
             }
             Self::CopyBind(copy) => {
                 let nodes = Vec::from_iter(copy.nodes().into_iter().map(str::to_owned));

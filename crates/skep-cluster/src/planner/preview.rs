@@ -283,14 +283,23 @@ impl Preview {
             }));
             self.warnings.extend(preview.warnings.into_iter().map(Into::into));
         }
-        let needs = Operation::of_preparations(&needs);
+        deployment.announce_builds(&mut needs, &observed.adopted_processors, home);
+        let mut needs = Operation::of_preparations(&needs);
         let has_new_nodes =
             steps.iter().any(|step| matches!(step, Step::Make { .. } | Step::Join { .. }));
         if changes.is_empty() && !needs.is_empty() {
-            changes.push(StackChange::of_note("prepare the nodes"));
+            let mut change = StackChange::of_note("prepare the nodes");
+            change.is_upkeep = !has_new_nodes && needs.iter().all(Operation::is_upkeep);
+            changes.push(change);
         } else if changes.is_empty() && has_new_nodes && deployment.prepares_new_nodes() {
             changes.push(StackChange::of_note("prepare the new nodes"));
         }
+        // The scheduler and the backups need the same program.
+        needs.retain(|one| {
+            !self.additional.iter().any(|earlier| {
+                matches!((earlier, one), (Operation::InstallHealthCheck(earlier), Operation::InstallHealthCheck(one)) if earlier.includes(one))
+            })
+        });
         self.additional.extend(needs);
         if changes.is_empty() {
             return Ok(None);

@@ -86,6 +86,7 @@ pub async fn take_readings_for(
     let ((mut all, node_margin), data, network) = swarm.unwrap_or_default();
     all.extend(data.readings);
     all.extend(drift::judge_health_programs(cluster, &hosts.1, &data.checking, has_edition));
+    all.extend(drift::judge_node_programs(cluster, &hosts.1, &data.needing));
     all.extend(network::judge_network(cluster, hosts, network, has_edition));
     all.extend(data::judge_marks(cluster, &data.held));
     unanswered.extend(data.unanswered);

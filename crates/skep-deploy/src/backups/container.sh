@@ -1,5 +1,5 @@
 # shellcheck shell=dash
-# Starts restic.sh, which is in $RESTIC_SCRIPT, on this node. Backups and restores both use this file.
+# Starts restic.sh, which is in $RESTIC_SCRIPT, on this host. A restore must not need the node program.
 
 # Usage: start_restic [--OPTION=VALUE of `docker run`]… COMMAND…
 start_restic() (

@@ -4,15 +4,23 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use skep_access::ClusterError;
 use skep_engine::{Engine, filters_json};
+use skep_node::backup::{
+    BACKUP_STACK, REPORT_LABEL,
+    records::{self, Record, VolumeRecord},
+};
 use skep_service::stack::NAMESPACE_LABEL;
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    records::{Record, VolumeRecord, parse_records},
-    settings::BACKUP_STACK,
-};
-
-const LABEL: &str = "skep.backup.report";
+/// Reads an index or a report.
+///
+/// # Errors
+/// [`ClusterError::Guarded`], which quotes no line, because one can have the unlock key.
+pub fn parse_records(bytes: &[u8]) -> Result<Vec<Record>, ClusterError> {
+    records::parse_records(bytes).map_err(|line| {
+        let text = format!("line {line} of the backup's records has an unknown format");
+        ClusterError::refusal(text, "upgrade skep on this host")
+    })
+}
 
 /// What the last run has saved. The default is that of a job that has not run yet.
 #[derive(Debug, Default)]
@@ -28,6 +36,7 @@ pub struct Report {
     /// Sentences about the data that backups leave out.
     pub omissions: Vec<String>,
     pub errors: Vec<String>,
+    lost_images: Vec<String>,
 }
 
 impl Report {
@@ -36,7 +45,7 @@ impl Report {
     /// # Errors
     /// [`ClusterError::Engine`]; as [`parse_records`].
     pub async fn read(manager: &Engine, cancel: &CancellationToken) -> Result<Self, ClusterError> {
-        let filters = filters_json(&[("label", LABEL)]);
+        let filters = filters_json(&[("label", REPORT_LABEL)]);
         let configs: Vec<Value> =
             manager.get_json("/configs", &[("filters", &filters)], cancel).await?;
         let newest = configs.iter().max_by_key(|config| config["Version"]["Index"].as_u64());
@@ -48,6 +57,10 @@ impl Report {
                 Record::Index { snapshot } => report.backup = Some(snapshot),
                 Record::Succeeded(time) => report.succeeded = Some(time),
                 Record::Volume(volume) => report.volumes.push(volume),
+                Record::Omitted { node, name, reason } if node.is_empty() => {
+                    report.omissions.push(format!("the backups lack {name}: {reason}"));
+                    report.lost_images.push(name);
+                }
                 Record::Omitted { node, name, reason } => {
                     report.omissions.push(format!("the backups lack {node}:{name}: {reason}"));
                 }
@@ -59,7 +72,13 @@ impl Report {
         Ok(report)
     }
 
-    /// Gives a restored swarm the report of its own backup of `time`. Its state has that of the run before.
+    /// Returns the images of services that neither a node nor the backup has.
+    pub fn list_lost_images(&self) -> &[String] {
+        &self.lost_images
+    }
+
+    /// Writes the report of the backup of `time` to a swarm that was restored from it. The saved state only has the report
+    /// of the run before that backup.
     ///
     /// # Errors
     /// [`ClusterError::Engine`].
@@ -78,7 +97,7 @@ impl Report {
         lines.extend(errors.is_empty().then(|| json!({"succeeded": time}).to_string()));
         let config = json!({
             "Name": format!("skep-backup-report.{time}.restored"),
-            "Labels": {LABEL: "", NAMESPACE_LABEL: BACKUP_STACK},
+            "Labels": {REPORT_LABEL: "", NAMESPACE_LABEL: BACKUP_STACK},
             "Data": STANDARD.encode(lines.join("\n")),
         });
         match manager.post_json("/configs/create", &[], &config, cancel).await {

@@ -8,17 +8,27 @@ use skep_access::{Cluster, ClusterError, Home, MachineRecord, connect::nodes::No
 use skep_context::Context;
 use skep_engine::Engine;
 use skep_guest::{Command, Guest, GuestError, command::quote};
+use skep_node::backup::{
+    RESTIC_SCRIPT,
+    catalog::{ListedBackup, Snapshot, list_backups},
+    owner::format_tag,
+    records::{ImageRecord, VolumeRecord},
+};
 use skep_service::spec::image::with_tag;
 use skep_swarm::NodeId;
 use tokio::io::{AsyncReadExt as _, AsyncWrite, duplex, sink};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    catalog::{ListedBackup, Snapshot, list_backups},
-    records::{ImageRecord, VolumeRecord},
-    settings::{CONTAINER_SCRIPT, RESTIC_SCRIPT, Repository},
-};
+use super::settings::Repository;
 use crate::images::{FoundImage, ImageTransfer, connect_to_host, is_same_architecture};
+
+const CONTAINER_SCRIPT: &str = include_str!("container.sh");
+
+/// Writes a snapshot that only has tags. The next backup removes it, and has the same generation.
+const CLAIM: &str =
+    r#"start_restic restic backup --tag "skep,$1" --stdin-from-command -- echo replaced"#;
+
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(2 * 60);
 
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
 
@@ -70,10 +80,11 @@ cd /var/lib/skep-binds
 new=$(mktemp -d "$PWD/.new-XXXXXXXX")
 trap 'rm -rf "$new"' EXIT
 start_restic "--volume=$new:/binds" restore "$1:/binds" --target /binds
+chcon -R -t container_file_t "$new" 2>/dev/null || :
 for copy in "$new"/*; do [ ! -e "$copy" ] || [ -e "${copy##*/}" ] || mv "$copy" .; done
 "#;
 
-/// restic on one machine. It takes no lock, so it also works with a read-only login, and after a killed backup.
+/// restic on one machine. Its reads take no lock, so they also work with a read-only login, and after a killed backup.
 #[derive(Debug)]
 pub struct Restic<'a> {
     pub repository: &'a Repository,
@@ -249,13 +260,13 @@ impl<'a> Restic<'a> {
         may_be_new: bool,
         cancel: &CancellationToken,
     ) -> Result<Vec<ListedBackup>, ClusterError> {
-        let refuse = |reason: &str| {
+        let refuse = |reason: &str, code| {
             let text = format!(
                 "{} cannot read the backups at {}: {reason}",
                 self.guest.machine(),
                 self.repository.target
             );
-            ClusterError::refusal(text, "check the target, the login and the password in [backup]")
+            ClusterError::refusal(text, advise_on_exit(code))
         };
         let list = self.build_command("listing the backups", "start_restic list_snapshots");
         let output = self.read_output(&list, cancel).await;
@@ -263,14 +274,28 @@ impl<'a> Restic<'a> {
             return Ok(Vec::new());
         }
         let output = output.map_err(|error| match error {
-            GuestError::Failed { stderr, .. } => {
-                refuse(&Vec::from_iter(stderr.lines().map(unwrap_message)).join("\n  "))
+            GuestError::Failed { stderr, code, .. } => {
+                refuse(&Vec::from_iter(stderr.lines().map(unwrap_message)).join("\n  "), code)
             }
             error => error.into(),
         })?;
         let snapshots: Vec<Snapshot> =
-            serde_json::from_slice(&output).map_err(|error| refuse(&error.to_string()))?;
+            serde_json::from_slice(&output).map_err(|error| refuse(&error.to_string(), 0))?;
         Ok(list_backups(&snapshots))
+    }
+
+    /// Keeps the swarms of earlier generations from the repository.
+    ///
+    /// # Errors
+    /// [`ClusterError::Guest`].
+    #[doc(hidden)]
+    pub async fn claim(
+        &self,
+        generation: i64,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        let claim = self.build_command("claiming the backups", CLAIM).arg(format_tag(generation));
+        Ok(self.run(&claim.deadline(CLAIM_TIMEOUT), sink(), cancel).await?)
     }
 
     /// Returns a small file of a snapshot.
@@ -360,6 +385,19 @@ impl<'a> Restic<'a> {
     ) -> Result<(), ClusterError> {
         let restore = self.build_command("restoring bound files", RESTORE_BINDS).arg(snapshot);
         Ok(self.run(&restore, sink(), cancel).await?)
+    }
+}
+
+/// Returns the fix for an exit code of restic's container. From 125 on, the codes are those of `docker run` and the shell.
+fn advise_on_exit(code: i32) -> &'static str {
+    match code {
+        NO_REPOSITORY => {
+            "check the target in [backup]; a new target has no repository until its first backup"
+        }
+        125..=127 => {
+            "check that the host has the `image` of [backup], and the directory of a local target"
+        }
+        _ => "check the target, the login and the password in [backup]",
     }
 }
 

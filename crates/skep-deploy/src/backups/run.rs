@@ -5,6 +5,7 @@ use std::{ops::ControlFlow, time::Duration};
 use skep_access::ClusterError;
 use skep_context::{Context, Polled, poll_for};
 use skep_model::Span;
+use skep_node::backup::{BACKUP_JOB, STEP_BEGINS, STEP_ENDS, TAKE_OVER};
 use skep_service::{
     Services,
     api::{Id, Task, TaskState},
@@ -15,12 +16,9 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{report::Report, settings::BACKUP_JOB};
+use super::report::Report;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// The config that lets the next run write to the repository of another swarm. That run removes it.
-const TAKE_OVER: &str = "skep-backup-take-over";
 
 /// Returns the job that takes a swarm's backups.
 ///
@@ -105,11 +103,10 @@ async fn start_and_follow(
         let show = |item| {
             let LogItem::Entry(entry) = item else { return };
             let line = String::from_utf8_lossy(&entry.text);
-            // The job marks the steps that a display must not skip: see `say` in `records.sh`.
             let (node, text) = line.trim().split_once(": ").unwrap_or_default();
-            match text.strip_suffix(" ...") {
+            match text.strip_suffix(STEP_BEGINS) {
                 Some(text) => own_step = Some(events.step(node, text)),
-                None if text.starts_with("... ") => {
+                None if text.starts_with(STEP_ENDS) => {
                     own_step.take().into_iter().for_each(Span::done);
                 }
                 None => step.progress(line.trim()),
@@ -147,6 +144,7 @@ async fn start_and_follow(
 }
 
 fn fail_with(problem: &str, cause: &str) -> ClusterError {
+    let cause = skep_node::explain_task_error(cause);
     let reason = if cause.is_empty() { problem.into() } else { format!("{problem}: {cause}") };
     ClusterError::Backup { reasons: vec![reason] }
 }

@@ -7,34 +7,22 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::json;
 use skep_access::ClusterError;
 use skep_guest::command::quote;
+use skep_node::backup::BACKUP_STACK;
 use skep_service::stack::Project;
 
-use crate::script_stack::{add_scripts, load_stack};
+use crate::node_program::stacks::{add_program, load_stack};
 
-/// The stack that takes the backups.
-pub const BACKUP_STACK: &str = "skep-backup";
+/// The service that keeps restic's image on all nodes.
+pub(crate) const IMAGE_SERVICE: &str = "skep-backup_image";
 
-/// The scheduled job of [`BACKUP_STACK`].
-pub const BACKUP_JOB: &str = "skep-backup_job";
+/// The service with restic's image in the stack of earlier releases.
+pub(crate) const EARLIER_IMAGE_SERVICE: &str = "skep-backup_restic";
 
 /// The default image of restic.
 pub const RESTIC_IMAGE: &str = "restic/restic:0.18.1";
 
 /// The default limit for a pause, also that of a backup to a file.
 pub const DEFAULT_MAX_PAUSE: Duration = Duration::from_secs(30);
-
-pub(super) const CONTAINER_SCRIPT: &str = include_str!("container.sh");
-pub(super) const RESTIC_SCRIPT: &str = include_str!("restic.sh");
-
-const SCRIPTS: [(&str, &str); 7] = [
-    ("job.sh", include_str!("job.sh")),
-    ("container.sh", CONTAINER_SCRIPT),
-    ("node.sh", include_str!("node.sh")),
-    ("pause.sh", include_str!("pause.sh")),
-    ("records.sh", include_str!("records.sh")),
-    ("restic.sh", RESTIC_SCRIPT),
-    ("volumes.sh", include_str!("volumes.sh")),
-];
 
 /// A repository of restic, with all that opens it.
 #[derive(Debug, Clone)]
@@ -71,14 +59,14 @@ pub struct BackupSettings {
 }
 
 impl BackupSettings {
-    /// Returns the stack that takes the backups. `docker_image` has BusyBox and the docker CLI.
+    /// Returns the stack that takes the backups.
     ///
     /// # Errors
     /// [`ClusterError::Stack`] for an invalid image name or schedule.
-    pub fn to_project(&self, docker_image: &str) -> Result<Project, ClusterError> {
+    pub fn build_project(&self) -> Result<Project, ClusterError> {
         let keep = self.keep.iter().map(|(period, count)| format!("--keep-{period}={count}"));
-        let job = json!({
-            "image": docker_image,
+        let mut job = json!({
+            "image": self.repository.image,
             "init": true,
             "x-skep-schedule": {"cron": self.cron, "timezone": self.timezone},
             "environment": {
@@ -90,15 +78,28 @@ impl BackupSettings {
             },
             "secrets": ["login"],
         });
-        // Through this service, deployments send restic's image to the nodes, or fix its digest.
-        let restic = json!({"image": self.repository.image, "deploy": {"replicas": 0}});
-        let mut compose = json!({
-            "services": {"job": job, "restic": restic},
+        add_program(&mut job, "backup");
+        // Swarm pulls the image for this service with the stack's login, and `docker system prune` leaves it alone.
+        let image = json!({
+            "image": self.repository.image,
+            "entrypoint": ["sleep", i32::MAX.to_string()],
+            "init": true,
+            "user": "65534",
+            "deploy": {"mode": "global", "update_config": {"parallelism": 0}},
+        });
+        let compose = json!({
+            "services": {"job": job, "image": image},
             "secrets": {"login": {"environment": "LOGIN"}},
         });
-        add_scripts(&mut compose, "job", &SCRIPTS);
         let login =
             BTreeMap::from([("LOGIN".into(), self.repository.login.expose_secret().into())]);
         load_stack(BACKUP_STACK, "[backup]", &compose, &login)
+    }
+
+    /// # Errors
+    /// As [`build_project`](Self::build_project).
+    #[deprecated = "use `build_project`"]
+    pub fn to_project(&self, _docker_image: &str) -> Result<Project, ClusterError> {
+        self.build_project()
     }
 }

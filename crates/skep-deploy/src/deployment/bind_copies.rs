@@ -42,6 +42,8 @@ cat >"$new/archive"
 if [ "$(wc -c <"$new/archive")" -ne "$3" ]; then echo "only a part arrived" >&2; exit 1; fi
 mkdir -- "$new/copy"
 tar -xpf "$new/archive" -C "$new/copy"
+# With SELinux, containers can only read files of this type. Other systems reject it.
+chcon -R -t container_file_t "$new/copy" 2>/dev/null || :
 [ -e "$1/$2" ] || mv -- "$new/copy" "$1/$2"
 "#;
 

@@ -8,7 +8,7 @@ use skep_engine::ApiVersion;
 use skep_service::{
     api::Service,
     placement::evaluate_nodes,
-    readiness::{add_check, is_automatic, needs_program},
+    readiness::{UNCHECKED_LABEL, add_check, is_automatic, needs_program},
     spec::image::is_named,
     stack::{Project, StackService},
 };
@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Current, Deployment, Preparations, images::ImageChoice, pins::list_desired};
 use crate::{
-    health_program::{HealthCheckInstall, ProgramState, inspect_program},
     images::FoundImage,
+    node_program::{ProgramInstall, Purpose, inspect_nodes},
 };
 
 impl Deployment {
@@ -52,22 +52,17 @@ impl Deployment {
             return Ok(warnings);
         }
         let access = current.access;
-        let states = access.ask_nodes(cancel, |node| async move {
-            match access.log_in(node, cancel).await {
-                Err(ClusterError::NoLogin { .. }) => Ok(ProgramState::Unsupported),
-                guest => inspect_program(&guest?, cancel).await,
-            }
-        });
-        let states = states.await?;
+        let states = inspect_nodes(access, cancel).await?;
         let (foreign, silent): (Vec<_>, Vec<_>) =
             states.silent.iter().partition(|node| matches!(node.silence, Silence::Foreign));
         let mut unsupported = Vec::from_iter(foreign.iter().map(|node| &node.id));
-        let mut lacking = Vec::new();
+        // Placements do not count here, because the pins of this deployment are not among the nodes' labels yet.
+        let mut is_unavailable = false;
         for (node, state) in &states.answered {
-            match state {
-                ProgramState::Installed => {}
-                ProgramState::Missing { .. } => lacking.push((*node).clone()),
-                ProgramState::Unsupported => unsupported.push(&node.id),
+            match state.processor {
+                _ if state.works_for(Purpose::HealthCheck) => {}
+                None => unsupported.push(&node.id),
+                Some(_) => is_unavailable = self.lacks_program,
             }
         }
         let desired = list_desired(project, Some(current));
@@ -78,10 +73,17 @@ impl Deployment {
                 continue;
             }
             let wanted = desired.iter().find(|one| one.spec.name == service.name);
-            let obstacle = access.nodes.iter().find(|node| {
-                unsupported.contains(&&node.id) && wanted.is_none_or(|one| can_take(node, one))
-            });
-            match obstacle {
+            let mut nodes = access.nodes.iter().filter(|node| unsupported.contains(&&node.id));
+            let running = current
+                .find_service(&service.name)
+                .map(|one| &one.spec.task_template.container_spec);
+            // Removing the check would replace the tasks that have it.
+            let has_check =
+                running.and_then(|one| one.rest.get("Healthcheck")).is_some_and(is_automatic);
+            match nodes.find(|node| wanted.is_none_or(|one| can_take(node, one))) {
+                None if is_unavailable && !has_check => {
+                    service.spec["Labels"][UNCHECKED_LABEL] = "true".into();
+                }
                 None => add_check(&mut service.spec, &route, has_start_interval(access)),
                 Some(node) => warnings.push(format!(
                     "{} gets no automatic health check, because skep cannot install one on node {}; give the service a `healthcheck`",
@@ -95,8 +97,9 @@ impl Deployment {
             let unknown = silent.iter().filter(|node| matches!(node.silence, Silence::Failed(_)));
             warnings
                 .extend(unknown.map(|node| format!("cannot look for the health check: {node}")));
-            needs.health_check =
-                (!lacking.is_empty()).then_some(HealthCheckInstall { to: lacking });
+            let install =
+                ProgramInstall::plan(Purpose::HealthCheck, access, &states.answered, |_| true);
+            needs.health_check = install.if_needed().filter(|_| !self.lacks_program);
         }
         Ok(warnings)
     }

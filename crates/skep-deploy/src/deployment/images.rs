@@ -15,6 +15,7 @@ use skep_access::{
 use skep_context::scaled;
 use skep_engine::{Engine, EngineError};
 use skep_machine::HostEngine;
+use skep_node::EMPTY_IMAGE;
 use skep_service::{
     api::{Container, Service, Task, TaskState},
     spec::image::{registry, with_tag},
@@ -94,8 +95,10 @@ impl Deployment {
         cancel: &CancellationToken,
     ) -> Result<ImageChoices, ClusterError> {
         // In a rollback, a name must not mean the newest image. Only names from an image's content are looked up.
-        let is_open =
-            |one: &&StackService| self.restoration.is_none() || one.image.starts_with(NO_REGISTRY);
+        let is_open = |one: &&StackService| {
+            one.image != EMPTY_IMAGE
+                && (self.restoration.is_none() || one.image.starts_with(NO_REGISTRY))
+        };
         let services = Vec::from_iter(self.project.services.iter().filter(is_open));
         let mut all = ImageChoices::default();
         let names: BTreeSet<_> = services

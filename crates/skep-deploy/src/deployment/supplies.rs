@@ -11,6 +11,7 @@ use skep_context::Context;
 use skep_data::manager_state::StoredService;
 use skep_engine::Engine;
 use skep_model::MachineName;
+use skep_node::EMPTY_IMAGE;
 use skep_service::{
     spec::image::{registry, with_tag},
     stack::{NO_REGISTRY, local_repository},
@@ -78,6 +79,8 @@ impl Supplies {
         let host = connect_to_host(cluster.home().engine(), cancel).await.unwrap_or_default();
         // A name with a digest is from a registry, and an engine cannot give it to a copy.
         let local = services.iter().filter(|one| !one.image.is_empty() && !one.image.contains('@'));
+        // The scheduler's image is installed with the node program.
+        let local = local.filter(|one| one.image != EMPTY_IMAGE);
         let by_image = BTreeMap::from_iter(local.map(|one| (with_tag(&one.image), one)));
         for (name, service) in by_image {
             supplies.plan_image(name, service, host.as_ref(), project, cancel).await?;

@@ -2,8 +2,21 @@
 
 use skep_service::{
     Kind,
-    stack::{Action, Change, PAUSED, Step, TaskEffect},
+    stack::{Action, Change, PAUSED, Plan, Step, TaskEffect},
 };
+
+use crate::backups::{EARLIER_IMAGE_SERVICE, IMAGE_SERVICE};
+
+/// The fields of the scheduler and of the backup job that say which program runs, and in which image.
+const RELEASE_FIELDS: [&str; 7] = [
+    "Command",
+    "Configs",
+    "Image",
+    "Mounts",
+    "Privileges",
+    "Labels.com.docker.stack.image",
+    "TaskTemplate.Placement.Platforms",
+];
 
 /// One line of a stack in a plan, with what it stands for.
 #[derive(Debug, Clone)]
@@ -50,12 +63,27 @@ impl StackChange {
         Self { text: text.into(), object: None, effect: TaskEffect::Keeps, is_upkeep: false }
     }
 
-    /// Returns whether it only concerns configs, which in skep's own stacks are its scripts.
-    pub(super) fn only_changes_configs(&self) -> bool {
-        let is_reference =
-            |change: &Change| change.field.starts_with("TaskTemplate.ContainerSpec.Configs");
-        self.object.as_ref().is_some_and(|object| object.kind == Kind::Config)
-            || self.list_fields().is_some_and(|fields| fields.iter().all(is_reference))
+    /// Returns whether a change in one of skep's own stacks follows from the release alone. The settings of the cluster file
+    /// are in variables, labels, the secret and the image of [`IMAGE_SERVICE`].
+    pub(super) fn follows_from_release(&self, plan: &Plan) -> bool {
+        let Some(object) = &self.object else { return false };
+        let is_of_release = |change: &Change| {
+            let field =
+                change.field.strip_prefix("TaskTemplate.ContainerSpec.").unwrap_or(&change.field);
+            RELEASE_FIELDS.iter().any(|known| field.starts_with(known))
+        };
+        match &*object.name {
+            _ if object.kind == Kind::Config => true,
+            IMAGE_SERVICE => plan.pruned().any(|step| step.name == EARLIER_IMAGE_SERVICE),
+            EARLIER_IMAGE_SERVICE => true,
+            _ => self.list_fields().is_some_and(|fields| fields.iter().all(is_of_release)),
+        }
+    }
+
+    /// Returns whether it removes the scripts of an earlier release from one of skep's own services.
+    pub(super) fn replaces_scripts(&self) -> bool {
+        let fields = self.list_fields().unwrap_or_default();
+        fields.iter().any(|change| change.field.starts_with("TaskTemplate.ContainerSpec.Configs"))
     }
 
     /// Returns whether it removes a service.

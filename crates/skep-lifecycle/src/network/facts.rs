@@ -12,6 +12,7 @@ use skep_guest::{
     adopt::drift::{HostSetup, inspect_beside},
     data_root::FIND_DATA,
 };
+use skep_node::NODE_DIRECTORY;
 use skep_service::readiness::FIND_PROGRAM;
 use tokio_util::sync::CancellationToken;
 
@@ -53,7 +54,8 @@ impl Inspection {
         cancel: &CancellationToken,
     ) -> Result<HostNetwork, GuestError> {
         let what = "inspecting its network";
-        let script = format!("root={FIND_DATA}{FIND_PROGRAM}{INSPECT}");
+        let script =
+            format!("root={FIND_DATA}program={NODE_DIRECTORY}/skep-node{FIND_PROGRAM}{INSPECT}");
         let arguments = [self.tests_esp.to_string()].into_iter().chain(self.nodes.clone());
         if self.reads_setup {
             let (setup, text) = inspect_beside(guest, what, &script, arguments, cancel).await?;
@@ -83,6 +85,11 @@ pub struct HostNetwork {
     pub is_restart_due: bool,
     #[doc(hidden)]
     pub has_health_program: bool,
+    #[doc(hidden)]
+    pub has_node_program: bool,
+    /// As `uname -m` names it.
+    #[doc(hidden)]
+    pub processor: String,
     /// Whether skep's firewall is installed, even if it is damaged.
     pub has_firewall: bool,
     pub(super) rules: Option<Rules>,
@@ -141,6 +148,8 @@ impl HostNetwork {
             }
             "tls" => self.has_tls = true,
             "health-program" => self.has_health_program = true,
+            "node-program" => self.has_node_program = true,
+            "processor" => self.processor = text.into(),
             "restart-due" => self.is_restart_due = true,
             "firewall" => {
                 self.has_firewall = true;

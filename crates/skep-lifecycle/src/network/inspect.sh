@@ -1,6 +1,7 @@
 # shellcheck shell=sh
 # Prints facts about a host's network, each with a word in front: inspect TESTS_ESP NODE_ADDRESS…
-# The variable `data` has the engine's directory. A missing program only leaves its facts out.
+# The variable `data` has the engine's directory, and `program` the path of the node program.
+# A missing program only leaves its facts out.
 PATH=$PATH:/usr/sbin:/sbin
 export LC_ALL=C
 exec 2>/dev/null
@@ -14,6 +15,8 @@ for node; do ip -o route get "$node" || :; done | say path
 ss -Hlnptu | say socket
 grep -o '"DataPathAddr":"[^"]*' "${data:?}/swarm/docker-state.json" | say node
 
+uname -m | say processor
+[ ! -x "${program:?}" ] || echo node-program
 [ ! -e /etc/skep/tls/ca.pem ] || echo tls
 [ ! -e /etc/skep/restart-due ] || echo restart-due
 if [ -e /etc/skep-firewall ]; then

@@ -8,6 +8,7 @@ use skep_access::{
 };
 use skep_context::Context;
 use skep_data::volumes::{BUFFER, DataKind, Depth, Inventory, SharedVolumes, is_anonymous};
+pub(crate) use skep_node::backup::CACHE_VOLUME;
 use skep_service::api::Container;
 use tokio::{
     io::{AsyncReadExt as _, DuplexStream, duplex},
@@ -20,9 +21,6 @@ use super::{
     file::{Entry, PIECE_BYTES, name_piece},
     manifest::{OmittedData, SavedVolume, name_volume_directory},
 };
-
-/// The cache of scheduled backups, which they fill again.
-pub(crate) const CACHE_VOLUME: &str = "skep-backup-cache";
 
 /// The data of a backup.
 #[derive(Default)]

@@ -115,7 +115,11 @@ impl Manifest {
         let mut places = BTreeMap::<_, Vec<_>>::new();
         for OmittedData { node, name, reason } in &self.omitted {
             let name = if is_anonymous(name) { &name[..12] } else { name };
-            places.entry(reason).or_default().push(format!("{node}:{name}"));
+            places.entry(reason).or_default().push(if node.is_empty() {
+                name.into()
+            } else {
+                format!("{node}:{name}")
+            });
         }
         let describe = |(reason, places): (_, Vec<_>)| {
             format!("the backup lacks {}: {reason}", places.join(", "))

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use skep_access::{ClusterError, connect::nodes::SwarmAccess, error::RecoveryError};
+use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, error::RecoveryError};
+use skep_context::Context;
 use skep_data::manager_state::{ManagerState, NodeLabels};
-use skep_deploy::backups::{BACKUP_JOB, BACKUP_STACK};
+use skep_deploy::backups::{BACKUP_JOB, BACKUP_STACK, Repository, Restic};
+use skep_node::backup::owner::{begin_generation, read_generation};
 use skep_service::{
+    Services,
     make::Resolve,
     schedule::{HOLD_LABEL, RESTORING, SCHEDULER_SERVICE},
     spec::ServiceUpdate,
@@ -82,6 +85,48 @@ pub(super) async fn edit_held_volumes(
         names => update.label_add = [(HOLD_LABEL.into(), format!("{RESTORING} {names}"))].into(),
     }
     Ok(swarm.update(node, &update, cancel).await.map(drop)?)
+}
+
+/// Tells a swarm that has restarted from the managers that it has left behind, which have the same swarm ID.
+pub(crate) async fn begin_backup_generation(
+    cluster: &Cluster,
+    swarm: &Swarm,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let manager = swarm.engine();
+    if Services::new(manager).list(cancel).await?.iter().any(|one| one.spec.name == BACKUP_JOB) {
+        let now = cluster.home().now().try_into().unwrap_or_default();
+        begin_generation(manager, now, 0, cancel).await?;
+    }
+    Ok(())
+}
+
+/// Writes the swarm's generation to the repository, so that a replaced host is refused before the next backup too. A
+/// restore also works with a read-only login, so a failure is a warning.
+pub(super) async fn claim_repository(
+    access: &SwarmAccess,
+    repository: &Repository,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let generation = read_generation(&access.manager, context.cancel).await?;
+    let Some(cluster) = access.cluster.as_ref().filter(|_| generation > 0) else { return Ok(()) };
+    let claim = async {
+        let manager = Box::pin(cluster.manager(context.cancel)).await?.1;
+        Restic::connect(repository, cluster, manager, context)
+            .await?
+            .claim(generation, context.cancel)
+            .await
+    };
+    match Box::pin(claim).await {
+        Err(error) if !error.is_cancelled() => {
+            let text = format!(
+                "until the next backup, a replaced host that returns can write to the backups: {error}"
+            );
+            context.events.warn("", text);
+            Ok(())
+        }
+        claimed => claimed,
+    }
 }
 
 /// A copy loses the services that take backups, and is marked in case they are deployed again. Elsewhere, the job

@@ -96,7 +96,7 @@ impl Replacement {
         let step = context.events.step("", "handing over pins, labels and roles");
         step.end_with(Box::pin(update_swarm(access, &progress, cancel)).await)?;
         if let Some(backup) = &self.state_backup {
-            Box::pin(backup.continue_backups(access, false, cancel)).await?;
+            Box::pin(backup.continue_backups(access, false, context)).await?;
         }
         remember(cluster, cancel).await?;
         Box::pin(self.load_dumps(cluster, access, context)).await

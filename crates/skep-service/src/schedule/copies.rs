@@ -1,12 +1,10 @@
 //! The mark of a swarm that is a copy. A copy has its original's ID, so nothing else keeps it from the original's backups.
 
 use serde_json::json;
+use skep_node::backup::COPY_MARK;
 use tokio_util::sync::CancellationToken;
 
 use crate::{ServiceError, Services, job_labels::is_scheduled};
-
-/// The config that the job of the backups looks for.
-const COPY_MARK: &str = "skep-copy";
 
 impl Services {
     /// Keeps a swarm with scheduled jobs from writing backups, until its user lets it take them over.

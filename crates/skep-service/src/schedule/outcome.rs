@@ -1,8 +1,9 @@
 //! Judges the last run of a job.
 
 use jiff::{SignedDuration, Timestamp};
+use skep_node::schedule::{is_in_progress, parse_claim};
 
-use super::{runs::is_in_progress, times::Schedule};
+use super::times::Schedule;
 use crate::{
     api::{Mode, Node, Service, Task, TaskState},
     job_labels::CLAIM_LABEL,
@@ -67,10 +68,7 @@ fn find_missed_time(job: &Service, last: Option<&Task>, now: Timestamp) -> Optio
         Schedule::of_service(&job.spec)?.find_last_due(now.checked_sub(START_MARGIN).ok()?)?;
     let served = match last {
         Some(task) => task.status.timestamp?.checked_add(CLOCK_MARGIN).ok()?,
-        None => {
-            let claim = job.spec.labels.get(CLAIM_LABEL)?.split(' ').next()?;
-            Timestamp::from_second(claim.parse().ok()?).ok()?.max(job.created_at?)
-        }
+        None => parse_claim(job.spec.labels.get(CLAIM_LABEL)?)?.max(job.created_at?),
     };
     (served < due).then_some(due)
 }

@@ -1,21 +1,25 @@
-//! Starts the runs of a job. The scheduler's `start.sh` sends the same requests.
+//! Starts the runs of a job, with the same requests as the scheduler.
 
 use std::{ops::ControlFlow, time::Duration};
 
 use jiff::Timestamp;
 use serde_json::Value;
 use skep_context::{Context, break_if, deadline_after, poll_for, scaled};
+use skep_node::schedule::{Progress, advance_start, is_in_progress, update_job};
 use tokio_util::sync::CancellationToken;
 
+use super::times::Schedule;
 use crate::{
     Kind, ServiceError, Services,
-    api::{Id, Node, Task},
+    api::Id,
     converge::{OUTAGE_TIMEOUT, may_pass},
-    drain::is_down,
     job_labels::{CLAIM_LABEL, RULE_LABEL, forget_runs, has_schedule},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The time that a scheduler needs to start a run, and that Swarm needs to stop the schedulers of all managers.
+const START_TIME: Duration = Duration::from_secs(15);
 
 /// The result of [`Services::start_run`], with the ID of the run's task.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,15 +27,6 @@ pub enum Run {
     Started(Id),
     /// An earlier run has not ended, so none was started.
     InProgress(Id),
-}
-
-/// Returns whether a task runs or waits for its start. A node that is down never reports the end of its tasks.
-pub(super) fn is_in_progress(task: &Task, nodes: &[Node]) -> bool {
-    !task.status.state.is_over()
-        && match task.node_id.as_str() {
-            "" => !task.desired_state.is_over(),
-            _ => !is_down(nodes, &task.node_id),
-        }
 }
 
 impl Services {
@@ -58,11 +53,19 @@ impl Services {
             waited,
             reason: "the swarm has created no task for the run".into(),
         };
-        let mut stage = Stage::Begin;
-        while stage != Stage::Requested {
-            let step = || self.advance_start(job, stage, cancel);
-            let polled = poll_for("a job's update", cancel, POLL_INTERVAL, end, step).await?;
-            stage = polled.met().map_err(late)?;
+        let failed = || ServiceError::of("start the job");
+        let begun = poll_for("a job's update", cancel, POLL_INTERVAL, end, || async {
+            let found = self.read_job(job, cancel).await?;
+            update_job(&self.engine, &found, None, cancel).await.map(break_if).map_err(failed())
+        });
+        begun.await?.met().map_err(late)?;
+        let mut progress = Progress::Updated;
+        while progress != Progress::Started {
+            if tokio::time::Instant::now() >= end {
+                return Err(late(()));
+            }
+            let found = self.read_job(job, cancel).await?;
+            advance_start(&self.engine, found, &mut progress, cancel).await.map_err(failed())?;
         }
         let polled = poll_for("the task of a run", cancel, POLL_INTERVAL, end, || async {
             let mut ids = self.tasks(&own, cancel).await?.into_iter().map(|task| task.id);
@@ -72,42 +75,14 @@ impl Services {
         polled.await?.met().map(Run::Started).map_err(late)
     }
 
-    /// Sends the next request of a start. Continues if another client has changed the job first.
-    async fn advance_start(
-        &self,
-        job: &Id,
-        stage: Stage,
-        cancel: &CancellationToken,
-    ) -> Result<ControlFlow<Stage>, ServiceError> {
+    async fn read_job(&self, job: &Id, cancel: &CancellationToken) -> Result<Value, ServiceError> {
         let found = self.engine.get_json::<Value>(&format!("/services/{job}"), &[], cancel).await;
         let found = found.map_err(ServiceError::of("read the service"))?;
-        let mut spec = found["Spec"].clone();
-        if !has_schedule(&spec) {
+        if !has_schedule(&found["Spec"]) {
             let name = format!("{job} with a schedule");
             return Err(ServiceError::Unknown { kind: Kind::Service, name });
         }
-        let has_replica = spec["Mode"]["Replicated"]["Replicas"] != 0;
-        let version = found["Version"]["Index"].to_string();
-        let mut query = vec![("version", version.as_str())];
-        let next = match stage {
-            Stage::Copied if found["PreviousSpec"] == spec => {
-                query.push(("rollback", "previous"));
-                if has_replica { Stage::Requested } else { Stage::Cleared }
-            }
-            Stage::Cleared => {
-                spec["Mode"]["Replicated"]["Replicas"] = 1.into();
-                Stage::Requested
-            }
-            _ => Stage::Copied,
-        };
-        match self.engine.post_json(&format!("/services/{job}/update"), &query, &spec, cancel).await
-        {
-            Ok(_) => Ok(ControlFlow::Break(next)),
-            Err(error) if error.api().is_some_and(|(_, text)| text.contains("out of sequence")) => {
-                Ok(ControlFlow::Continue(()))
-            }
-            Err(error) => Err(ServiceError::of("start the job")(error)),
-        }
+        Ok(found)
     }
 
     /// Returns whether a run is in progress on a node.
@@ -155,6 +130,28 @@ impl Services {
         Ok(())
     }
 
+    /// Waits until no job is due within some seconds, before or after the present. The scheduler of earlier releases loses
+    /// a run if it is stopped while it starts that run.
+    ///
+    /// # Errors
+    /// [`ServiceError::Engine`].
+    #[doc(hidden)]
+    pub async fn await_idle_scheduler(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<(), ServiceError> {
+        let services = self.list(cancel).await?;
+        let schedules =
+            Vec::from_iter(services.iter().filter_map(|one| Schedule::of_service(&one.spec)));
+        let end = deadline_after(4 * START_TIME);
+        let polled = poll_for("an idle scheduler", cancel, POLL_INTERVAL, end, || async {
+            let now = self.read_manager_time(cancel).await?;
+            let mut times = schedules.iter().filter_map(|one| one.find_last_due(now + START_TIME));
+            Ok(break_if(times.all(|due| due + START_TIME < now)))
+        });
+        polled.await.map(drop)
+    }
+
     /// Changes the `new` specification of a job so that the update starts no run, neither at once nor for a time that
     /// has passed. Returns a warning if the update stops a run.
     pub(crate) async fn prepare_job_update(
@@ -188,15 +185,4 @@ impl Services {
         let time = info["SystemTime"].as_str().and_then(|text| text.parse().ok());
         time.ok_or(ServiceError::Answer { action, field: "SystemTime" })
     }
-}
-
-/// How far a start is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    Begin,
-    /// The previous specification equals the current one.
-    Copied,
-    /// A rollback without a replica has deleted the tasks of earlier versions.
-    Cleared,
-    Requested,
 }

@@ -1,13 +1,9 @@
-//! The times at which a job is due. The scheduler's `due.sh` has the same rules, and a test compares the two.
+//! A job's schedule, as its user has written it.
 
-use jiff::{
-    Timestamp, ToSpan as _,
-    civil::DateTime,
-    tz::{AmbiguousOffset, TimeZone},
-};
+use jiff::{Timestamp, ToSpan as _, tz::TimeZone};
 use serde_json::Value;
+use skep_node::schedule::{Expression, Rule, SEARCHED_DAYS};
 
-use super::expression::Expression;
 use crate::{
     api::ServiceSpec,
     job_labels::{CRON_LABEL, RULE_LABEL, ZONE_LABEL, forget_runs},
@@ -16,9 +12,6 @@ use crate::{
 /// An expression that lists every value of every field has less than half of this.
 const MAX_LENGTH: usize = 1000;
 
-/// February 29 can be eight years away.
-const SEARCHED_DAYS: usize = 8 * 366 + 2;
-
 /// From this time on, January 1, 2027, a zone must follow its yearly rule.
 const RULES_BEGIN: Timestamp = Timestamp::constant(1_798_761_600, 0);
 
@@ -26,11 +19,10 @@ const RULES_BEGIN: Timestamp = Timestamp::constant(1_798_761_600, 0);
 #[derive(Debug, Clone)]
 pub struct Schedule {
     text: String,
-    expression: Expression,
     zone_name: &'static str,
-    /// The zone as a value of `TZ` that needs no database: `CET-1CEST,M3.5.0,M10.5.0/3`.
-    zone_rule: &'static str,
-    zone: TimeZone,
+    rule: Rule,
+    /// The rule as a label. Its zone is a value of `TZ` that needs no database: `CET-1CEST,M3.5.0,M10.5.0/3`.
+    label: String,
 }
 
 impl Schedule {
@@ -54,7 +46,8 @@ impl Schedule {
         let (zone_rule, zone) = read_yearly_rule(file).ok_or_else(|| {
             format!("time zone `{name}` is not supported, because it follows no yearly rule")
         })?;
-        Ok(Self { text: cron.trim().into(), expression, zone_name, zone_rule, zone })
+        let label = format!("{expression} {zone_rule}");
+        Ok(Self { text: cron.trim().into(), zone_name, rule: Rule::new(expression, zone), label })
     }
 
     /// Returns the schedule in a service's labels.
@@ -64,7 +57,7 @@ impl Schedule {
 
     /// Returns the form that the scheduler reads: five fields without ranges, steps and names, and the value of `TZ`.
     pub fn to_rule(&self) -> String {
-        format!("{} {}", self.expression, self.zone_rule)
+        self.label.clone()
     }
 
     pub(crate) fn write_to(&self, spec: &mut Value) {
@@ -76,37 +69,7 @@ impl Schedule {
 
     /// Returns the last time at which the job was due, up to and including `until`.
     pub fn find_last_due(&self, until: Timestamp) -> Option<Timestamp> {
-        let Expression { hours, minutes, .. } = &self.expression;
-        // The clock may have been set back across midnight.
-        let tomorrow = self.zone.to_datetime(until).date().tomorrow().ok()?;
-        let dates = tomorrow.series((-1).day()).take(SEARCHED_DAYS);
-        dates.filter(|date| self.expression.matches_date(*date)).find_map(|date| {
-            let times = hours
-                .iter()
-                .flat_map(|hour| minutes.iter().map(|minute| date.at(*hour, *minute, 0, 0)));
-            times
-                .flat_map(|time| self.resolve_time(time))
-                .flatten()
-                .filter(|due| *due <= until)
-                .max()
-        })
-    }
-
-    /// A job with fixed hours runs once for a time that the clock skips or repeats. Other jobs keep their intervals.
-    fn resolve_time(&self, time: DateTime) -> [Option<Timestamp>; 2] {
-        let is_fixed = !self.expression.has_all_hours();
-        match self.zone.to_ambiguous_timestamp(time).offset() {
-            AmbiguousOffset::Unambiguous { offset } => [offset.to_timestamp(time).ok(), None],
-            AmbiguousOffset::Fold { before, after } => [
-                before.to_timestamp(time).ok(),
-                after.to_timestamp(time).ok().filter(|_| !is_fixed),
-            ],
-            AmbiguousOffset::Gap { after, .. } => {
-                let earlier = after.to_timestamp(time).ok().filter(|_| is_fixed);
-                let change = earlier.and_then(|earlier| self.zone.following(earlier).next());
-                [change.map(|change| change.timestamp()), None]
-            }
-        }
+        self.rule.find_last_due(until)
     }
 }
 

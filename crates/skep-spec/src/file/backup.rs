@@ -36,6 +36,9 @@ pub(crate) struct WrittenBackup {
     pub(crate) host_key: Option<String>,
     /// An image with restic 0.17 or later, BusyBox and ssh. Default: `restic/restic:0.18.1`.
     pub(crate) image: Option<String>,
+    /// Whether the nodes get the credentials of `docker login`, to pull a private image.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) registry_auth: bool,
 }
 
 /// For how many periods the newest backup of each is kept. Periods without a backup do not count.

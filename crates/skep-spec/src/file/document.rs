@@ -96,7 +96,7 @@ pub(crate) struct Document {
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Scheduler")]
 pub(crate) struct WrittenScheduler {
-    /// An image with BusyBox and the docker CLI. Default: `docker:cli`.
+    /// Only earlier releases of skep use this key. The scheduler needs no image.
     #[serde(skip_serializing_if = "Option::is_none")]
     image: Option<String>,
 }
@@ -168,11 +168,6 @@ impl Document {
 
     pub(crate) fn has_edition(&self) -> bool {
         self.edition.is_some()
-    }
-
-    pub(crate) fn scheduler_image(&self) -> &str {
-        let written = self.scheduler.as_ref().and_then(|table| table.image.as_deref());
-        written.unwrap_or(skep_deploy::scheduler::IMAGE)
     }
 }
 

@@ -134,7 +134,7 @@ impl ClusterFile {
                 ),
             );
         }
-        let project = settings.to_project(self.document.scheduler_image())?;
+        let project = settings.build_project()?;
         Ok(Some(Deployment::new(project, Workflow::default())))
     }
 
@@ -237,6 +237,8 @@ fn check_target(table: &WrittenBackup) -> Result<(), String> {
 mod tests {
     use std::{collections::BTreeMap, fs};
 
+    use skep_deploy::backups::BACKUP_JOB;
+
     use super::*;
 
     fn read_stack(keys: &str, password: &[u8]) -> Result<Deployment, ClusterError> {
@@ -259,8 +261,11 @@ mod tests {
         assert_eq!(marked.secrets[0].data, plain.secrets[0].data);
         assert_eq!(wide.secrets[0].data, plain.secrets[0].data);
         assert_ne!(other.secrets[0].data, plain.secrets[0].data);
-        assert_eq!(other.services[0].spec, plain.services[0].spec);
-        assert!(plain.services[0].spec.to_string().contains("TARGET=/mnt/$a b"));
+        let [plain, other] = [plain, other].map(|project| {
+            project.services.into_iter().find(|one| one.name == BACKUP_JOB).unwrap().spec
+        });
+        assert_eq!(other, plain);
+        assert!(plain.to_string().contains("TARGET=/mnt/$a b"));
     }
 
     #[test]

@@ -33,7 +33,7 @@ impl ClusterFile {
         {
             return Ok(());
         }
-        let project = scheduler::load_project(self.document.scheduler_image())?;
+        let project = scheduler::build_project()?;
         deployments.push(Deployment::new(project, Workflow::default()));
         Ok(())
     }

@@ -12,9 +12,9 @@ static TYPED: OnceLock<Selectors> = OnceLock::new();
 const ABOUT_NONE: [&str; 5] = ["use", "ls", "os", "doctor", "file"];
 
 /// Commands with subcommands.
-const GROUPS: [&str; 16] = [
-    "backup", "cert", "config", "file", "image", "machine", "network", "node", "os", "registry",
-    "secret", "service", "snapshot", "stack", "swarm", "volume",
+const GROUPS: [&str; 17] = [
+    "backup", "cert", "config", "file", "image", "job", "machine", "network", "node", "os",
+    "registry", "secret", "service", "snapshot", "stack", "swarm", "volume",
 ];
 
 /// Commands that work through any manager's engine.

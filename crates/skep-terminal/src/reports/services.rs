@@ -127,6 +127,8 @@ fn image_advice(session: Session<'_>, service: &str, image: &str) -> String {
     );
     if image.starts_with(skep_service::stack::NO_REGISTRY) {
         load
+    } else if service.starts_with(skep_cluster::backups::BACKUP_STACK) {
+        "check `image` in [backup]; a private one needs a current `docker login`, and `registry-auth = true` there".into()
     } else {
         format!("{load}; {PRIVATE}")
     }

@@ -309,8 +309,8 @@ fn describe_problem(cluster: &Cluster, reading: &Reading) -> String {
     let Reading { kind, machine, text, .. } = reading;
     let fix = describe_fix(reading, &name_option(&cluster.record().name));
     match kind {
-        ReadingKind::Host | ReadingKind::InactiveNode => format!("{machine}: {text}; {fix}"),
         _ if machine.is_empty() => format!("{}: {text}; {fix}", kind.as_str()),
+        ReadingKind::Host | ReadingKind::InactiveNode => format!("{machine}: {text}; {fix}"),
         _ => format!("{} of {machine}: {text}; {fix}", kind.as_str()),
     }
 }
@@ -358,7 +358,10 @@ pub async fn list_recommendations(
     notes
 }
 
-fn describe_fix(Reading { kind, machine, volumes, advice, .. }: &Reading, option: &str) -> String {
+fn describe_fix(
+    Reading { kind, machine, text, volumes, advice, .. }: &Reading,
+    option: &str,
+) -> String {
     if let Some(advice) = advice {
         return crate::advice::format_advice(advice, crate::persona::Persona::Skep);
     }
@@ -383,6 +386,10 @@ fn describe_fix(Reading { kind, machine, volumes, advice, .. }: &Reading, option
         ReadingKind::Scheduler => {
             format!("it needs an active manager, and `skep up{option}` with the jobs' cluster file")
         }
+        // These are the engine's words.
+        ReadingKind::ScheduledJob if text.contains("No such image") => format!(
+            "send the image with `skep up{option}`, and run the job again with `skep service restart{option} SERVICE`"
+        ),
         ReadingKind::ScheduledJob => format!(
             "read `skep service logs{option} SERVICE`, and run the job again with `skep service restart{option} SERVICE`"
         ),

@@ -36,6 +36,9 @@ pub(super) fn judge_backups(
         whole.text = format!("the last run has failed: {}", report.errors.join("; "));
         whole.is_problem = true;
     }
+    if !report.list_lost_images().is_empty() {
+        whole.text += &format!("; it lacks the image {}", report.list_lost_images().join(", "));
+    }
     all.push(whole);
     all
 }

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::marks};
 use skep_data::volumes::{Depth, Inventory};
-use skep_deploy::backups::{BACKUP_JOB, Report};
+use skep_deploy::{
+    backups::{BACKUP_JOB, Report},
+    node_program::list_needing_nodes,
+};
 use skep_engine::Engine;
 use skep_model::{Reading, ReadingKind as Kind};
 use skep_service::schedule::{HOLD_LABEL, RESTORING};
@@ -27,6 +30,8 @@ pub(super) struct DataReadings {
     pub(super) unanswered: Vec<String>,
     /// The nodes that need the program of the health check.
     pub(super) checking: Vec<NodeId>,
+    /// The nodes that need the program of the scheduler or of the backups.
+    pub(super) needing: Vec<NodeId>,
     /// `None` without off-site backups.
     pub(super) backups: Option<Report>,
 }
@@ -93,11 +98,13 @@ pub(super) async fn read_data(
             judge_volumes(Kind::StrayData, strays),
             judge_volumes(Kind::UnfinishedMove, moves),
             of_proxy,
+            Vec::from_iter(super::drift::judge_unchecked(&inventory.services)),
             Vec::from_iter(super::drift::judge_services(cluster, &inventory.services)),
         ]
         .concat(),
         held: held.map(|service| service.spec.name.clone()).collect(),
         unanswered,
+        needing: list_needing_nodes(&inventory.services, &inventory.nodes),
         checking: list_checking_nodes(&inventory.services, &inventory.nodes),
     })
 }

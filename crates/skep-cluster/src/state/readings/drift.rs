@@ -16,7 +16,7 @@ use skep_service::{
     api::{Mode, Service},
     pins::LABEL_PREFIX,
     placement::{Obstacle, evaluate_nodes, find_inactive_node},
-    readiness::NODE_DIRECTORY,
+    readiness::{NODE_DIRECTORY, UNCHECKED_LABEL},
     routes::{PROXY_SERVICE, PROXY_STACK, Route},
 };
 use skep_swarm::{Node, NodeId};
@@ -79,6 +79,37 @@ pub(super) fn judge_health_programs(
     lacking
         .map(|one| Reading::new(Kind::Host, one.name.as_str(), Some(1), text.clone(), has_edition))
         .collect()
+}
+
+/// Returns a reading for each of the nodes `needing` that lacks the program of the scheduler and the backups.
+pub(super) fn judge_node_programs(
+    cluster: &Cluster,
+    state: &NetworkState,
+    needing: &[NodeId],
+) -> Vec<Reading> {
+    let lacking = cluster.record().machines.iter().filter(|machine| {
+        machine.node.as_ref().is_some_and(|node| needing.contains(node))
+            && state.hosts.get(&machine.name).is_some_and(|host| !host.has_node_program)
+    });
+    let text = format!(
+        "the node program in {} is missing, so the scheduler or the backups cannot start",
+        skep_node::NODE_DIRECTORY
+    );
+    lacking
+        .map(|one| Reading::new(Kind::Host, one.name.as_str(), Some(1), text.clone(), true))
+        .collect()
+}
+
+/// Returns a reading for the services that lack their health check, because the node program was unavailable.
+pub(super) fn judge_unchecked(services: &[Service]) -> Option<Reading> {
+    let unchecked = services.iter().filter(|one| one.spec.labels.contains_key(UNCHECKED_LABEL));
+    let names = Vec::from_iter(unchecked.map(|one| one.spec.name.as_str()));
+    let text = format!(
+        "no automatic health check, because a node lacks its program: {}",
+        names.join(", ")
+    );
+    (!names.is_empty())
+        .then(|| Reading::new(Kind::Host, "", names.len().try_into().ok(), text, true))
 }
 
 /// Returns the hosts whose changes are problems.

@@ -19,7 +19,10 @@ use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_guest::{Command, GuestError};
 use skep_model::{Events, Span};
-use skep_service::{api::Container, routes::PROXY_STACK, stack::NAMESPACE_LABEL};
+use skep_node::backup::groups::{
+    EXEMPT_STACKS, can_write, group_volumes, is_exempt, list_uses, name_owner,
+};
+use skep_service::api::Container;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex, empty};
 
 use super::{BUFFER, TAR, TRANSFER_TIMEOUT, VolumeFiles};
@@ -27,9 +30,6 @@ use crate::volumes::VolumePlace;
 
 const MIRROR: &str = include_str!("moment/mirror.sh");
 const EXPORT: &str = include_str!("moment/export.sh");
-
-/// The stacks whose containers never pause.
-const EXEMPT_STACKS: [&str; 3] = [PROXY_STACK, "skep-scheduler", "skep-backup"];
 
 /// The size of tar's records and of the script's notes, in bytes.
 const RECORD_BYTES: usize = 64 << 10;
@@ -45,39 +45,14 @@ pub struct SharedVolumes {
     is_exempt: bool,
 }
 
-fn is_exempt(container: &Container) -> bool {
-    container.labels.get(NAMESPACE_LABEL).is_some_and(|stack| EXEMPT_STACKS.contains(&&**stack))
-}
-
-fn name_owner(container: &Container) -> &str {
-    container.service().unwrap_or(container.name())
-}
-
-fn can_write(container: &Container, volumes: &BTreeSet<String>) -> bool {
-    let written = container.mounts.iter().filter(|mount| mount.is_writable);
-    written.filter_map(|mount| mount.name.as_ref()).any(|name| volumes.contains(name))
-}
-
 impl SharedVolumes {
     /// Groups the `volumes` of a node. A service or container that writes to one of them connects all that it mounts.
     pub fn group(node: &str, volumes: &BTreeSet<String>, containers: &[Container]) -> Vec<Self> {
-        let mut mounted = BTreeMap::<_, BTreeSet<_>>::new();
-        for writer in containers.iter().filter(|one| !is_exempt(one) && can_write(one, volumes)) {
-            let names = writer.mounts.iter().filter_map(|mount| mount.name.clone());
-            mounted.entry(name_owner(writer)).or_default().extend(names);
-        }
-        let mut groups = Vec::from_iter(volumes.iter().map(|name| BTreeSet::from([name.clone()])));
-        for names in mounted.values() {
-            let (apart, connected): (Vec<_>, _) =
-                groups.into_iter().partition(|group| group.is_disjoint(names));
-            groups = apart;
-            groups.push(connected.into_iter().flatten().collect());
-        }
         let describe = |names| {
             let (exempt, writers): (Vec<_>, _) = containers
                 .iter()
                 .filter(|one| can_write(one, &names))
-                .partition(|one| is_exempt(one));
+                .partition(|one| is_exempt(&one.labels));
             Self {
                 node: node.into(),
                 names,
@@ -88,7 +63,7 @@ impl SharedVolumes {
                     .collect(),
             }
         };
-        groups.into_iter().map(describe).collect()
+        group_volumes(volumes, &list_uses(containers)).into_iter().map(describe).collect()
     }
 
     /// Writes a tar archive of each volume to its output, one after the other. Returns the IDs of the containers that

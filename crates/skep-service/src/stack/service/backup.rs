@@ -1,14 +1,9 @@
 //! The extension key `x-skep-backup`: the commands that dump a service's data, and load it again.
 
 use serde_json::Value;
+pub use skep_node::backup::{DUMP_LABEL, RESTORE_LABEL};
 
 use crate::stack::reader::{Cursor, no_explanation};
-
-/// The container label with a shell command that writes the service's data to its standard output.
-pub const DUMP_LABEL: &str = "skep.backup.dump";
-
-/// The container label with a shell command that reads a dump from its standard input.
-pub const RESTORE_LABEL: &str = "skep.backup.restore";
 
 const EXAMPLE: &str = "example: `x-skep-backup: {dump: pg_dump --clean --if-exists, restore: psql -1 -v ON_ERROR_STOP=1}`";
 

@@ -2,6 +2,8 @@ use serde_json::json;
 use skep_process::Program;
 use tokio_util::sync::CancellationToken;
 
+use skep_service::stack::NAMESPACE_LABEL;
+
 use super::*;
 
 /// A volume in capitals is mounted read-only.

@@ -1,0 +1,193 @@
+//! Decides what the services need of a backup, and whether a run has saved it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, ensure};
+use skep_api::{Node, RestartCondition, Service};
+
+use super::{
+    groups::{VolumeUse, is_exempt},
+    node::BINDS,
+    records::{ImageRecord, Record},
+};
+use crate::EMPTY_IMAGE;
+
+/// The start of a node's label that pins a volume to it.
+const PIN_PREFIX: &str = "skep.volume.";
+
+/// The value of each pin, by its node's ID and its volume.
+pub(super) type Pins = BTreeMap<(String, String), String>;
+
+pub(super) fn list_pins(nodes: &[Node]) -> Pins {
+    let labels = nodes.iter().flat_map(|node| node.labels.iter().map(move |label| (node, label)));
+    let pins = labels.filter_map(|(node, (key, value))| {
+        Some(((node.id.to_string(), key.strip_prefix(PIN_PREFIX)?.into()), value.clone()))
+    });
+    pins.collect()
+}
+
+/// A restore would start a service without its data if the saved state had its pin on another node.
+pub(super) fn check_pins(before: &Pins, after: &Pins) -> Result<()> {
+    ensure!(before == after, "a volume has moved during the backup");
+    ensure!(before.values().all(|value| value != "moving"), "the move of a volume is unfinished");
+    Ok(())
+}
+
+/// Returns the named volumes of a service. A name with a template differs for each task.
+fn list_volumes(service: &Service) -> impl Iterator<Item = VolumeUse> {
+    let mounts = service.spec.task_template.container_spec.mounts();
+    mounts.filter(|mount| mount.is_named_volume() && !mount.source.contains('{')).map(|mount| {
+        VolumeUse {
+            owner: service.spec.name.clone(),
+            volume: mount.source.into(),
+            is_writable: mount.is_writable,
+        }
+    })
+}
+
+pub(super) fn list_uses(services: &[Service]) -> Vec<VolumeUse> {
+    services.iter().filter(|one| !is_exempt(&one.spec.labels)).flat_map(list_volumes).collect()
+}
+
+pub(super) fn has_binds(services: &[Service]) -> bool {
+    let mut mounts = services.iter().flat_map(|one| one.spec.task_template.container_spec.mounts());
+    mounts.any(|mount| mount.source.strip_prefix(BINDS).is_some_and(|rest| rest.starts_with('/')))
+}
+
+/// After a restore, the tasks of such a service may end before they have loaded a dump.
+pub(super) fn is_unrestarted(service: &Service) -> bool {
+    service.spec.mode.is_job()
+        || service.spec.task_template.restart_policy.condition == RestartCondition::None
+}
+
+/// Returns the images that no registry is known to have, each with a service. Other names have their registry's digest.
+pub(super) fn list_images(services: &[Service]) -> BTreeMap<&str, &str> {
+    let all =
+        services.iter().map(|one| (&*one.spec.task_template.container_spec.image, &*one.spec.name));
+    all.filter(|(image, _)| !image.contains('@') && !["", EMPTY_IMAGE].contains(image)).collect()
+}
+
+/// A restore of the whole swarm takes the newest complete backup, so that must have the data for which a service waits.
+pub(super) fn check_volumes(
+    services: &[Service],
+    pins: &Pins,
+    own: &[Record],
+    earlier: &[Record],
+) -> Result<()> {
+    let has_record = |records: &[Record], volume: &str| {
+        records.iter().any(|record| match record {
+            Record::Volume(saved) => saved.name == volume,
+            Record::Omitted { name, .. } => name == volume,
+            _ => false,
+        })
+    };
+    for service in services {
+        let constraints = &service.spec.task_template.placement.constraints;
+        for VolumeUse { owner, volume, .. } in
+            list_volumes(service).filter(|one| !has_record(own, &one.volume))
+        {
+            let waits = constraints.contains(&format!("node.labels.{PIN_PREFIX}{volume}==here"))
+                && pins.keys().all(|(_, pinned)| *pinned != volume);
+            ensure!(
+                !waits,
+                "{owner} waits for volume {volume}, which no node has: restore that volume"
+            );
+            ensure!(
+                !has_record(earlier, &volume) || is_unrestarted(service),
+                "volume {volume} of {owner} has disappeared: restore it, or start the service with an empty one"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Returns records for the images that no node has, as after `docker system prune`. The backup keeps a snapshot that an
+/// `earlier` run has saved of such an image, or else says that it lacks the image.
+pub(super) fn describe_lost_images(
+    services: &[Service],
+    own: &[Record],
+    earlier: &[ImageRecord],
+) -> Vec<Record> {
+    let saved = own.iter().filter_map(|record| match record {
+        Record::Image(image) => Some(&*image.name),
+        _ => None,
+    });
+    let saved = BTreeSet::from_iter(saved);
+    let mut records = Vec::new();
+    for (name, service) in
+        list_images(services).into_iter().filter(|(name, _)| !saved.contains(name))
+    {
+        let kept = Vec::from_iter(earlier.iter().filter(|image| image.name == name).cloned());
+        records.extend(kept.is_empty().then(|| Record::Omitted {
+            node: String::new(),
+            name: name.into(),
+            reason: format!(
+                "no node has this image of {service}, and no registry is known to have it"
+            ),
+        }));
+        records.extend(kept.into_iter().map(Record::Image));
+    }
+    records
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{
+        super::records::{format_records, parse_records},
+        *,
+    };
+
+    fn describe_service(image: &str, condition: &str, constraint: &str) -> Service {
+        let template = json!({
+            "ContainerSpec": {"Image": image, "Mounts": [{"Type": "volume", "Source": "data"}]},
+            "RestartPolicy": {"Condition": condition},
+            "Placement": {"Constraints": [constraint]},
+        });
+        serde_json::from_value(json!({"Spec": {"Name": "web", "TaskTemplate": template}})).unwrap()
+    }
+
+    #[test]
+    fn a_volume_that_a_service_misses_fails_the_run() {
+        let saved =
+            br#"{"volume":{"node":"n","name":"data","time":1,"snapshot":"s","labels":null}}"#;
+        let saved = &parse_records(saved).unwrap()[..];
+        let pin = "node.labels.skep.volume.data==here";
+        for (condition, constraint, own, earlier, expected) in [
+            ("any", pin, saved, saved, ""),
+            ("any", "", &[], &[], ""),
+            ("none", "", &[], saved, ""),
+            ("any", "", &[], saved, "volume data of web has disappeared"),
+            ("none", pin, &[], &[], "web waits for volume data, which no node has"),
+        ] {
+            let services = [describe_service("a", condition, constraint)];
+            let error = check_volumes(&services, &Pins::new(), own, earlier)
+                .err()
+                .map(|error| error.to_string());
+            assert_eq!(error.unwrap_or_default().split(':').next(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn an_image_that_no_node_has_is_kept_or_named() {
+        let services = ["here", "pruned", "lost", "public@sha256:1", EMPTY_IMAGE]
+            .map(|image| describe_service(image, "any", ""));
+        let describe = |name: &str| ImageRecord {
+            name: name.into(),
+            architecture: "amd64".into(),
+            id: "i".into(),
+            snapshot: "s".into(),
+        };
+        let own = [Record::Image(describe("here"))];
+        let added =
+            describe_lost_images(&services, &own, &[describe("pruned"), describe("unused")]);
+        assert_eq!(
+            Vec::from_iter(format_records(&added).lines()),
+            [
+                r#"{"omitted":{"node":"","name":"lost","reason":"no node has this image of web, and no registry is known to have it"}}"#,
+                r#"{"image":{"name":"pruned","architecture":"amd64","id":"i","snapshot":"s"}}"#,
+            ]
+        );
+    }
+}
