@@ -37,7 +37,10 @@ jobs:
       - uses: actions/upload-artifact@v6
         with:
           name: linux-${{ matrix.machine }}
-          path: target/dist/
+          # Each job builds both programs for the nodes, and two files of one name cannot be merged.
+          path: |
+            target/dist/
+            !target/dist/skep-node-${{ matrix.machine == 'x86_64' && 'aarch64' || 'x86_64' }}
 
   # A program contains the digests of its guest systems, which only Linux can build.
   macos:
@@ -89,7 +92,8 @@ jobs:
           ls install.sh "skep_${version}_amd64.deb" "skep_${version}_arm64.deb"
           for machine in x86_64 aarch64; do
             ls "skep-$version-$machine-unknown-linux-"{gnu,musl}.tar.gz "skep-$version-1.$machine.rpm" \
-              "skep-$version-$machine-apple-darwin.tar.gz" skep-guest-{container,vm,iso}-"$machine.tar.zst"
+              "skep-$version-$machine-apple-darwin.tar.gz" skep-guest-{container,vm,iso}-"$machine.tar.zst" \
+              "skep-node-$machine"
           done
           rm SHA256SUMS
           sha256sum -- * >../SHA256SUMS

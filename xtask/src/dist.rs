@@ -84,7 +84,11 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         digests += &archive::compute_checksum(directory, &name)?;
     }
     let (host, date) = (host_target(work).await?, commit_time(work).await?);
-    let build = tools::Build { url: &options.url, guests: &digests };
+    // Tests only have nodes with this host's processor, whose program each build of skep contains.
+    let is_alone = options.debug || options.is_for_tests;
+    let programs =
+        if is_alone { None } else { Some(tools::build_node_programs(work, &dist).await?) };
+    let build = tools::Build { url: &options.url, guests: &digests, programs };
     let binary = if options.debug {
         skep::build(work, Profile::Dev).await?
     } else {

@@ -1,6 +1,10 @@
 //! Tools that only releases need, pinned, each in a directory of its own below `target/tools`.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::Result;
 use skep_process::Program;
@@ -34,12 +38,24 @@ pub(super) async fn install(work: &Work, (name, version): (&str, &str)) -> Resul
     Ok(program)
 }
 
+/// Builds the program of the nodes for both processors in `directory`, and returns the paths as a list like `PATH`.
+pub(super) async fn build_node_programs(work: &Work, directory: &Path) -> Result<OsString> {
+    let example =
+        work.cargo(["run", "--locked", "--package", "skep-deploy", "--example", "node_programs"]);
+    work.shown(example.arg(directory), Duration::from_secs(45 * 60), |_| {}).await?;
+    Ok(std::env::join_paths(
+        ["skep-node-x86_64", "skep-node-aarch64"].map(|name| directory.join(name)),
+    )?)
+}
+
 /// What the program of a release knows about it.
 pub(super) struct Build<'a> {
     /// Address of the release's files; may be empty.
     pub(super) url: &'a str,
     /// The guest systems, as lines `SHA256  FILE`.
     pub(super) guests: &'a str,
+    /// The result of [`build_node_programs`].
+    pub(super) programs: Option<OsString>,
 }
 
 impl Build<'_> {
@@ -55,6 +71,10 @@ impl Build<'_> {
             .env("SKEP_RELEASE_URL", self.url)
             .env("SKEP_RELEASE_GUESTS", self.guests)
             .directory(&work.root);
+        let build = self
+            .programs
+            .iter()
+            .fold(build, |build, list| build.env("SKEP_RELEASE_NODE_PROGRAMS", list));
         work.shown(build, Duration::from_secs(45 * 60), |_| {}).await?;
         Ok(work.target().join(target).join("shipped/skep"))
     }
