@@ -19,6 +19,8 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
+          # One test builds an earlier release.
+          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/debian
         with:
@@ -180,7 +182,7 @@ jobs:
           SKEP_HISTORIES=500 cargo test --locked --package skep-cluster --test simulation no_edit
           SKEP_STRIDE=3 cargo test --locked --package skep-cluster --test simulation losses
 
-  # Programs for the last release must still compile. Ten crates are newer, and the library of `skep-cli` is internal.
+  # Programs for the last release must still compile. Eleven crates are newer, and the library of `skep-cli` is internal.
   compatibility:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -195,7 +197,7 @@ jobs:
           cargo semver-checks --baseline-rev 5d01b9b --release-type minor
           --workspace --exclude skep --exclude skep-environment --exclude skep-terminal
           --exclude skep-access --exclude skep-data --exclude skep-deploy --exclude skep-spec
-          --exclude skep-lifecycle --exclude skep-recovery --exclude skep-docker-machine
+          --exclude skep-lifecycle --exclude skep-recovery --exclude skep-docker-machine --exclude skep-node
           --exclude skep-cluster --exclude skep-cli --exclude skep-tests --exclude xtask --exclude xtask-launcher
       # cargo-semver-checks does not see what `skep-cluster` re-exports from other crates. Its largest users are the
       # released command lines.

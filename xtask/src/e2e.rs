@@ -1,5 +1,6 @@
 //! `cargo xtask e2e`: runs tests on real machines, or only the tutorial's commands.
 
+mod long_tools;
 mod preparation;
 mod report;
 
@@ -146,6 +147,14 @@ pub(crate) async fn perform(work: &Work, options: &Options, done: &mut Done) -> 
 /// Builds the files that the tests share, side by side, so that no test spends its time limit on
 /// them. Returns the directory of a release, if a test installs one.
 async fn prepare(work: &Work, options: &Options, binary: &Path) -> Result<Option<PathBuf>> {
+    if options.long || !options.is_all() {
+        if is_selected(work, options, "earlier_release_changes_over").await? {
+            long_tools::build_earlier_release(work).await?;
+        }
+        if is_selected(work, options, "reaches_an_arm_host").await? {
+            long_tools::install_arm_tools(work).await?;
+        }
+    }
     let release = async {
         if !is_selected(work, options, "installed::").await? {
             return Ok(None);

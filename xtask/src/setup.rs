@@ -3,7 +3,7 @@
 //! Checks run first, without a package manager, so a second run takes a moment. Existing programs
 //! are never replaced.
 
-mod apt;
+pub(crate) mod apt;
 mod backports;
 mod engine;
 mod root;
@@ -13,7 +13,9 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 
-pub(crate) use self::tools::{Tool, cargo_install, install_wheels, prepare_pip, unpack_wheel};
+pub(crate) use self::tools::{
+    Tool, cargo_install, install_from_conda, install_wheels, prepare_pip, unpack_wheel,
+};
 use crate::run::{Work, find_program};
 
 /// Options to skip requirements.

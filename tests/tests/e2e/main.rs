@@ -155,6 +155,12 @@ fn main() -> ExitCode {
         backups_restore_volumes_swarms_and_copies,
         backups_survive_their_faults,
     }));
+    tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Need::EarlierRelease], production::{
+        a_cluster_of_an_earlier_release_changes_over,
+    }));
+    tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Pc, Need::ArmTools], production::{
+        the_node_program_reaches_an_arm_host,
+    }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Qemu, Pc], production::{
         virtual_hosts_encrypt_their_traffic,
     }));

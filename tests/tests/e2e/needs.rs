@@ -24,6 +24,10 @@ pub(crate) enum Need {
     Compose,
     /// An S3 server.
     Seaweedfs,
+    /// The program of an earlier release.
+    EarlierRelease,
+    /// A Rust, a C library and an emulator for ARM64.
+    ArmTools,
     /// QEMU for this host's architecture.
     Qemu,
     /// An x86-64 host, which boots from a disk through a BIOS.
@@ -57,6 +61,10 @@ impl Need {
                 .then_some("Compose is missing: `cargo xtask setup` installs it with micromamba"),
             Need::Seaweedfs => (!crate::production::locate_seaweedfs().is_file())
                 .then_some("SeaweedFS is missing: `cargo xtask setup` installs it with micromamba"),
+            Need::EarlierRelease => (!crate::production::locate_earlier_release().is_file())
+                .then_some("91d833e6 is not built: `cargo xtask e2e` builds it in a clone with the whole history"),
+            Need::ArmTools => (!crate::production::locate_arm_rust().is_dir() || !is_installed("qemu-aarch64-static"))
+                .then_some("the tools for ARM64 are missing: `cargo xtask e2e` installs them with micromamba and apt"),
             Need::Qemu => (!is_installed(&format!("qemu-system-{}", std::env::consts::ARCH)))
                 .then_some("QEMU is not installed"),
             Need::VirtualBox => crate::virtualbox::root()

@@ -48,6 +48,8 @@ const RENAMED: &str = include_str!("../../fixtures/sessions/example-renamed.md")
 const EDITS: &str = include_str!("../../fixtures/sessions/edits.md");
 const TAGS: &str = include_str!("../../fixtures/sessions/tags.md");
 const DEBIAN_12: &str = include_str!("../../fixtures/sessions/debian-12.md");
+const CHANGEOVER: &str = include_str!("../../fixtures/sessions/changeover.md");
+const NODE_PROGRAM: &str = include_str!("../../fixtures/sessions/node-program.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
 /// The page has a table for S3, which no test can reach.
@@ -132,6 +134,31 @@ pub(crate) fn backups_have_volumes_that_belong_together() {
         let _tools = import_tools(lab);
         as_ann.follow(BACKUP_VOLUMES);
     });
+}
+
+pub(crate) fn a_cluster_of_an_earlier_release_changes_over() {
+    on_three_hosts(|lab, _, as_ann, _| {
+        let _tools = import_tools(lab);
+        as_ann.follow(CHANGEOVER);
+    });
+}
+
+pub(crate) fn the_node_program_reaches_an_arm_host() {
+    REGISTRY.import();
+    on_three_hosts(|lab, _, as_ann, _| {
+        let _tools = import_tools(lab);
+        as_ann.follow(NODE_PROGRAM);
+    });
+}
+
+/// The program of 91d833e6, which `cargo xtask e2e` builds.
+pub(crate) fn locate_earlier_release() -> PathBuf {
+    target().join("tools/skep-91d833e6")
+}
+
+/// The programs of a Rust with the library for ARM64, which `cargo xtask e2e` installs.
+pub(crate) fn locate_arm_rust() -> PathBuf {
+    target().join("tools/arm-rust/bin")
 }
 
 /// The S3 server that `cargo xtask setup` installs.
@@ -232,7 +259,9 @@ fn on_three_hosts_of(
     ann.file("addresses", String::from_iter(hosts.iter().flat_map(|host| [&host.address, "\n"])));
     ann.file("host-arguments", hosts[0].list_arguments().join("\0"));
     let prelude = format!(
-        "DEBIAN_12={} REGISTRY={} WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}{SERVERS}",
+        "EARLIER={} ARM_RUST={} DEBIAN_12={} REGISTRY={} WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}{SERVERS}",
+        locate_earlier_release().display(),
+        locate_arm_rust().display(),
         hosts::DEBIAN_12.name,
         REGISTRY.name,
         locate_seaweedfs().display(),

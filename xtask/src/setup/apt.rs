@@ -32,7 +32,7 @@ pub(super) async fn known_packages<'a>(work: &Work, names: &[&'a str]) -> Result
 
 /// Installs packages, after updating apt's lists if some are missing. `careful` packages may come
 /// from the release's backports.
-pub(super) async fn install(work: &Work, packages: &[&str], careful: &str) -> Result<()> {
+pub(crate) async fn install(work: &Work, packages: &[&str], careful: &str) -> Result<()> {
     if find_program("apt-get").is_none() {
         bail!(
             "missing packages: {}, and this system is not Debian or Ubuntu\n  \

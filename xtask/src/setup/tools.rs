@@ -127,7 +127,7 @@ async fn install_typos(work: &Work) -> Result<&'static str> {
 
 async fn install_or_build(work: &Work, name: &str, version: &str) -> Result<&'static str> {
     let folder = tools_dir(work).join(name);
-    if install_from_conda(work, &format!("{name}={version}"), &folder).await.is_ok() {
+    if install_from_conda(work, &[&format!("{name}={version}")], &folder).await.is_ok() {
         return Ok("from conda-forge");
     }
     build(work, &format!("{name}@{version}")).await
@@ -144,7 +144,7 @@ pub(super) async fn install_optional(work: &Work) -> Result<Vec<String>> {
         if folder.join(program).is_file() || find_program("micromamba").is_none() {
             continue;
         }
-        let installed = install_from_conda(work, package, &folder).await;
+        let installed = install_from_conda(work, &[package], &folder).await;
         if work.cancel.is_cancelled() {
             bail!("interrupted");
         }
@@ -156,13 +156,17 @@ pub(super) async fn install_optional(work: &Work) -> Result<Vec<String>> {
     Ok(messages)
 }
 
-async fn install_from_conda(work: &Work, package: &str, folder: &Path) -> Result<()> {
+pub(crate) async fn install_from_conda(
+    work: &Work,
+    packages: &[&str],
+    folder: &Path,
+) -> Result<()> {
     let micromamba = find_program("micromamba").context("micromamba not found")?;
     let create = Program::new(micromamba)
         .args(["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"])
         .arg("--prefix")
         .arg(folder)
-        .arg(package);
+        .args(packages);
     work.shown(create, INSTALL_TIMEOUT, |_| {}).await.map(drop)
 }
 
