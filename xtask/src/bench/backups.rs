@@ -54,7 +54,7 @@ impl Bench<'_> {
             ("sent", Unit::Megabytes, read("sent")? / 1024.0, 30.0),
             ("pause", Unit::Milliseconds, read("pause")?, 3000.0),
             ("pause for one busy file", Unit::Milliseconds, read("file-pause")?, 12_000.0),
-            ("time / restic by hand", Unit::Ratio, read("time")? / read("hand-time")?, 10.0),
+            ("time / restic by hand", Unit::Ratio, read("time")? / read("hand-time")?, 9.0),
             (
                 "growth of memory, 100 MB to 1 GB",
                 Unit::Megabytes,
@@ -62,10 +62,17 @@ impl Bench<'_> {
                 growth_by_hand / 1024.0,
             ),
         ];
-        Ok(figures
-            .map(|(name, unit, value, limit)| {
-                Figure::new(format!("skep backup now: {name}"), unit, value, limit)
-            })
-            .into())
+        let figures = figures.map(|(name, unit, value, limit)| {
+            Figure::new(format!("skep backup now: {name}"), unit, value, limit)
+        });
+        let check =
+            Figure::new("one health check".into(), Unit::Milliseconds, read("check")?, 15.0);
+        let scheduler = Figure::new(
+            "peak memory of a scheduler".into(),
+            Unit::Megabytes,
+            read("scheduler")? / 1024.0,
+            15.0,
+        );
+        Ok(figures.into_iter().chain([check, scheduler]).collect())
     }
 }

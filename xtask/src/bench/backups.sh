@@ -27,11 +27,12 @@ time_command() {
   echo "$name $(($(read_clock) - begun))"
 }
 
-# Prints the line `$1 KILOBYTES`, with the highest sum of the private memory of the node's shells, docker CLIs and restics.
+# Prints the line `$1 KILOBYTES`, with the highest sum of the private memory of the node's shells, docker CLIs, restics
+# and node programs.
 sample_memory() {
   on_node 'touch /tmp/sampling'
   on_node "while [ -e /tmp/sampling ]; do
-    cat /proc/[0-9]*/status 2>/dev/null | awk '/^Name/ { counts = \$2 ~ /^(sh|docker|restic)\$/ }
+    cat /proc/[0-9]*/status 2>/dev/null | awk '/^Name/ { counts = \$2 ~ /^(sh|docker|restic|skep-node)\$/ }
       /^RssAnon/ && counts { sum += \$2 } END { print \"$1\", sum }'
     sleep 0.1
   done" | sort -n -k 2 | tail -n 1 &
@@ -61,7 +62,6 @@ driver = "container"
 node = [{name = "manager1", role = "manager"}]
 images = ["$2/docker-cli.tar", "$2/restic-0.18.tar"]
 stack.app.compose = ["compose.yaml"]
-scheduler.image = "localhost/docker:cli"
 [backup]
 target = "$TARGETS/skep"
 password-file = "password"
@@ -88,6 +88,17 @@ for _ in $(seq "$3"); do
   read_pause pause
   time_command hand-time restic backup /data
 done
+
+# The health check asks a server in its container 1,000 times, so the seconds are the milliseconds of one check.
+# That leaves out the time of `docker exec`.
+on_node "docker run --rm --volume /var/lib/skep-health/1:/check:ro localhost/docker:cli sh -ec '
+  httpd -h /etc; /check/start SHELL=sh shop.example 80 /passwd 2xx
+  read -r begun _ </proc/uptime
+  for _ in \$(seq 1000); do /check/start SHELL=sh shop.example 80 /passwd 2xx; done
+  read -r ended _ </proc/uptime
+  echo \$begun \$ended'" | awk '{ print "check", $2 - $1 }'
+on_node "cat /proc/\$(docker inspect -f '{{.State.Pid}}' \$(docker ps -q -f name=skep-scheduler))/status" |
+  awk '/^VmHWM/ { print "scheduler", $2 }'
 
 # The worst case is a database in one file, which changes until the pause.
 on_node "cd $VOLUME; cat [0-9]* >all; rm [0-9]*"

@@ -35,7 +35,6 @@ node = [{name = "manager1", role = "manager"}, {name = "worker1", role = "worker
 machine.mounts = ["target:/target"]
 images = ["$2/docker-cli.tar", "$2/restic-0.18.tar"]
 stack.app.compose = ["compose.yaml"]
-scheduler.image = "localhost/docker:cli"
 [backup]
 target = "/target"
 password-file = "password"
