@@ -52,6 +52,18 @@ pub const ENGINE_SOCKET: &str = "/var/run/docker.sock";
 /// The label of a temporary service, with the name of its original.
 pub const RUN_LABEL: &str = "skep.run-of";
 
+/// The start of a node's label that pins a volume to it. The volume's name follows.
+pub const PIN_PREFIX: &str = "skep.volume.";
+
+/// The directory of a node with the files that `copy-binds` has uploaded.
+pub const BINDS_DIRECTORY: &str = "/var/lib/skep-binds";
+
+/// The stack of the proxy.
+pub const PROXY_STACK: &str = "skep-proxy";
+
+/// The stack of the scheduler.
+pub const SCHEDULER_STACK: &str = "skep-scheduler";
+
 /// Returns the cause in the engine's error for a task that binds [`NODE_DIRECTORY`].
 pub fn explain_task_error(error: &str) -> &str {
     match error.contains(NODE_DIRECTORY) {

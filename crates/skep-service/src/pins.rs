@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The beginning of the labels. The volume's name follows.
-pub const LABEL_PREFIX: &str = "skep.volume.";
+pub const LABEL_PREFIX: &str = skep_node::PIN_PREFIX;
 
 /// The label's value on the node with the data.
 pub const HERE: &str = "here";

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::api::{Service, ServiceSpec};
 
 /// The stack of the proxy.
-pub const PROXY_STACK: &str = "skep-proxy";
+pub const PROXY_STACK: &str = skep_node::PROXY_STACK;
 
 /// The proxy, which publishes ports 80 and 443 on its node.
 pub const PROXY_SERVICE: &str = "skep-proxy_caddy";

@@ -15,7 +15,7 @@ pub use self::{listing::ScheduledJob, outcome::JobOutcome, runs::Run, times::Sch
 pub use crate::job_labels::{forget_runs, has_schedule, is_any_job, is_scheduled};
 
 /// The stack that starts the runs of all jobs.
-pub const SCHEDULER_STACK: &str = "skep-scheduler";
+pub const SCHEDULER_STACK: &str = skep_node::SCHEDULER_STACK;
 
 /// The only service of [`SCHEDULER_STACK`].
 pub const SCHEDULER_SERVICE: &str = "skep-scheduler_cron";

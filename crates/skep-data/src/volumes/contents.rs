@@ -109,7 +109,7 @@ impl fmt::Display for Data {
 
 /// Whether an engine has chosen the name of a volume.
 pub fn is_anonymous(name: &str) -> bool {
-    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+    skep_node::backup::groups::is_anonymous(name)
 }
 
 /// Whether a path is on a node's own disks. `shared` are the directories of this host in its machine.

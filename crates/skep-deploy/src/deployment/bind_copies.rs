@@ -30,7 +30,7 @@ use self::archive::{CONTENT, pack_tree};
 use super::Preparations;
 
 /// Only root can enter it, so the files in it can be readable for any user of a container.
-const DIRECTORY: &str = "/var/lib/skep-binds";
+const DIRECTORY: &str = skep_node::BINDS_DIRECTORY;
 
 /// Unpacks an archive of `$3` bytes as `$1/$2`, completely or not at all.
 const INSTALL: &str = r#"

@@ -7,13 +7,9 @@ use skep_api::{Node, RestartCondition, Service};
 
 use super::{
     groups::{VolumeUse, is_exempt},
-    node::BINDS,
     records::{ImageRecord, Record},
 };
-use crate::EMPTY_IMAGE;
-
-/// The start of a node's label that pins a volume to it.
-const PIN_PREFIX: &str = "skep.volume.";
+use crate::{BINDS_DIRECTORY, EMPTY_IMAGE, PIN_PREFIX};
 
 /// The value of each pin, by its node's ID and its volume.
 pub(super) type Pins = BTreeMap<(String, String), String>;
@@ -51,7 +47,9 @@ pub(super) fn list_uses(services: &[Service]) -> Vec<VolumeUse> {
 
 pub(super) fn has_binds(services: &[Service]) -> bool {
     let mut mounts = services.iter().flat_map(|one| one.spec.task_template.container_spec.mounts());
-    mounts.any(|mount| mount.source.strip_prefix(BINDS).is_some_and(|rest| rest.starts_with('/')))
+    mounts.any(|mount| {
+        mount.source.strip_prefix(BINDS_DIRECTORY).is_some_and(|rest| rest.starts_with('/'))
+    })
 }
 
 /// After a restore, the tasks of such a service may end before they have loaded a dump.

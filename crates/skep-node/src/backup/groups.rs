@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_api::{Container, NAMESPACE_LABEL};
 
+use super::BACKUP_STACK;
+use crate::{PROXY_STACK, SCHEDULER_STACK};
+
 /// The stacks whose containers never pause. The proxy replaces its files atomically, and visitors must not wait for it.
-pub const EXEMPT_STACKS: [&str; 3] = ["skep-proxy", "skep-scheduler", super::BACKUP_STACK];
+pub const EXEMPT_STACKS: [&str; 3] = [PROXY_STACK, SCHEDULER_STACK, BACKUP_STACK];
 
 /// A mount of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -14,6 +17,11 @@ pub struct VolumeUse {
     pub owner: String,
     pub volume: String,
     pub is_writable: bool,
+}
+
+/// Returns whether an engine has chosen the name of a volume.
+pub fn is_anonymous(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Returns whether an object with these labels belongs to one of [`EXEMPT_STACKS`].

@@ -14,19 +14,17 @@ use skep_api::{Container, Volume};
 use super::{
     CACHE_VOLUME,
     dumps::{Dump, select_dumps},
-    groups::{VolumeUse, group_volumes, is_exempt, list_uses},
+    groups::{VolumeUse, group_volumes, is_anonymous, is_exempt, list_uses},
     host::{Host, skip_missing},
     moment::{Group, await_health},
     records::{ImageRecord, Record, VolumeRecord, format_records},
     report::Records,
     restic::{RESTIC_LABEL, Restic, Target},
 };
+use crate::BINDS_DIRECTORY;
 
 /// The variable of a node's task that has its [`Order`].
 pub const ORDER_VARIABLE: &str = "ORDER";
-
-/// The directory of a node with the files that `copy-binds` has uploaded.
-pub(super) const BINDS: &str = "/var/lib/skep-binds";
 
 const SYSTEM_PATHS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
 
@@ -93,7 +91,8 @@ impl Node<'_> {
             self.records.add_failure(&format!("save image {name} on {}", host.name), result);
         }
         if order.has_binds {
-            let snapshot = restic.save(&["/binds"], &[format!("{BINDS}:/binds:ro")]).await?;
+            let snapshot =
+                restic.save(&["/binds"], &[format!("{BINDS_DIRECTORY}:/binds:ro")]).await?;
             self.records.all.push(Record::Binds { snapshot });
         }
         Ok(())
@@ -236,8 +235,10 @@ fn select_volumes(
 /// These are restic's cache, the data that skep has replaced, and anonymous volumes, unless a container writes to them.
 fn is_disposable(name: &str) -> bool {
     let stem = name.trim_end_matches(|one: char| one.is_ascii_digit());
-    let is_anonymous = name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-    name == CACHE_VOLUME || stem.ends_with(".old") || stem.ends_with(".restored") || is_anonymous
+    name == CACHE_VOLUME
+        || stem.ends_with(".old")
+        || stem.ends_with(".restored")
+        || is_anonymous(name)
 }
 
 /// Returns the volumes whose writers all have a dump, each with the service whose dump replaces it.
