@@ -363,7 +363,7 @@ pub enum Operation {
     CreateDirectory(PathBuf),
     /// Copies files that a service binds to nodes without a mount.
     CopyBind(Box<BindCopy>),
-    /// Gives nodes the program of the automatic health check.
+    /// Gives nodes the program that runs the automatic health check, the scheduler and the backups.
     InstallHealthCheck(skep_deploy::node_program::ProgramInstall),
     /// Gives the proxy the host names of the services, and waits for their certificates.
     UpdateRoutes(Box<skep_deploy::proxy::RouteUpdate>),

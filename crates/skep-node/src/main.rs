@@ -34,7 +34,7 @@ const MAX_LOGIN: u64 = 1 << 20;
 const STATE_COPY: &str = "/tmp/swarm.tar";
 
 /// The time that Swarm needs to replace a scheduler. It kills a task 10 s after it has asked it to stop.
-const HANDOVER_TIME: Duration = Duration::from_secs(7);
+const HANDOVER_MARGIN: Duration = Duration::from_secs(7);
 
 fn main() -> ExitCode {
     let words = Vec::from_iter(std::env::args().skip(1));
@@ -118,7 +118,7 @@ async fn run_scheduler(engine: &Engine) -> Result<()> {
         let next = Instant::now() + wait;
         if timeout_at(next, stop.recv()).await.is_ok() {
             // The successor may be the scheduler of an earlier release, which does not tick when it starts.
-            if next < Instant::now() + HANDOVER_TIME {
+            if next < Instant::now() + HANDOVER_MARGIN {
                 sleep_until(next).await;
                 return tick(engine, Timestamp::now()).await;
             }

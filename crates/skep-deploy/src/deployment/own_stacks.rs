@@ -92,8 +92,8 @@ impl Deployment {
         }
     }
 
-    /// Returns the deployment that replaces this one if some nodes cannot get the program of its `install`. Whatever runs
-    /// keeps running: services get no new health check, and skep's own stacks stay as they are.
+    /// Returns the deployment that replaces this one if some nodes cannot get the program of its `install`. Running
+    /// tasks stay: services get no new health check, and skep's own stacks stay as they are.
     #[doc(hidden)]
     #[must_use]
     pub fn without_program(&self, install: &ProgramInstall) -> Self {

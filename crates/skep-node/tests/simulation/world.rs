@@ -26,8 +26,8 @@ use tokio_util::sync::CancellationToken;
 use crate::processes::Processes;
 
 pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(30);
-const STEP_TIME: Duration = Duration::from_millis(100);
-const BETWEEN_RUNS: Duration = Duration::from_secs(3600);
+const STEP_DELAY: Duration = Duration::from_millis(100);
+const RUN_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The node, the service and the written volumes of each container. Each has its service's name as its ID.
 pub(crate) const CONTAINERS: [(&str, &str, &[&str]); 4] = [
@@ -172,7 +172,7 @@ impl World {
             }
             fault
         };
-        sleep(if fault == Some(Fault::Stall) { MAX_PAUSE + 50 * STEP_TIME } else { STEP_TIME })
+        sleep(if fault == Some(Fault::Stall) { MAX_PAUSE + 50 * STEP_DELAY } else { STEP_DELAY })
             .await;
         fault
     }
@@ -225,7 +225,7 @@ impl World {
         let job = async move { run_job(&world.describe_host("manager").await?, &settings).await };
         let ended = self.spawn(Actor::Job, job).await;
         assert!(!ended.as_ref().is_err_and(|error| error.is_panic()));
-        sleep(BETWEEN_RUNS).await;
+        sleep(RUN_INTERVAL).await;
 
         let mut state = self.lock();
         state.check_repository();

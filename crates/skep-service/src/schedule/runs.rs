@@ -19,7 +19,7 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The time that a scheduler needs to start a run, and that Swarm needs to stop the schedulers of all managers.
-const START_TIME: Duration = Duration::from_secs(15);
+const IDLE_MARGIN: Duration = Duration::from_secs(15);
 
 /// The result of [`Services::start_run`], with the ID of the run's task.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -143,11 +143,11 @@ impl Services {
         let services = self.list(cancel).await?;
         let schedules =
             Vec::from_iter(services.iter().filter_map(|one| Schedule::of_service(&one.spec)));
-        let end = deadline_after(4 * START_TIME);
+        let end = deadline_after(4 * IDLE_MARGIN);
         let polled = poll_for("an idle scheduler", cancel, POLL_INTERVAL, end, || async {
             let now = self.read_manager_time(cancel).await?;
-            let mut times = schedules.iter().filter_map(|one| one.find_last_due(now + START_TIME));
-            Ok(break_if(times.all(|due| due + START_TIME < now)))
+            let mut times = schedules.iter().filter_map(|one| one.find_last_due(now + IDLE_MARGIN));
+            Ok(break_if(times.all(|due| due + IDLE_MARGIN < now)))
         });
         polled.await.map(drop)
     }

@@ -1,8 +1,7 @@
 use serde_json::json;
 use skep_process::Program;
-use tokio_util::sync::CancellationToken;
-
 use skep_service::stack::NAMESPACE_LABEL;
+use tokio_util::sync::CancellationToken;
 
 use super::*;
 
