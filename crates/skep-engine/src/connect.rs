@@ -2,6 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
+use futures_util::future::join_all;
 use hyper::Method;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -9,8 +10,9 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     engine::Engine,
     error::EngineError,
+    response::WireResponse,
     version::{self, ApiVersion},
-    wire::{Wire, WireRequest, WireResponse},
+    wire::{Wire, WireRequest},
 };
 
 /// Interval between attempts. An attempt on a missing socket is one system call.
@@ -40,6 +42,37 @@ impl Engine {
         ping_engine(&Wire::new(socket), deadline, cancel).await
     }
 
+    /// As [`Engine::connect`], and opens `count` connections in the same time. Through a forwarded socket, a request takes
+    /// two round trips if it finds no open connection.
+    ///
+    /// # Errors
+    /// As [`Engine::connect`].
+    #[doc(hidden)]
+    pub async fn connect_pool(
+        socket: &Path,
+        count: usize,
+        deadline: Duration,
+        cancel: &CancellationToken,
+    ) -> Result<Engine, EngineError> {
+        let wire = Wire::new(socket);
+        let others = join_all((1..count).map(|_| ping_engine(&wire, deadline, cancel)));
+        // A later request opens a connection that is missing.
+        tokio::join!(ping_engine(&wire, deadline, cancel), others).0
+    }
+
+    /// As [`Engine::connect`], over the connections of this engine. The engine may have been replaced since.
+    ///
+    /// # Errors
+    /// As [`Engine::connect`].
+    #[doc(hidden)]
+    pub async fn reconnect(
+        &self,
+        deadline: Duration,
+        cancel: &CancellationToken,
+    ) -> Result<Engine, EngineError> {
+        Ok(ping_engine(&self.wire, deadline, cancel).await?.keeping_resources_of(self))
+    }
+
     /// As [`Engine::connect`], for a socket whose connections each hold one of a host's few SSH sessions.
     ///
     /// # Errors
@@ -50,7 +83,7 @@ impl Engine {
         deadline: Duration,
         cancel: &CancellationToken,
     ) -> Result<Engine, EngineError> {
-        ping_engine(&Wire::closing_after(socket, TUNNEL_IDLE_TIMEOUT), deadline, cancel).await
+        ping_engine(&Wire::over_tunnel(socket, TUNNEL_IDLE_TIMEOUT), deadline, cancel).await
     }
 
     /// As [`Engine::connect`], to an engine at a TCP address.

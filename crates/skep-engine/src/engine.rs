@@ -16,10 +16,12 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     error::EngineError,
     info::EngineInfo,
+    observation::{Observation, Observer},
     pieces::{Pieces, into_frames},
+    response::WireResponse,
     stream::EngineStream,
     version::ApiVersion,
-    wire::{Body, Wire, WireRequest, WireResponse},
+    wire::{Body, Wire, WireRequest},
 };
 
 /// Default deadline of a request; see [`Engine::with_deadline`]. It is longer than the 20 s that an
@@ -38,7 +40,7 @@ pub struct Engine {
     deadline: Option<Duration>,
     registry_auth: Option<HeaderValue>,
     correction: Option<(&'static str, ResponseFixer)>,
-    _kept: Option<Arc<dyn Any + Send + Sync>>,
+    resources: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
 /// Changes a response.
@@ -68,7 +70,7 @@ impl Engine {
             deadline: None,
             registry_auth: None,
             correction: None,
-            _kept: None,
+            resources: Vec::new(),
         }
     }
 
@@ -99,8 +101,43 @@ impl Engine {
     /// The same engine, which keeps `resource` until it and its clones are dropped: for a connection that forwards its
     /// socket.
     #[must_use]
-    pub fn keeping(self, resource: impl Any + Send + Sync) -> Self {
-        Self { _kept: Some(Arc::new(resource)), ..self }
+    pub fn keeping(mut self, resource: impl Any + Send + Sync) -> Self {
+        self.resources.push(Arc::new(resource));
+        self
+    }
+
+    pub(crate) fn keeping_resources_of(self, other: &Self) -> Self {
+        Self { resources: other.resources.clone(), ..self }
+    }
+
+    /// Returns the resource of this type that the engine is [keeping](Self::keeping).
+    #[doc(hidden)]
+    pub fn find_resource<T: Any>(&self) -> Option<&T> {
+        self.resources.iter().find_map(|resource| resource.downcast_ref())
+    }
+
+    /// The same engine and connections, whose responses are part of `observation`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn observed(&self, observation: &Observation) -> Self {
+        let mut engine = self.clone();
+        engine.wire.observer = Observer::of(observation);
+        engine
+    }
+
+    /// The same engine and connections outside of any observation, for a `POST` that only asks a question.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unobserved(&self) -> Self {
+        let mut engine = self.clone();
+        engine.wire.observer = Observer::default();
+        engine
+    }
+
+    /// Returns how many requests the engine's connections can carry at once.
+    #[doc(hidden)]
+    pub fn concurrency(&self) -> usize {
+        self.wire.concurrency
     }
 
     /// The same engine and connections; [`Engine::get_json`] passes responses of `path`, such as `/nodes`, and of the

@@ -51,9 +51,11 @@ pub mod image;
 pub mod info;
 #[cfg(feature = "fake")]
 pub mod memory;
+mod observation;
 mod pieces;
 #[cfg(feature = "credentials")]
 pub mod registry_auth;
+mod response;
 pub mod stream;
 #[cfg(feature = "tcp")]
 pub mod tcp;
@@ -65,6 +67,8 @@ pub use engine::Engine;
 pub use error::EngineError;
 pub use filters::filters_json;
 pub use info::EngineInfo;
+#[doc(hidden)]
+pub use observation::Observation;
 pub use stream::EngineStream;
 pub use version::ApiVersion;
 pub use wire::{Body, Frames};

@@ -32,15 +32,17 @@ use tracing::{
 
 use crate::{
     dial::Dial,
-    error::{EngineError, mask_tokens},
+    error::EngineError,
+    observation::{Observer, SharedResponse},
+    response::WireResponse,
     version::ApiVersion,
 };
 
-/// Maximum size of an engine's message in an error, in bytes.
-const LONGEST_REFUSAL: usize = 8 * 1024;
-
 /// Requests at the same time. A socket that SSH forwards refuses new connections once 128 wait.
 const AT_ONCE: usize = 64;
+
+/// The same for a tunnel. Each of its connections takes one of the ten sessions that an sshd allows by default.
+const AT_ONCE_IN_TUNNEL: usize = 4;
 
 /// A request's body, complete or streamed.
 pub type Body = Either<Full<Bytes>, StreamBody<Frames>>;
@@ -55,6 +57,8 @@ pub(crate) struct Wire {
     /// The engine's socket or URL, for messages.
     socket: Arc<Path>,
     turns: Arc<Semaphore>,
+    pub(crate) concurrency: usize,
+    pub(crate) observer: Observer,
 }
 
 pub(crate) struct WireRequest<'a> {
@@ -78,11 +82,6 @@ impl<'a> WireRequest<'a> {
     }
 }
 
-pub(crate) struct WireResponse {
-    pub(crate) head: Response<()>,
-    pub(crate) body: Bytes,
-}
-
 impl Wire {
     pub(crate) fn new(socket: &Path) -> Self {
         Self::with(Dial::Unix(socket.into()), socket.into())
@@ -94,16 +93,19 @@ impl Wire {
         Self::with(Dial::Tcp(endpoint.into()), name.into())
     }
 
-    /// As [`Wire::new`], but closes a connection that has been unused for `idle`.
-    pub(crate) fn closing_after(socket: &Path, idle: Duration) -> Self {
+    /// As [`Wire::new`], but opens few connections, and closes one that has been unused for `idle`.
+    pub(crate) fn over_tunnel(socket: &Path, idle: Duration) -> Self {
         let mut builder = Client::builder(TokioExecutor::new());
         builder.pool_timer(TokioTimer::new()).pool_idle_timeout(idle);
-        Self { client: builder.build(Dial::Unix(socket.into())), ..Self::new(socket) }
+        let client = builder.build(Dial::Unix(socket.into()));
+        let turns = Arc::new(Semaphore::new(AT_ONCE_IN_TUNNEL));
+        Self { client, turns, concurrency: AT_ONCE_IN_TUNNEL, ..Self::new(socket) }
     }
 
     fn with(dial: Dial, socket: Arc<Path>) -> Self {
         let client = Client::builder(TokioExecutor::new()).build(dial);
-        Self { client, socket, turns: Arc::new(Semaphore::new(AT_ONCE)) }
+        let turns = Arc::new(Semaphore::new(AT_ONCE));
+        Self { client, socket, turns, concurrency: AT_ONCE, observer: Observer::default() }
     }
 
     pub(crate) fn socket(&self) -> &Path {
@@ -119,23 +121,61 @@ impl Wire {
         cancel: &CancellationToken,
     ) -> Result<WireResponse, EngineError> {
         let name = ask.name();
+        self.with_limits(&name, deadline, cancel, self.share_or_exchange(version, ask, &name)).await
+    }
+
+    /// With the box, no other crate compiles the exchange.
+    fn share_or_exchange<'a>(
+        &'a self,
+        version: Option<ApiVersion>,
+        ask: WireRequest<'a>,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<WireResponse, EngineError>> {
+        Box::pin(async move {
+            match self.find_shared(version, &ask) {
+                Some(shared) => shared.read(self.exchange(version, ask, name)).await,
+                None => self.exchange(version, ask, name).await,
+            }
+        })
+    }
+
+    /// Returns the place for the response to a request, if an observation shares that response.
+    fn find_shared(
+        &self,
+        version: Option<ApiVersion>,
+        ask: &WireRequest<'_>,
+    ) -> Option<SharedResponse> {
+        if ask.method != Method::GET {
+            self.observer.note_change();
+            return None;
+        }
+        // A registry's answer depends on the credentials.
+        if ask.registry_auth.is_some() {
+            return None;
+        }
+        let query = format!("{} {:?}", ask.path, ask.query);
+        self.observer.share((self.path(), version, query))
+    }
+
+    async fn exchange(
+        &self,
+        version: Option<ApiVersion>,
+        ask: WireRequest<'_>,
+        name: &str,
+    ) -> Result<WireResponse, EngineError> {
         #[cfg(feature = "fake")]
         if let Some(engines) = crate::memory::installed_engines() {
-            let work = async {
-                let answered = self.ask_in_memory(&*engines, ask).await;
-                answered.map_err(|error| self.failed_io(&name, &error))
-            };
-            return self.with_limits(&name, deadline, cancel, work).await;
+            let answered = self.ask_in_memory(&*engines, ask).await;
+            return answered.map_err(|error| self.failed_io(name, &error));
         }
-        let work = async {
-            // The semaphore is never closed.
-            let _turn = self.turns.acquire().await;
-            let response = self.begin(version, ask, &name).await?;
-            self.read_body(response, &name).await
+        let log = self.open_log(name);
+        // The semaphore is never closed.
+        let _turn = self.turns.acquire().await;
+        let ended = match self.begin(version, ask, name).await {
+            Ok(response) => self.read_body(response, name).await,
+            Err(error) => Err(error),
         };
-        let log = self.open_log(&name);
-        let ended = self.with_limits(&name, deadline, cancel, work).await;
-        log_response(&log, &name, ended.as_ref());
+        log_response(&log, name, ended.as_ref());
         ended
     }
 
@@ -222,6 +262,7 @@ impl Wire {
         cancel: &CancellationToken,
     ) -> Result<WireResponse, EngineError> {
         let name = ask.name();
+        self.observer.note_change();
         let work = async {
             #[cfg(feature = "fake")]
             if let Some(engines) = crate::memory::installed_engines() {
@@ -364,38 +405,6 @@ impl Wire {
     }
 }
 
-impl WireResponse {
-    /// The response, or the engine's error.
-    pub(crate) fn accepted(self, request: &str) -> Result<Self, EngineError> {
-        let status = self.head.status();
-        if status.is_success() || status == hyper::StatusCode::NOT_MODIFIED {
-            return Ok(self);
-        }
-        Err(self.refused(request))
-    }
-
-    fn refused(&self, request: &str) -> EngineError {
-        #[derive(serde::Deserialize)]
-        struct ErrorBody {
-            message: String,
-        }
-        let message = serde_json::from_slice::<ErrorBody>(&self.body).map_or_else(
-            |_| String::from_utf8_lossy(&self.body).trim().to_owned(),
-            |refusal| refusal.message,
-        );
-        EngineError::Api {
-            request: request.to_owned(),
-            status: self.head.status().as_u16(),
-            message: mask_tokens(&truncate_message(&message)),
-        }
-    }
-
-    /// A header's value, if it exists and is text.
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        self.head.headers().get(name)?.to_str().ok()
-    }
-}
-
 /// Logs the status of a response, and the engine's reason for a refusal.
 fn log_response(log: &Span, request: &str, result: Result<&WireResponse, &EngineError>) {
     match result {
@@ -412,15 +421,6 @@ fn log_result(log: &Span, result: Result<hyper::StatusCode, &impl std::error::Er
         Ok(status) => log.record("result", display(status)),
         Err(error) => log.record("result", display(error)),
     };
-}
-
-/// Truncates an engine's message for an error, and adds its full length.
-fn truncate_message(message: &str) -> String {
-    if message.len() <= LONGEST_REFUSAL {
-        return message.to_owned();
-    }
-    let end = (0..=LONGEST_REFUSAL).rev().find(|end| message.is_char_boundary(*end)).unwrap_or(0);
-    format!("{}… ({} bytes, truncated)", &message[..end], message.len())
 }
 
 /// A request's URI. [`Dial`] knows where the engine is, so any host will do.

@@ -1,4 +1,6 @@
 //! Tests of the public interface.
 
 mod images;
+#[cfg(feature = "fake")]
+mod observation;
 mod reach;

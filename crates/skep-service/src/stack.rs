@@ -135,6 +135,15 @@ impl Stacks {
         Self { services: self.services.with_node_engines(engines), ..self }
     }
 
+    /// Returns the same client, whose manager answers each query once while `observation` lasts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn observed(&self, observation: &skep_engine::Observation) -> Self {
+        let mut stacks = self.clone();
+        stacks.services.engine = self.services.engine.observed(observation);
+        stacks
+    }
+
     /// Adds credentials for one registry. They are used to look up its images, and sent to the
     /// nodes that pull them. `auth` is a value of the API's `X-Registry-Auth`.
     #[must_use]

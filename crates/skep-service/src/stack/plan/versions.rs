@@ -155,8 +155,8 @@ impl Stacks {
         cancel: &CancellationToken,
     ) -> Result<bool, StackError> {
         let path = format!("/secrets/{id}/update");
-        let answer =
-            self.engine().post_json(&path, &[("version", "1")], &object.body(), cancel).await;
+        let engine = self.engine().unobserved();
+        let answer = engine.post_json(&path, &[("version", "1")], &object.body(), cancel).await;
         match answer {
             Err(error) if is_refused_with(&error, "only updates to Labels") => Ok(false),
             Err(error) if is_refused_with(&error, "out of sequence") => Ok(true),
