@@ -17,7 +17,7 @@ const SCRIPT: usize = 2;
 ///
 /// Pass secrets through its standard input, because other users of the machine can see its
 /// arguments.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
     what: String,
     words: Vec<String>,
@@ -111,7 +111,6 @@ impl Command {
     }
 
     /// The program and its arguments.
-    #[cfg(feature = "fake")]
     pub(crate) fn words(&self) -> &[String] {
         &self.words
     }

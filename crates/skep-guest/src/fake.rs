@@ -18,6 +18,11 @@ pub trait Machines: Send + Sync {
 
     /// Runs a command in a machine.
     fn run(&self, access: &Access, command: &Command) -> Running;
+
+    /// Whether a command prints its output at once, and then runs until its input ends, as the holder of a lock does.
+    fn answers_before_input(&self, _command: &Command) -> bool {
+        false
+    }
 }
 
 /// Returns the program and the arguments of a command.

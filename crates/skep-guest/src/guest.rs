@@ -11,9 +11,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
+use tracing::field::Empty;
 
 use crate::{
     Access, GuestError,
+    busy::is_busy,
     login::Login,
     master,
     obstacle::Obstacle,
@@ -75,9 +77,14 @@ impl Guest {
             let answer = cancel
                 .run_until_cancelled(probe_way(access, skep_context::scaled(BANNER_TIMEOUT)))
                 .await;
-            answer
-                .ok_or_else(|| Self::cancelled(access, "logging in"))?
-                .map_err(|obstacle| Self::unreachable(access, obstacle, None))?;
+            if let Err(obstacle) = answer.ok_or_else(|| Self::cancelled(access, "logging in"))? {
+                // The master of an existing host outlasts a long silence, and each query would wait for it meanwhile.
+                let is_dead = obstacle != Obstacle::NoBanner && !is_busy(access);
+                if login.reads_configuration() && is_dead {
+                    master::stop_one(login, cancel).await?;
+                }
+                return Err(Self::unreachable(access, obstacle, None));
+            }
         }
         master::start(login, silent, skep_context::scaled(LOGIN_TIMEOUT), cancel).await?;
         Ok(Self::of_login(login.clone()))
@@ -277,9 +284,13 @@ impl Guest {
 
     /// Whether the machine responds, not only the master: runs an empty command.
     async fn ping(&self) -> bool {
+        let what = "checking the connection";
+        let log = tracing::debug_span!("ssh", on = self.machine(), what, result = Empty);
         let mut nothing = self.session.raw_command(":");
         nothing.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        nothing.status().await.err().is_none_or(|error| is_refusal(&error))
+        let responds = nothing.status().await.err().is_none_or(|error| is_refusal(&error));
+        log.record("result", if responds { "open" } else { "closed" });
+        responds
     }
 
     pub(crate) fn unreachable(

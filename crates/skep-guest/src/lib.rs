@@ -37,6 +37,9 @@
 
 pub mod access;
 pub mod adopt;
+mod batch;
+#[doc(hidden)]
+pub mod busy;
 pub mod certificate;
 pub mod command;
 mod compat;

@@ -10,14 +10,18 @@ use crate::{
         GUEST_ENGINE_SOCKET, MAX_SOCKET_PATH, bad_path, check_jump, check_user, jump_arguments,
         key_options, plain_path,
     },
+    busy::STALL_TIMEOUT,
     command::quote,
 };
 
 /// Timeout for a connection and the SSH banner.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Interval between checks whether a machine responds. A connection ends after three without a response.
+/// Interval between checks whether a machine responds.
 const ALIVE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The time without a response after which the connection to a local machine ends.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Overrides the settings of a user's configuration that only suit interactive logins.
 pub(crate) const UNATTENDED: [&str; 11] = [
@@ -266,7 +270,10 @@ impl Login {
             options.push("-oIdentityAgent=none".into());
             options.push("-oPreferredAuthentications=publickey".into());
         }
-        options.extend(["-oBatchMode=yes", "-oServerAliveCountMax=3"].map(OsString::from));
+        options.push("-oBatchMode=yes".into());
+        let silence = if self.reads_configuration() { STALL_TIMEOUT } else { SILENCE_TIMEOUT };
+        let checks = silence.as_secs() / ALIVE_INTERVAL.as_secs();
+        options.push(format!("-oServerAliveCountMax={checks}").into());
         options.push(format!("-oConnectTimeout={}", scaled(CONNECT_TIMEOUT).as_secs()).into());
         options.push(format!("-oServerAliveInterval={}", scaled(ALIVE_INTERVAL).as_secs()).into());
         Ok(options)

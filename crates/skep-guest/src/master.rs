@@ -34,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     GuestError, SshConfig,
     access::GUEST_ENGINE_SOCKET,
+    busy::{is_busy, locate_mark},
     login::{FAST_CIPHER, FAST_KEY_EXCHANGE, Login},
     obstacle::Obstacle,
     probe::{probe_sshd, read_host_key},
@@ -59,7 +60,7 @@ pub(crate) async fn query_pid(control: &Path) -> Option<Pid> {
 }
 
 /// Starts a master, unless another process did while waiting for the lock. Stops the unresponsive
-/// master `silent` first.
+/// master `silent` first, unless a transfer explains its silence.
 ///
 /// Returns after the login, when both sockets exist.
 pub(crate) fn start<'a>(
@@ -83,7 +84,9 @@ async fn lock_and_start(
     login.options()?;
     let _lock = acquire_lock(login, deadline, cancel).await?;
     match query_pid(&login.control).await {
-        Some(master) if silent == Some(master) => terminate_master(&login.control, master).await,
+        Some(master) if silent == Some(master) && !is_busy(login) => {
+            terminate_master(&login.control, master).await;
+        }
         Some(_) => return Ok(()),
         None => {}
     }
@@ -218,7 +221,7 @@ pub(crate) async fn stop(login: &Login, cancel: &CancellationToken) -> Result<()
     stop_one(login, cancel).await
 }
 
-async fn stop_one(login: &Login, cancel: &CancellationToken) -> Result<(), GuestError> {
+pub(crate) async fn stop_one(login: &Login, cancel: &CancellationToken) -> Result<(), GuestError> {
     rejections::forget(login);
     let _lock = acquire_lock(login, LOCAL_TIMEOUT * 5, cancel).await?;
     if let Some(master) = query_pid(&login.control).await {
@@ -232,7 +235,9 @@ async fn stop_one(login: &Login, cancel: &CancellationToken) -> Result<(), Guest
 pub(crate) async fn terminate_master(control: &Path, master: Pid) {
     // An error means that it has already exited.
     let _ = kill_process(master, Signal::TERM);
-    if !wait_until(LOCAL_TIMEOUT, || async { !control.exists() }).await {
+    // A master may only notice the signal at its next event, so each check connects to it.
+    let has_ended = || async { !is_listening(control).await && !control.exists() };
+    if !wait_until(LOCAL_TIMEOUT, has_ended).await {
         let _ = kill_process(master, Signal::KILL);
         wait_until(LOCAL_TIMEOUT, || async { !is_listening(control).await }).await;
     }
@@ -267,6 +272,7 @@ fn lock_path(login: &Login) -> PathBuf {
 /// longer exists.
 pub(crate) fn remove_files(login: &Login) -> Result<(), GuestError> {
     remove_if_present(&login.own_keys_mark())?;
+    remove_if_present(&locate_mark(login))?;
     remove_if_present(&lock_path(login))
 }
 

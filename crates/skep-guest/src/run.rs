@@ -161,7 +161,13 @@ impl Guest {
         #[cfg(feature = "fake")]
         if let Some(machines) = crate::fake::installed_machines() {
             let mut piped = Vec::new();
-            tokio::io::copy(input, &mut piped).await.map_err(Interruption::Pipe)?;
+            if machines.answers_before_input(command) {
+                let ran = machines.run(&self.login, command).await;
+                let (code, output) = ran.ok_or(Interruption::Lost)?;
+                stdout.write_all(&output).await.map_err(Interruption::Pipe)?;
+                return copy(input, &mut piped).await.map(|_| code).map_err(Interruption::Pipe);
+            }
+            copy(input, &mut piped).await.map_err(Interruption::Pipe)?;
             let command = &command.clone().stdin(piped);
             let (code, output) =
                 machines.run(&self.login, command).await.ok_or(Interruption::Lost)?;

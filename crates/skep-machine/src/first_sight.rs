@@ -28,6 +28,13 @@ pub async fn connect(
     }
 }
 
+/// Returns whether a machine's host key is pinned. Without a pin, an open connection may lead to an earlier host.
+#[doc(hidden)]
+pub fn is_pinned(access: &Access) -> bool {
+    skep_read::text(&access.known_hosts, skep_read::limit::KEY)
+        .is_ok_and(|text| adopt::is_pin(&text))
+}
+
 /// Pins the host key of a machine, unless one is pinned.
 ///
 /// # Errors

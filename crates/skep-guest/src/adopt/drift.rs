@@ -52,12 +52,21 @@ pub async fn inspect_beside(
     arguments: impl IntoIterator<Item = String>,
     cancel: &CancellationToken,
 ) -> Result<(HostSetup, String), GuestError> {
+    let text = guest.run(&build_inspection(what, script, arguments), cancel).await?.text();
+    Ok((HostSetup::parse(&text), text))
+}
+
+/// Returns the command of [`inspect_beside`], whose output [`HostSetup::parse`] reads.
+#[doc(hidden)]
+pub fn build_inspection(
+    what: &str,
+    script: &str,
+    arguments: impl IntoIterator<Item = String>,
+) -> Command {
     let look = look_script();
     let inspect = include_str!("drift/inspect.sh");
     let both = format!("(set -- '' root; print_log() ({ENGINE_LOG}){look}{inspect})\n{script}");
-    let text =
-        guest.run(&Command::script(what, both).args(arguments).as_root(), cancel).await?.text();
-    Ok((HostSetup::parse(&text), text))
+    Command::script(what, both).args(arguments).as_root()
 }
 
 /// Turns IP forwarding on, as the engine does at its start.
@@ -90,7 +99,9 @@ pub async fn remove_interfaces(
 }
 
 impl HostSetup {
-    fn parse(text: &str) -> Self {
+    /// Reads the output of [`build_inspection`].
+    #[doc(hidden)]
+    pub fn parse(text: &str) -> Self {
         let answer = Answer::parse(text);
         Self { facts: HostFacts::of_answer(&answer), answer }
     }

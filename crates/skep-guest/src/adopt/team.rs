@@ -1,26 +1,33 @@
 //! What the users of one cluster share on its hosts: a file with its state, and a lock.
 //!
-//! The lock belongs to an SSH session. It ends with its holder, or 30 s after the last sign of it.
+//! The lock belongs to an SSH session. It ends with its holder, or 90 s after the last sign of it.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use tokio::{
-    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, duplex},
+    io::{
+        AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader,
+        duplex,
+    },
     sync::oneshot,
     task::JoinHandle,
 };
 use tokio_util::sync::CancellationToken;
 
 use super::Owner;
-use crate::{Command, Guest, GuestError};
+use crate::{Command, Guest, GuestError, busy::STALL_TIMEOUT};
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The maximum size of a host's answer to a request for its lock, in bytes.
+const LARGEST_ANSWER: u64 = 64 << 20;
 
 /// Longer than any command.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// Takes the lock in the directory `$1` for the holder `$2`, and keeps it while a line arrives every `$3` seconds. Prints
-/// `locked` or `busy`, and the last holder.
+/// `locked` or `busy`, and the last holder. With the lock, it then runs the script `$4` with the argument `$5`, and ends that
+/// output with a zero byte.
 const LOCK: &str = r#"
 umask 077
 exec 9>>"$1/skep-cluster.lock"
@@ -31,6 +38,8 @@ last=$(cat "$1/skep-cluster.holder" 2>/dev/null || :)
 if [ $status = 1 ]; then printf 'busy %s\n' "$last"; exit 0; fi
 printf '%s since %s\n' "$2" "$(date -u '+%Y-%m-%d %H:%M:%S UTC')" >"$1/skep-cluster.holder"
 printf 'locked %s\n' "$last"
+sh -euc "$4" sh "$5" </dev/null
+printf '\0'
 while [ -n "$(timeout "$3" head -n 1)" ]; do :; done
 "#;
 
@@ -45,6 +54,9 @@ for file in /etc/skep/owner.json /etc/skep/cluster.json; do
     [ ! -f "$file" ] || cat "$file"
 done
 "#;
+
+/// The number of parts that [`READ`] prints.
+const READ_PARTS: usize = 3;
 
 /// Replaces the state by `$1` bytes, unless the host was released. The state can have passwords of proxies.
 const WRITE: &str = r#"
@@ -79,15 +91,19 @@ pub async fn read_state(
 ) -> Result<SharedFacts, GuestError> {
     let user = &guest.access().user;
     let read = Command::script("reading the cluster's state", READ).arg(user).as_root();
-    let output = guest.run(&read, cancel).await?.stdout;
-    let mut parts = output.splitn(3, |byte| *byte == 0);
+    Ok(parse_facts(&guest.run(&read, cancel).await?.stdout, user))
+}
+
+/// Reads the output of [`READ`].
+fn parse_facts(output: &[u8], user: &str) -> SharedFacts {
+    let mut parts = output.splitn(READ_PARTS, |byte| *byte == 0);
     let groups = String::from_utf8_lossy(parts.next().unwrap_or_default());
-    Ok(SharedFacts {
+    SharedFacts {
         is_member: user == "root" || groups.split_whitespace().any(|group| group == "docker"),
         is_configured: groups.split_whitespace().any(|word| word == "skep:configured"),
         owner: parts.next().and_then(|text| serde_json::from_slice(text).ok()),
         state: parts.next().unwrap_or_default().to_vec(),
-    })
+    }
 }
 
 /// Replaces the state on a host. The caller holds the lock.
@@ -128,6 +144,8 @@ pub struct LockAttempt {
     pub lock: Option<HostLock>,
     /// That command, or the one before: `HOLDER since TIME`. Empty after a reboot.
     pub last_holder: String,
+    /// What the host knew of its cluster when it granted the lock.
+    pub facts: Option<SharedFacts>,
 }
 
 /// Takes the lock of a host, without waiting. `holder` is one line.
@@ -135,40 +153,77 @@ pub struct LockAttempt {
 /// # Errors
 /// As [`Guest::run`].
 pub async fn try_lock(guest: &Guest, holder: &str) -> Result<LockAttempt, GuestError> {
-    let lease = (RENEWAL_INTERVAL * 6).as_secs().to_string();
+    let lease = STALL_TIMEOUT.as_secs().to_string();
+    let user = &guest.access().user;
     let command = Command::script("locking the cluster", LOCK)
-        .args(["/run", holder, &lease])
+        .args(["/run", holder, &lease, READ, user])
         .exact_deadline(HOLD_TIMEOUT)
         .as_root();
     let lost = GuestError::Lost { machine: guest.machine().into(), what: command.what().into() };
     let (answer, answered) = oneshot::channel();
     let mut session = HostLock(tokio::spawn(hold_lock(guest.clone(), command, answer)));
-    let line = answered.await.unwrap_or_else(|_closed| String::new());
-    match line.split_once(' ') {
-        Some(("locked", last)) => Ok(LockAttempt { lock: Some(session), last_holder: last.into() }),
-        Some(("busy", last)) => Ok(LockAttempt { lock: None, last_holder: last.into() }),
-        _ => match (&mut session.0).await {
+    match answered.await {
+        Ok(LockAnswer { last_holder, facts }) => Ok(LockAttempt {
+            lock: facts.is_some().then_some(session),
+            last_holder,
+            facts: facts.map(|output| parse_facts(&output, user)),
+        }),
+        Err(_closed) => match (&mut session.0).await {
             Ok(Err(error)) => Err(error),
             _ => Err(lost),
         },
     }
 }
 
-/// Runs [`LOCK`] until it ends, and passes on its first line.
+/// What [`LOCK`] prints.
+#[derive(Debug, PartialEq)]
+struct LockAnswer {
+    last_holder: String,
+    /// The output of [`READ`]; `None` if the lock is busy.
+    facts: Option<Vec<u8>>,
+}
+
+/// Returns `None` if the output ends early.
+async fn read_answer(output: &mut (impl AsyncBufRead + Unpin)) -> Option<LockAnswer> {
+    let mut line = String::new();
+    // The caller takes the error from the session.
+    output.read_line(&mut line).await.ok()?;
+    let (word, last_holder) = line.strip_suffix('\n')?.split_once(' ')?;
+    let last_holder = last_holder.to_owned();
+    match word {
+        "busy" => return Some(LockAnswer { last_holder, facts: None }),
+        "locked" => {}
+        _ => return None,
+    }
+    let mut facts = Vec::new();
+    for _ in 0..READ_PARTS {
+        // An error ends the output early.
+        let length = output.read_until(0, &mut facts).await.ok()?;
+        if length == 0 || facts.last() != Some(&0) {
+            return None;
+        }
+    }
+    facts.pop();
+    Some(LockAnswer { last_holder, facts: Some(facts) })
+}
+
+/// Runs [`LOCK`] until it ends, and passes on its answer.
 async fn hold_lock(
     guest: Guest,
     command: Command,
-    answer: oneshot::Sender<String>,
+    answer: oneshot::Sender<LockAnswer>,
 ) -> Result<(), GuestError> {
     let (mut renewals, input) = duplex(64);
-    let (output, said) = duplex(1024);
+    let (output, said) = duplex(64 << 10);
     let talk = async move {
-        let mut lines = BufReader::new(said).lines();
-        let Ok(Some(first)) = lines.next_line().await else { return };
+        let mut said = BufReader::new(said.take(LARGEST_ANSWER));
+        let Some(first) = read_answer(&mut said).await else { return };
         // The caller may have been cancelled.
         let _ = answer.send(first);
-        // The script prints nothing else, so the next event is its end.
-        while tokio::time::timeout(RENEWAL_INTERVAL, lines.next_line()).await.is_err() {
+        // Only a damaged state has more zero bytes, so the next event is the script's end.
+        let mut rest = tokio::io::sink();
+        let mut end = pin!(tokio::io::copy(&mut said, &mut rest));
+        while tokio::time::timeout(RENEWAL_INTERVAL, &mut end).await.is_err() {
             if renewals.write_all(b"alive\n").await.is_err() {
                 return;
             }
@@ -190,15 +245,28 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let script = r#"
             cd "$2"; mkfifo in out; exec 3<>in
-            sh -euc "$1" sh . 'ann\n' 3 <in >out &
-            head -n 1 out
-            sh -euc "$1" sh . bob 3 </dev/null
+            sh -euc "$1" sh . 'ann\n' 3 : ann <in >out &
+            exec 4<out; head -n 1 <&4
+            sh -euc "$1" sh . bob 3 : bob </dev/null
             wait
-            sh -euc "$1" sh . bob 3 </dev/null"#;
+            sh -euc "$1" sh . bob 3 : bob </dev/null"#;
         let sh = Program::new("sh").args(["-euc", script, "sh", LOCK]).arg(directory.path());
         let text = sh.run(&CancellationToken::new()).await.unwrap().text();
+        let text = text.replace('\0', "");
         let lines = text.lines().map(|line| line.split(" since 2").next().unwrap());
         assert_eq!(Vec::from_iter(lines), ["locked ", r"busy ann\n", r"locked ann\n"]);
+    }
+
+    #[tokio::test]
+    async fn a_lock_only_counts_with_the_whole_state() {
+        let read = async |mut output: &[u8]| read_answer(&mut output).await;
+        let whole = b"locked ann\ndocker\n\0{}\0state\0";
+        let facts = Some(b"docker\n\0{}\0state".to_vec());
+        assert_eq!(read(whole).await, Some(LockAnswer { last_holder: "ann".into(), facts }));
+        for length in 0..whole.len() {
+            assert_eq!(read(&whole[..length]).await, None, "{length}");
+        }
+        assert_eq!(read(b"busy bob\n").await.unwrap().facts, None);
     }
 
     #[tokio::test]
