@@ -9,8 +9,12 @@ pub mod environment;
 pub mod find;
 pub mod forward;
 mod hostnames;
+#[doc(hidden)]
+pub mod hosts;
 pub(crate) mod identity;
 pub mod nodes;
+#[doc(hidden)]
+pub mod observation;
 pub mod published;
 pub mod reach;
 pub mod urls;

@@ -1,5 +1,6 @@
 //! The store's records of clusters, and the locks of commands that change them.
 
+pub(crate) mod answers;
 mod compat;
 pub mod edit;
 pub mod existing;
@@ -10,6 +11,7 @@ pub mod marks;
 #[doc(hidden)]
 pub mod network;
 pub mod owners;
+pub(crate) mod pool;
 pub mod record;
 #[doc(hidden)]
 pub mod user_ssh;

@@ -91,14 +91,20 @@ async fn read_hosts(cluster: &Cluster, context: Context<'_>) -> Vec<SharedFacts>
     let cancel = context.cancel;
     let machines = cluster.record().machines.iter();
     let mut pending = FuturesUnordered::from_iter(machines.map(|machine| async move {
-        let guest = cluster.guest(machine, cancel).await.inspect_err(|error| {
-            // The command would only report the host of a broken proxy as stopped.
-            let route = cluster.ssh_route(machine);
-            if route.is_some_and(|route| route.proxy.is_some()) && !error.is_cancelled() {
-                context.events.warn("", error.to_string());
-            }
-        })?;
-        Ok::<_, ClusterError>(read_state(&guest, cancel).await?)
+        let read = |guest| async move {
+            // Most commands query the engine next.
+            cluster.open_pool(machine);
+            read_state(&guest, cancel).await
+        };
+        let (_, facts) =
+            cluster.ask_guest(machine, None, cancel, read).await.inspect_err(|error| {
+                // The command would only report the host of a broken proxy as stopped.
+                let route = cluster.ssh_route(machine);
+                if route.is_some_and(|route| route.proxy.is_some()) && !error.is_cancelled() {
+                    context.events.warn("", error.to_string());
+                }
+            })?;
+        Ok::<_, ClusterError>(facts?)
     }));
     let mut answers = Vec::new();
     let mut deadline = deadline_after(scaled(HOST_TIMEOUT));

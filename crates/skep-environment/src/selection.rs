@@ -66,6 +66,8 @@ pub struct Selection {
     /// The variables and the home directory, for the files that a cluster file names.
     user: OnceLock<(BTreeMap<String, String>, Option<PathBuf>)>,
     hosts: HostCache,
+    /// The store as it was first opened, which keeps the command's connections.
+    first_home: OnceLock<Home>,
 }
 
 impl Selection {
@@ -85,6 +87,7 @@ impl Selection {
             selected: OnceLock::new(),
             user: OnceLock::new(),
             hosts: HostCache::default(),
+            first_home: OnceLock::new(),
         }
     }
 

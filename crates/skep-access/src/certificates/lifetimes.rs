@@ -42,17 +42,21 @@ pub async fn machine_lifetimes(
     machine: &MachineRecord,
     cancel: &CancellationToken,
 ) -> Result<Vec<Lifetime>, ClusterError> {
-    let engine = cluster.engine(machine, cancel).await?;
-    let guest = cluster.guest(machine, cancel).await?;
-    let files = [
-        ("engine", format!("{TLS_FILES}/server-cert.pem")),
-        ("node", node_certificate(&engine, cancel).await?),
-    ];
-    let mut found = Vec::new();
-    for (holder, file) in files {
-        let held = guest.run_any(&Command::new("cat").arg(file).as_root(), cancel).await?;
+    let read = async |holder, file: String| {
+        let cat = Command::new("cat").arg(file).as_root();
+        let held = cluster.guest(machine, cancel).await?.run_any(&cat, cancel).await?;
         let until = valid_until(&held.text());
-        found.extend(until.map(|until| Lifetime { machine: machine.name.clone(), holder, until }));
-    }
-    Ok(found)
+        Ok::<_, ClusterError>(until.map(|until| Lifetime {
+            machine: machine.name.clone(),
+            holder,
+            until,
+        }))
+    };
+    let of_node = async {
+        let engine = cluster.engine(machine, cancel).await?;
+        read("node", node_certificate(&engine, cancel).await?).await
+    };
+    let of_engine = read("engine", format!("{TLS_FILES}/server-cert.pem"));
+    let (of_engine, of_node) = tokio::try_join!(of_engine, of_node)?;
+    Ok(of_engine.into_iter().chain(of_node).collect())
 }

@@ -58,8 +58,7 @@ impl<'a> Scope<'a> {
     pub async fn running(
         &self,
     ) -> Result<(Vec<&'a MachineRecord>, Vec<(MachineName, MachineState)>), ClusterError> {
-        let record = self.cluster.record();
-        let states = self.cluster.home().provider(record.driver).states(&record.name).await?;
+        let states = self.cluster.query_states().await?;
         let mut running = Vec::new();
         let mut off = Vec::new();
         for machine in self.meant()? {

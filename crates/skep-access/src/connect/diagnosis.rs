@@ -69,9 +69,8 @@ impl Cluster {
         let needs = [&balanced, &encrypted].map(|names| names.is_some().to_string());
         let check = &Command::script("checking the kernel", CHECK_KERNEL).args(needs).as_root();
         let lacks = join_all(machines.iter().map(async |machine| {
-            let ran =
-                async { self.guest(machine, cancel).await.ok()?.run(check, cancel).await.ok() };
-            Some(timeout(scaled(QUERY_TIMEOUT), ran).await.ok()??.text())
+            let ran = timeout(scaled(QUERY_TIMEOUT), self.run_query(machine, check, cancel));
+            Some(ran.await.ok()?.ok()?.text())
         }));
         let lacks: String = lacks.await.into_iter().flatten().collect();
         if let Some(names) = balanced.filter(|_| lacks.contains("ipvs")) {

@@ -6,12 +6,13 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use skep_context::scaled;
 use skep_engine::Engine;
-use skep_guest::Guest;
+use skep_guest::{Command, Guest, Output};
 use skep_model::{Advice, natural};
 use skep_service::Services;
 use skep_swarm::{Node, NodeId, NodeState};
 use tokio_util::sync::CancellationToken;
 
+use super::observation::{Observation, Queries};
 use crate::{Cluster, ClusterError, MachineRecord, error::with_causes};
 
 /// An engine that takes longer counts as unreachable.
@@ -143,7 +144,27 @@ impl SwarmAccess {
         cluster: &Cluster,
         cancel: &CancellationToken,
     ) -> Result<Self, ClusterError> {
+        let observation = Observation::begin(cluster.home());
+        observation.ask_early(cluster, Queries::ACCESS);
+        let cluster = &observation.include(cluster);
         Self::connect(&Box::pin(cluster.manager(cancel)).await?.0, Some(cluster), cancel).await
+    }
+
+    /// Begins an observation, or joins that of the swarm's cluster, and sends the `early` queries. Also returns the swarm
+    /// that shares its answers.
+    #[doc(hidden)]
+    pub fn observe(&self, early: &[Queries]) -> (Observation, Self) {
+        let observation = Observation::begin_for(self.cluster.as_ref());
+        let mut access = self.clone();
+        let nodes = access.reached.iter_mut().map(|node| &mut node.engine);
+        for engine in nodes.chain([&mut access.manager]) {
+            *engine = engine.observed(observation.responses());
+        }
+        if let Some(cluster) = &mut access.cluster {
+            *cluster = observation.include(cluster);
+            early.iter().for_each(|queries| observation.ask_early(cluster, *queries));
+        }
+        (observation, access)
     }
 
     /// Refuses a node whose host has lost the name of its machine, which constraints depend on.
@@ -237,10 +258,26 @@ impl SwarmAccess {
         node: &NodeEngine,
         cancel: &CancellationToken,
     ) -> Result<Guest, ClusterError> {
-        let cluster = self
-            .cluster
-            .as_ref()
-            .ok_or_else(|| ClusterError::NoLogin { machine: node.name.clone() })?;
+        let cluster = self.require_cluster(node)?;
         Box::pin(cluster.guest(cluster.machine(&node.name)?, cancel)).await
+    }
+
+    /// Runs a command that is safe to repeat on the machine of a node: see [`Cluster::run_query`].
+    ///
+    /// # Errors
+    /// [`ClusterError::NoLogin`]; as [`Cluster::run_query`].
+    #[doc(hidden)]
+    pub async fn run_query(
+        &self,
+        node: &NodeEngine,
+        command: &Command,
+        cancel: &CancellationToken,
+    ) -> Result<Output, ClusterError> {
+        let cluster = self.require_cluster(node)?;
+        cluster.run_query(cluster.machine(&node.name)?, command, cancel).await
+    }
+
+    fn require_cluster(&self, node: &NodeEngine) -> Result<&Cluster, ClusterError> {
+        self.cluster.as_ref().ok_or_else(|| ClusterError::NoLogin { machine: node.name.clone() })
     }
 }

@@ -23,7 +23,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::hostnames;
-use crate::{ClusterError, ClusterRecord, Home, MachineFailure, MachineRecord};
+use crate::{
+    ClusterError, ClusterRecord, Home, MachineFailure, MachineRecord, store::answers::ask_once,
+};
 
 /// The delay before the next manager is queried as well.
 const NEXT_MANAGER_DELAY: Duration = Duration::from_secs(1);
@@ -31,7 +33,7 @@ const NEXT_MANAGER_DELAY: Duration = Duration::from_secs(1);
 /// and each login to an emulated machine costs a second, in which the others are slower.
 const WORKER_QUERY_DELAY: Duration = Duration::from_secs(3);
 /// The time limit for an engine's first response.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A cluster of a store, with the record that it was opened with.
 #[derive(Debug, Clone)]
@@ -57,6 +59,10 @@ impl Cluster {
     /// Returns a cluster with a record that the caller has read or changed.
     pub fn new(home: &Home, record: ClusterRecord) -> Self {
         Self { home: home.clone(), record, checked: Arc::default() }
+    }
+
+    pub(super) fn with_home(&self, home: Home) -> Self {
+        Self { home, ..self.clone() }
     }
 
     /// The cluster's store.
@@ -215,6 +221,15 @@ impl Cluster {
         machine: &MachineRecord,
         cancel: &CancellationToken,
     ) -> Result<Guest, ClusterError> {
+        let slot = self.home.answers.upgrade().map(|answers| answers.guests.open(self.id(machine)));
+        ask_once(slot, Box::pin(self.connect_guest(machine, cancel))).await
+    }
+
+    async fn connect_guest(
+        &self,
+        machine: &MachineRecord,
+        cancel: &CancellationToken,
+    ) -> Result<Guest, ClusterError> {
         let access = self.access(machine)?;
         self.home.provider(self.record.driver).reconnect(&self.record.name).await?;
         match machine.system() {
@@ -235,13 +250,26 @@ impl Cluster {
         machine: &MachineRecord,
         cancel: &CancellationToken,
     ) -> Result<Engine, ClusterError> {
-        let engine = match self.forwarded_engine(machine, cancel).await {
-            Some(engine) => engine,
-            None if cancel.is_cancelled() => return Err(ClusterError::Cancelled),
-            // There is no master, or its machine no longer exists.
-            None => self.engine_after_login(machine, cancel).await?,
-        };
+        let connect = Box::pin(async {
+            match self.forwarded_engine(machine, cancel).await {
+                Some(engine) => Ok(engine),
+                None if cancel.is_cancelled() => Err(ClusterError::Cancelled),
+                // There is no master, or its machine no longer exists.
+                None => self.engine_after_login(machine, cancel).await,
+            }
+        });
+        let slot =
+            self.home.answers.upgrade().map(|answers| answers.engines.open(self.id(machine)));
+        let engine =
+            self.add_uplink(machine, self.join_observation(ask_once(slot, connect).await?));
         Ok(hostnames::with_corrected_hostnames(&engine, &self.record))
+    }
+
+    fn join_observation(&self, engine: Engine) -> Engine {
+        match self.home.answers.upgrade() {
+            Some(answers) => engine.observed(&answers.responses),
+            None => engine,
+        }
     }
 
     pub(super) async fn engine_after_login(
@@ -251,9 +279,13 @@ impl Cluster {
     ) -> Result<Engine, ClusterError> {
         let guest = self.guest(machine, cancel).await?;
         let timeout = skep_context::scaled(CONNECT_TIMEOUT);
+        let keep = |engine| {
+            self.update_pool(machine, Some(&engine));
+            Ok(engine)
+        };
         let error = match Engine::connect(guest.engine_socket(cancel).await?, timeout, cancel).await
         {
-            Ok(engine) => return Ok(engine),
+            Ok(engine) => return keep(engine),
             Err(error) => error,
         };
         // The sshd may forward no sockets, and a colleague only joins the engine's group with their first change.
@@ -262,7 +294,7 @@ impl Cluster {
             && let Ok(tunnel) = guest.open_engine_tunnel()
         {
             match Box::pin(Engine::connect_tunnel(tunnel.socket(), timeout, cancel)).await {
-                Ok(engine) => return Ok(engine.keeping(tunnel)),
+                Ok(engine) => return keep(engine.keeping(tunnel)),
                 Err(_) if cancel.is_cancelled() => return Err(ClusterError::Cancelled),
                 Err(_) => {}
             }
@@ -276,10 +308,15 @@ impl Cluster {
         machine: &MachineRecord,
         cancel: &CancellationToken,
     ) -> Option<Engine> {
-        let socket =
-            machine.system().has_login().then(|| self.login(machine).access(None).engine)?;
-        // The caller logs in instead, and reports that error.
-        Engine::connect(&socket, skep_context::scaled(CONNECT_TIMEOUT), cancel).await.ok()
+        let socket = machine.system().has_login().then(|| self.locate_engine(machine))?;
+        let timeout = skep_context::scaled(CONNECT_TIMEOUT);
+        // After an error, the caller logs in instead, and reports the error of that login.
+        let engine = match self.find_pooled(machine) {
+            Some(pooled) => self.join_observation(pooled).reconnect(timeout, cancel).await.ok(),
+            None => Engine::connect(&socket, timeout, cancel).await.ok(),
+        };
+        self.update_pool(machine, engine.as_ref());
+        engine
     }
 
     /// Returns the engine of a manager that can be queried about the swarm, and its machine. Tries the managers on
@@ -361,8 +398,17 @@ impl Cluster {
         machine: &MachineRecord,
         cancel: &CancellationToken,
     ) -> Result<Engine, ClusterError> {
-        let engine = self.engine(machine, cancel).await?;
-        let local = Swarm::new(&engine).local(cancel).await?;
+        // Open connections carry the question beside the check of the engine.
+        let early = async {
+            let swarm = Swarm::new(&self.join_observation(self.find_pooled(machine)?));
+            swarm.local(cancel).await.ok()
+        };
+        let early = async { Ok(early.await) };
+        let (engine, local) = tokio::try_join!(self.engine(machine, cancel), Box::pin(early))?;
+        let local = match local {
+            Some(local) => local,
+            None => Swarm::new(&engine).local(cancel).await?,
+        };
         if local.answers_for_swarm() {
             return Ok(engine);
         }

@@ -21,6 +21,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+use super::observation::{Observation, Queries};
 use crate::{Cluster, ClusterError, store::network::NetworkSettings};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -75,7 +76,9 @@ impl Cluster {
         stacks: &[&str],
         cancel: &CancellationToken,
     ) -> Result<Vec<ServiceUrl>, ClusterError> {
-        let client = Services::new(&self.manager(cancel).await?.0);
+        let observation = Observation::begin(self.home());
+        observation.ask_early(self, Queries::URLS);
+        let client = Services::new(&observation.include(self).manager(cancel).await?.0);
         let (mut services, tasks) = tokio::try_join!(
             client.list(cancel),
             client.tasks(&[("desired-state", "running")], cancel)

@@ -28,6 +28,15 @@ pub enum ImageError {
     Unreadable { path: PathBuf, source: io::Error },
     #[error("{} was truncated while it was read", .path.display())]
     Shortened { path: PathBuf },
+    /// The temporary file with an image's compressed layers cannot be written.
+    #[error("cannot write the compressed image to {}: {source}", .directory.display())]
+    Unwritable { directory: PathBuf, source: io::Error },
+    /// The export of an image did not arrive from the existing host that has it.
+    #[error("cannot download the image")]
+    Download(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The index for containerd's image store cannot be written.
+    #[error(transparent)]
+    Index(io::Error),
     /// The disk of a machine is too full for some images.
     #[error(fmt = no_space)]
     NoSpace {

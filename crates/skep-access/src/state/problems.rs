@@ -6,7 +6,7 @@ use std::{
 };
 
 use skep_context::Context;
-use skep_guest::Vitals;
+use skep_guest::{Guest, Vitals};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Cluster, ClusterError, MachineRecord};
@@ -71,8 +71,9 @@ pub async fn find_problems(
     machine: &MachineRecord,
     cancel: &CancellationToken,
 ) -> Vec<MachineProblem> {
+    let read = |guest: Guest| async move { guest.vitals(cancel).await };
     let vitals = async {
-        Ok::<_, ClusterError>(cluster.guest(machine, cancel).await?.vitals(cancel).await?)
+        Ok::<_, ClusterError>(Box::pin(cluster.ask_guest(machine, None, cancel, read)).await?.1?)
     };
     let found = vitals.await;
     found.map(|vitals| MachineProblem::of(&vitals, cluster.home().now())).unwrap_or_default()

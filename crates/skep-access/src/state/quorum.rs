@@ -41,6 +41,9 @@ pub async fn survey_after_election(
                         record.machines.iter().any(|machine| is_starting_manager(&survey, machine))
                     }
                 };
+            if is_electing {
+                cluster.home().renew_observation();
+            }
             let reason = is_electing.then_some("no manager lists the nodes");
             Ok::<_, ClusterError>(Unmet::continue_if(reason, survey))
         },

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Cluster, ClusterError, ClusterRecord, MachineRecord,
     connect::engines::engine_release,
+    connect::observation::{Observation, Queries},
     state::{
         problems::{MachineProblem, find_problems},
         readiness::Obstacle,
@@ -99,7 +100,10 @@ impl Status {
 pub async fn status(cluster: &Cluster, cancel: &CancellationToken) -> Result<Status, ClusterError> {
     let record = cluster.record();
     let patience = query_timeout(record);
-    let states = cluster.home().provider(record.driver).states(&record.name).await?;
+    let observation = Observation::begin(cluster.home());
+    observation.ask_early(cluster, Queries::MACHINES);
+    let cluster = &observation.include(cluster);
+    let states = cluster.query_states().await?;
     let urls = record.machines.iter().filter(|one| !one.system().has_login());
     let releases = join_all(urls.map(|machine| async {
         let release = engine_release(cluster, machine.name.as_str(), cancel).await;
@@ -114,6 +118,8 @@ pub async fn status(cluster: &Cluster, cancel: &CancellationToken) -> Result<Sta
     }));
     let (survey, releases, ailments) =
         tokio::join!(survey_with(cluster, &states, cancel), releases, ailments);
+    // The list of the nodes may have to wait for a leader.
+    drop(observation);
     let survey = survey?;
     let main = survey.swarm_of_cluster(record);
     let (mut nodes, swarm) = match node_rows(record, &survey, main, patience, cancel).await {
@@ -226,7 +232,7 @@ fn place_of(nodes: &[NodeRow], machine: &MachineRecord, part: Option<&Part>) -> 
 /// [`ClusterError::Machine`].
 pub async fn states(cluster: &Cluster) -> Result<Vec<(MachineRecord, MachineState)>, ClusterError> {
     let record = cluster.record();
-    let states = cluster.home().provider(record.driver).states(&record.name).await?;
+    let states = cluster.query_states().await?;
     let state = |machine: &MachineRecord| states.get(&machine.name).copied();
     let machines = record.machines.iter();
     Ok(machines

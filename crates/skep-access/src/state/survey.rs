@@ -81,8 +81,7 @@ pub fn query_timeout(record: &ClusterRecord) -> Duration {
 /// # Errors
 /// [`ClusterError::Machine`] if the driver does not respond; [`ClusterError::Cancelled`].
 pub async fn survey(cluster: &Cluster, cancel: &CancellationToken) -> Result<Survey, ClusterError> {
-    let record = cluster.record();
-    let states = cluster.home().provider(record.driver).states(&record.name).await?;
+    let states = cluster.query_states().await?;
     survey_with(cluster, &states, cancel).await
 }
 

@@ -26,7 +26,7 @@ pub async fn existing_machines(
     let journal = home.layout().cluster(&record.name).journal();
     let journalled = Journal::made_in(&journal)?;
     // The preflight reports why a driver does not respond.
-    let states = driver.states(&record.name).await;
+    let states = home.query_states(driver, &record.name).await;
     let exists = |MachineRecord { name, .. }: &&MachineRecord| {
         let id = MachineId { cluster: record.name.clone(), machine: name.clone() };
         states.as_ref().is_ok_and(|states| states.contains_key(name))

@@ -3,7 +3,7 @@
 use std::{
     ffi::OsString,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Weak},
     time::{Instant, SystemTime},
 };
 
@@ -24,7 +24,7 @@ use skep_pki::{
 };
 use skep_store::{Damage, Layout, Lock, StoreError, file::create_own_dir};
 
-use super::user_ssh::UserSsh;
+use super::{answers::SharedAnswers, pool::HostPool, user_ssh::UserSsh};
 use crate::ClusterError;
 
 /// The end of a lock holder's description, for commands that only open ports.
@@ -75,6 +75,9 @@ pub struct Home {
     pub user_ssh: Arc<UserSsh>,
     /// Files with the program for the nodes, at most one for each processor, which count before skep's own.
     pub node_programs: Vec<PathBuf>,
+    pub(crate) pool: HostPool,
+    /// The answers of the observation that this value is part of.
+    pub(crate) answers: Weak<SharedAnswers>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -139,6 +142,8 @@ impl Home {
             engine_port: None,
             user_ssh: Arc::default(),
             node_programs: Vec::new(),
+            pool: HostPool::default(),
+            answers: Weak::new(),
         })
     }
 
@@ -154,6 +159,13 @@ impl Home {
     #[must_use]
     pub fn with_engine(self, engine: HostEngine) -> Self {
         Self { engine: Arc::new(engine), ..self }
+    }
+
+    /// Uses the open connections of another value, for a command that opens its store several times.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_connections_of(self, other: &Self) -> Self {
+        Self { pool: other.pool.clone(), ..self }
     }
 
     /// Returns the engine that the user's docker CLI uses.

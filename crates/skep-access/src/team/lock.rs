@@ -14,7 +14,7 @@ use skep_guest::{
     Guest, GuestError,
     adopt::{
         self,
-        team::{HostLock, LockAttempt, SharedFacts, read_state, try_lock, write_state},
+        team::{HostLock, LockAttempt, SharedFacts, try_lock, write_state},
     },
 };
 use skep_model::{ClusterName, MachineName};
@@ -108,32 +108,36 @@ async fn lock_and_refresh(
 ) -> Result<Option<SharedLock>, ClusterError> {
     let home = cluster.home();
     let name = &cluster.record().name;
-    let (guests, silent) = connect_hosts(cluster, &BTreeSet::new(), context.cancel).await;
-    let hosts = match wait_for_hosts(&guests, name, &describe_holder(home), context).await {
+    let holder = &describe_holder(home);
+    let lock = |guest| async move { try_host(&guest, holder).await };
+    let (attempts, silent) = ask_hosts(cluster, &BTreeSet::new(), context.cancel, lock).await;
+    if context.cancel.is_cancelled() {
+        return Err(ClusterError::Cancelled);
+    }
+    let granted = match wait_for_hosts(attempts, name, holder, context).await {
         Err(ClusterError::Guest(error)) => return refuse_or_warn(cluster, &error, context),
         locked => locked?,
     };
+    let mut hosts = Vec::new();
+    let mut answers = Vec::new();
+    let mut excluded = Vec::new();
+    for (guest, LockAttempt { lock, facts, .. }) in granted {
+        let is_due = admits && facts.as_ref().is_some_and(|facts| is_excluded(facts, name));
+        excluded.extend(is_due.then_some(guest));
+        hosts.extend(lock);
+        answers.extend(facts);
+    }
     // A command of this store may have changed or removed the cluster meanwhile.
     let Some(current) = open_shared(home, name).filter(|_| !hosts.is_empty()) else {
         return Ok(None);
     };
     let cache = wait_for_lock(|| lock_cache(home, name), context).await?;
-    let answers = join_all(guests.iter().map(|guest| read_state(guest, context.cancel))).await;
-    if context.cancel.is_cancelled() {
-        return Err(ClusterError::Cancelled);
-    }
-    let excluded = guests.iter().zip(&answers).filter_map(|(guest, facts)| {
-        (admits && is_excluded(facts.as_ref().ok()?, name)).then_some(guest)
-    });
-    let excluded = Vec::from_iter(excluded);
     if !excluded.is_empty() {
         drop((hosts, cache));
         // After a failure, the engine is still reached through `sudo`.
-        join_all(excluded.into_iter().map(|guest| admit_user(guest, context))).await;
+        join_all(excluded.iter().map(|guest| admit_user(guest, context))).await;
         return Box::pin(lock_and_refresh(cluster, false, context)).await;
     }
-    // Without any answer, an outdated store would overwrite the hosts' state.
-    let answers = keep_successes(answers)?;
     update_store(&current, &answers, context).await?;
     if answers.iter().any(|facts| is_machine_of(facts, name) && facts.state.is_empty()) {
         mark_unpublished(home, name)?;
@@ -184,71 +188,86 @@ fn refuse_or_warn(
     Ok(None)
 }
 
+/// The results of a command on hosts, in the same order for every store.
+type HostResults<T> = Vec<(Guest, Result<T, GuestError>)>;
+
 /// Omits the hosts that have failed, unless all have. Then it prefers the error of one that has responded.
-fn keep_successes<T>(results: Vec<Result<T, GuestError>>) -> Result<Vec<T>, GuestError> {
-    if results.iter().any(Result::is_ok) {
-        return Ok(results.into_iter().flatten().collect());
+fn keep_successes<T>(results: HostResults<T>) -> Result<Vec<(Guest, T)>, GuestError> {
+    if results.iter().any(|(_, result)| result.is_ok()) {
+        let successes = results.into_iter().filter_map(|(guest, one)| Some((guest, one.ok()?)));
+        return Ok(successes.collect());
     }
-    let errors = results.into_iter().filter_map(Result::err);
+    let errors = results.into_iter().filter_map(|(_, result)| result.err());
     errors
         .min_by_key(|error| !matches!(error, GuestError::Failed { .. }))
         .map_or(Ok(Vec::new()), Err)
 }
 
-/// Returns the hosts that respond, in the same order for every store, and the names of the others.
-async fn connect_hosts(
+/// Runs a command on all hosts at once. Also returns the names of the hosts that accept no login.
+async fn ask_hosts<T, F: Future<Output = Result<T, GuestError>>>(
     cluster: &Cluster,
     skipped: &BTreeSet<MachineName>,
     cancel: &CancellationToken,
-) -> (Vec<Guest>, BTreeSet<MachineName>) {
+    ask: impl Fn(Guest) -> F,
+) -> (HostResults<T>, BTreeSet<MachineName>) {
     let mut machines: Vec<&MachineRecord> = cluster.record().machines.iter().collect();
     machines.retain(|machine| !skipped.contains(&machine.name));
     machines.sort_by_key(|machine| &machine.name);
-    let logins =
-        machines.iter().map(|one| timeout(scaled(HOST_TIMEOUT), cluster.guest(one, cancel)));
-    let mut guests = Vec::new();
+    let patience = Some(scaled(HOST_TIMEOUT));
+    let each = machines.iter().map(|machine| cluster.ask_guest(machine, patience, cancel, &ask));
+    let mut results = Vec::new();
     let mut silent = BTreeSet::new();
-    for (machine, login) in machines.iter().zip(join_all(Vec::from_iter(logins)).await) {
+    for (machine, login) in machines.iter().zip(join_all(Vec::from_iter(each)).await) {
         match login {
-            Ok(Ok(guest)) => guests.push(guest),
-            _ => drop(silent.insert(machine.name.clone())),
+            Ok(result) => results.push(result),
+            Err(_) => drop(silent.insert(machine.name.clone())),
         }
     }
-    (guests, silent)
+    (results, silent)
 }
 
-/// Tries the first host before the others, so that one of two commands that start together gets all.
-async fn try_hosts(guests: &[Guest], holder: &str) -> Result<Vec<LockAttempt>, GuestError> {
+async fn try_host(guest: &Guest, holder: &str) -> Result<LockAttempt, GuestError> {
     let deadline = scaled(HOST_TIMEOUT);
-    let attempt = async |guest: &Guest| {
-        timeout(deadline, try_lock(guest, holder)).await.unwrap_or_else(|_elapsed| {
-            let machine = guest.machine().into();
-            let what = "locking the cluster".into();
-            Err(GuestError::Deadline { machine, what, deadline, stderr: String::new() })
-        })
-    };
+    timeout(deadline, try_lock(guest, holder)).await.unwrap_or_else(|_elapsed| {
+        let machine = guest.machine().into();
+        let what = "locking the cluster".into();
+        Err(GuestError::Deadline { machine, what, deadline, stderr: String::new() })
+    })
+}
+
+/// Tries the first host before the others, so that one of two commands that compete gets all.
+async fn try_in_order(
+    guests: &[Guest],
+    holder: &str,
+) -> Result<Vec<(Guest, LockAttempt)>, GuestError> {
+    let attempt = async |guest: &Guest| (guest.clone(), try_host(guest, holder).await);
     let Some((first, others)) = guests.split_first() else { return Ok(Vec::new()) };
     let mut attempts = vec![attempt(first).await];
-    if attempts.iter().flatten().all(|one| one.lock.is_some()) {
+    if attempts.iter().flat_map(|(_, result)| result).all(|one| one.lock.is_some()) {
         attempts.extend(join_all(Vec::from_iter(others.iter().map(attempt))).await);
     }
     keep_successes(attempts)
 }
 
+/// Returns the `first` attempts if no host was busy. Otherwise it releases their locks, and waits for all.
 async fn wait_for_hosts(
-    guests: &[Guest],
+    first: HostResults<LockAttempt>,
     name: &ClusterName,
     holder: &str,
     context: Context<'_>,
-) -> Result<Vec<HostLock>, ClusterError> {
+) -> Result<Vec<(Guest, LockAttempt)>, ClusterError> {
+    let guests = &Vec::from_iter(first.iter().map(|(guest, _)| guest.clone()));
+    let first = keep_successes(first)?;
+    if first.iter().all(|(_, attempt)| attempt.lock.is_some()) {
+        return Ok(first);
+    }
+    drop(first);
     let wait_until = |deadline| {
         poll_for("the lock of the hosts", context.cancel, RETRY_INTERVAL, deadline, async || {
-            let attempts = try_hosts(guests, holder).await?;
-            Ok::<_, ClusterError>(match attempts.iter().find(|one| one.lock.is_none()) {
-                Some(busy) => ControlFlow::Continue(busy.last_holder.clone()),
-                None => {
-                    ControlFlow::Break(attempts.into_iter().filter_map(|one| one.lock).collect())
-                }
+            let attempts = try_in_order(guests, holder).await?;
+            Ok::<_, ClusterError>(match attempts.iter().find(|(_, one)| one.lock.is_none()) {
+                Some((_, busy)) => ControlFlow::Continue(busy.last_holder.clone()),
+                None => ControlFlow::Break(attempts),
             })
         })
     };
@@ -277,14 +296,17 @@ async fn renew_sessions(
     if hosts.iter().any(HostLock::is_held) {
         return Ok(());
     }
-    let (guests, _) = connect_hosts(cluster, &held.list_silent(), &CancellationToken::new()).await;
+    let log_in = |_| std::future::ready(Ok(()));
+    let (logins, _) =
+        ask_hosts(cluster, &held.list_silent(), &CancellationToken::new(), log_in).await;
+    let guests = Vec::from_iter(logins.into_iter().map(|(guest, _)| guest));
     let holder = describe_holder(cluster.home());
-    let attempts = match try_hosts(&guests, &holder).await {
+    let attempts = match try_in_order(&guests, &holder).await {
         Err(error @ GuestError::Failed { .. }) => return Err(error.into()),
         // The hosts may be restarting. The next operation tries again.
         attempts => attempts.unwrap_or_default(),
     };
-    let mut holders = attempts.iter().map(|attempt| &attempt.last_holder);
+    let mut holders = attempts.iter().map(|(_, attempt)| &attempt.last_holder);
     if let Some(other) = holders.find(|last| !last.is_empty() && !last.starts_with(&holder)) {
         let text = format!(
             "this command has lost the lock of cluster {} to {other}",
@@ -292,7 +314,7 @@ async fn renew_sessions(
         );
         return Err(ClusterError::request(format!("{text}: run it again")));
     }
-    *hosts = attempts.into_iter().filter_map(|attempt| attempt.lock).collect();
+    *hosts = attempts.into_iter().filter_map(|(_, attempt)| attempt.lock).collect();
     Ok(())
 }
 
@@ -317,12 +339,12 @@ pub async fn publish_state(home: &Home, name: &ClusterName) -> Result<(), Cluste
     let Some(cluster) = open_shared(home, name) else { return Ok(()) };
     let Some(state) = SharedState::of_changed(&cluster)? else { return Ok(()) };
     Box::pin(renew_sessions(&cluster, &held, &mut hosts)).await?;
-    let uncancelled = CancellationToken::new();
-    let (guests, _) = Box::pin(connect_hosts(&cluster, &held.list_silent(), &uncancelled)).await;
-    let bytes = state.to_bytes();
-    let writes = guests.iter().map(|guest| write_state(guest, &bytes, &uncancelled));
+    let uncancelled = &CancellationToken::new();
+    let bytes = &state.to_bytes();
+    let write = |guest| async move { write_state(&guest, bytes, uncancelled).await };
+    let (writes, _) = Box::pin(ask_hosts(&cluster, &held.list_silent(), uncancelled, write)).await;
     // Without a host, the next command of this store publishes it.
-    match join_all(Vec::from_iter(writes)).await.into_iter().reduce(Result::or) {
+    match writes.into_iter().map(|(_, result)| result).reduce(Result::or) {
         Some(Ok(())) => Ok(state.mark_synced(home)?),
         Some(Err(error)) => Err(error.into()),
         None => Ok(()),

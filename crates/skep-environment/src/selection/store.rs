@@ -35,7 +35,7 @@ impl Selection {
     /// # Errors
     /// If the environment does not provide a directory, or the store is unusable.
     pub fn home(&self) -> Result<Home, SelectionError> {
-        let home = (self.prepare)(open_home(self.settings()?)?);
+        let home = (self.prepare)(self.open_store(self.settings()?)?);
         remember_chosen(&home, self.of_environment());
         Ok(home)
     }
@@ -45,14 +45,20 @@ impl Selection {
     /// # Errors
     /// As [`Selection::home`].
     pub fn outer_home(&self) -> Result<Home, SelectionError> {
-        Ok(open_home(self.settings_at(self.options.root.clone())?)?)
+        Ok(self.open_store(self.settings_at(self.options.root.clone())?)?)
     }
 
     /// Opens the store if it exists.
     pub fn existing_home(&self) -> Option<Home> {
         let settings = self.settings().ok()?;
         let exists = Layout::new(&settings.root).store_record().is_file();
-        exists.then(|| open_home(settings).ok().map(self.prepare))?
+        exists.then(|| self.open_store(settings).ok().map(self.prepare))?
+    }
+
+    fn open_store(&self, settings: Settings) -> Result<Home, skep_store::StoreError> {
+        let home = open_home(settings)?;
+        let first = self.first_home.get_or_init(|| home.clone());
+        Ok(home.with_connections_of(first))
     }
 
     /// Compares the command's cluster with its file, which is `typed` or else found. From then on,
